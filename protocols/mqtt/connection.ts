@@ -1,10 +1,9 @@
 // One client connection: frames input, dispatches packets, applies backpressure and closes. Bad input affects only this
 // connection.
 
-import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../storage/base/event-loop.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
-import type { ClientSocket } from '../net/socket-source.ts';
+import type { ClientStream } from '../net/socket-source.ts';
 import type { Timer } from '../port/index.ts';
 import type {
   AcceptedConnection,
@@ -36,12 +35,9 @@ import { REASON } from './reason-codes.ts';
 import { type AuthChannel, Authentication, type TransportSecurity } from './security/authentication.ts';
 import type { Session } from './session/session.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
-import { WebSocketStream } from './transports/websocket-stream.ts';
 
 interface ConnectionOptions {
-  /** A TCP socket or a WebSocket stream. */
-  readonly stream: Duplex;
-  readonly socket?: ClientSocket;
+  readonly stream: ClientStream;
   readonly isWebSocket: boolean;
   readonly listener: string;
   readonly remoteAddress: string;
@@ -97,8 +93,7 @@ export class Connection implements Client, AuthChannel {
   aliasBytes = 0;
   topicError: PublishRejection | undefined;
 
-  readonly #socket: Duplex;
-  readonly #clientSocket: ClientSocket | undefined;
+  readonly #socket: ClientStream;
   readonly #isWebSocket: boolean;
   #resolveClosed: () => void = () => undefined;
   readonly #input = new InputBuffer();
@@ -137,7 +132,6 @@ export class Connection implements Client, AuthChannel {
     this.output = new Output(socket, options.buffers, options.flushQueue);
     this.buffers = new ConnectionBuffers(this, context.budgets);
     this.#socket = socket;
-    this.#clientSocket = options.socket;
     this.#isWebSocket = options.isWebSocket;
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -151,7 +145,7 @@ export class Connection implements Client, AuthChannel {
       this.output.flush();
       this.onDrain();
     });
-    if (socket instanceof WebSocketStream) socket.onPartialMessage = () => this.#countInput(false);
+    if (options.isWebSocket) socket.on('partial', () => this.#countInput(false));
     socket.on('error', (error) =>
       context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error }),
     );
@@ -266,8 +260,7 @@ export class Connection implements Client, AuthChannel {
 
   get isAbandoned(): boolean {
     const socket = this.#socket;
-    const isClosed =
-      socket.readableEnded || socket.destroyed || (socket instanceof WebSocketStream && socket.isClosing);
+    const isClosed = socket.readableEnded || socket.destroyed || socket.isClosing;
     // A paused WebSocket can be closing while packets wait in the stream.
     if (!isClosed || socket.readableLength > 0) return false;
     const { bytes, start, end } = this.#input;
@@ -275,7 +268,7 @@ export class Connection implements Client, AuthChannel {
   }
 
   pollInput(): Promise<void> {
-    return this.#clientSocket?.pollInput?.() ?? pollSockets();
+    return this.#socket.pollInput?.() ?? pollSockets();
   }
 
   takeOver(): void {
@@ -313,8 +306,7 @@ export class Connection implements Client, AuthChannel {
   }
 
   #countInput(hasProgressed: boolean): void {
-    const socket = this.#socket;
-    const partialBytes = socket instanceof WebSocketStream ? socket.partialBytes : 0;
+    const partialBytes = this.#isWebSocket ? this.#socket.partialBytes! : 0;
     const stateBytes = this.aliasBytes + (this.session?.received.size ?? 0) * RECEIVED_ID_BYTES;
     this.buffers.countInput(this.#input.heldBytes + partialBytes + stateBytes, hasProgressed);
   }

@@ -199,7 +199,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (changesSysInterval) this.#context?.sys.intervalChanged();
     for (const connection of this.#connections) connection.optionsChanged();
     void this.#bridges?.run(this.#options.bridges);
-    for (const listener of this.#listeners) listener.optionsChanged();
   }
 
   changeListener(options: ListenerOptions): void {
@@ -231,7 +230,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (listener === undefined) return;
     this.#listeners.splice(this.#listeners.indexOf(listener), 1);
     const connections = [...this.#connections].filter((connection) => connection.listener === name);
-    const stopped = listener.stopAccepting();
+    const stopped = listener.tcp.stop();
     for (const connection of connections) connection.drain();
     await Promise.all([stopped, ...connections.map(({ closed }) => closed)]);
     this.#removedListenerBytesSent += listener.tcp.bytesSent;
@@ -306,7 +305,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
 
   /** Resolves when all connections are closed and their wills are published. */
   async #stop(end: (connection: Connection) => void): Promise<void> {
-    const stopped = this.#listeners.map((listener) => listener.stopAccepting());
+    const stopped = this.#listeners.map((listener) => listener.tcp.stop());
     if (this.#options.bridges.length > 0) await this.#bridges?.close();
     const connections = [...this.#connections];
     for (const connection of connections) end(connection);

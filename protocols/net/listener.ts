@@ -1,5 +1,6 @@
 // The TCP listener behind Kafka, MQTT, WebSocket and the admin API. An accepted socket passes these stages in order:
-// connection limit, PROXY header, per-address limit, connect rate limit, TLS handshake, hand-over to the protocol.
+// connection limit, PROXY header, per-address limit, connect rate limit, TLS handshake, WebSocket upgrade, hand-over
+// to the protocol.
 
 import type { ServerOpts } from 'node:net';
 import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
@@ -13,6 +14,7 @@ import { invalidatesConnections } from './security-change.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
 import { TlsReloader } from './tls-reloader.ts';
+import type { WebSocketSettings } from './websocket/upgrade.ts';
 
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Delay before connections invalidated by a reload are closed, so that the reload request gets its response. */
@@ -26,7 +28,8 @@ export type DropReason =
   | 'address-limit'
   | 'untrusted-proxy'
   | 'proxy-header'
-  | 'tls-handshake';
+  | 'tls-handshake'
+  | 'websocket-upgrade';
 
 export interface Peer {
   /** The client's address, taken from the PROXY header if there is one. */
@@ -51,6 +54,8 @@ export interface ListenerHandler {
   /** Per-address limit, shared by the protocol's listeners. */
   readonly addresses?: AddressCounts;
   handshakeTimeoutMs?(): number;
+  /** Present if clients connect over WebSocket. Called for each handshake. */
+  readonly webSocketSettings?: (() => WebSocketSettings) | undefined;
   /** Called for every accepted socket, before any limit applies. */
   onAccepted?(): void;
   /** Takes ownership of a socket that passed all stages. */
@@ -73,7 +78,7 @@ export class Listener {
   readonly #boundPorts: BoundPort[] = [];
   readonly #tls: TlsReloader;
   readonly #certified = new CertifiedConnections();
-  /** Maps each TCP socket to the TLS socket that wraps it, or else to itself. */
+  /** Maps each TCP socket to the outermost TLS or WebSocket stream that wraps it, or else to itself. */
   readonly #sockets = new Map<ClientSocket, ClientSocket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
   readonly #pendingSockets = new Set<ClientSocket>();
@@ -131,7 +136,7 @@ export class Listener {
       const tlsError = isFirst ? this.#tls.configure(this.#security.tls) : undefined;
       if (tlsError !== undefined) throw tlsError;
       const bound = await this.#source.bind(
-        { host, port: this.#port, socketOptions },
+        { host, port: this.#port, socketOptions, isWebSocket: this.#handler.webSocketSettings !== undefined },
         { onSocket: (socket) => this.#accept(socket), onError: (error) => this.#handler.onError(error) },
       );
       this.#port = bound.port;
@@ -163,14 +168,17 @@ export class Listener {
   #closeInvalidCertificates(): void {
     const { clock, log } = this.#handler;
     const invalid = this.#certified.takeInvalid(this.#tls.acceptor?.trust, clock.now());
-    for (const [{ socket, remoteAddress, name }, reason] of invalid) {
+    for (const [{ socket: tcp, remoteAddress, name }, reason] of invalid) {
       log.warn('tls-client-certificate-invalid', {
         listener: this.name,
         remoteAddress,
         subject: name,
         reason,
       });
-      this.#handler.onCertificateInvalid?.(socket, reason);
+      const socket = this.#sockets.get(tcp) ?? tcp;
+      // A client in its WebSocket handshake must not go on to log in.
+      if (this.#pendingSockets.has(tcp)) socket.destroy();
+      else this.#handler.onCertificateInvalid?.(socket, reason);
       clock.setTimer(INVALIDATED_CLOSE_MS, () => socket.destroy());
     }
   }
@@ -205,7 +213,7 @@ export class Listener {
   }
 
   /** Destroys the socket unless the returned timer is cancelled within the handshake timeout. */
-  handshakeDeadline(socket: ClientSocket, onTimeout: (reason: string) => void): Timer {
+  #handshakeDeadline(socket: ClientSocket, onTimeout: (reason: string) => void): Timer {
     const timeoutMs = this.#handler.handshakeTimeoutMs?.() ?? HANDSHAKE_TIMEOUT_MS;
     const timer = this.#handler.clock.setTimer(timeoutMs, () => {
       onTimeout(`handshake not completed within ${timeoutMs} ms`);
@@ -240,7 +248,7 @@ export class Listener {
 
   #readProxyHeader(socket: ClientSocket, proxyAddress: string, slot: ConnectionSlot): void {
     const drop = (detail: string) => this.#drop(socket, 'proxy-header', proxyAddress, detail);
-    const deadline = this.handshakeDeadline(socket, drop);
+    const deadline = this.#handshakeDeadline(socket, drop);
     this.#source.readProxyHeader(socket, (header) => {
       deadline.cancel();
       if (header.kind === 'malformed') drop(header.reason);
@@ -258,7 +266,7 @@ export class Listener {
     socket.on('close', () => addresses?.remove(remoteAddress));
     const proceed = (exceededLimit?: ExceededLimit) => {
       const peer = { remoteAddress, exceededLimit, slot };
-      if (this.#security.tls === undefined) this.#handOver(socket, socket, peer);
+      if (this.#security.tls === undefined) this.#upgradeIfWebSocket(socket, socket, peer);
       else this.#startTls(socket, peer);
     };
     if (decision === 'reject') proceed('address-limit');
@@ -277,7 +285,7 @@ export class Listener {
       onFailed(acceptor === undefined ? 'no valid certificate is loaded' : 'connection rate exceeded');
       return;
     }
-    const deadline = this.handshakeDeadline(tcp, onFailed);
+    const deadline = this.#handshakeDeadline(tcp, onFailed);
     // A client that disconnects during the handshake must not hold its slot until the deadline.
     const { allowHalfOpen } = tcp;
     tcp.allowHalfOpen = false;
@@ -290,11 +298,15 @@ export class Listener {
         // The files may have changed during the handshake.
         const current = client && this.#tls.acceptor?.trust?.recheck(client, this.#handler.clock.now());
         if (typeof current === 'string') return onFailed(`client certificate rejected: it is ${current}`);
-        if (client !== undefined) this.#certified.add({ socket, remoteAddress, name, client });
+        if (client !== undefined) this.#certified.add({ socket: tcp, remoteAddress, name, client });
         this.#logUnusableCertificate(identity, remoteAddress);
         socket.allowHalfOpen = allowHalfOpen;
         this.#sockets.set(tcp, socket);
-        this.#handOver(tcp, socket, { ...peer, certificateName: name, certificateSubject: identity.subject });
+        this.#upgradeIfWebSocket(tcp, socket, {
+          ...peer,
+          certificateName: name,
+          certificateSubject: identity.subject,
+        });
       },
     });
   }
@@ -308,6 +320,27 @@ export class Listener {
       listener: this.name,
       remoteAddress,
       ...problem,
+    });
+  }
+
+  #upgradeIfWebSocket(tcp: ClientSocket, socket: ClientSocket, peer: Peer): void {
+    const settings = this.#handler.webSocketSettings?.();
+    if (settings === undefined) {
+      this.#handOver(tcp, socket, peer);
+      return;
+    }
+    const onRejected = (reason: string) =>
+      this.#handler.onDropped('websocket-upgrade', peer.remoteAddress, reason);
+    const deadline = this.#handshakeDeadline(socket, onRejected);
+    this.#source.startWebSocket(socket, settings, {
+      onRejected,
+      onUpgraded: (stream) => {
+        deadline.cancel();
+        stream.on('error', ignoreError);
+        if (tcp.destroyed) return;
+        this.#sockets.set(tcp, stream);
+        this.#handOver(tcp, stream, peer);
+      },
     });
   }
 

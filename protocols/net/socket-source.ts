@@ -3,6 +3,8 @@ import { type AddressInfo, createServer, type ServerOpts, type Socket } from 'no
 import type { Duplex } from 'node:stream';
 import { type ProxyHeader, readProxyHeader } from './proxy-protocol.ts';
 import type { HandshakeHandler, TlsHandshaker } from './tls-handshaker.ts';
+import { webSocketLibrary } from './websocket/library.ts';
+import { type UpgradeHandler, upgradeToWebSocket, type WebSocketSettings } from './websocket/upgrade.ts';
 
 /**
  * Connections waiting to be accepted; Linux lowers it to `net.core.somaxconn`. A reconnecting fleet overflows Node's
@@ -10,24 +12,32 @@ import type { HandshakeHandler, TlsHandshaker } from './tls-handshaker.ts';
  */
 const ACCEPT_BACKLOG = 65_535;
 
+/** The bytes of a protocol, after PROXY header, TLS and WebSocket framing have been removed. */
+export interface ClientStream extends Duplex {
+  /** Raw bytes of an incomplete WebSocket message, which `ws` buffers whole. `partial` is emitted when they grow. */
+  readonly partialBytes?: number;
+  /** True as soon as a WebSocket's Close frame or EOF is read. The stream ends only after the closing handshake. */
+  readonly isClosing?: boolean;
+  /** Present if another thread reads the socket. Resolves when the input that had reached the host has been emitted. */
+  pollInput?(): Promise<void>;
+}
+
 /** The part of a `net.Socket` that the protocols use. */
-export interface ClientSocket extends Duplex {
+export interface ClientSocket extends ClientStream {
   readonly remoteAddress?: string | undefined;
   readonly localAddress?: string | undefined;
   readonly localPort?: number | undefined;
   readonly bytesRead: number;
   readonly bytesWritten: number;
   destroySoon(): void;
-  /** Present if another thread reads the socket. Resolves when the input that had reached the host has been emitted. */
-  pollInput?(): Promise<void>;
-  /** Present if chunks can share memory with other sockets' input. A reader that keeps many chunks must call it first. */
-  copyInput?(): void;
 }
 
 export interface BindOptions {
   readonly host: string;
   readonly port: number;
   readonly socketOptions: ServerOpts;
+  /** Every client will be upgraded to WebSocket. */
+  readonly isWebSocket?: boolean;
   /** Shares the port with other threads. */
   readonly reusePort?: boolean;
   /** Fails if the port is in use, even by another process with `reusePort`, which the kernel would allow. */
@@ -53,11 +63,14 @@ export interface SocketSource<S extends ClientSocket = ClientSocket> {
   /** Consumes the PROXY header and leaves the bytes behind it unread. */
   readProxyHeader(socket: S, onResult: (result: ProxyResult) => void): void;
   startTls(socket: S, handshaker: TlsHandshaker, handler: HandshakeHandler<S>): void;
+  startWebSocket(socket: S, settings: WebSocketSettings, handler: UpgradeHandler<ClientSocket>): void;
 }
 
 /** The sockets of the calling thread. */
 export const LOCAL_SOCKETS: SocketSource<Socket> = {
-  async bind({ socketOptions, claimsPort, ...address }, handler) {
+  async bind({ socketOptions, claimsPort, isWebSocket, ...address }, handler) {
+    // Not at the first handshake, when no file descriptor may be free.
+    if (isWebSocket) webSocketLibrary();
     // For port 0, the kernel selects an unused one.
     if (claimsPort && address.port !== 0) {
       const exclusive = { ...address, socketOptions, reusePort: false };
@@ -94,4 +107,6 @@ export const LOCAL_SOCKETS: SocketSource<Socket> = {
   },
 
   startTls: (socket, handshaker, handler) => handshaker.accept(socket, handler),
+
+  startWebSocket: upgradeToWebSocket,
 };

@@ -8,11 +8,11 @@ import {
   connect as connectTls,
   type PeerCertificate,
 } from 'node:tls';
-import { WebSocket } from 'ws';
 import { readClientTlsFiles } from '../../net/tls-files.ts';
+import { webSocketLibrary } from '../../net/websocket/library.ts';
+import { WebSocketStream } from '../../net/websocket/stream.ts';
 import type { BridgeOptions } from '../../port/index.ts';
 import { REMAINING_LENGTH_MAX } from '../packets/publish.ts';
-import { WebSocketStream } from '../transports/websocket-stream.ts';
 
 interface RemoteSocket {
   readonly stream: Duplex;
@@ -28,10 +28,10 @@ export function openRemoteSocket({ url, tls }: BridgeOptions): RemoteSocket {
   const secureOptions = isSecure ? tlsOptions(tls, host) : {};
   if (protocol.startsWith('ws')) {
     const options = { perMessageDeflate: false, maxPayload: REMAINING_LENGTH_MAX + 5 };
+    const { WebSocket } = webSocketLibrary().ws;
     // The types of `ws` omit most of the TLS options that it passes on.
     const webSocket = new WebSocket(url, 'mqtt', { ...(secureOptions as object), ...options });
-    const stream = new WebSocketStream(webSocket, { unreadBytesMax: Number.POSITIVE_INFINITY });
-    return { stream, opened: once(webSocket, 'open') };
+    return { stream: new WebSocketStream(webSocket), opened: once(webSocket, 'open') };
   }
   const address = { host, port: Number(port || (isSecure ? 8883 : 1883)) };
   const stream = isSecure ? connectTls({ ...address, ...secureOptions }) : connectTcp(address);

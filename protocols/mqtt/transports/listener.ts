@@ -1,29 +1,26 @@
-// Turns the sockets of a TCP listener into MQTT byte streams, directly or through a WebSocket upgrade.
+// Hands the connections of a TCP or WebSocket listener to the MQTT front end.
 
-import type { Duplex } from 'node:stream';
-import type { WebSocket } from 'ws';
 import type { AddressCounts } from '../../net/address-counts.ts';
 import type { ConnectionSlot } from '../../net/connection-slots.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
-import type { ClientSocket, SocketSource } from '../../net/socket-source.ts';
-import type { Clock, ListenerOptions, Logger, Timer } from '../../port/index.ts';
+import type { ClientSocket, ClientStream, SocketSource } from '../../net/socket-source.ts';
+import type { WebSocketSettings } from '../../net/websocket/upgrade.ts';
+import type { Clock, ListenerOptions, Logger } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
 import type { Authentication, TransportSecurity } from '../security/authentication.ts';
 import type { ConnectRejection } from './rejection.ts';
-import { type WebSocketUpgrade, webSocketUpgrade } from './websocket-server.ts';
-import { WebSocketStream } from './websocket-stream.ts';
 
 /** TCP keepalive detects dead clients that have disabled the MQTT keep alive. */
 const TCP_KEEP_ALIVE_MS = 60_000;
 /** Allowance for WebSocket frame headers around a CONNECT packet. */
 const FRAMING_BYTES_MAX = 64;
+/** In order of preference. MQTT 3.1 clients request the second. */
+const SUBPROTOCOLS = ['mqtt', 'mqttv3.1'];
 
 /** A stream whose next bytes should be a CONNECT packet. */
 export interface IncomingStream {
-  readonly stream: Duplex;
-  /** The socket under the stream; absent for a connection without a listener. */
-  readonly socket?: ClientSocket;
+  readonly stream: ClientStream;
   readonly isWebSocket: boolean;
   readonly listener: string;
   readonly remoteAddress: string;
@@ -53,15 +50,14 @@ export class MqttListener {
   readonly tcp: Listener;
   readonly #context: ListenerContext;
   #options: ListenerOptions;
-  #upgrade: WebSocketUpgrade | undefined;
-  /** Sockets whose WebSocket handshake is in progress. */
-  readonly #pendingUpgrades = new Map<Duplex, { readonly peer: Peer; readonly deadline: Timer }>();
-  /** The connections of clients with a certificate, by their TLS socket. */
+  readonly #isWebSocket: boolean;
+  /** The connections of clients with a certificate. */
   readonly #certified = new WeakMap<ClientSocket, ConnectState>();
 
   constructor(options: ListenerOptions, context: ListenerContext) {
     this.#options = options;
     this.#context = context;
+    this.#isWebSocket = options.protocol === 'mqtt-ws';
     this.tcp = new Listener(options, {
       protocol: options.protocol ?? 'mqtt',
       clock: context.clock,
@@ -70,14 +66,14 @@ export class MqttListener {
       source: context.source,
       addresses: context.addresses,
       handshakeTimeoutMs: () => context.options.connectTimeoutMs,
+      webSocketSettings: this.#isWebSocket ? () => this.#webSocketSettings() : undefined,
       onAccepted: () => context.counters.socketsOpened++,
-      onConnection: (socket, peer) => this.#onConnection(socket, peer),
+      onConnection: (socket, peer) => this.#serve(socket, peer),
       onDropped: (reason, address, detail) => this.#onDropped(reason, address, detail),
       onCertificateInvalid: (socket, invalidity) =>
         this.#certified.get(socket)?.authentication.end(invalidity === 'expired' ? 'expired' : 'revoked'),
       onError: (error) => context.log.error('mqtt-listener-failed', { listener: options.name, error }),
     });
-    this.optionsChanged();
   }
 
   /** Applies limits, origins and security to new connections. The address and transport cannot change. */
@@ -85,47 +81,19 @@ export class MqttListener {
     const { origins = [], auth = [], anonymous = false } = options;
     this.#options = { ...this.#options, origins, auth, anonymous };
     this.tcp.change(options);
-    this.optionsChanged();
   }
 
-  /** Rebuilds the WebSocket server, whose message size limit is fixed at construction. */
-  optionsChanged(): void {
-    const { protocol, host, origins = [] } = this.#options;
-    if (protocol !== 'mqtt-ws') return;
-    const { packetBytesMax, connectBytesMax } = this.#context.options;
-    this.#upgrade = webSocketUpgrade({
-      host,
-      origins,
-      messageBytesMax: Math.max(packetBytesMax, connectBytesMax),
-      onWebSocket: (webSocket, socket) => this.#serveWebSocket(webSocket, socket as ClientSocket),
-      onRejected: (reason, socket) => this.#onUpgradeRejected(reason, socket),
-    });
-  }
-
-  /** Aborts unfinished handshakes and resolves when the last connection has closed. */
-  stopAccepting(): Promise<void> {
-    for (const socket of this.#pendingUpgrades.keys()) socket.destroy();
-    return this.tcp.stop();
-  }
-
-  #onConnection(socket: ClientSocket, peer: Peer): void {
-    if (this.#upgrade === undefined) {
-      this.#serve(socket, socket, peer);
-      return;
-    }
-    // Node enforces `headersTimeout` only on a listening HTTP server, and the upgrade server never listens.
-    const deadline = this.tcp.handshakeDeadline(socket, (reason) => this.#onUpgradeRejected(reason, socket));
-    this.#pendingUpgrades.set(socket, { peer, deadline });
-    socket.once('close', () => this.#pendingUpgrades.delete(socket));
-    // `ws` keeps every chunk of an incomplete message, and only their lengths count towards the memory budget.
-    socket.copyInput?.();
-    this.#upgrade(socket);
+  #webSocketSettings(): WebSocketSettings {
+    const { host, origins = [] } = this.#options;
+    const { packetBytesMax, connectBytesMax, unreadBytesMax } = this.#context.options;
+    const messageBytesMax = Math.max(packetBytesMax, connectBytesMax);
+    return { host, origins, subprotocols: SUBPROTOCOLS, messageBytesMax, unreadBytesMax };
   }
 
   #onDropped(reason: DropReason, remoteAddress: string, detail: string | undefined): void {
     const { counters, log } = this.#context;
     const listener = this.tcp.name;
-    countConnection(counters, 'refused', this.#upgrade !== undefined);
+    countConnection(counters, 'refused', this.#isWebSocket);
     if (reason === 'address-limit') {
       counters.addressLimitRefused++;
       log.warn('mqtt-too-many-of-address', { listener, remoteAddress });
@@ -133,56 +101,40 @@ export class MqttListener {
     else if (reason === 'untrusted-proxy') log.warn('mqtt-proxy-not-trusted', { listener, remoteAddress });
     else if (reason === 'proxy-header')
       log.warn('mqtt-proxy-header', { listener, proxyAddress: remoteAddress, reason: detail });
-  }
-
-  #onUpgradeRejected(reason: string, socket: Duplex): void {
-    countConnection(this.#context.counters, 'refused', true);
-    const remoteAddress = this.#pendingUpgrades.get(socket)?.peer.remoteAddress;
-    this.#context.log.warn('mqtt-websocket-refused', { listener: this.tcp.name, remoteAddress, reason });
+    else if (reason === 'websocket-upgrade')
+      log.warn('mqtt-websocket-refused', { listener, remoteAddress, reason: detail });
   }
 
   #serve(
     socket: ClientSocket,
-    stream: Duplex,
     { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
-  ): ConnectState | undefined {
-    const listener = this.tcp.name;
+  ): void {
     const connection = this.#context.serve({
-      stream,
-      socket,
-      isWebSocket: stream !== socket,
-      listener,
+      stream: socket,
+      isWebSocket: this.#isWebSocket,
+      listener: this.tcp.name,
       remoteAddress,
       rejection: exceededLimit,
       slot,
       security: { settings: this.#options, certificateName, certificateSubject },
     });
-    if (connection === undefined) stream.destroy();
-    else if (certificateName !== undefined) this.#certified.set(socket, connection);
-    return connection;
+    if (connection === undefined) {
+      socket.destroy();
+      return;
+    }
+    if (certificateName !== undefined) this.#certified.set(socket, connection);
+    if (this.#isWebSocket) this.#guardWebSocketConnect(socket, connection);
   }
 
-  #serveWebSocket(webSocket: WebSocket, socket: ClientSocket): void {
-    const handshake = this.#pendingUpgrades.get(socket);
-    if (handshake === undefined) return;
-    this.#pendingUpgrades.delete(socket);
-    handshake.deadline.cancel();
-    const { unreadBytesMax, connectBytesMax } = this.#context.options;
-    const stream = new WebSocketStream(webSocket, { unreadBytesMax });
-    const connection = this.#serve(socket, stream, handshake.peer);
-    if (connection === undefined) return;
-    if (socket.isPaused()) socket.resume();
+  #guardWebSocketConnect(socket: ClientSocket, connection: ConnectState): void {
     // `ws` buffers a whole message before the packet length is visible, so enforce the CONNECT limit on raw bytes.
-    let messageStart = socket.bytesRead;
-    const checkSize = () => {
-      stream.partialBytes = socket.bytesRead - messageStart;
-      if (connection.isAwaitingConnect && stream.partialBytes > connectBytesMax + FRAMING_BYTES_MAX)
-        stream.destroy();
-      else if (stream.partialBytes > 0) stream.onPartialMessage?.();
-    };
-    webSocket.on('message', () => {
-      messageStart = socket.bytesRead;
+    const bytesMax = this.#context.options.connectBytesMax + FRAMING_BYTES_MAX;
+    socket.prependListener('partial', () => {
+      if (connection.isAwaitingConnect && socket.partialBytes! > bytesMax) socket.destroy();
     });
-    socket.on('data', checkSize);
+    // A WebSocket has no half-close. Its TCP socket is gone, so a pending login would escape the connection limits.
+    socket.prependListener('end', () => {
+      if (connection.isAwaitingConnect) socket.destroy();
+    });
   }
 }

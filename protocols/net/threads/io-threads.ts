@@ -2,6 +2,7 @@
 import type { Clock, Logger, Timer } from '../../port/index.ts';
 import type { AcceptHandler, BindOptions, BoundPort, ProxyResult, SocketSource } from '../socket-source.ts';
 import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
+import type { UpgradeHandler, WebSocketSettings } from '../websocket/upgrade.ts';
 import { IoThread } from './io-thread.ts';
 import type { ThreadSocket } from './thread-socket.ts';
 
@@ -82,6 +83,14 @@ export class IoThreads implements SocketSource<ThreadSocket> {
 
   startTls(socket: ThreadSocket, handshaker: TlsHandshaker, handler: HandshakeHandler<ThreadSocket>): void {
     socket.startTls(handshaker, handler);
+  }
+
+  startWebSocket(
+    socket: ThreadSocket,
+    settings: WebSocketSettings,
+    handler: UpgradeHandler<ThreadSocket>,
+  ): void {
+    socket.startWebSocket(settings, handler);
   }
 
   async #bindOn(slot: Slot, options: BindOptions, handler: AcceptHandler<ThreadSocket>): Promise<BoundPort> {

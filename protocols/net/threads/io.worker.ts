@@ -1,11 +1,11 @@
-// The entry point of an I/O thread. It owns listening and accepted sockets, and makes no decision about a client.
+// The entry point of an I/O thread. It owns listening and accepted sockets, and leaves limits and trust to the main thread.
 import type { Socket } from 'node:net';
 import { parentPort, workerData } from 'node:worker_threads';
 import { type BindOptions, type BoundPort, LOCAL_SOCKETS } from '../socket-source.ts';
 import { TlsHandshaker } from '../tls-handshaker.ts';
 import { type Batch, type BatchHandler, BatchWriter, readBatch } from './batch.ts';
 import { type Command, errorText, type IoEvent, QUEUED_BATCHES_MAX, type ServerCommand } from './messages.ts';
-import { type RelayContext, SocketRelay } from './socket-relay.ts';
+import { type RelayContext, type RelayOrigin, SocketRelay } from './socket-relay.ts';
 
 const mainThread = parentPort!;
 /** One shared counter: the batches that the main thread has not yet handled. */
@@ -47,11 +47,12 @@ function handleServerCommand(command: ServerCommand): void {
 }
 
 async function bind(server: number, options: BindOptions): Promise<void> {
+  const origin = { isWebSocket: options.isWebSocket ?? false, handshaker: () => handshakers.get(server)! };
   try {
     const bound = await LOCAL_SOCKETS.bind(
       { ...options, socketOptions: { ...options.socketOptions, pauseOnConnect: true } },
       {
-        onSocket: (socket) => accept(server, socket),
+        onSocket: (socket) => accept(server, socket, origin),
         onError: (error) => events.send({ type: 'accept-failed', server, error: errorText(error) }),
       },
     );
@@ -69,10 +70,10 @@ async function unbind(server: number): Promise<void> {
   events.send({ type: 'unbound', server });
 }
 
-function accept(server: number, socket: Socket): void {
+function accept(server: number, socket: Socket, origin: RelayOrigin): void {
   do lastId = (lastId + 1) | 0;
   while (relays.has(lastId));
-  relays.set(lastId, new SocketRelay(lastId, socket, context, () => handshakers.get(server)!));
+  relays.set(lastId, new SocketRelay(lastId, socket, context, origin));
   const { remoteAddress, localAddress, localPort } = socket;
   events.send({
     type: 'accepted',

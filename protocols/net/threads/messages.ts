@@ -3,6 +3,7 @@
 import type { TlsOptions } from 'node:tls';
 import type { BindOptions, ProxyResult } from '../socket-source.ts';
 import type { HandshakeError, PresentedCertificate } from '../tls-handshaker.ts';
+import type { WebSocketSettings } from '../websocket/upgrade.ts';
 
 /** Batches that the main thread may leave unhandled. The I/O thread then blocks, and input waits in the kernel. */
 export const QUEUED_BATCHES_MAX = 32;
@@ -29,6 +30,7 @@ export interface Endpoints {
 
 export type SocketCommand = { readonly id: number } & (
   | { readonly type: 'read-proxy-header' | 'start-tls' | 'end' | 'destroy' }
+  | { readonly type: 'start-websocket'; readonly settings: WebSocketSettings }
   /** Reads without forwarding, to notice a client that disconnects while it waits for admission. */
   | { readonly type: 'watch' }
   | { readonly type: 'forward' }
@@ -50,8 +52,13 @@ export type SocketEvent = { readonly id: number } & (
   | { readonly type: 'proxy-header'; readonly result: ProxyResult }
   | { readonly type: 'secure'; readonly presented: PresentedCertificate | undefined }
   | { readonly type: 'tls-failed'; readonly error: HandshakeError }
-  /** `ended`: the client has closed its side. `finished`: the `end` command is complete. */
-  | { readonly type: 'confirmed' | 'polled' | 'ended' | 'finished' }
+  | { readonly type: 'upgrade-rejected'; readonly reason: string }
+  /** The thread holds `bytes` more of an incomplete WebSocket message. They count against the read window. */
+  | { readonly type: 'partial'; readonly bytes: number }
+  /** `closing`: a WebSocket's closing handshake has begun. `ended`: the client has closed its side. */
+  | { readonly type: 'polled' | 'closing' | 'ended' }
+  /** `finished`: the `end` command is complete. `bytesWritten` is the socket's total, with WebSocket framing. */
+  | { readonly type: 'upgraded' | 'confirmed' | 'finished'; readonly bytesWritten: number }
   | { readonly type: 'closed'; readonly error: ErrorText | undefined }
 );
 

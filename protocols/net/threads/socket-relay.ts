@@ -1,8 +1,11 @@
 // The I/O thread's side of a connection: carries out the main thread's commands and reports the socket's events.
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
 import { LOCAL_SOCKETS } from '../socket-source.ts';
 import type { TlsHandshaker } from '../tls-handshaker.ts';
+import type { AcceptedWebSocket } from '../websocket/accepted-stream.ts';
+import { upgradeToWebSocket, type WebSocketSettings } from '../websocket/upgrade.ts';
 import { type BatchWriter, detached } from './batch.ts';
 import {
   CHUNK_COST_BYTES,
@@ -23,34 +26,46 @@ export interface RelayContext {
   onClosed(id: number): void;
 }
 
+/** The listening socket that accepted a connection. */
+export interface RelayOrigin {
+  readonly isWebSocket: boolean;
+  handshaker(): TlsHandshaker;
+}
+
 export class SocketRelay {
   readonly #id: number;
   readonly #context: RelayContext;
-  readonly #handshaker: () => TlsHandshaker;
+  readonly #origin: RelayOrigin;
   /** Replaced by the TLS socket after a handshake. */
   #socket: Socket;
+  /** Takes the socket's place after an upgrade. */
+  #webSocket: AcceptedWebSocket | undefined;
   #unconsumedBytes = 0;
   #isForwarding = false;
   #isClosed = false;
   #error: ErrorText | undefined;
 
   /** @param socket accepted with `pauseOnConnect` */
-  constructor(id: number, socket: Socket, context: RelayContext, handshaker: () => TlsHandshaker) {
+  constructor(id: number, socket: Socket, context: RelayContext, origin: RelayOrigin) {
     this.#id = id;
     this.#socket = socket;
     this.#context = context;
-    this.#handshaker = handshaker;
+    this.#origin = origin;
     this.#reportClose(socket);
   }
 
+  get #stream(): Socket | AcceptedWebSocket {
+    return this.#webSocket ?? this.#socket;
+  }
+
   write(bytes: Buffer): void {
-    const socket = this.#socket;
-    socket.write(socket.writableLength === 0 ? bytes : detached(bytes));
+    const stream = this.#stream;
+    stream.write(stream.writableLength === 0 ? bytes : detached(bytes));
   }
 
   handle(command: SocketCommand): void {
     const id = this.#id;
-    const socket = this.#socket;
+    const socket: Duplex = this.#stream;
     const { events } = this.#context;
     if (socket.destroyed) return;
     switch (command.type) {
@@ -58,27 +73,32 @@ export class SocketRelay {
         socket.read(0);
         break;
       case 'read-proxy-header':
-        LOCAL_SOCKETS.readProxyHeader(socket, (result) => events.send({ type: 'proxy-header', id, result }));
+        LOCAL_SOCKETS.readProxyHeader(this.#socket, (result) =>
+          events.send({ type: 'proxy-header', id, result }),
+        );
         socket.resume();
         break;
       case 'start-tls':
         this.#startTls();
+        break;
+      case 'start-websocket':
+        this.#startWebSocket(command.settings);
         break;
       case 'forward':
         this.#forward();
         break;
       case 'consumed':
         this.#addUnconsumed(-command.bytes);
-        if (this.#hasWindow()) socket.resume();
+        if (this.#hasWindow()) this.#holdInput(false);
         break;
       case 'confirm':
-        socket.write('', (error) => error || events.send({ type: 'confirmed', id }));
+        socket.write('', (error) => error || this.#sendProgress('confirmed'));
         break;
       case 'poll':
         void pollSockets().then(() => events.send({ type: 'polled', id }));
         break;
       case 'end':
-        socket.once('finish', () => events.send({ type: 'finished', id })).end();
+        socket.once('finish', () => this.#sendProgress('finished')).end();
         break;
       case 'destroy':
         socket.destroy();
@@ -90,13 +110,32 @@ export class SocketRelay {
     const { events } = this.#context;
     // A client that disconnects during the handshake must not hold its slot until the deadline.
     this.#socket.allowHalfOpen = false;
-    this.#handshaker().accept(this.#socket, {
+    this.#origin.handshaker().accept(this.#socket, {
       onFailed: (error) => events.send({ type: 'tls-failed', id, error }),
       onSecure: (socket, presented) => {
         this.#socket = socket;
         this.#reportClose(socket);
         events.send({ type: 'secure', id, presented });
         // Without waiting for the command, because a reset would discard the input that is already decrypted.
+        if (!this.#origin.isWebSocket) this.#forward();
+      },
+    });
+  }
+
+  #startWebSocket(settings: WebSocketSettings): void {
+    const id = this.#id;
+    const { events } = this.#context;
+    upgradeToWebSocket(this.#socket, settings, {
+      onRejected: (reason) => events.send({ type: 'upgrade-rejected', id, reason }),
+      onUpgraded: (stream) => {
+        this.#webSocket = stream;
+        this.#reportClose(stream);
+        stream.on('partial', (bytes: number) => {
+          this.#useWindow(bytes);
+          events.send({ type: 'partial', id, bytes });
+        });
+        stream.on('closing', () => events.send({ type: 'closing', id }));
+        this.#sendProgress('upgraded');
         this.#forward();
       },
     });
@@ -106,18 +145,32 @@ export class SocketRelay {
     if (this.#isForwarding) return;
     this.#isForwarding = true;
     const id = this.#id;
-    const socket = this.#socket;
+    const socket: Duplex = this.#stream;
     const { events } = this.#context;
     // The main thread decides when to end.
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => {
       if (this.#isClosed) return;
-      this.#addUnconsumed(chunk.length + CHUNK_COST_BYTES);
+      this.#useWindow(chunk.length);
       events.moveBytes(id, chunk);
-      if (!this.#hasWindow()) socket.pause();
     });
     socket.on('end', () => this.#sendAfterInput({ type: 'ended', id }));
     socket.resume();
+  }
+
+  #useWindow(bytes: number): void {
+    this.#addUnconsumed(bytes + CHUNK_COST_BYTES);
+    if (!this.#hasWindow()) this.#holdInput(true);
+  }
+
+  #holdInput(isHeld: boolean): void {
+    if (this.#webSocket !== undefined) this.#webSocket.holdInput(isHeld);
+    else if (isHeld) this.#socket.pause();
+    else this.#socket.resume();
+  }
+
+  #sendProgress(type: 'upgraded' | 'confirmed' | 'finished'): void {
+    this.#context.events.send({ type, id: this.#id, bytesWritten: this.#stream.bytesWritten });
   }
 
   #hasWindow(): boolean {
@@ -131,13 +184,13 @@ export class SocketRelay {
     this.#context.sharedReadBytes += Math.max(this.#unconsumedBytes, READ_WINDOW_BYTES_MIN) - before;
   }
 
-  #reportClose(socket: Socket): void {
+  #reportClose(socket: Duplex): void {
     socket.on('error', (error) => {
       this.#error ??= errorText(error);
     });
     socket.on('close', () => {
-      // The TLS socket reports the close, because it may emit its last events after the TCP socket has closed.
-      if (socket !== this.#socket) return;
+      // The outermost stream reports the close, because it may emit its last events after the TCP socket has closed.
+      if (socket !== this.#stream) return;
       this.#isClosed = true;
       this.#addUnconsumed(-this.#unconsumedBytes);
       this.#context.onClosed(this.#id);

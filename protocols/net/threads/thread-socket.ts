@@ -3,6 +3,7 @@ import { Duplex } from 'node:stream';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { ClientSocket, ProxyResult } from '../socket-source.ts';
 import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
+import type { UpgradeHandler, WebSocketSettings } from '../websocket/upgrade.ts';
 import { type BatchWriter, detached } from './batch.ts';
 import {
   CHUNK_COST_BYTES,
@@ -27,8 +28,10 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   readonly localAddress: string | undefined;
   readonly localPort: number | undefined;
   bytesRead = 0;
-  /** Excludes TLS framing. */
+  /** Excludes TLS framing. WebSocket framing is added whenever the thread confirms output. */
   bytesWritten = 0;
+  partialBytes = 0;
+  isClosing = false;
   readonly #id: number;
   readonly #origin: SocketOrigin;
   readonly #commands: BatchWriter<Command>;
@@ -36,13 +39,13 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   #receivedBytes = 0;
   #unconfirmedBytes = 0;
   #isForwarding = false;
-  #copiesInput = false;
   #hasEnded = false;
   #hasFinished = false;
   /** The thread's socket is closed. Input may still be buffered here. */
   #isClosed = false;
   #onProxyHeader: ((result: ProxyResult) => void) | undefined;
   #handshake: HandshakeHandler<ThreadSocket> | undefined;
+  #upgrade: UpgradeHandler<ThreadSocket> | undefined;
   /** Completes the write in progress. */
   #onConfirmed: (() => void) | undefined;
   #onFinished: (() => void) | undefined;
@@ -60,7 +63,8 @@ export class ThreadSocket extends Duplex implements ClientSocket {
 
   /** Call after the listener has seen the socket. If nothing reads it yet, the thread watches for a disconnect. */
   watchIfWaiting(): void {
-    const isRead = this.readableFlowing || this.#onProxyHeader !== undefined || this.#handshake !== undefined;
+    const isRead =
+      this.readableFlowing || (this.#onProxyHeader ?? this.#handshake ?? this.#upgrade) !== undefined;
     if (!isRead && !this.destroyed) this.#commands.send({ type: 'watch', id: this.#id });
   }
 
@@ -75,6 +79,11 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     this.#commands.send({ type: 'start-tls', id: this.#id });
   }
 
+  startWebSocket(settings: WebSocketSettings, handler: UpgradeHandler<ThreadSocket>): void {
+    this.#upgrade = handler;
+    this.#commands.send({ type: 'start-websocket', id: this.#id, settings });
+  }
+
   async pollInput(): Promise<void> {
     // The stream asks for input in a later tick, and emits `end` in a later tick too.
     await nextTurn();
@@ -85,10 +94,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     await nextTurn();
   }
 
-  copyInput(): void {
-    this.#copiesInput = true;
-  }
-
   destroySoon(): void {
     this.end(() => this.destroy());
   }
@@ -97,7 +102,8 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     if (this.destroyed) return;
     this.bytesRead += bytes.length;
     this.#receivedBytes += bytes.length + CHUNK_COST_BYTES;
-    this.push(this.readableFlowing && !this.#copiesInput ? bytes : detached(bytes));
+    this.partialBytes = 0;
+    this.push(this.readableFlowing ? bytes : detached(bytes));
   }
 
   onEvent(event: SocketEvent): void {
@@ -114,7 +120,22 @@ export class ThreadSocket extends Duplex implements ClientSocket {
       case 'tls-failed':
         this.#handshake?.onFailed(event.error);
         break;
+      case 'upgraded':
+        this.bytesWritten = event.bytesWritten;
+        this.#upgrade?.onUpgraded(this);
+        this.#upgrade = undefined;
+        break;
+      case 'upgrade-rejected':
+        this.#upgrade?.onRejected(event.reason);
+        break;
+      case 'partial':
+        this.#onPartialMessage(event.bytes);
+        break;
+      case 'closing':
+        this.isClosing = true;
+        break;
       case 'confirmed':
+        this.bytesWritten = event.bytesWritten;
         this.#completeWrite();
         break;
       case 'polled':
@@ -127,12 +148,21 @@ export class ThreadSocket extends Duplex implements ClientSocket {
         this.read(0);
         break;
       case 'finished':
+        this.bytesWritten = event.bytesWritten;
         this.#hasFinished = true;
         this.#onFinished?.();
         break;
       case 'closed':
         this.onClosed(event.error && errorFrom(event.error));
     }
+  }
+
+  /** The thread reads on only after the protocol has had the chance to apply its limits. */
+  #onPartialMessage(bytes: number): void {
+    this.partialBytes += bytes;
+    this.emit('partial', bytes);
+    if (!this.destroyed)
+      this.#commands.send({ type: 'consumed', id: this.#id, bytes: bytes + CHUNK_COST_BYTES });
   }
 
   onClosed(error: Error | undefined): void {

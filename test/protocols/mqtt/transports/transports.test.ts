@@ -4,9 +4,9 @@ import mqtt from 'mqtt';
 import mqttPacket from 'mqtt-packet';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
-import { isOriginAllowed } from '../../../../protocols/mqtt/transports/websocket-origin.ts';
 import { addressList } from '../../../../protocols/net/address-list.ts';
 import { readProxyHeader } from '../../../../protocols/net/proxy-protocol.ts';
+import { isOriginAllowed } from '../../../../protocols/net/websocket/origin.ts';
 import type { ListenerOptions } from '../../../../protocols/port/index.ts';
 import { connectPacket } from '../../../helpers/mqtt-operations.ts';
 import type { Serving } from '../front-end-fixture.ts';
@@ -112,6 +112,7 @@ describe('WebSocket', () => {
     const serving = await serve();
     const port = await listen(serving, { protocol: 'mqtt-ws', origins: ['https://here.example'] });
     expect(await new Frames(port, options).ended).toBe(status);
+    await eventually(() => serving.hub.log.events('warn').includes('mqtt-websocket-refused'));
     expect(serving.frontEnd.counters.connectionsRefused).toBe(1);
   });
 
