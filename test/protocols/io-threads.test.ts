@@ -5,14 +5,11 @@ import net from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import type { Worker } from 'node:worker_threads';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { WebSocket } from 'ws';
-import { createMqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
 import { type ClientSocket, LOCAL_SOCKETS } from '../../protocols/net/socket-source.ts';
 import { IoThreads } from '../../protocols/net/threads/io-threads.ts';
 import { READ_WINDOW_BYTES_MAX } from '../../protocols/net/threads/messages.ts';
 import { automaticIoThreads, ioThreadsSchema } from '../../src/config/io-threads.ts';
 import { SYSTEM_CLOCK } from '../../src/hub/clock.ts';
-import { FakeHub } from '../helpers/fake-mqtt-hub.ts';
 import { recordingLogger } from '../helpers/hub.ts';
 
 const HOST = '127.0.0.1';
@@ -93,29 +90,6 @@ describe('an I/O thread', () => {
       await socket!.pollInput!();
       expect([socket!.bytesRead, socket!.readableEnded]).toEqual([7, true]);
     }
-  });
-
-  it('does not let an incomplete WebSocket message keep whole batches in memory', async () => {
-    const { threads } = startThreads(1);
-    const accepted: ClientSocket[] = [];
-    const bind = threads.bind.bind(threads);
-    threads.bind = (options, handler) =>
-      bind(options, {
-        ...handler,
-        onSocket: (socket) => {
-          accepted.push(socket);
-          handler.onSocket(socket);
-        },
-      });
-    const frontEnd = createMqttFrontEnd(new FakeHub(), {}, {}, threads);
-    onTestFinished(() => frontEnd.close());
-    const listener = { name: 'ws', protocol: 'mqtt-ws', host: HOST, port: 0, connectionsMax: 1 };
-    const client = new WebSocket(`ws://${HOST}:${(await frontEnd.listen(listener)).port}`, 'mqtt');
-    await once(client, 'open');
-    client.send(Buffer.from([0x10]), { fin: false });
-    const [chunk]: Buffer[] = await once(accepted[0]!, 'data');
-    client.terminate();
-    expect(chunk!.buffer.byteLength).toBe(chunk!.length);
   });
 
   it('closes only its own connections when it dies, and is replaced', async () => {

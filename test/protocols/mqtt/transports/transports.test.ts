@@ -8,7 +8,7 @@ import { addressList } from '../../../../protocols/net/address-list.ts';
 import { readProxyHeader } from '../../../../protocols/net/proxy-protocol.ts';
 import { isOriginAllowed } from '../../../../protocols/net/websocket/origin.ts';
 import type { ListenerOptions } from '../../../../protocols/port/index.ts';
-import { connectPacket } from '../../../helpers/mqtt-operations.ts';
+import { connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import type { Serving } from '../front-end-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 
@@ -58,6 +58,14 @@ class Frames {
 const CONNECT = mqttPacket.generate(connectPacket(4, { clientId: 'ws' }));
 const PING = Buffer.from('c000', 'hex');
 const CONNACK = '20020000';
+
+async function connected(port: number, clientId = 'ws'): Promise<Frames> {
+  const frames = new Frames(port);
+  await frames.opened();
+  frames.socket.send(mqttPacket.generate(connectPacket(4, { clientId })));
+  await frames.expect(new RegExp(`^${CONNACK}`));
+  return frames;
+}
 
 describe('WebSocket', () => {
   it('an MQTT.js client can publish and subscribe', async () => {
@@ -211,6 +219,37 @@ describe('WebSocket', () => {
     late.socket.send(Buffer.alloc(200_001));
     expect(await late.ended).toBe(1009);
     await serving.expectAlive();
+  });
+
+  it('applies a reloaded message size limit to new connections', async () => {
+    const serving = await serve({}, 10, { protocol: 'mqtt-ws' });
+    serving.frontEnd.reconfigure({ packetBytesMax: 100_000 });
+    const frames = await connected(serving.port);
+    frames.socket.send(Buffer.alloc(100_001));
+    expect(await frames.ended).toBe(1009);
+  });
+
+  it('counts incomplete messages in the input budget', async () => {
+    const serving = await serve({ inputBytesTotalMax: 100_000 }, 10, { protocol: 'mqtt-ws' });
+    const clients = [await connected(serving.port, 'a'), await connected(serving.port, 'b')];
+    for (const { socket } of clients) socket.send(Buffer.alloc(60_000), { fin: false });
+    expect(await Promise.race(clients.map(({ ended }) => ended))).toBe(1000);
+    expect(serving.frontEnd.counters.memoryEvictions).toBeGreaterThan(0);
+  });
+
+  it('handles the publishes that a throttled client sent before closing', async () => {
+    const serving = await serve({ publishRateMax: 2 });
+    const watcher = await serving.client(4);
+    await subscribe(watcher, 'a');
+    const frames = await connected(await listen(serving, { protocol: 'mqtt-ws' }));
+    const payloads = ['1', '2', '3', '4', '5', '6'];
+    for (const payload of payloads)
+      frames.socket.send(mqttPacket.generate(publishPacket('a', { payload, qos: 0 })));
+    frames.socket.close();
+    await frames.ended;
+    const ticker = setInterval(() => serving.hub.clock.advance(500), 1);
+    onTestFinished(() => clearInterval(ticker));
+    for (const payload of payloads) expect(`${(await watcher.expect('publish')).payload}`).toBe(payload);
   });
 
   it('disconnects a client that sends a malformed packet', async () => {
