@@ -190,7 +190,7 @@ it('the JSON fast path accepts no generated or mutated payload that the validato
           Buffer.from(pick('', ['"', '}', ']', '0', ' ', 'e'])),
         ]);
         if ((isAccepted && violation) || schema.accepts?.(batch, 1, batch.length - 1) !== isAccepted)
-          expect.fail(`Wrong result for ${payload.toString('hex')} (${payload}) under ${schema.canonical}`);
+          expect.fail(`Wrong result for ${payload.toString('hex')} under ${schema.canonical}`);
         counts[isAccepted ? 'accepted' : violation ? 'refused' : 'unknown']++;
       }
     }
