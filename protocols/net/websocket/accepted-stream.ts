@@ -1,11 +1,10 @@
 // The server's side of a WebSocket connection. It sees the socket's reads, so it can report incomplete messages.
 import type { Socket } from 'node:net';
 import type { WebSocket } from 'ws';
-import type { ClientSocket } from '../socket-source.ts';
 import { WebSocketStream } from './stream.ts';
 
 /** Emits `partial` when {@link partialBytes} grows, and `closing` behind the input that preceded a Close frame or EOF. */
-export class AcceptedWebSocket extends WebSocketStream implements ClientSocket {
+export class AcceptedWebSocket extends WebSocketStream {
   partialBytes = 0;
   readonly #socket: Socket;
   /** The messages that the current read has completed. They become one chunk, because each chunk costs the reader time. */
