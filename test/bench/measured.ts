@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { drawRatios } from './chart.ts';
+import { FLOOR } from './peers.ts';
 import { hasMetric, type Measured, type Row, type Run, type TargetResult } from './report.ts';
 import { METRICS } from './scenario.ts';
 import { formatNumber } from './statistics.ts';
@@ -22,7 +23,8 @@ const table = (...lines: string[][]): string[] =>
     )
     .map((cells) => `| ${cells.join(' | ')} |`);
 const optional = (value: number | undefined): string => (value === undefined ? '' : formatNumber(value));
-const peerOf = ({ peers }: Row): Measured | undefined => Object.values(peers)[0];
+const peerOf = ({ peers }: Row): Measured | undefined =>
+  Object.entries(peers).find(([name]) => name !== FLOOR)?.[1];
 const ratioOf = (row: Row): number => row.hub.value / (peerOf(row)?.value ?? Number.NaN);
 const targetOf = ({ bars, metric }: Row): TargetResult | undefined =>
   bars.find(({ bar }) => bar.metric === metric);
@@ -30,6 +32,7 @@ const targetOf = ({ bars, metric }: Row): TargetResult | undefined =>
 function productionCells(row: Row): string[] {
   const { hub, metric, scenario } = row;
   const peer = peerOf(row);
+  const floor = row.peers[FLOOR];
   const target = targetOf(row);
   const limit = optional(target?.bar.atLeast);
   return [
@@ -37,6 +40,7 @@ function productionCells(row: Row): string[] {
     `${formatNumber(hub.value)} ${METRICS[metric]}`,
     `${formatNumber(ratioOf(row))} (${optional(peer?.ratioLowest)} – ${optional(peer?.ratioHighest)})`,
     target?.holds === false ? `${limit}, **missed**` : limit,
+    optional(floor && peer && floor.value / peer.value),
     [
       hub.metrics.mainThreadMicrosecondsPerRecord,
       hub.brokerCpuMicrosPerRecord,
@@ -90,6 +94,7 @@ const section = [
       'Hub',
       'Hub / peer (range)',
       'Target',
+      'Floor / peer',
       'CPU µs per record: main thread / hub / peer',
       'Peak MiB',
     ],

@@ -87,6 +87,17 @@ const aedes: Peer = {
   },
 };
 
+export const FLOOR = 'floor';
+
+/** Starts the minimal durable server of floor/floor-server.ts. */
+export async function startFloor(protocol: 'kafka' | 'mqtt', directory: string): Promise<Broker> {
+  const program = join(import.meta.dirname, 'floor/floor-server.ts');
+  const argv = ['--import', 'tsx', program, protocol, join(directory, 'floor.log')];
+  const child = new Child(process.execPath, argv, { timeoutMs: TIMEOUT_MS });
+  const port = Number((await child.waitFor(/listening on (\d+)/))[1]);
+  return { name: FLOOR, kafkaPort: port, mqttPort: port, pid: child.pid, stop: () => kill(child) };
+}
+
 const PEERS: readonly Peer[] = [
   // Flushes each batch before acknowledging it, like the hub.
   kafka('kafka', { 'log.flush.interval.messages': 1 }),

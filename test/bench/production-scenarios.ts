@@ -3,18 +3,24 @@
 import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { createTopic } from './kafka-requests.ts';
-import { type Broker, startHub } from './peers.ts';
+import { type Broker, startFloor, startHub } from './peers.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
 import { mainThreadCpuSeconds, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
 import type { Generator, PerformanceTarget } from './scenario.ts';
+import { startSecuredHub } from './secured-hub.ts';
 
 const TOPIC = 'production';
 /** 250 MB. */
 const MEMORY_TARGET: PerformanceTarget = { metric: 'peakResidentMiB', atMost: 238 };
+/** 320 MB, and half of Mosquitto's CPU time on the main thread. */
+const THREAD_TARGETS: readonly PerformanceTarget[] = [
+  { metric: 'peakResidentMiB', atMost: 305 },
+  { metric: 'mainThreadMicrosecondsPerRecord', against: 'mosquitto', atMost: 0.5 },
+];
 /** More than any broker takes within the time limit of a run. */
 const UNLIMITED_RECORDS = 10_000_000;
-/** On two cores, Kafka's throughput triples during its first 15 s of load. */
-const JVM_WARM_UP_ROUNDS = 6;
+/** On two cores, Kafka's throughput triples during its first 15 s of load, and V8 is still compiling after 3 s. */
+const WARM_UP_ROUNDS: Readonly<Record<string, number>> = { 'kafka-page-cache': 6, hub: 2 };
 
 interface Shape {
   readonly name: string;
@@ -26,6 +32,7 @@ interface Shape {
   readonly backlog?: Shape;
   /** Minimum throughput, relative to the peer. */
   readonly ratioMin?: number;
+  readonly hasIoThread?: boolean;
 }
 
 const produce = (partitions: number, size: number, batch: number, connections: number): Shape => ({
@@ -63,6 +70,7 @@ const SHAPES: readonly Shape[] = [
     ratioMin: 0.45,
   },
   { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
+  { ...publish('1,000 devices, one I/O thread', FLEET), hasIoThread: true },
   { ...RETAINED_FLEET, ratioMin: 0.9 },
   { ...SPREAD_FLEET, ratioMin: 0.7 },
   { ...publish('50 pipelining devices', '--publishers 50 --window 100', 100), ratioMin: 3 },
@@ -91,30 +99,36 @@ function toSustainedProbe(shape: Shape): Probe {
 }
 
 function toProbe(shape: Shape): Probe {
-  const { name, generator, partitions, backlog, ratioMin } = shape;
+  const { name, generator, partitions, backlog, ratioMin, hasIoThread } = shape;
   const peerName = generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache';
   const metric = generator === 'mqtt-load' ? 'deliveredPerSecond' : 'recordsPerSecond';
-  const targets = [MEMORY_TARGET];
+  const targets = hasIoThread ? [...THREAD_TARGETS] : [MEMORY_TARGET];
   if (ratioMin !== undefined) targets.unshift({ against: peerName, metric, atLeast: ratioMin });
   return {
     name,
     metric,
     targets,
     async open(bench) {
-      const brokers = [await startHub(join(bench.directory, 'hub'))];
+      const directory = join(bench.directory, 'hub');
+      const brokers = [
+        await (hasIoThread ? startSecuredHub(directory, '', '', 'io_threads = 1') : startHub(directory)),
+      ];
       const close = async (): Promise<void> => {
         for (const broker of brokers) await broker.stop();
       };
       try {
         for (const peer of await bench.peers(peerName)) brokers.push(await peer.start(bench.directory));
-        const runners = Object.fromEntries(
-          brokers.map((broker) => [broker.name, runnerOf(shape, broker, bench)]),
-        );
         if (partitions !== undefined) {
           for (const broker of brokers) await createTopic(broker.kafkaPort!, TOPIC, partitions);
           if (backlog !== undefined) for (const broker of brokers) await runnerOf(backlog, broker, bench)({});
-          for (let round = 0; round < JVM_WARM_UP_ROUNDS; round++) await runners[peerName]?.({});
         }
+        if (ratioMin !== undefined)
+          brokers.push(await startFloor(generator === 'mqtt-load' ? 'mqtt' : 'kafka', bench.directory));
+        const runners = Object.fromEntries(
+          brokers.map((broker) => [broker.name, runnerOf(shape, broker, bench)]),
+        );
+        for (const [name, runner] of Object.entries(runners))
+          for (let round = 0; round < (WARM_UP_ROUNDS[name] ?? 0); round++) await runner({});
         return { runners, close };
       } catch (error) {
         await close();
