@@ -33,6 +33,8 @@ const UNKNOWN_GROUP: MessageType = { name: '', fields: new Map(), required: [] }
 /** Reads as the zero value of every scalar type. */
 const ZEROS = Buffer.alloc(8);
 const NO_FIELDS: Fields = Object.freeze({});
+/** Limit on the messages that are kept for merging at one time. Each takes 2 bytes of payload and hundreds of memory. */
+const KEPT_MESSAGES_MAX = 10_000;
 
 type Fields = Record<string, DecodedValue>;
 
@@ -43,14 +45,21 @@ interface Message {
   readonly fields: Fields;
   /** The required fields that have occurred. */
   required: Set<Field> | undefined;
-  /** The first required field that an item of a list or map lacks. It is void if a oneof drops this message. */
+  /**
+   * The first required field that is lacking in an item of a list or map, or in a message above `KEPT_MESSAGES_MAX`. It is
+   * void if a oneof drops this message.
+   */
   missingInItem: PayloadFailure | undefined;
   /** The fields that a later one can merge into or replace, by oneof name or else by field number. */
   members: Map<string | number, { readonly field: Field; readonly nested: Message | undefined }> | undefined;
 }
 
+class MessageCursor extends PayloadCursor {
+  keptMessages = 0;
+}
+
 export function readProtobuf(type: MessageType, payload: Uint8Array, isDecoding: boolean): DecodedValue {
-  const cursor = new PayloadCursor(payload, isDecoding);
+  const cursor = new MessageCursor(payload, isDecoding);
   const message = emptyMessage(type, cursor);
   readMessage(message, cursor);
   const missing = findMissing(message);
@@ -107,7 +116,7 @@ function zeroValues(type: MessageType, cursor: PayloadCursor): Fields {
 }
 
 /** Reads to the cursor's end, or to the end of a group. */
-function readMessage(message: Message, cursor: PayloadCursor, group?: number): void {
+function readMessage(message: Message, cursor: MessageCursor, group?: number): void {
   cursor.enter();
   while (group !== undefined || cursor.at < cursor.end) {
     const tag = readUint32(cursor);
@@ -133,13 +142,13 @@ function readMessage(message: Message, cursor: PayloadCursor, group?: number): v
   cursor.leave();
 }
 
-function skip(cursor: PayloadCursor, number: number, wireType: number): void {
+function skip(cursor: MessageCursor, number: number, wireType: number): void {
   if (wireType === VARINT) cursor.varint();
   else if (wireType === GROUP_START) readMessage(emptyMessage(UNKNOWN_GROUP, cursor), cursor, number);
   else cursor.take(wireType === LENGTH ? readUint32(cursor) : wireType === FIXED64 ? 8 : 4);
 }
 
-function readField(field: Field, wireType: number, cursor: PayloadCursor, message: Message): void {
+function readField(field: Field, wireType: number, cursor: MessageCursor, message: Message): void {
   const { fields } = message;
   const expected = WIRE_TYPES[field.type] ?? VARINT;
   const current = cursor.isDecoding && Object.hasOwn(fields, field.name) ? fields[field.name] : undefined;
@@ -159,7 +168,9 @@ function readField(field: Field, wireType: number, cursor: PayloadCursor, messag
     readSingular(field, cursor, message);
     return;
   }
+  const { keptMessages } = cursor;
   const nested = field.message && readNested(field, cursor, emptyMessage(field.message, cursor));
+  cursor.keptMessages = keptMessages;
   if (nested !== undefined) message.missingInItem ??= at(field, findMissing(nested));
   const value = nested?.fields ?? readScalar(field, cursor);
   if (!cursor.isDecoding) return;
@@ -168,7 +179,7 @@ function readField(field: Field, wireType: number, cursor: PayloadCursor, messag
 }
 
 /** A message merges into its earlier occurrences, and a member of a oneof replaces any other member. */
-function readSingular(field: Field, cursor: PayloadCursor, message: Message): void {
+function readSingular(field: Field, cursor: MessageCursor, message: Message): void {
   const slot = field.oneof ?? field.number;
   let earlier = message.members?.get(slot);
   if (earlier !== undefined && earlier.field !== field) {
@@ -176,6 +187,8 @@ function readSingular(field: Field, cursor: PayloadCursor, message: Message): vo
     if (cursor.isDecoding) delete message.fields[earlier.field.name];
     earlier = undefined;
   }
+  if (field.message && earlier !== undefined && earlier.nested === undefined)
+    failPayload('occurs again after too many messages to merge');
   const nested =
     field.message && readNested(field, cursor, earlier?.nested ?? emptyMessage(field.message, cursor));
   const value = nested?.fields ?? readScalar(field, cursor);
@@ -186,11 +199,14 @@ function readSingular(field: Field, cursor: PayloadCursor, message: Message): vo
     : nested !== undefined &&
       (nested.type.required.length > 0 || nested.members !== undefined || nested.missingInItem !== undefined);
   if (!isKept || earlier !== undefined) return;
+  const isOverLimit = nested !== undefined && ++cursor.keptMessages > KEPT_MESSAGES_MAX;
+  if (isOverLimit) message.missingInItem ??= at(field, findMissing(nested));
+  if (isOverLimit && !cursor.isDecoding) return;
   message.members ??= new Map();
-  message.members.set(slot, { field, nested });
+  message.members.set(slot, { field, nested: isOverLimit ? undefined : nested });
 }
 
-function readNested(field: Field, cursor: PayloadCursor, nested: Message): Message {
+function readNested(field: Field, cursor: MessageCursor, nested: Message): Message {
   if (field.type === Type.GROUP) readMessage(nested, cursor, field.number);
   else {
     const end = narrow(cursor);

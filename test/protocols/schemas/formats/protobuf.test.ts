@@ -129,6 +129,31 @@ describe('a Protobuf schema', () => {
       expect(schema.validate(hex(bytes))).toEqual({ field, message: 'is required' });
     });
 
+    it('keeps a limited number of messages for merging, and checks the others one by one', () => {
+      const trees = protobuf.parse(`
+        message T { required int32 a = 1; optional T l = 2; optional T r = 3; optional T last = 4;
+          repeated T list = 5; oneof o { T x = 6; T y = 7; } }`);
+      const nest = (number: number, body: Uint8Array): Uint8Array =>
+        protobufjs.Writer.create()
+          .uint32(number * 8 + 2)
+          .bytes(body)
+          .finish();
+      const treeOf = (depth: number): Buffer => {
+        const child = depth === 0 ? undefined : treeOf(depth - 1);
+        return Buffer.concat([hex('0801'), ...(child ? [nest(2, child), nest(3, child)] : [])]);
+      };
+      const large = treeOf(13);
+      const append = (start: Uint8Array, end: string) => Buffer.concat([start, hex(end)]);
+      const split = '220022020801';
+      expect(trees.validate(large)).toBeUndefined();
+      expect(trees.validate(append(large, '2200'))).toEqual({ field: 'last.a', message: 'is required' });
+      expect(trees.validate(append(large, split))).toEqual({ field: 'last.a', message: 'is required' });
+      expect(() => trees.decode(append(large, '2202080122020802'))).toThrow(/last.*too many/);
+      expect(Object.keys(trees.decode(append(large, '320208013a020801')) as object)).not.toContain('x');
+      // Nothing merges into an item of a list, so its messages no longer count.
+      expect(trees.validate(append(nest(5, large), `0801${split}`))).toBeUndefined();
+    });
+
     it('validates and decodes generated payloads as @bufbuild/protobuf does', () => {
       const delimited = (tag: string, body: string) =>
         tag + (body.length / 2).toString(16).padStart(2, '0') + body;
