@@ -19,6 +19,11 @@ const CLIENT_ID_LENGTH_MAX = 256;
 
 const WARNING_INTERVAL_MS = 60_000;
 
+/** The cost of the fast path is linear in the bytes, so it reads the clock only after this many, not for each value. */
+const UNTIMED_BYTES_MAX = 64 * 1024;
+/** The cost of a check apart from the value's length, in bytes of value. */
+const VALUE_COST_BYTES = 32;
+
 type Counters = { -readonly [Name in keyof ValidationStatus]: ValidationStatus[Name] };
 
 const UNUSED: ValidationStatus = {
@@ -39,6 +44,7 @@ export class SchemaValidation implements Validation {
   readonly #counters = new Map<string, Counters>();
   #checker: ValueChecker | undefined;
   #loading: Promise<void> | undefined;
+  #untimedBytes = 0;
   #warnedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(hub: Hub) {
@@ -60,7 +66,12 @@ export class SchemaValidation implements Validation {
   ): ValueVerdict | Promise<void> {
     const checker = this.#checker;
     if (checker === undefined) return this.#load();
-    // The fast path needs no time slice: its cost is linear in the bytes, like that of any other write.
+    this.#untimedBytes += VALUE_COST_BYTES + end - start;
+    if (this.#untimedBytes > UNTIMED_BYTES_MAX) {
+      const turn = this.#slices.wait(topic.topicId);
+      if (turn !== undefined) return turn;
+      this.#untimedBytes = 0;
+    }
     return (
       (value && checker.accept(topic, value, start, end, headers)) ??
       this.#slices.wait(topic.topicId) ??

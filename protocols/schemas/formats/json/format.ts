@@ -53,12 +53,13 @@ class JsonSchema implements ParsedSchema {
   }
 
   accepts(bytes: Uint8Array, start: number, end: number): boolean {
-    this.#rule ??= compileRules(this.#root);
-    return scan(this.#rule, bytes, start, end);
+    return this.#rule !== undefined && scan(this.#rule, bytes, start, end);
   }
 
   validate(payload: Uint8Array, _messageIndexes?: readonly number[], trial?: Trial): Violation | undefined {
     let value = trial?.value as Json | undefined;
+    // Compiling can be slow, so it is not done in `accepts`, nor for the older versions that a trial goes on to.
+    if (value === undefined) this.#rule ??= compileRules(this.#root);
     try {
       if (value === undefined) value = parsePayload(textOf(payload));
     } catch (failure) {

@@ -10,7 +10,7 @@ import { Token } from './token-set.ts';
 
 /**
  * Up to this size the validator's budget has over 60 steps per byte, and the subset takes at most 25, so the validator
- * would accept too. It also keeps a scan short enough to run outside a time slice.
+ * would accept too. It also keeps a scan much shorter than a time slice.
  */
 const SCANNED_BYTES_MAX = 64 * 1024;
 /** Below `DEPTH_MAX`. */

@@ -3,7 +3,12 @@ import { loadFormat } from '../../../../protocols/schemas/formats/schema-format.
 import { type Choose, chooser } from './choices.ts';
 
 const json = await loadFormat('JSON');
-const parse = (schema: unknown) => json.parse(JSON.stringify(schema));
+function parse(source: unknown) {
+  const schema = json.parse(JSON.stringify(source));
+  // The first validation enables the fast path.
+  schema.validate(Buffer.from('0'));
+  return schema;
+}
 const accepts = (schema: unknown, payload: string | Buffer): boolean | undefined =>
   parse(schema).accepts?.(Buffer.from(payload), 0, Buffer.byteLength(payload));
 
@@ -23,6 +28,14 @@ describe('the JSON fast path', () => {
     ' {\n\t"s" : 1 , "other" : [ null , { } , false ] , "id" : "é€😀" }\r\n',
     '{"id":"","t":21.299999237060547}',
   ])('accepts %j', (text) => expect(accepts(reading, text)).toBe(true));
+
+  it('leaves compiling its tables to the first validation, which runs in a time slice', () => {
+    const schema = json.parse('true');
+    const value = Buffer.from('1');
+    expect(schema.accepts?.(value, 0, 1)).toBe(false);
+    schema.validate(value);
+    expect(schema.accepts?.(value, 0, 1)).toBe(true);
+  });
 
   it('accepts a value that does not reach an unsupported keyword', () => {
     const schema = { properties: { a: { pattern: 'x' } } };

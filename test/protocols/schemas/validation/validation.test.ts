@@ -470,6 +470,30 @@ describe('an open hub', async () => {
     expect(stalls).toBe(0);
   });
 
+  it('serves other clients between large values that need no parsing', async () => {
+    await create('large');
+    const id = await register('large', { type: 'string' });
+    const embedded = createClient(hub, running.broker.messaging!);
+    const value = JSON.stringify('x'.repeat(64 * 1024 - 2));
+    await embedded.produce('large', { value });
+    const reader = hub.schemas.reader(id)!;
+    const { accepts } = reader;
+    let turn = 0;
+    const turns: number[] = [];
+    vi.spyOn(reader, 'accepts').mockImplementation((...call) => {
+      turns.push(turn);
+      clock.skip(20);
+      return accepts!.apply(reader, call);
+    });
+    let ticker = setImmediate(function tick() {
+      turn++;
+      ticker = setImmediate(tick);
+    });
+    onTestFinished(() => clearImmediate(ticker));
+    await Promise.all([1, 2, 3, 4].map(() => embedded.produce('large', { value })));
+    expect([turns.length, new Set(turns).size]).toEqual([4, 4]);
+  });
+
   it('keeps no message twice, and none in a validated topic', async () => {
     await prepare('again');
     await errorOf('again', record(BAD, [['polylog.reject.reason', Buffer.from('earlier')]]));
