@@ -59,6 +59,9 @@ const VERIFICATION_TIMEOUT_MS = 60_000;
 /** Approximate memory per inbound QoS 2 publish that awaits PUBREL. */
 const RECEIVED_ID_BYTES = 96;
 
+/** The error code of `ws`, which has already closed the connection with status 1009, so no DISCONNECT can follow. */
+const WEBSOCKET_MESSAGE_TOO_LARGE = 'WS_ERR_UNSUPPORTED_MESSAGE_LENGTH';
+
 const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
 const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
 const HUB_SHUTDOWN: Cause = { reason: 'hub-shutdown' };
@@ -146,9 +149,7 @@ export class Connection implements Client, AuthChannel {
       this.onDrain();
     });
     if (options.isWebSocket) socket.on('partial', () => this.#countInput(false));
-    socket.on('error', (error) =>
-      context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error }),
-    );
+    socket.on('error', (error) => this.#onSocketError(error));
     socket.on('close', () => this.#onSocketClosed());
   }
 
@@ -576,6 +577,14 @@ export class Connection implements Client, AuthChannel {
     this.context.subscriptionLimits.noteChanged(session);
     this.publishes?.close();
     this.#quota?.close();
+  }
+
+  #onSocketError(error: NodeJS.ErrnoException): void {
+    this.context.hub.log.debug('mqtt-socket-error', { ...this.#logFields(), error });
+    if (error.code !== WEBSOCKET_MESSAGE_TOO_LARGE) return;
+    this.context.counters.packetsTooLarge++;
+    const message = 'WebSocket message exceeds mqtt.max_packet_size';
+    this.fail(new MqttError('too-large', REASON.PACKET_TOO_LARGE, message));
   }
 
   #onSocketClosed(): void {

@@ -218,6 +218,7 @@ describe('WebSocket', () => {
     await late.expect(new RegExp(`^${CONNACK}`));
     late.socket.send(Buffer.alloc(200_001));
     expect(await late.ended).toBe(1009);
+    await eventually(() => serving.frontEnd.counters.packetsTooLarge === 1);
     await serving.expectAlive();
   });
 
