@@ -2,7 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
-import type { CliIo } from '../terminal/cli-io.ts';
+import { CommandError } from '../command-error.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 
 const POLL_MIN_MS = 20;
@@ -34,6 +35,11 @@ export async function waitWithProgress(
       progress.update(() => remaining);
       await sleep(delayMs);
     }
+  } catch (error) {
+    if (!(error instanceof CommandError) || error.exitCode !== EXIT.unreachable) throw error;
+    const hint =
+      'The change was accepted and does not depend on this command. Check its progress when the hub is back.';
+    throw new CommandError(`${error.message}\n${hint}`, error.exitCode);
   } finally {
     progress.end();
   }

@@ -91,6 +91,8 @@ function parsePayload(text: string): Json {
   try {
     return JSON.parse(text);
   } catch {
-    return failPayload('is not valid JSON');
+    return failPayload(
+      text.startsWith('\ufeff') ? 'is not valid JSON: remove its byte order mark' : 'is not valid JSON',
+    );
   }
 }

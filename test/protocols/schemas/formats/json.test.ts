@@ -81,6 +81,10 @@ describe('a JSON Schema', () => {
       expect(parse(true).validate(Buffer.from(text, 'latin1'))).toBeDefined();
   });
 
+  it('names a byte order mark as the cause', () => {
+    expect(parse(true).validate(Buffer.from('\ufeff{}'))?.message).toContain('byte order mark');
+  });
+
   it('keeps large integers exact, and compares equal regardless of whitespace', () => {
     const text = '{"b":[-9223372036854775807,1.5,"\\"12345678901234567890"],"a":{}}';
     expect(parse(true).decode(Buffer.from(text))).toEqual({
