@@ -167,7 +167,10 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     notes: 'More than `mqtt.receive_maximum` QoS 2 publishes await PUBREL',
   },
   TOPIC_ALIAS_INVALID: { sentIn: 'DISCONNECT', notes: '0, or above `mqtt.topic_alias_maximum`' },
-  PACKET_TOO_LARGE: { sentIn: 'DISCONNECT', notes: 'Above `mqtt.max_packet_size`' },
+  PACKET_TOO_LARGE: {
+    sentIn: 'DISCONNECT',
+    notes: 'Above `mqtt.max_packet_size`. A larger WebSocket message gets close status 1009 instead',
+  },
   QUOTA_EXCEEDED: {
     sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK',
     notes:
