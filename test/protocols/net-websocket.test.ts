@@ -1,6 +1,7 @@
 // The WebSocket stream of a listener, on the main thread and on an I/O thread.
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { connect } from 'node:net';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { WebSocket } from 'ws';
 import { Listener } from '../../protocols/net/listener.ts';
@@ -43,10 +44,13 @@ describe.each([0, 1])('a WebSocket stream with %i I/O threads', (threadCount) =>
   beforeAll(() => listener.bind());
   afterAll(() => listener.drain(0));
 
-  async function open() {
-    const accepted = new Promise<ClientSocket>((resolve) => {
+  const nextStream = () =>
+    new Promise<ClientSocket>((resolve) => {
       onStream = resolve;
     });
+
+  async function open() {
+    const accepted = nextStream();
     const client = new WebSocket(`ws://${HOST}:${listener.view.port}`, 'test');
     onTestFinished(() => client.terminate());
     const [[response]] = await Promise.all([once(client, 'upgrade'), once(client, 'open')]);
@@ -86,6 +90,31 @@ describe.each([0, 1])('a WebSocket stream with %i I/O threads', (threadCount) =>
     await Promise.all([written, once(client, 'message')]);
     expect(stream.bytesWritten).toBe(clientSocket.bytesRead);
   });
+
+  // Node 26 passes another stream than the socket for such a request. Earlier versions ignore the header.
+  it.each(['Content-Length: 100', 'Transfer-Encoding: chunked'])(
+    'answers an upgrade request with "%s", and survives a reset behind it',
+    async (header) => {
+      const accepted = nextStream();
+      const client = connect(listener.view.port, HOST);
+      const lines = [
+        'GET / HTTP/1.1',
+        `Host: ${HOST}`,
+        'Connection: Upgrade',
+        'Upgrade: websocket',
+        'Sec-WebSocket-Version: 13',
+        `Sec-WebSocket-Key: ${randomBytes(16).toString('base64')}`,
+        'Sec-WebSocket-Protocol: test',
+        header,
+      ];
+      client.write(`${lines.join('\r\n')}\r\n\r\n`);
+      const response = `${await once(client, 'data')}`;
+      expect(response).toMatch(/^HTTP\/1.1 (101|400) /);
+      if (response.includes(' 101 ')) await accepted;
+      client.resetAndDestroy();
+      await open();
+    },
+  );
 
   it('closes on a ping from a client that does not read', async () => {
     const { client, stream } = await open();

@@ -60,7 +60,14 @@ function createHttpServer(): Server {
   return server;
 }
 
-function onUpgradeRequest(request: IncomingMessage, socket: Socket, head: Buffer): void {
+function onUpgradeRequest(request: IncomingMessage, stream: Duplex, head: Buffer): void {
+  const { socket } = request;
+  // Since Node 26, a request with an unread body comes with a wrapper, which repeats the socket's errors.
+  if (stream !== socket) {
+    stream.on('error', () => undefined);
+    reject(socket, HAS_BODY);
+    return;
+  }
   const { settings, handler } = handshakes.get(socket)!;
   const rejection = checkUpgrade(request, settings);
   if (rejection !== undefined) {
@@ -96,6 +103,8 @@ const HEADERS_TOO_LARGE: UpgradeRejection = {
   status: '431 Request Header Fields Too Large',
   reason: `the request headers exceed ${HEADER_BYTES_MAX} bytes; clear the host's cookies or remove them at the proxy`,
 };
+
+const HAS_BODY: UpgradeRejection = { status: '400 Bad Request', reason: 'the upgrade request has a body' };
 
 function checkUpgrade(request: IncomingMessage, settings: WebSocketSettings): UpgradeRejection | undefined {
   const offeredProtocols = (request.headers['sec-websocket-protocol'] ?? '')
