@@ -14,6 +14,7 @@ import { invalidatesConnections } from './security-change.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
 import { TlsReloader } from './tls-reloader.ts';
+import { AcceptedWebSocket } from './websocket/accepted-stream.ts';
 import type { WebSocketSettings } from './websocket/upgrade.ts';
 
 const HANDSHAKE_TIMEOUT_MS = 10_000;
@@ -88,6 +89,7 @@ export class Listener {
   #closedSocketBytes = 0;
   #reportedBytesSent = 0;
   #stopped: Promise<unknown> | undefined;
+  #onLastClosed: (() => void) | undefined;
 
   constructor(options: ListenerOptions, handler: ListenerHandler) {
     this.name = options.name;
@@ -194,7 +196,10 @@ export class Listener {
   async stop(): Promise<void> {
     this.#stopped ??= Promise.all([
       ...this.#boundPorts.map((bound) => bound.close()),
-      ...[...this.#sockets.keys()].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
+      this.#sockets.size > 0 &&
+        new Promise<void>((resolve) => {
+          this.#onLastClosed = resolve;
+        }),
     ]);
     this.#rateLimiter.close();
     this.#tls.stop();
@@ -223,6 +228,15 @@ export class Listener {
     return timer;
   }
 
+  /** A WebSocket stream outlives its socket until the protocol has read its input, and counts in the limits meanwhile. */
+  #onceClosed(tcp: ClientSocket, onClosed: () => void): void {
+    tcp.once('close', () => {
+      const stream = this.#sockets.get(tcp);
+      if (stream instanceof AcceptedWebSocket && !stream.destroyed) stream.once('close', onClosed);
+      else onClosed();
+    });
+  }
+
   #accept(socket: ClientSocket): void {
     this.#handler.onAccepted?.();
     socket.on('error', ignoreError);
@@ -235,11 +249,12 @@ export class Listener {
     const slot = this.#slots.open(socket);
     this.#sockets.set(socket, socket);
     this.#pendingSockets.add(socket);
-    socket.on('close', () => {
+    this.#onceClosed(socket, () => {
       this.#sockets.delete(socket);
       slot.release();
       this.#pendingSockets.delete(socket);
       this.#closedSocketBytes += socket.bytesWritten;
+      if (this.#sockets.size === 0) this.#onLastClosed?.();
     });
     if (this.#trustedProxies === undefined) this.#admit(socket, address, slot);
     else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address, slot);
@@ -263,7 +278,7 @@ export class Listener {
       this.#drop(socket, 'address-limit', remoteAddress);
       return;
     }
-    socket.on('close', () => addresses?.remove(remoteAddress));
+    this.#onceClosed(socket, () => addresses?.remove(remoteAddress));
     const proceed = (exceededLimit?: ExceededLimit) => {
       const peer = { remoteAddress, exceededLimit, slot };
       if (this.#security.tls === undefined) this.#upgradeIfWebSocket(socket, socket, peer);

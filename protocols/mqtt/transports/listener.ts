@@ -132,7 +132,7 @@ export class MqttListener {
     socket.prependListener('partial', () => {
       if (connection.isAwaitingConnect && socket.partialBytes! > bytesMax) socket.destroy();
     });
-    // A WebSocket has no half-close. Its TCP socket is gone, so a pending login would escape the connection limits.
+    // A WebSocket has no half-close. Its TCP socket is gone, so a pending login is abandoned.
     socket.prependListener('end', () => {
       if (connection.isAwaitingConnect) socket.destroy();
     });

@@ -253,6 +253,20 @@ describe('WebSocket', () => {
     for (const payload of payloads) expect(`${(await watcher.expect('publish')).payload}`).toBe(payload);
   });
 
+  it('counts a closed connection towards the limit until its publishes are handled', async () => {
+    const serving = await serve({ publishRateMax: 2 });
+    const port = await listen(serving, { protocol: 'mqtt-ws', connectionsMax: 1 });
+    const frames = await connected(port);
+    const publish = mqttPacket.generate(publishPacket('a', { payload: 'x', qos: 0 }));
+    frames.socket.send(Buffer.concat(Array(6).fill(publish)));
+    frames.socket.close();
+    await frames.ended;
+    await serving.expectAlive();
+    expect(serving.frontEnd.listeners()[1]?.connections).toBe(1);
+    expect(await new Frames(port).ended).toBe(1006);
+    await serving.frontEnd.closeListener('second');
+  });
+
   it('disconnects a client that sends a malformed packet', async () => {
     const port = await listen(await serve(), { protocol: 'mqtt-ws' });
     const frames = new Frames(port);
