@@ -4,6 +4,9 @@ import { isUtf8 } from 'node:buffer';
 import { DEPTH_MAX } from './limits.ts';
 import { asBuffer, failPayload } from './payload-error.ts';
 
+const NO_BYTES = Buffer.alloc(0);
+const SHORT_TEXT_BYTES = 64;
+
 export class PayloadCursor {
   readonly bytes: Buffer;
   /** False while validating, when values are checked but not built. */
@@ -87,13 +90,20 @@ export class PayloadCursor {
     return this.bytes.readDoubleLE(this.take(8));
   }
 
+  /** Empty while validating. */
   slice(length: number): Buffer {
-    return this.bytes.subarray(this.take(length), this.at);
+    const start = this.take(length);
+    return this.isDecoding ? this.bytes.subarray(start, this.at) : NO_BYTES;
   }
 
   /** Decoding replaces malformed UTF-8; validation refuses it. */
   text(length: number): string {
     if (this.isDecoding) return this.bytes.toString('utf8', this.take(length), this.at);
-    return isUtf8(this.slice(length)) ? '' : failPayload('is not valid UTF-8');
+    let at = this.take(length);
+    // For short ASCII text, a loop is several times faster than making a view.
+    if (length <= SHORT_TEXT_BYTES) while (at < this.at && (this.bytes[at] ?? 0) < 0x80) at++;
+    return at === this.at || isUtf8(this.bytes.subarray(at, this.at))
+      ? ''
+      : failPayload('is not valid UTF-8');
   }
 }

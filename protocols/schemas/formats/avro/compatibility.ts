@@ -66,8 +66,10 @@ class Resolver {
     if (reader.kind === 'fixed' && writer.kind === 'fixed' && reader.size !== writer.size)
       return problem(path, `the reader's size is ${reader.size}, but the writer's is ${writer.size}`);
     if (reader.kind === 'enum' && writer.kind === 'enum' && !reader.hasDefault) {
-      this.#budget.spend(writer.symbols.length);
-      const missing = writer.symbols.filter((symbol) => !reader.symbolSet.has(symbol));
+      const missing = writer.symbols.filter((symbol) => {
+        this.#budget.spend(2 + (symbol.length >> 4));
+        return !reader.symbolSet.has(symbol);
+      });
       if (missing.length > 0)
         return problem(path, `the reader's enum has no default and lacks ${clip(missing.join(', '))}`);
     }
@@ -75,8 +77,9 @@ class Resolver {
   }
 
   #fields(reader: RecordType, writer: RecordType, path: string): string[] | undefined {
+    this.#budget.spend(50);
     const problems = [...reader.fields.values()].flatMap((field) => {
-      this.#budget.spend(10 + field.aliases.length);
+      this.#budget.spend(25 + 4 * field.aliases.length);
       const at = clip(path === '' ? field.name : `${path}.${field.name}`);
       const [written, second] = new Set(
         [field.name, ...field.aliases].flatMap((name) => writer.fields.get(name) ?? []),

@@ -7,6 +7,7 @@ import { type Budget, boundedCheck, clip, quote } from '../limits.ts';
 import { isMultiple, type Node, type TypeName } from './node.ts';
 import {
   allowsKind,
+  areSame,
   type Facts,
   flatten,
   highest,
@@ -18,6 +19,8 @@ import {
 } from './value-sets.ts';
 
 const STEPS_MAX = 300_000;
+/** Steps for comparing the keywords of one subschema, and again for those of objects. */
+const NODE_STEPS = 6;
 
 export function jsonIncompatibilities(reader: Node, writer: Node): string[] {
   return boundedCheck(STEPS_MAX, (budget) => {
@@ -78,6 +81,7 @@ class Prover {
     const values = listedValues(facts, this.#budget) ?? [];
     const kinds = possibleKinds(facts, this.#budget);
     let cases: Node[] = [];
+    this.#budget.spend(values.length);
     if (values.length > 1) cases = values.map((entry) => ({ values: new Map([entry]) }));
     // The type `number` includes `integer`, so those two cannot be separated.
     else if (kinds.filter((kind) => kind !== 'integer' || !kinds.includes('number')).length > 1)
@@ -88,6 +92,7 @@ class Prover {
 
   #keywords(reader: Node, facts: Facts, path: string): Verdict {
     const budget = this.#budget;
+    budget.spend(NODE_STEPS);
     if (facts.some((fact) => isSame(reader, fact, budget))) return undefined;
     const kinds = possibleKinds(facts, budget);
     if (kinds.length === 0) return undefined;
@@ -126,7 +131,7 @@ class Prover {
     const branches = reader[keyword];
     if (branches === undefined) return undefined;
     const isUnchanged = ({ [keyword]: old }: Node): boolean =>
-      old?.length === branches.length && isSame({ [keyword]: branches }, { [keyword]: old }, this.#budget);
+      old !== undefined && areSame(branches, old, this.#budget);
     if (facts.some(isUnchanged)) return undefined;
     // A long list of constants is common, so those are ruled out by key first.
     const [only, another] = listedValues(facts, this.#budget) ?? [];
@@ -179,9 +184,10 @@ class Prover {
         : isSame(contains, fact.contains, this.#budget));
     if (contains && !facts.some(impliesContains)) return stricter(path, 'contains');
     const prefix = Math.max(...[reader, ...facts].map((node) => node.prefixItems?.length ?? 0));
+    this.#budget.spend(prefix >> 2);
     const indexes = Array.from({ length: Math.min(prefix + 1, longest) }, (_, index) => index);
     return firstOf(indexes, (index) => {
-      this.#budget.spend(facts.length);
+      this.#budget.spend(2 + facts.length);
       const itemOf = (node: Node): Node | undefined => node.prefixItems?.[index] ?? node.items;
       return this.member(itemOf(reader), facts.map(itemOf), `${path}[${index < prefix ? index : ''}]`);
     });
@@ -192,7 +198,7 @@ class Prover {
     const at = (name: string): string => (path === '' ? name : `${path}.${name}`);
     const required = new Set(facts.flatMap((fact) => [...(fact.required ?? [])]));
     const declared = new Set([reader, ...facts].flatMap((node) => [...(node.properties?.keys() ?? [])]));
-    budget.spend((required.size + declared.size + (reader.required?.size ?? 0)) >> 1);
+    budget.spend(NODE_STEPS + required.size + declared.size + (reader.required?.size ?? 0));
     for (const name of reader.required ?? [])
       if (!required.has(name))
         return { path: at(name), reason: 'the reader requires it, but the writer does not' };
@@ -223,6 +229,7 @@ class Prover {
       }) ??
       this.#undeclaredProperties(reader, facts, at('*')) ??
       firstOf(reader.dependentSchemas ?? [], ([name, node]) => {
+        budget.spend(NODE_STEPS);
         const implied = facts.map((fact) => fact.dependentSchemas?.get(name));
         const present: Node = { type: ['object'], required: new Set([name]) };
         return this.#includes(node, this.#with(facts, present, ...implied), path);
@@ -238,7 +245,7 @@ class Prover {
       let problem: Verdict;
       for (const fact of facts.length > 0 ? facts : [{}]) {
         const patterns = [...(fact.patternProperties ?? [])];
-        this.#budget.spend(1 + patterns.length);
+        this.#budget.spend(2 + patterns.length);
         const same = patterns.find(([pattern]) => pattern.source === source);
         const others = patterns.filter(
           ([pattern]) => source !== undefined || !ownSources.has(pattern.source),

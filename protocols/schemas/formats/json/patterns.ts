@@ -9,6 +9,14 @@ const PATTERNS_MAX = 200;
 const SIZE_MAX = 20_000;
 /** A class such as `\p{L}` has hundreds of ranges. */
 const UNICODE_CLASS_SIZE = 100;
+/** Steps for starting a match. */
+const MATCH_STEPS = 80;
+const CHARACTER_STEPS_MIN = 6;
+/** Steps for one instruction and one character. */
+const INSTRUCTION_STEPS = 1.25;
+/** The same in a pattern with a class of many ranges, which needs a binary search. */
+const WIDE_INSTRUCTION_STEPS = 4;
+const LONG_CLASS = /\[(?:\\.|[^\]\\]){100}/s;
 /** RE2 folds the case of a range one character at a time. */
 const IGNORES_CASE = /\(\?[a-zA-Z]*i/;
 const WIDE_RANGE = /-(\\x\{|\\u|\\?[^ -~])/;
@@ -48,11 +56,14 @@ export class Patterns {
         `is not valid in RE2, which has no lookaround or backreferences: ${(error as Error).message}`,
       );
     }
-    const size = regex.programSize();
+    const isWide = /\\p/i.test(source) || LONG_CLASS.test(translated);
+    // Every program has two instructions, `fail` and `match`, that do no work for a character.
+    const steps = (regex.programSize() - 2) * (isWide ? WIDE_INSTRUCTION_STEPS : INSTRUCTION_STEPS);
+    const stepsPerCharacter = Math.max(CHARACTER_STEPS_MIN, Math.ceil(steps));
     const pattern: Pattern = {
       source,
       test(text, budget) {
-        budget.spend(50 + text.length * size);
+        budget.spend(MATCH_STEPS + text.length * stepsPerCharacter);
         // Unlike regex.test, this builds no DFA, which would keep up to 8 MB for each pattern.
         return regex.matcher(text).find();
       },

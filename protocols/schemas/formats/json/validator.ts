@@ -14,6 +14,8 @@ import { isMultiple, type Node, TYPE_BITS, TYPES, type TypeName, typeBitsOf, val
 
 /** Steps for applying one subschema or visiting one property. */
 const NODE_STEPS = 10;
+/** V8 sorts the names of a wide object each time they are listed, so they are listed once. */
+const WIDE_OBJECT_NAMES = 100;
 const stepsFor = (bytes: number): number => Math.min(100_000 + 2_000 * bytes, 4_000_000 + 8 * bytes);
 
 export type Validator = (value: Json, bytes: number, trial?: Trial) => Violation | undefined;
@@ -88,6 +90,7 @@ export function compileValidator(root: Node): Validator {
 class Compiler {
   readonly #budget: Budget;
   readonly #compiled = new Map<Node, Check>();
+  readonly #wideNames = new WeakMap<JsonObject, string[]>();
 
   constructor(budget: Budget) {
     this.#budget = budget;
@@ -136,13 +139,29 @@ class Compiler {
   }
 
   #keyOf(value: Json): string {
-    const key = valueKey(value);
-    this.#budget.spend(2 * NODE_STEPS + (typeof value === 'object' ? 8 : 1) * key.length);
-    return key;
+    this.#budget.spend(2 * NODE_STEPS);
+    this.#chargeKey(value);
+    return valueKey(value);
+  }
+
+  /** Charges for a key before it is built, because one key can cost more than the whole budget. */
+  #chargeKey(value: Json): void {
+    if (typeof value !== 'object' || value === null) {
+      this.#budget.spend(3 * NODE_STEPS + (typeof value === 'string' ? value.length : 0));
+      return;
+    }
+    this.#budget.spend(6 * NODE_STEPS);
+    if (Array.isArray(value)) for (const item of value) this.#chargeKey(item);
+    else
+      for (const name of this.#namesOf(value)) {
+        this.#budget.spend(name.length);
+        this.#chargeKey(value[name] ?? null);
+      }
   }
 
   #namesOf(object: JsonObject): string[] {
-    const names = Object.keys(object);
+    const names = this.#wideNames.get(object) ?? Object.keys(object);
+    if (names.length > WIDE_OBJECT_NAMES) this.#wideNames.set(object, names);
     this.#budget.spend(4 * NODE_STEPS * names.length);
     return names;
   }
@@ -152,7 +171,12 @@ class Compiler {
     const choices = new Set(values.values());
     const hasComposite = [...choices].some((value) => typeof value === 'object' && value !== null);
     const message = `must be ${values.size === 1 ? '' : 'one of '}${clip([...values.keys()].join(', '))}`;
-    return [rule((value) => choices.has(value) || (hasComposite && values.has(this.#keyOf(value))), message)];
+    const isListed = (value: Json): boolean => {
+      if (typeof value === 'object' && value !== null) return hasComposite && values.has(this.#keyOf(value));
+      if (typeof value === 'string') this.#budget.spend(value.length >> 2);
+      return choices.has(value);
+    };
+    return [rule(isListed, message)];
   }
 
   #strings({ minLength, maxLength, pattern }: Node): Check<string>[] {
@@ -191,9 +215,13 @@ class Compiler {
         sizeRules(minContains, maxContains, 'items that match "contains"', (count: number) => count),
       );
       checks.push((array, seen) => {
-        const matching = [...array.keys()].filter((index) => !contains(array[index] ?? null, undefined));
-        for (const index of matching) this.#mark(seen, index);
-        return limits(matching.length, undefined);
+        let matches = 0;
+        for (let index = 0; index < array.length; index++) {
+          if (contains(array[index] ?? null, undefined)) continue;
+          matches++;
+          this.#mark(seen, index);
+        }
+        return limits(matches, undefined);
       });
     }
     const isUnique = (array: Json[]): boolean =>
@@ -208,8 +236,10 @@ class Compiler {
     const requires =
       (names: readonly string[]): Check<JsonObject> =>
       (object) => {
-        this.#budget.spend(4 * names.length);
-        for (const name of names) if (!Object.hasOwn(object, name)) return at(name, failure('is required'));
+        for (const name of names) {
+          this.#budget.spend(NODE_STEPS);
+          if (!Object.hasOwn(object, name)) return at(name, failure('is required'));
+        }
         return undefined;
       };
     const when =
@@ -298,7 +328,7 @@ class Compiler {
 
   #mark(seen: Seen, key: string | number): void {
     if (seen === undefined) return;
-    this.#budget.spend(NODE_STEPS);
+    this.#budget.spend(3 * NODE_STEPS);
     seen.add(key);
   }
 

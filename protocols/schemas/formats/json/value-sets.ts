@@ -13,8 +13,13 @@ const KINDS: readonly TypeName[] = ['null', 'boolean', 'integer', 'number', 'str
 const CONTRADICTION_DEPTH = 3;
 
 export function flatten(nodes: readonly (Node | undefined)[], budget: Budget): Facts {
-  const facts = new Set(nodes.filter((node) => node !== undefined));
-  for (const node of facts) for (const member of node.allOf ?? []) facts.add(member);
+  const facts = new Set<Node>();
+  for (const node of nodes) if (node !== undefined) facts.add(node);
+  for (const { allOf } of facts) {
+    if (allOf === undefined) continue;
+    budget.spend(allOf.length >> 3);
+    for (const member of allOf) facts.add(member);
+  }
   budget.spend(1 + facts.size);
   return [...facts];
 }
@@ -31,17 +36,20 @@ function kindOf(value: Json): TypeName {
 
 /** The possible values with their keys, if the facts list them. */
 export function listedValues(facts: Facts, budget: Budget): [string, Json][] | undefined {
-  const lists = facts.flatMap(({ values }) => values ?? []).sort((a, b) => a.size - b.size);
-  if (lists[0] === undefined) return undefined;
-  budget.spend((lists[0].size * facts.length) >> 2);
-  return [...lists[0]].filter(([key, value]) =>
+  let shortest: Node['values'];
+  for (const { values } of facts) if (values && values.size < (shortest?.size ?? Infinity)) shortest = values;
+  if (shortest === undefined) return undefined;
+  let length = 0;
+  for (const key of shortest.keys()) length += key.length;
+  budget.spend(shortest.size * (1 + facts.length) + ((length * facts.length) >> 8));
+  return [...shortest].filter(([key, value]) =>
     facts.every((fact) => allowsKind(fact, kindOf(value)) && (fact.values?.has(key) ?? true)),
   );
 }
 
 export function possibleKinds(facts: Facts, budget: Budget, depth = CONTRADICTION_DEPTH): TypeName[] {
   // Long lists of facts arise only from nested alternatives, where each step does more work.
-  budget.spend(facts.length * (1 + (facts.length >> 2)));
+  budget.spend(1 + facts.length * (1 + (facts.length >> 2)));
   const values = listedValues(facts, budget);
   const kinds = values ? [...new Set(values.map(([, value]) => kindOf(value)))] : KINDS;
   return kinds.filter((kind) => {
@@ -70,18 +78,25 @@ export const lowest = (facts: Facts, keyword: Limit): number =>
 /** The subschemas that apply to a property. */
 export function propertyFacts(facts: Facts, name: string, budget: Budget): Facts {
   budget.spend(facts.length);
-  const nodes = facts.flatMap(({ properties, patternProperties = [], additionalProperties }) => {
-    const matched = [...patternProperties].filter(([pattern]) => pattern.test(name, budget));
-    const declared = matched.map(([, node]) => node).concat(properties?.get(name) ?? []);
-    return declared.length > 0 ? declared : [additionalProperties];
-  });
+  const nodes: (Node | undefined)[] = [];
+  for (const { properties, patternProperties = [], additionalProperties } of facts) {
+    const before = nodes.length;
+    for (const [pattern, node] of patternProperties) if (pattern.test(name, budget)) nodes.push(node);
+    nodes.push(properties?.get(name) ?? (nodes.length > before ? undefined : additionalProperties));
+  }
   return flatten(nodes, budget);
 }
 
 /** Whether two subschemas have the same keywords at every level. */
-export function isSame(first: Node, second: Node, budget: Budget): boolean {
+export const isSame = (first: Node, second: Node, budget: Budget): boolean =>
+  areSame([first], [second], budget);
+
+/** Whether two lists have the same subschemas in the same order. */
+export function areSame(first: readonly Node[], second: readonly Node[], budget: Budget): boolean {
+  if (first.length !== second.length) return false;
+  budget.spend(first.length >> 4);
   const seen = new Map<Node, Set<Node>>();
-  const pending: [Node | undefined, Node | undefined][] = [[first, second]];
+  const pending: [Node | undefined, Node | undefined][] = first.map((node, index) => [node, second[index]]);
   for (const [a, b] of pending) {
     if (a === b) continue;
     if (a === undefined || b === undefined) return false;
@@ -89,8 +104,9 @@ export function isSame(first: Node, second: Node, budget: Budget): boolean {
     if (partners.has(b)) continue;
     seen.set(a, partners.add(b));
     const [left, right] = [outline(a), outline(b)];
-    budget.spend(1 + (left.children.length >> 2) + (left.text.length >> 12));
+    budget.spend(1 + (left.text.length >> 12));
     if (left.text !== right.text) return false;
+    budget.spend(left.children.length >> 2);
     for (const [index, child] of left.children.entries()) pending.push([child, right.children[index]]);
   }
   return true;

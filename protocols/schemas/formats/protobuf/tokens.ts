@@ -118,14 +118,16 @@ export function integerOf(token: string): bigint | undefined {
 /** The bytes of adjacent string literals, each with its quotes. */
 export function bytesOf(literals: readonly string[]): Buffer {
   const pieces = /\\(?:([0-7]{1,3})|[xX]([\da-fA-F]{1,2})|(?:u|U00(?=0|10)(..))([\da-fA-F]{4})|(.))|[^\\]+/gs;
-  const parts = literals.flatMap((literal) =>
-    [...literal.slice(1, -1).matchAll(pieces)].map(([plain, octal, hex, plane = '', unit, letter]) => {
-      if (octal ?? hex) return Buffer.of(Number.parseInt(octal ?? hex ?? '', octal ? 8 : 16));
-      if (unit) return Buffer.from(String.fromCodePoint(Number.parseInt(plane + unit, 16)));
-      return letter ? Buffer.of(ESCAPES[letter] ?? letter.charCodeAt(0)) : Buffer.from(plain);
-    }),
-  );
-  return Buffer.concat(parts);
+  // No escape is shorter than its bytes.
+  const bytes = Buffer.alloc(literals.reduce((sum, literal) => sum + Buffer.byteLength(literal), 0));
+  let end = 0;
+  for (const literal of literals)
+    for (const [plain, octal, hex, plane = '', unit, letter] of literal.slice(1, -1).matchAll(pieces)) {
+      if (octal ?? hex) bytes[end++] = Number.parseInt(octal ?? hex ?? '', octal ? 8 : 16);
+      else if (letter) bytes[end++] = ESCAPES[letter] ?? letter.charCodeAt(0);
+      else end += bytes.write(unit ? String.fromCodePoint(Number.parseInt(plane + unit, 16)) : plain, end);
+    }
+  return bytes.subarray(0, end);
 }
 
 /** C escapes, without quotes, as descriptors store the default of a bytes field. */
