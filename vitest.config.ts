@@ -3,13 +3,14 @@ import { defineConfig } from 'vitest/config';
 import { CountReporter } from './test/count-reporter.ts';
 import { LongestFirst } from './test/longest-first.ts';
 
-/** The files of `npm run test:slow`: simulated clusters, crashes and fuzzing. They need only Node too. */
+/** The files of `npm run test:slow`: simulated clusters, crashes, fuzzing and exhaustive checks. They need only Node too. */
 const SLOW = [
   'test/{fuzz,simulation,src/cluster,protocols/mqtt/roaming}/**/*.test.ts',
   'test/crash/!(kill).test.ts',
   'test/end-to-end/{bridge-refusals,volume-pool}.test.ts',
   'test/protocols/kafka/fetch/threads.test.ts',
-  'test/src/cli/server/start.test.ts',
+  'test/release/data.test.ts',
+  'test/src/{admin/contract,admin/cluster/routes,cli/server/start,lifecycle/reloadable-keys}.test.ts',
   'test/storage/{compaction/crash,inspect/inspection}.test.ts',
 ];
 const part = process.env['POLYLOG_TESTS'];
