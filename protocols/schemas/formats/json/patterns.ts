@@ -2,6 +2,7 @@
 
 import { RE2JS } from 're2js';
 import { type Budget, invalidSchema, quote } from '../limits.ts';
+import { widthOf } from './pattern-width.ts';
 
 const LENGTH_MAX = 2_000;
 const PATTERNS_MAX = 200;
@@ -57,8 +58,7 @@ export class Patterns {
       );
     }
     const isWide = /\\p/i.test(source) || LONG_CLASS.test(translated);
-    // Every program has two instructions, `fail` and `match`, that do no work for a character.
-    const steps = (regex.programSize() - 2) * (isWide ? WIDE_INSTRUCTION_STEPS : INSTRUCTION_STEPS);
+    const steps = widthOf(regex) * (isWide ? WIDE_INSTRUCTION_STEPS : INSTRUCTION_STEPS);
     const stepsPerCharacter = Math.max(CHARACTER_STEPS_MIN, Math.ceil(steps));
     const pattern: Pattern = {
       source,

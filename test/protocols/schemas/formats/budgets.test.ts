@@ -54,6 +54,22 @@ describe('the budget of a value', () => {
     expect(parse(schema).validate(bytes)).toBeUndefined();
   });
 
+  it.each<[string, string, number]>([
+    ['^.{1,1000}$', 'a'.repeat(1_000), 100],
+    ['^[\\p{L} ]{1,128}$', 'Maria Fernanda López', 2_000],
+    ['^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$', '123e4567-e89b-12d3-a456-426614174000', 5_000],
+  ])('charges %s only for the repeats that can run at once', (pattern, text, count) => {
+    expect(parse({ items: { pattern } }).validate(bytesOf(list(count, () => text)))).toBeUndefined();
+  });
+
+  it.each(['.{1,500}$', '(?m)^.{1,500}$', '^.*.{1,500}$', '^.{0,500}.{1,500}$', '^(.?){500}$', '^x|.{500}'])(
+    'charges %s for all its repeats',
+    (pattern) => {
+      const values = bytesOf(list(100, () => 'a'.repeat(500)));
+      expect(parse({ items: { pattern } }).validate(values)?.message).toMatch(/too many steps/);
+    },
+  );
+
   it('fits a megabyte of Avro or Protobuf strings', () => {
     const items = Buffer.alloc(2 ** 20, '\x02a');
     // A block of 2 ** 19 items.
