@@ -4,7 +4,7 @@
 import type { Json } from '../exact-json.ts';
 import { Goals } from '../goals.ts';
 import { type Budget, boundedCheck, clip, quote } from '../limits.ts';
-import { isMultiple, type Node, type TypeName } from './node.ts';
+import { isMultiple, isReference, type Node, type TypeName } from './node.ts';
 import {
   allowsKind,
   areSame,
@@ -62,8 +62,11 @@ class Prover {
   /** Checks the root, a property or an item. Assuming a goal in progress is an induction over the value's depth. */
   member(reader: Node | undefined, writers: readonly (Node | undefined)[], path: string): Verdict {
     if (reader === undefined) return undefined;
-    const facts = flatten(writers, this.#budget);
-    return this.#goals.prove([reader, ...facts], () => this.#includes(reader, facts, path));
+    // Without the references themselves, all members that share a definition share its proof.
+    let target = reader;
+    for (; isReference(target); target = target.allOf[0]) this.#budget.spend(1);
+    const facts = flatten(writers, this.#budget).filter((fact) => !isReference(fact));
+    return this.#goals.prove([target, ...facts], () => this.#includes(target, facts, path));
   }
 
   #with(facts: Facts, ...more: (Node | undefined)[]): Facts {

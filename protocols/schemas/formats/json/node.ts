@@ -64,6 +64,10 @@ export const typeBitsOf = ({ type = TYPES }: Node): number =>
 
 export const valueKey = (value: Json): string => writeJson(value, true);
 
+/** Whether the node consists of one `$ref`, or of an `allOf` with one member. */
+export const isReference = (node: Node): node is Node & { allOf: [Node] } =>
+  node.allOf?.length === 1 && Object.keys(node).length === 1;
+
 /** The subschemas that apply to the same value as the node. */
 export function inPlaceChildren(node: Node): Node[] {
   const { allOf = [], anyOf = [], oneOf = [], dependentSchemas } = node;

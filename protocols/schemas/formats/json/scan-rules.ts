@@ -1,7 +1,7 @@
 // Compiles the common subset of JSON Schema into the tables that `scanner.ts` reads. A subschema outside the subset
 // becomes a rule that accepts nothing, so only the values that reach it are left to the validator.
 
-import { type Node, TYPE_BITS, typeBitsOf } from './node.ts';
+import { isReference, type Node, TYPE_BITS, typeBitsOf } from './node.ts';
 import { TokenSet } from './token-set.ts';
 
 const KEYWORDS: ReadonlySet<string> = new Set<keyof Node>([
@@ -94,8 +94,7 @@ export function compileRules(root: Node): Rule {
 /** Follows subschemas that consist of one `$ref`, or of an `allOf` with one member. */
 function resolve(start: Node): Node {
   let node = start;
-  for (let refs = 0; refs < REFS_MAX && node.allOf?.length === 1 && Object.keys(node).length === 1; refs++)
-    node = node.allOf[0]!;
+  for (let refs = 0; refs < REFS_MAX && isReference(node); refs++) node = node.allOf[0];
   return node;
 }
 

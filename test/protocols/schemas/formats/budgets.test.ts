@@ -97,11 +97,16 @@ describe('the budget of a comparison', () => {
     })),
   });
   const constants = (count: number) => ({ oneOf: list(count, (n) => ({ const: n })) });
+  const sharedEnum = (count: number) => ({
+    ...closed(500, { $ref: '#/$defs/country' }),
+    $defs: { country: { enum: list(count, (n) => `c${n}`) } },
+  });
 
   it.each<[string, object, object]>([
     ['9,000 changed properties', closed(9_000, { maxLength: 9 }), closed(9_000, { maxLength: 8 })],
     ['100 changed alternatives', tagged(11), tagged(10)],
     ['1,000 constants', constants(1_001), constants(1_000)],
+    ['500 properties that share a changed enum', sharedEnum(251), sharedEnum(250)],
   ])('fits %s', (_, reader, writer) => expect(parse(reader).incompatibilities(parse(writer))).toEqual([]));
 
   it('fits 1,000 changed Avro or Protobuf fields', () => {
