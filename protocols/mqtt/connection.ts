@@ -545,7 +545,7 @@ export class Connection implements Client, AuthChannel {
     if (this.#state === 'ending' || this.#state === 'closed') return;
     this.#state = 'ending';
     this.#endSession();
-    if (lastPacket !== undefined) {
+    if (lastPacket !== undefined && !this.#socket.destroyed) {
       this.context.counters.sent[lastPacket[0]! >> 4]!++;
       this.output.write(lastPacket);
     }

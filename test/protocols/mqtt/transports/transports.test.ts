@@ -214,11 +214,13 @@ describe('WebSocket', () => {
     expect(await early.ended).toBe(1006);
     const late = new Frames(port);
     await late.opened();
-    late.socket.send(CONNECT);
-    await late.expect(new RegExp(`^${CONNACK}`));
+    late.socket.send(mqttPacket.generate(connectPacket(5, { clientId: 'ws' })));
+    await late.expect(/^20..0000/);
     late.socket.send(Buffer.alloc(200_001));
     expect(await late.ended).toBe(1009);
     await eventually(() => serving.frontEnd.counters.packetsTooLarge === 1);
+    const DISCONNECT = 14;
+    expect(serving.frontEnd.counters.sent[DISCONNECT]).toBe(0);
     await serving.expectAlive();
   });
 
