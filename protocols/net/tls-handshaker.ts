@@ -8,6 +8,7 @@ import {
   type TlsOptions,
 } from 'node:tls';
 import { sliceLargeWrites } from './tls-writes.ts';
+import { TurnScheduler } from './turn-scheduler.ts';
 
 export interface PresentedCertificate {
   readonly certificate: DetailedPeerCertificate;
@@ -35,6 +36,7 @@ export class TlsHandshaker {
   /** Never listens. Node verifies client certificates only for sockets that a tls.Server has created. */
   readonly #server: Server;
   readonly #handshakes = new WeakMap<Socket, HandshakeHandler<Socket>>();
+  readonly #turns = new TurnScheduler({ monotonic: () => performance.now() });
 
   constructor(settings: TlsOptions) {
     this.#server = createServer(settings);
@@ -43,9 +45,17 @@ export class TlsHandshaker {
     this.#server.on('tlsClientError', (error, socket) => this.#onError(error, socket));
   }
 
+  /**
+   * Answering a ClientHello takes a millisecond or more, so a reconnecting fleet would stall the thread's other sockets
+   * for seconds. A socket is therefore passed to OpenSSL only when it has input, and within a time slice.
+   */
   accept(socket: Socket, handler: HandshakeHandler<Socket>): void {
     this.#handshakes.set(socket, handler);
-    this.#server.emit('connection', socket);
+    socket.once('readable', () =>
+      this.#turns.defer('handshakes', () => {
+        if (socket.readableLength > 0 && !socket.destroyed) this.#server.emit('connection', socket);
+      }),
+    );
   }
 
   #onSecure(socket: TLSSocket): void {

@@ -1,10 +1,10 @@
 // The latency of a connected client while 5,000 devices open TLS connections. The devices run in a child process, so
 // that their handshakes do not delay the samples.
-import { execFile } from 'node:child_process';
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect, createSecureContext } from 'node:tls';
-import { promisify } from 'node:util';
 import { connectAsync } from 'mqtt';
 import { generate } from 'mqtt-packet';
 import { createCertificates } from '../helpers/certificates.ts';
@@ -15,6 +15,7 @@ import { startSecuredHub } from './secured-hub.ts';
 
 const DEVICES = 5000;
 const GIVE_UP_MS = 90_000;
+const CONNECTED = 'connected';
 
 export const handshakeStorm: Probe = {
   name: 'a connected client during 5,000 TLS handshakes',
@@ -25,15 +26,17 @@ export const handshakeStorm: Probe = {
     const { toml, ca, caFile } = await createCertificates(directory);
     const runner = (threads: number) => async () => {
       const hub = await startSecuredHub(join(directory, 'hub'), toml, '', `io_threads = ${threads}`);
+      let devices: ChildProcess | undefined;
       try {
         const client = await connectAsync(`mqtts://127.0.0.1:${hub.mqttPort}`, { ca, reconnectPeriod: 0 });
-        const argv = [import.meta.filename, `${hub.mqttPort}`, `${Math.ceil(DEVICES * scale)}`, caFile];
+        const argv = [`${hub.mqttPort}`, `${Math.ceil(DEVICES * scale)}`, caFile];
         return await sampleLatency(client, async () => {
-          await promisify(execFile)(process.execPath, [...process.execArgv, ...argv], {
-            timeout: GIVE_UP_MS,
-          });
+          devices = fork(import.meta.filename, argv, { timeout: GIVE_UP_MS });
+          const [event] = await Promise.race([once(devices, 'message'), once(devices, 'exit')]);
+          if (event !== CONNECTED) throw new Error('the devices exited before all had connected');
         });
       } finally {
+        devices?.kill();
         await hub.stop();
       }
     };
@@ -43,12 +46,14 @@ export const handshakeStorm: Probe = {
 
 if (process.argv[1] === import.meta.filename) {
   const [port, devices, caFile] = process.argv.slice(2);
-  const secureContext = createSecureContext({ ca: readFileSync(caFile!) });
+  // OpenSSL's own default. A host's configuration can prefer P-384, which more than doubles the cost on both sides.
+  const secureContext = createSecureContext({ ca: readFileSync(caFile!), ecdhCurve: 'X25519' });
   const open = () => connect({ port: Number(port), host: '127.0.0.1', secureContext });
   await Promise.all(
     Array.from({ length: Number(devices) }, (_, index) =>
       connectDevice(open, generate({ cmd: 'connect', clientId: `device-${index}`, keepalive: 0 })),
     ),
   );
-  process.exit(0);
+  // The devices stay connected until the samples have arrived.
+  process.send!(CONNECTED);
 }

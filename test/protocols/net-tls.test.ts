@@ -9,8 +9,10 @@ import tls from 'node:tls';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Listener, type Peer } from '../../protocols/net/listener.ts';
 import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
+import { TlsHandshaker } from '../../protocols/net/tls-handshaker.ts';
 import { TLS_POLL_MS } from '../../protocols/net/tls-reloader.ts';
 import type { ListenerOptions, TlsOptions } from '../../protocols/port/index.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { createCertificates, type TestCertificates } from '../helpers/certificates.ts';
 import { testSocketSource } from '../helpers/io-threads.ts';
 import { certify, type Entity, revocationList } from '../helpers/pki.ts';
@@ -104,6 +106,30 @@ describe('handshake', () => {
       'tls-handshake-failed unsupported protocol',
       'tls-handshake-failed the client does not use TLS',
     ]);
+  });
+
+  test('polls other sockets between handshakes that use up their time slice', async () => {
+    const server = net.createServer().listen(0, '127.0.0.1');
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    const sockets: net.Socket[] = [];
+    while (sockets.length < 3) {
+      const client = net.connect((server.address() as net.AddressInfo).port, '127.0.0.1');
+      client.on('error', () => undefined).write('GET / HTTP/1.1\r\n\r\n');
+      const [socket] = await once(server, 'connection');
+      await once(socket, 'readable');
+      sockets.push(socket);
+    }
+    let nowMs = 0;
+    const now = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 10));
+    onTestFinished(() => now.mockRestore());
+    const handshaker = new TlsHandshaker({ cert: certificates.server.cert, key: certificates.server.key });
+    let failures = 0;
+    for (const socket of sockets)
+      handshaker.accept(socket, { onSecure: () => undefined, onFailed: () => failures++ });
+    const counts = new Set<number>();
+    while (failures < sockets.length) counts.add(await nextTurn().then(() => failures));
+    expect([...counts].filter((count) => count > 0)).toEqual([1, 2, 3]);
   });
 
   test('applies the minimum version and the cipher list', async () => {
