@@ -63,7 +63,8 @@ export class Patterns {
     const pattern: Pattern = {
       source,
       test(text, budget) {
-        budget.spend(MATCH_STEPS + text.length * stepsPerCharacter);
+        // An empty text has one position too, at which every optional repeat runs.
+        budget.spend(MATCH_STEPS + Math.max(1, text.length) * stepsPerCharacter);
         // Unlike regex.test, this builds no DFA, which would keep up to 8 MB for each pattern.
         return regex.matcher(text).find();
       },

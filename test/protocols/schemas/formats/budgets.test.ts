@@ -70,6 +70,11 @@ describe('the budget of a value', () => {
     },
   );
 
+  it('charges a pattern for matching an empty string', () => {
+    const values = bytesOf(list(2_000, () => ''));
+    expect(parse({ items: { pattern: '^(a?){1000}$' } }).validate(values)?.message).toMatch(/too many steps/);
+  });
+
   it('fits a megabyte of Avro or Protobuf strings', () => {
     const items = Buffer.alloc(2 ** 20, '\x02a');
     // A block of 2 ** 19 items.
