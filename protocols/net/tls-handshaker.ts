@@ -50,6 +50,11 @@ export class TlsHandshaker {
    * for seconds. A socket is therefore passed to OpenSSL only when it has input, and within a time slice.
    */
   accept(socket: Socket, handler: HandshakeHandler<Socket>): void {
+    // A half-open socket whose client has already disconnected emits no further event.
+    if (socket.readableEnded) {
+      socket.destroy();
+      return;
+    }
     this.#handshakes.set(socket, handler);
     socket.once('readable', () =>
       this.#turns.defer('handshakes', () => {

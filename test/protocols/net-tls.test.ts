@@ -132,6 +132,22 @@ describe('handshake', () => {
     expect([...counts].filter((count) => count > 0)).toEqual([1, 2, 3]);
   });
 
+  test('closes a half-open socket whose client disconnected before the handshake began', async () => {
+    const server = net.createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1');
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    net.connect((server.address() as net.AddressInfo).port, '127.0.0.1').end();
+    const [socket] = await once(server, 'connection');
+    await once(socket.resume(), 'end');
+    const handler = { onSecure: vi.fn(), onFailed: vi.fn() };
+    new TlsHandshaker({ cert: certificates.server.cert, key: certificates.server.key }).accept(
+      socket,
+      handler,
+    );
+    await once(socket, 'close');
+    expect(handler.onFailed).not.toHaveBeenCalled();
+  });
+
   test('applies the minimum version and the cipher list', async () => {
     const modern = await listen({ minVersion: 'TLSv1.3' });
     expect((await modern.connect({ maxVersion: 'TLSv1.2' })).peer).toBeUndefined();
