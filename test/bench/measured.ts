@@ -82,9 +82,9 @@ const rows = [
 ];
 const production = rows.filter((row) => row.suite === 'production' && peerOf(row) !== undefined);
 const { processor, cores, memoryGiB, node, system } = runs[0]!.machine;
-const rounds = [...new Set(runs.map((run) => run.rounds))].sort().join(' or ');
+const rounds = Math.min(...runs.map((run) => run.rounds));
 const section = [
-  `${processor}, ${cores} cores, ${memoryGiB} GiB, Node ${String(node).replace('v', '')}, ${system}; medians of ${rounds} rounds.`,
+  `${processor}, ${cores} cores, ${memoryGiB} GiB, Node ${String(node).replace('v', '')}, ${system}; medians of at least ${rounds} rounds.`,
   '',
   `![Throughput relative to Kafka and Mosquitto, with the targets](${CHART})`,
   '',
