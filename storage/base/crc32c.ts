@@ -1,12 +1,13 @@
 // CRC-32C (Castagnoli, RFC 3720 appendix B.4). A native call has about 500 ns of overhead, so short inputs use lookup
 // tables ("slicing by 8", Kounavis and Berry).
-import { crc32c as nativeCrc32c } from '@node-rs/crc32';
+import { loadNativeCrc32c } from './native-crc32c.ts';
 
 export const POLYNOMIAL_REFLECTED = 0x82f63b78;
 /** Shortest input passed to the native implementation, which overtakes the lookup tables at about 350 bytes. */
 const NATIVE_BYTES_MIN = 320;
 
 const TABLES = makeTables();
+const nativeCrc32c = loadNativeCrc32c();
 
 /**
  * @param view a view of all of `bytes`, if the caller has one. It speeds up short inputs, but not enough to pay for creating it.
