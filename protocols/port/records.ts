@@ -1,5 +1,6 @@
 // Writing and reading protocol-neutral records without allocating per record.
 import type { RecordRange } from '../../storage/base/log-types.ts';
+import type { PlainRecords } from '../../storage/base/plain-records.ts';
 
 /**
  * Encodes records into the partition's write buffer. For each record, synchronously call `startRecord`, `header` once
@@ -105,6 +106,12 @@ export interface RecordCursor {
   /** Bounds of the encoded attributes, which are often identical in records from one publisher. */
   readonly attributesStart: number;
   readonly attributesEnd: number;
+
+  /**
+   * Consumes plain records that follow in the batch, enters them in the table and returns their count, which may be 0.
+   * The fields still describe the current record.
+   */
+  nextPlainRecords(table: PlainRecords): number;
 
   /** Advances to the next header of the current record. Headers may be left unread. */
   nextHeader(): boolean;

@@ -2,6 +2,18 @@
 // lengths are still checked so that a bug elsewhere cannot expose unrelated bytes.
 
 import type { RecordRange } from '../base/log-types.ts';
+import {
+  KEY_LENGTH,
+  KEY_START,
+  OFFSET_DELTA,
+  PLAIN_LIMIT,
+  PLAIN_RECORD_FIELDS,
+  PLAIN_RECORDS_MAX,
+  type PlainRecords,
+  TIMESTAMP_DELTA,
+  VALUE_LENGTH,
+  VALUE_START,
+} from '../base/plain-records.ts';
 import { StorageError } from '../errors.ts';
 import { AbortedBatches } from './aborted-batches.ts';
 import { type ControlRecord, decodeControlRecord } from './control-record.ts';
@@ -27,6 +39,7 @@ import {
   FRAME_TOTAL_LEN_AT,
   looksLikeBatch,
   MSGPACK_INT64,
+  MSGPACK_NIL,
   RECORD_FLAG_NULL_VALUE,
   RECORD_METADATA_ARRAY,
   readInt64,
@@ -36,6 +49,13 @@ import { LengthPrefix } from './message-pack.ts';
 
 /** Size of the smallest record metadata: array prefix, flags, int64 timestamp, null key and empty header array. */
 const METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
+
+/** The first three bytes of the metadata of a record whose value is not null. */
+const PLAIN_METADATA = (RECORD_METADATA_ARRAY << 16) | MSGPACK_INT64;
+const MSGPACK_BIN_8 = 0xc4;
+const MSGPACK_EMPTY_ARRAY = 0x90;
+const TIMESTAMP_AT = FRAME_METADATA_AT + 3;
+const KEY_AT = TIMESTAMP_AT + 8;
 
 const NO_BYTES = Buffer.alloc(0);
 const NO_VIEW = viewOf(NO_BYTES);
@@ -192,6 +212,46 @@ export class BatchCursor {
     this.#nextRecordAt = frameEnd;
     this.#recordsLeft--;
     return true;
+  }
+
+  /** Stops before any record that it cannot describe, including a corrupt one, which `nextRecord` then reports. */
+  nextPlainRecords({ baseOffset, baseTimestampMs, entries }: PlainRecords): number {
+    const view = this.#view;
+    // `| 0` makes V8 use integer arithmetic.
+    const batchEnd = this.#batchEnd | 0;
+    const countMax = Math.min(this.#recordsLeft, PLAIN_RECORDS_MAX) | 0;
+    let at = this.#nextRecordAt | 0;
+    let count = 0;
+    for (; count < countMax && at + FRAME_FIXED_BYTES + METADATA_BYTES_MIN <= batchEnd; count++) {
+      if (view.getInt32(at + FRAME_METADATA_AT) >>> 8 !== PLAIN_METADATA) break;
+      const keyType = view.getUint8(at + KEY_AT);
+      if (keyType !== MSGPACK_NIL && keyType !== MSGPACK_BIN_8) break;
+      const keyLength = keyType === MSGPACK_NIL ? -1 : view.getUint8(at + KEY_AT + 1);
+      const headersAt = at + KEY_AT + 2 + keyLength;
+      const valueStart = headersAt + 1 + 4 + 4;
+      if (valueStart > batchEnd || view.getUint8(headersAt) !== MSGPACK_EMPTY_ARRAY) break;
+      const valueLength = view.getInt32(valueStart - 4);
+      if (view.getInt32(headersAt + 1) !== 0 || valueLength < 0 || valueLength > batchEnd - valueStart) break;
+      if (valueStart + valueLength - at >= PLAIN_LIMIT) break;
+      const metadataLength = headersAt + 1 - at - FRAME_METADATA_AT;
+      if (view.getInt32(at + FRAME_METADATA_LEN_AT) !== metadataLength) break;
+      if (view.getInt32(at + FRAME_TOTAL_LEN_AT) !== metadataLength + valueLength) break;
+      const offsetDelta = readInt64(view, at) - baseOffset;
+      const timestampDelta = readInt64(view, at + TIMESTAMP_AT) - baseTimestampMs;
+      if (offsetDelta < 0 || offsetDelta >= PLAIN_LIMIT) break;
+      if (timestampDelta < 0 || timestampDelta >= PLAIN_LIMIT) break;
+      const entry = count * PLAIN_RECORD_FIELDS;
+      entries[entry + OFFSET_DELTA] = offsetDelta;
+      entries[entry + TIMESTAMP_DELTA] = timestampDelta;
+      entries[entry + KEY_START] = at + KEY_AT + 2;
+      entries[entry + KEY_LENGTH] = keyLength;
+      entries[entry + VALUE_START] = valueStart;
+      entries[entry + VALUE_LENGTH] = valueLength;
+      at = (valueStart + valueLength) | 0;
+    }
+    this.#nextRecordAt = at;
+    this.#recordsLeft -= count;
+    return count;
   }
 
   nextHeader(): boolean {

@@ -6,6 +6,17 @@
 
 import { crc32c } from '../../../storage/base/crc32c.ts';
 import {
+  KEY_LENGTH,
+  KEY_START,
+  OFFSET_DELTA,
+  PLAIN_RECORD_FIELDS,
+  PlainRecords,
+  TIMESTAMP_DELTA,
+  VALUE_LENGTH,
+  VALUE_START,
+} from '../../../storage/base/plain-records.ts';
+import type { RecordCursor } from '../../port/index.ts';
+import {
   SHORT_VARINT_LIMIT,
   shortVarintByteLength,
   varintByteLength,
@@ -85,6 +96,9 @@ export interface RecordSlices {
   readonly valueStart: number;
   readonly valueEnd: number;
 }
+
+/** Safe to share, because encoding is synchronous. */
+const plainRecords = new PlainRecords();
 
 export class BatchEncoder {
   #arena: Buffer;
@@ -241,6 +255,56 @@ export class BatchEncoder {
     if (valueBytes > 0) position = this.#copySource(position, valueStart, valueBytes);
     this.#position = writeVarint(arena, position, headerCount);
     return true;
+  }
+
+  /**
+   * Consumes and writes plain records that follow in the cursor's batch, without a length limit, and returns their count.
+   * The open batch must have a record already. All varints of a plain record are short.
+   */
+  plainRecords(cursor: RecordCursor): number {
+    if (this.#borrowedSource !== undefined) return 0;
+    plainRecords.baseOffset = this.#baseOffset;
+    plainRecords.baseTimestampMs = this.#baseTimestampMs;
+    const count = cursor.nextPlainRecords(plainRecords);
+    if (count === 0) return 0;
+    const { entries } = plainRecords;
+    const last = (count - 1) * PLAIN_RECORD_FIELDS;
+    // From the first key to the last value. The fields between them are larger stored than encoded.
+    const sourceBytes = entries[last + VALUE_START]! + entries[last + VALUE_LENGTH]! - entries[KEY_START]!;
+    this.#ensureCapacity(sourceBytes + SHORT_FIELDS_BYTES_MAX);
+    const arena = this.#arena;
+    const view = this.#view;
+    // `| 0` makes V8 use integer arithmetic.
+    const sourceBase = this.#sourceBase | 0;
+    let position = this.#position | 0;
+    let maxTimestampDelta = 0;
+    for (let entry = 0; entry <= last; entry += PLAIN_RECORD_FIELDS) {
+      const offsetDelta = entries[entry + OFFSET_DELTA]!;
+      const timestampDelta = entries[entry + TIMESTAMP_DELTA]!;
+      const keyLength = entries[entry + KEY_LENGTH]!;
+      const valueLength = entries[entry + VALUE_LENGTH]!;
+      if (timestampDelta > maxTimestampDelta) maxTimestampDelta = timestampDelta;
+      const fieldBytes =
+        2 +
+        shortVarintByteLength(timestampDelta) +
+        shortVarintByteLength(offsetDelta) +
+        shortVarintByteLength(keyLength) +
+        shortVarintByteLength(valueLength);
+      position = writeShortVarint(view, position, fieldBytes + (keyLength < 0 ? 0 : keyLength) + valueLength);
+      view.setUint8(position++, 0); // record attributes: none are defined
+      position = writeShortVarint(view, position, timestampDelta);
+      position = writeShortVarint(view, position, offsetDelta);
+      position = writeShortVarint(view, position, keyLength);
+      if (keyLength > 0)
+        position = move(arena, view, position, entries[entry + KEY_START]! + sourceBase, keyLength);
+      position = writeShortVarint(view, position, valueLength);
+      position = move(arena, view, position, entries[entry + VALUE_START]! + sourceBase, valueLength);
+      view.setUint8(position++, 0); // header count
+    }
+    this.#position = position;
+    this.#recordCount += count;
+    this.#maxTimestampMs = Math.max(this.#maxTimestampMs, this.#baseTimestampMs + maxTimestampDelta);
+    return count;
   }
 
   /** Writes a transaction marker (KIP-98). */

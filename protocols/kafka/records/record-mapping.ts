@@ -278,6 +278,7 @@ export function encodeBatches(
       do {
         records++;
         nextOffset = cursor.offset + 1;
+        if (fits && cursor.headerCount + cursor.attributeCount === 0) records += encoder.plainRecords(cursor);
         hasMore = cursor.nextRecord();
       } while (hasMore && encodeRecord(encoder, cursor, previousHeaders, lengthMax));
       if (hasMore) {

@@ -227,6 +227,9 @@ class MemoryCursor implements RecordCursor {
     this.rewindAttributes();
     return ++this.#recordIndex < this.#current.records.length;
   }
+  nextPlainRecords(): number {
+    return 0;
+  }
   get offset(): number {
     return this.#record.record.offset;
   }
