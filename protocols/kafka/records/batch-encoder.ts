@@ -290,7 +290,7 @@ export class BatchEncoder {
         shortVarintByteLength(offsetDelta) +
         shortVarintByteLength(keyLength) +
         shortVarintByteLength(valueLength);
-      position = writeShortVarint(view, position, fieldBytes + (keyLength < 0 ? 0 : keyLength) + valueLength);
+      position = writeShortVarint(view, position, fieldBytes + Math.max(keyLength, 0) + valueLength);
       view.setUint8(position++, 0); // record attributes: none are defined
       position = writeShortVarint(view, position, timestampDelta);
       position = writeShortVarint(view, position, offsetDelta);
