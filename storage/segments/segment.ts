@@ -91,6 +91,8 @@ export interface RangeLocation {
 export class SegmentList {
   #segments: readonly Segment[];
   #rewriteCount = 0;
+  /** The size of all segments but the newest. Undefined after the list has changed. */
+  #olderBytes: number | undefined;
 
   constructor(segments: readonly Segment[]) {
     this.#segments = segments;
@@ -109,10 +111,10 @@ export class SegmentList {
     return this.#segments.length;
   }
 
+  /** Read after every flush, so it must not depend on the number of segments. Only the newest segment grows. */
   get byteSize(): number {
-    let bytes = 0;
-    for (const segment of this.#segments) bytes += segment.byteSize;
-    return bytes;
+    this.#olderBytes ??= this.#segments.slice(0, -1).reduce((bytes, { byteSize }) => bytes + byteSize, 0);
+    return this.#olderBytes + (this.newest?.byteSize ?? 0);
   }
 
   get diskBytes(): number {
@@ -131,6 +133,7 @@ export class SegmentList {
 
   push(segment: Segment): void {
     this.#segments = [...this.#segments, segment];
+    this.#olderBytes = undefined;
   }
 
   /** Replaces adjacent segments and marks them as removed. */
@@ -143,6 +146,7 @@ export class SegmentList {
     this.#segments = this.#segments
       .slice(0, startIndex)
       .concat(replacements, this.#segments.slice(startIndex + replaced.length));
+    this.#olderBytes = undefined;
     for (const segment of replaced) segment.isRemoved = true;
     for (const segment of replacements) segment.isRemoved = false;
     if (replacements.length > 0) this.#rewriteCount++;
