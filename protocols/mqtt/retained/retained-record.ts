@@ -68,8 +68,7 @@ export function encodeRetained(fields: RetainedFields): Buffer {
   const { source, clientId, properties, payload } = fields;
   const topicId = topicIdBytesOf(source);
   const length = retainedLength(clientId?.length ?? 0, properties.length, payload.length) + topicId.length;
-  // An unwritten value is kept until the next checkpoint. A pooled one would keep its whole 8 KiB slab alive.
-  const value = Buffer.allocUnsafeSlow(length);
+  const value = Buffer.allocUnsafe(length);
   let at = value.writeUInt8(VERSION, 0);
   at = value.writeUInt8(fields.qos, at);
   at = value.writeUInt8(fields.expiryAt < 0 ? NO_EXPIRY : fields.expiryAt, at);

@@ -201,7 +201,7 @@ export class RetainedTable {
       expiresAtMs,
       byteLength,
       owner,
-      unwritten: update,
+      unwritten: { topic: update.topic, value: value.toString('latin1') },
     });
     return true;
   }
@@ -234,7 +234,11 @@ export class RetainedTable {
       if (entry?.unwritten === undefined) continue;
       const { topic: name, value } = entry.unwritten;
       if (this.isWriting(name)) superseded.set(topic, version);
-      else append(byPartition, entry.statePartition, { key: Buffer.from(name), value });
+      else
+        append(byPartition, entry.statePartition, {
+          key: Buffer.from(name),
+          value: Buffer.from(value, 'latin1'),
+        });
     }
     const writes = [...byPartition].flatMap(([partition, records]) =>
       this.#writeBatches(partition, records, false),
@@ -368,7 +372,7 @@ export class RetainedTable {
         const state = select(topic, name);
         // Skip the topic's other records.
         if (state?.entry?.stateOffset !== offset || state.entry.statePartition !== partition) return;
-        const message = decodeRetained(state.entry.unwritten?.value ?? Buffer.from(value));
+        const message = unwrittenMessageOf(state.entry)?.message ?? decodeRetained(Buffer.from(value));
         if (message === undefined) return;
         messages.push({ topic, version: state.version, stored: { topic: Buffer.from(key), message } });
       },
@@ -578,7 +582,9 @@ class MessageCache {
 }
 
 function unwrittenMessageOf({ unwritten }: RetainedEntry): StoredMessage | undefined {
-  return unwritten && { topic: Buffer.from(unwritten.topic), message: decodeRetained(unwritten.value)! };
+  if (unwritten === undefined) return undefined;
+  const message = decodeRetained(Buffer.from(unwritten.value, 'latin1'))!;
+  return { topic: Buffer.from(unwritten.topic), message };
 }
 
 function append(byPartition: Map<number, StateRecord[]>, partition: number, record: StateRecord): void {

@@ -28,7 +28,13 @@ export interface RetainedEntry {
   /** The user who published the message, if known. */
   readonly owner?: Owner;
   /** The message, while it is only in memory and in its source record. */
-  readonly unwritten?: { readonly topic: string; readonly value: Buffer } | undefined;
+  readonly unwritten?: UnwrittenMessage | undefined;
+}
+
+export interface UnwrittenMessage {
+  readonly topic: string;
+  /** The encoded bytes as Latin-1. A Buffer would need an allocation outside the heap, or keep a pooled slab alive. */
+  readonly value: string;
 }
 
 /** The read-only view of a trie node. */

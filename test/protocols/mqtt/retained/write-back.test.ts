@@ -70,10 +70,16 @@ it('writes only the latest message, once, and keeps its version', async () => {
   expect(table.index.find('a')!.version).toBe(version);
 });
 
-it('holds no more memory for an unwritten message than its size', async () => {
-  const { table } = await createFixture();
-  const { value } = table.index.find('a')!.entry!.unwritten!;
-  expect(value.buffer.byteLength).toBe(value.length);
+it('keeps a copy of an unwritten message, with its non-ASCII bytes intact', async () => {
+  const { table, update, served, stored } = await createFixture();
+  const payload = String.fromCodePoint(...Array.from({ length: 256 }, (_, code) => code), 0x1f321);
+  const change = update(payload, { sourceOffset: 0xff_80_00 });
+  expect(table.replaceInMemory(change)).toBe(true);
+  // The pooled buffer must not be referenced, or it would keep its slab alive.
+  change.value.fill(0);
+  expect(await served()).toBe(payload);
+  await table.writeBack();
+  expect(await stored()).toBe(payload);
 });
 
 it('keeps a message that arrives during a write-back for the next one', async () => {
