@@ -14,6 +14,14 @@ export function inProcessPrincipal(listener: string): Principal {
 }
 
 /**
+ * Returns a copy with further fields. A spread would give each copy its own hidden class in V8, and with many clients,
+ * every later read of a field would miss the inline caches.
+ */
+export function extendPrincipal(principal: Principal, fields: Partial<Principal>): Principal {
+  return Object.assign({}, principal, fields);
+}
+
+/**
  * Whether the owner of a session or will has been deleted, even if a new user has its name. A user of the login service
  * counts as deleted once a local user has its name.
  */

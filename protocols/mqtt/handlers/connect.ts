@@ -2,6 +2,7 @@
 
 import { assert } from '../../../storage/base/assert.ts';
 import { ownerOf } from '../../owners.ts';
+import { extendPrincipal } from '../../principals.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../stale-security.ts';
 import { isBridgeSession, isBridgeStateTopic, isLocalBridge } from '../bridge-names.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
@@ -171,7 +172,7 @@ function accept(
     callbacks,
     packet,
     clientId,
-    principal: withGeneration(context.hub.users, { ...principal, clientId }),
+    principal: withGeneration(context.hub.users, extendPrincipal(principal, { clientId })),
     authenticationData,
     expirySeconds: grantedExpirySeconds(requestedExpirySeconds(packet), context.options),
   });

@@ -1,5 +1,6 @@
 // Enforces session ownership.
 import type { Access, Principal, UserAdmin } from '../../port/index.ts';
+import { extendPrincipal } from '../../principals.ts';
 import { notAuthorized, unavailableError } from '../errors.ts';
 import { isOwnedBy } from '../persistence/session-rules.ts';
 
@@ -21,5 +22,5 @@ export function checkOwner(
 export function withGeneration(users: UserAdmin, principal: Principal): Principal {
   const generation = users.generationOf(principal.name);
   if (!Number.isFinite(generation)) throw unavailableError('The user is being deleted');
-  return generation === 0 ? principal : { ...principal, generation };
+  return generation === 0 ? principal : extendPrincipal(principal, { generation });
 }

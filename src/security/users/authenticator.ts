@@ -12,6 +12,7 @@ import type {
   ScramExchange,
   ScramMechanism,
 } from '../../../protocols/port/index.ts';
+import { extendPrincipal } from '../../../protocols/principals.ts';
 import type { ScramHash } from '../../config/definitions/password-hashes.ts';
 import { isValidPassword, userNameProblem } from '../../config/definitions/user-names.ts';
 import type { LoginService } from '../http-logins/login-service.ts';
@@ -155,7 +156,9 @@ export class HubAuthenticator implements Authenticator {
 
   certificate(origin: Origin, name: string, subject?: string): Login | LoginFailure {
     const login = this.#accept(origin, 'mtls', name, this.#untilDeleted(name));
-    return login.failed || !subject ? login : { ...login, principal: { ...login.principal, subject } };
+    return login.failed || !subject
+      ? login
+      : { ...login, principal: extendPrincipal(login.principal, { subject }) };
   }
 
   lastRejected(): Origin | undefined {
@@ -197,7 +200,7 @@ export class HubAuthenticator implements Authenticator {
     const login = this.#accept(origin, 'http', user, isCurrent, permit.expiresAtMs);
     return login.failed
       ? login
-      : { ...login, principal: { ...login.principal, loginRules: permit.loginRules } };
+      : { ...login, principal: extendPrincipal(login.principal, { loginRules: permit.loginRules }) };
   }
 
   /** A local user's name is never sent to the login service, even if the user has no password. */
