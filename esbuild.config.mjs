@@ -10,6 +10,7 @@ const EXTERNAL = [
   '@bufbuild/protobuf',
   '@grpc/grpc-js',
   '@grpc/proto-loader',
+  '@node-rs/crc32',
   '@toondepauw/node-zstd',
   'lz4-napi',
   'msgpackr-extract',

@@ -1,13 +1,13 @@
-// CRC-32C (Castagnoli, RFC 3720 appendix B.4). A native call has about 500 ns of overhead, so short inputs use lookup
+// CRC-32C (Castagnoli, RFC 3720 appendix B.4). A native call has 300 to 600 ns of overhead, so short inputs use lookup
 // tables ("slicing by 8", Kounavis and Berry).
-import { loadNativeCrc32c } from './native-crc32c.ts';
+import { selectNativeCrc32c } from './native-crc32c.ts';
 
 export const POLYNOMIAL_REFLECTED = 0x82f63b78;
 /** Shortest input passed to the native implementation, which overtakes the lookup tables at about 350 bytes. */
 const NATIVE_BYTES_MIN = 320;
 
 const TABLES = makeTables();
-const nativeCrc32c = loadNativeCrc32c();
+const nativeCrc32c = selectNativeCrc32c();
 
 /**
  * @param view a view of all of `bytes`, if the caller has one. It speeds up short inputs, but not enough to pay for creating it.

@@ -1,23 +1,25 @@
-// Selects the native CRC-32C. The library's current build runs on every CPU. On x86-64, its last build that requires
+// Selects the native CRC-32C. The library's current build runs on every CPU. On x86-64, an earlier build that requires
 // SSE 4.2 is six times faster, but loading it on another CPU, such as QEMU's default, ends the process with SIGILL.
 import { closeSync, openSync, readSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { crc32c as portableCrc32c } from '@node-rs/crc32';
 
-type Library = Pick<typeof import('@node-rs/crc32'), 'crc32c'>;
+type Crc32c = typeof portableCrc32c;
 
 /** Covers the first processor's flags. Reading all processors is slow on a large machine. */
 const CPU_INFO_BYTES = 4096;
 
-export function loadNativeCrc32c(
-  load: (name: string) => Library = createRequire(import.meta.url),
-  cpuInfo: () => string = readCpuInfo,
-): Library['crc32c'] {
+export function selectNativeCrc32c(cpuInfo = readCpuInfo, loadSse42 = loadSse42Build): Crc32c {
   try {
-    if (/^flags\s*:.* sse4_2\s/m.test(cpuInfo())) return load('crc32-sse42').crc32c;
+    if (/^flags\s*:.* sse4_2\s/m.test(cpuInfo())) return loadSse42();
   } catch {
     // There is no /proc, or the optional package is not installed.
   }
-  return load('@node-rs/crc32').crc32c;
+  return portableCrc32c;
+}
+
+function loadSse42Build(): Crc32c {
+  return createRequire(import.meta.url)('crc32-sse42').crc32c;
 }
 
 function readCpuInfo(): string {

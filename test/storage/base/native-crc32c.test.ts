@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { crc32c as portable } from '@node-rs/crc32';
-import { expect, it } from 'vitest';
-import { loadNativeCrc32c } from '../../../storage/base/native-crc32c.ts';
+import { expect, it, vi } from 'vitest';
+import { selectNativeCrc32c } from '../../../storage/base/native-crc32c.ts';
 
 const MODERN = 'processor\t: 0\nflags\t\t: fpu ssse3 sse4_1 sse4_2 popcnt\n';
 
@@ -10,16 +10,14 @@ function fail(): never {
   throw new Error('missing');
 }
 
-/** Returns the packages that were tried. */
-function attempts(cpuInfo: () => string, missing?: string): string[] {
-  const names: string[] = [];
-  const load = (name: string) => (names.push(name) && name === missing ? fail() : { crc32c: portable });
-  expect(loadNativeCrc32c(load, cpuInfo)).toBe(portable);
-  return names;
-}
-
-it('loads only the SSE 4.2 build on a CPU that has the instructions', () => {
-  expect(attempts(() => MODERN)).toEqual(['crc32-sse42']);
+it('loads the SSE 4.2 build on a CPU that has the instructions', () => {
+  const fast = () => 0;
+  expect(
+    selectNativeCrc32c(
+      () => MODERN,
+      () => fast,
+    ),
+  ).toBe(fast);
 });
 
 it.each([
@@ -27,11 +25,13 @@ it.each([
   ['an Arm CPU', () => 'Features\t: fp asimd crc32\n'],
   ['a system without /proc', fail],
 ])('never loads that build on %s', (_, cpuInfo) => {
-  expect(attempts(cpuInfo)).toEqual(['@node-rs/crc32']);
+  const load = vi.fn();
+  expect(selectNativeCrc32c(cpuInfo, load)).toBe(portable);
+  expect(load).not.toHaveBeenCalled();
 });
 
 it('falls back if the optional package is missing', () => {
-  expect(attempts(() => MODERN, 'crc32-sse42')).toEqual(['crc32-sse42', '@node-rs/crc32']);
+  expect(selectNativeCrc32c(() => MODERN, fail)).toBe(portable);
 });
 
 const hasFastBuild =
@@ -40,9 +40,8 @@ const hasFastBuild =
   readFileSync('/proc/cpuinfo', 'latin1').includes(' sse4_2 ');
 
 it('selects the fastest build for this machine, which agrees with the portable one', () => {
-  const selected = loadNativeCrc32c();
-  const name = hasFastBuild ? 'crc32-sse42' : '@node-rs/crc32';
-  expect(selected).toBe(createRequire(import.meta.url)(name).crc32c);
+  const selected = selectNativeCrc32c();
+  expect(selected).toBe(hasFastBuild ? createRequire(import.meta.url)('crc32-sse42').crc32c : portable);
   const bytes = Buffer.from(Uint8Array.from({ length: 100_000 }, (_, index) => (index * index) >> 3));
   for (const length of [0, 767, 768, 769, 24_575, 24_576, 99_990])
     for (const start of [0, 3, 8]) {
