@@ -13,6 +13,7 @@ import {
   MARKER_KEY,
   ownerRecord,
   type RetainedMessage,
+  SLAB_VALUE_BYTES_MAX,
 } from './retained-record.ts';
 import { RetainedSnapshots } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
@@ -201,7 +202,10 @@ export class RetainedTable {
       expiresAtMs,
       byteLength,
       owner,
-      unwritten: { topic: update.topic, value: value.toString('latin1') },
+      unwritten: {
+        topic: update.topic,
+        value: value.length > SLAB_VALUE_BYTES_MAX ? value : value.toString('latin1'),
+      },
     });
     return true;
   }
@@ -237,7 +241,7 @@ export class RetainedTable {
       else
         append(byPartition, entry.statePartition, {
           key: Buffer.from(name),
-          value: Buffer.from(value, 'latin1'),
+          value: toBuffer(value),
         });
     }
     const writes = [...byPartition].flatMap(([partition, records]) =>
@@ -582,9 +586,13 @@ class MessageCache {
 }
 
 function unwrittenMessageOf({ unwritten }: RetainedEntry): StoredMessage | undefined {
-  if (unwritten === undefined) return undefined;
-  const message = decodeRetained(Buffer.from(unwritten.value, 'latin1'))!;
-  return { topic: Buffer.from(unwritten.topic), message };
+  return (
+    unwritten && { topic: Buffer.from(unwritten.topic), message: decodeRetained(toBuffer(unwritten.value))! }
+  );
+}
+
+function toBuffer(value: Buffer | string): Buffer {
+  return typeof value === 'string' ? Buffer.from(value, 'latin1') : value;
 }
 
 function append(byPartition: Map<number, StateRecord[]>, partition: number, record: StateRecord): void {

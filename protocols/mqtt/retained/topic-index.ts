@@ -33,8 +33,8 @@ export interface RetainedEntry {
 
 export interface UnwrittenMessage {
   readonly topic: string;
-  /** The encoded bytes as Latin-1. A Buffer would need an allocation outside the heap, or keep a pooled slab alive. */
-  readonly value: string;
+  /** A small value is held as Latin-1, which needs no allocation outside the heap and keeps no slab alive. */
+  readonly value: Buffer | string;
 }
 
 /** The read-only view of a trie node. */

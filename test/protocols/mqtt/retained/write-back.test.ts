@@ -70,7 +70,7 @@ it('writes only the latest message, once, and keeps its version', async () => {
   expect(table.index.find('a')!.version).toBe(version);
 });
 
-it('keeps a copy of an unwritten message, with its non-ASCII bytes intact', async () => {
+it('keeps a copy of a small unwritten message, with its non-ASCII bytes intact', async () => {
   const { table, update, served, stored } = await createFixture();
   const payload = String.fromCodePoint(...Array.from({ length: 256 }, (_, code) => code), 0x1f321);
   const change = update(payload, { sourceOffset: 0xff_80_00 });
@@ -80,6 +80,15 @@ it('keeps a copy of an unwritten message, with its non-ASCII bytes intact', asyn
   expect(await served()).toBe(payload);
   await table.writeBack();
   expect(await stored()).toBe(payload);
+});
+
+it('shares a large unwritten message among its readers, and holds no more memory than its size', async () => {
+  const { table, update } = await createFixture();
+  const change = update('x'.repeat(2000));
+  expect(table.replaceInMemory(change)).toBe(true);
+  const { bytes } = (await table.read(table.index.find('a')!))!.message;
+  expect(bytes).toBe(change.value);
+  expect(bytes.buffer.byteLength).toBe(bytes.length);
 });
 
 it('keeps a message that arrives during a write-back for the next one', async () => {
