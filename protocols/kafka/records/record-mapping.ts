@@ -278,6 +278,7 @@ export function encodeBatches(
       do {
         records++;
         nextOffset = cursor.offset + 1;
+        // A batch that fits is never split, so `nextOffset` is set again at its end.
         if (fits && cursor.headerCount + cursor.attributeCount === 0) records += encoder.plainRecords(cursor);
         hasMore = cursor.nextRecord();
       } while (hasMore && encodeRecord(encoder, cursor, previousHeaders, lengthMax));

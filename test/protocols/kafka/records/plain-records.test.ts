@@ -26,7 +26,9 @@ const lengths = (...rare: (number | null)[]) =>
   mostly<number | null>(fc.nat(70), ...rare).map((length) => (length === null ? null : bytesOf(length)));
 
 const record = fc.record({
-  timestampMs: mostly(fc.nat(100), -1, PLAIN_LIMIT - 1, PLAIN_LIMIT, 2 ** 32).map((delta) => NOW_MS + delta),
+  timestampMs: mostly(fc.nat(100), -1, -NOW_MS - 1, PLAIN_LIMIT - 1, PLAIN_LIMIT, 2 ** 32).map(
+    (delta) => NOW_MS + delta,
+  ),
   key: lengths(null, null, 255, 256),
   value: lengths(null, PLAIN_LIMIT - 45, PLAIN_LIMIT - 38, PLAIN_LIMIT - 8, PLAIN_LIMIT),
   headers: mostly<TestRecord['headers']>(fc.constant([]), [['name', null]]),
@@ -110,4 +112,19 @@ it('treats every damaged byte of a record like the general path', () => {
       expect(encode(new BatchCursor(), range), `byte ${at}`).toEqual(encode(new GeneralCursor(), range));
     }
   }
+});
+
+it('keeps the attributes of a record between plain ones', () => {
+  const chunk = new Chunk(Buffer.alloc(1024), { evict: () => {} });
+  const writer = new BatchWriter(chunk, () => expect.unreachable());
+  writer.begin(chunk, 0, 1, {});
+  for (const attributes of [null, null, Buffer.from('\x92\xa4name\xc4\x01v', 'latin1'), null, null]) {
+    writer.startRecord(NOW_MS, chunk.bytes, -1, -1, 0);
+    writer.endRecord(bytesOf(3), 0, 3, attributes);
+  }
+  writer.finish();
+  const range = { bytes: chunk.bytes, start: 0, end: writer.byteLength, nextOffset: 5 };
+  const encoded = encode(new BatchCursor(), range);
+  expect(Buffer.from(encoded.bytes, 'base64').includes('name')).toBe(true);
+  expect(encoded).toEqual(encode(new GeneralCursor(), range));
 });
