@@ -62,6 +62,9 @@ const RECEIVED_ID_BYTES = 96;
 /** The error code of `ws`, which has already closed the connection with status 1009, so no DISCONNECT can follow. */
 const WEBSOCKET_MESSAGE_TOO_LARGE = 'WS_ERR_UNSUPPORTED_MESSAGE_LENGTH';
 
+/** Shared by all connections, and read directly after `findFrame` has set it. */
+const bounds = { bodyStart: 0, bodyEnd: 0 };
+
 const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
 const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
 const HUB_SHUTDOWN: Cause = { reason: 'hub-shutdown' };
@@ -100,7 +103,6 @@ export class Connection implements Client, AuthChannel {
   readonly #isWebSocket: boolean;
   #resolveClosed: () => void = () => undefined;
   readonly #input = new InputBuffer();
-  readonly #bounds = { bodyStart: 0, bodyEnd: 0 };
   #state: State = 'awaiting-connect';
   #accepted: AcceptedConnection | undefined;
   #will: WillPacket | undefined;
@@ -308,7 +310,7 @@ export class Connection implements Client, AuthChannel {
 
   #countInput(hasProgressed: boolean): void {
     const partialBytes = this.#isWebSocket ? this.#socket.partialBytes! : 0;
-    const stateBytes = this.aliasBytes + (this.session?.received.size ?? 0) * RECEIVED_ID_BYTES;
+    const stateBytes = this.aliasBytes + (this.session?.receivedCount ?? 0) * RECEIVED_ID_BYTES;
     this.buffers.countInput(this.#input.heldBytes + partialBytes + stateBytes, hasProgressed);
   }
 
@@ -321,6 +323,8 @@ export class Connection implements Client, AuthChannel {
     this.#read();
     if (this.#input.length < bufferedBytes) this.#keepAlive?.recordActivity();
     else this.#keepAlive?.recordPartialPacket(chunk.length);
+    // Asks for the next chunk now. The stream would otherwise schedule a tick for that after every read.
+    this.#socket.read(0);
   }
 
   /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
@@ -396,7 +400,7 @@ export class Connection implements Client, AuthChannel {
     }
     const { packetBytesMax, connectBytesMax } = this.context.options;
     const bytesMax = isConnected ? Math.max(this.announced.packetBytesMax, packetBytesMax) : connectBytesMax;
-    switch (findFrame(bytes, start, input.end, bytesMax, this.#bounds)) {
+    switch (findFrame(bytes, start, input.end, bytesMax, bounds)) {
       case FRAME.NEED_MORE:
         return false;
       case FRAME.MALFORMED:
@@ -409,14 +413,16 @@ export class Connection implements Client, AuthChannel {
           `Packet exceeds the maximum size of ${bytesMax} bytes`,
         );
     }
+    const { bodyStart, bodyEnd } = bounds;
     // Only PUBLISH is throttled. Delivery to a subscriber depends on reading its acknowledgements.
     if (firstByte >> 4 === PACKET_TYPE.PUBLISH) {
       this.#isThrottled =
-        this.publishes?.isFull === true || this.#rateLimiter?.isThrottled === true || this.#isOverQuota();
+        this.publishes?.isFull === true ||
+        this.#rateLimiter?.isThrottled === true ||
+        this.#isOverQuota(bodyEnd - start);
     }
     if (this.#isThrottled) return false;
     this.context.counters.received[firstByte >> 4]!++;
-    const { bodyStart, bodyEnd } = this.#bounds;
     if (!isConnected) {
       input.start = bodyEnd;
       return this.#handleBeforeConnack(firstByte, bytes, bodyStart, bodyEnd);
@@ -455,7 +461,7 @@ export class Connection implements Client, AuthChannel {
     return false;
   }
 
-  #isOverQuota(): boolean {
+  #isOverQuota(packetBytes: number): boolean {
     if (this.#quota === undefined) {
       if (!this.context.hub.quotas.active || this.#accepted === undefined) return false;
       this.#quota = new PublishQuota(
@@ -464,7 +470,7 @@ export class Connection implements Client, AuthChannel {
         this.#continueReading,
       );
     }
-    return this.#quota.mustWait(this.#bounds.bodyEnd - this.#input.start);
+    return this.#quota.mustWait(packetBytes);
   }
 
   #handle(firstByte: number, bytes: Buffer, start: number, end: number): HandlerResult {

@@ -59,6 +59,7 @@ const QOS_2_DUPLICATE = 3;
 
 /** Initial capacity of the ring buffer. */
 const ENTRIES_MIN = 16;
+const NO_ENTRIES = new Uint32Array(0);
 
 /** Consecutive publishes that share a flush, and therefore a promise. */
 interface PublishBatch {
@@ -66,10 +67,18 @@ interface PublishBatch {
   /** Undefined while the flush is pending. */
   reasonCode: number | undefined;
   message: string;
+  /** The first publish, packed by {@link packEntry}. The others are in the flow's ring buffer. */
+  readonly firstEntry: number;
   count: number;
   bytes: number;
   next: PublishBatch | undefined;
+  readonly flow: PublishFlow;
+  /** The next batch, of any client, that waits for the same log write. */
+  nextWaiting: PublishBatch | undefined;
 }
+
+/** The batch that started last, until its write ends. Clients whose publishes share a flush also share one callback. */
+let lastWaiting: PublishBatch | undefined;
 
 interface PublishFlowOptions extends PublishCallbacks {
   readonly session: Session;
@@ -93,9 +102,10 @@ export class PublishFlow {
   /** A linked queue, because an array that empties after each publish reallocates its elements every time. */
   #firstBatch: PublishBatch | undefined;
   #lastBatch: PublishBatch | undefined;
-  /** Ring buffer of pending publishes, packed by {@link packEntry}. Its length is a power of two. */
-  #entries = new Uint32Array(0);
+  /** Ring buffer of the publishes after each batch's first. Its length is a power of two. */
+  #entries = NO_ENTRIES;
   #headIndex = 0;
+  #entryCount = 0;
   #count = 0;
   #bytes = 0;
   #isCompleting = false;
@@ -138,59 +148,77 @@ export class PublishFlow {
 
   /** Tracks a publish that has been appended to the log. */
   add(logWrite: Promise<Published | AppendRejected>, qos: QoS, packetId: number, bytes: number): void {
-    this.#push(packEntry(qos, packetId));
     this.#bytes += bytes;
     this.#options.unstored.add(bytes);
     if (qos === 2) this.#options.session.received.set(packetId, 'storing');
     const lastBatch = this.#lastBatch;
-    if (lastBatch !== undefined && lastBatch.logWrite === logWrite) {
-      lastBatch.count++;
-      lastBatch.bytes += bytes;
+    if (lastBatch === undefined || lastBatch.logWrite !== logWrite) {
+      this.#startBatch(logWrite, packEntry(qos, packetId), bytes);
       return;
     }
-    this.#startBatch(logWrite, bytes);
+    this.#push(packEntry(qos, packetId));
+    this.#count++;
+    lastBatch.count++;
+    lastBatch.bytes += bytes;
   }
 
-  /** Separate from {@link add}, which would otherwise allocate a closure context for every publish. */
-  #startBatch(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
-    const batch: PublishBatch = {
-      logWrite,
-      reasonCode: undefined,
-      message: '',
-      count: 1,
-      bytes,
-      next: undefined,
-    };
-    this.#enqueue(batch);
-    void logWrite.then((result) => {
-      batch.reasonCode = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
-      batch.message = result.refused === undefined ? '' : result.message;
-      if (result.refused !== undefined && result.isUncertain) batch.reasonCode = OUTCOME_UNKNOWN;
-      this.#acknowledgeCompleted();
-    });
+  #startBatch(logWrite: Promise<Published | AppendRejected>, entry: number, bytes: number): void {
+    const batch = this.#enqueue(logWrite, entry, bytes);
+    if (lastWaiting?.logWrite === logWrite) lastWaiting.nextWaiting = batch;
+    else void logWrite.then(PublishFlow.#onWritten.bind(undefined, batch));
+    lastWaiting = batch;
+  }
+
+  static #onWritten(first: PublishBatch, result: Published | AppendRejected): void {
+    if (lastWaiting?.logWrite === first.logWrite) lastWaiting = undefined;
+    let reasonCode: number = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
+    if (result.refused !== undefined && result.isUncertain) reasonCode = OUTCOME_UNKNOWN;
+    for (let batch: PublishBatch | undefined = first; batch !== undefined; batch = batch.nextWaiting) {
+      batch.reasonCode = reasonCode;
+      if (result.refused !== undefined) batch.message = result.message;
+      try {
+        batch.flow.#acknowledgeCompleted();
+      } catch (error) {
+        // Report an internal error without withholding the other clients' acknowledgements.
+        void Promise.reject(error);
+      }
+    }
   }
 
   /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
   reject(reasonCode: number, message: string, qos: QoS, packetId: number): void {
-    this.#push(packEntry(qos, packetId));
-    this.#addCompleted(reasonCode, message);
+    this.#addCompleted(packEntry(qos, packetId), reasonCode, message);
   }
 
   /** Acknowledges a publish that is not stored. At QoS 2 it leaves no state, because a repetition does no harm. */
   acknowledgeDropped(qos: QoS, packetId: number): void {
-    this.#push(packEntry(qos === 2 ? QOS_2_DUPLICATE : qos, packetId));
-    this.#addCompleted(REASON.SUCCESS, '');
+    this.#addCompleted(packEntry(qos === 2 ? QOS_2_DUPLICATE : qos, packetId), REASON.SUCCESS, '');
   }
 
-  #addCompleted(reasonCode: number, message: string): void {
-    this.#enqueue({ logWrite: undefined, reasonCode, message, count: 1, bytes: 0, next: undefined });
+  #addCompleted(entry: number, reasonCode: number, message: string): void {
+    const batch = this.#enqueue(undefined, entry, 0);
+    batch.reasonCode = reasonCode;
+    batch.message = message;
     this.#acknowledgeCompleted();
   }
 
-  #enqueue(batch: PublishBatch): void {
+  #enqueue(logWrite: PublishBatch['logWrite'], firstEntry: number, bytes: number): PublishBatch {
+    const batch: PublishBatch = {
+      logWrite,
+      reasonCode: undefined,
+      message: '',
+      firstEntry,
+      count: 1,
+      bytes,
+      next: undefined,
+      flow: this,
+      nextWaiting: undefined,
+    };
     if (this.#lastBatch === undefined) this.#firstBatch = batch;
     else this.#lastBatch.next = batch;
     this.#lastBatch = batch;
+    this.#count++;
+    return batch;
   }
 
   /**
@@ -204,9 +232,9 @@ export class PublishFlow {
     const { session } = this.#options;
     if (session.received.get(packetId) !== 'stored') return;
     const confirmation = confirm?.();
-    this.#push(packEntry(QOS_2_DUPLICATE, packetId));
-    if (confirmation === undefined) this.#addCompleted(REASON.SUCCESS, '');
-    else this.#startBatch(confirmation, 0);
+    const entry = packEntry(QOS_2_DUPLICATE, packetId);
+    if (confirmation === undefined) this.#addCompleted(entry, REASON.SUCCESS, '');
+    else this.#startBatch(confirmation, entry, 0);
   }
 
   /** Stops acknowledging. Pending bytes stay counted until their writes finish. */
@@ -255,8 +283,9 @@ export class PublishFlow {
       this.#options.onRejected(reasonCode, batch.message);
     }
     let isFatal = false;
-    for (let remaining = batch.count; remaining > 0; remaining--) {
-      const entry = this.#shift();
+    for (let index = 0; index < batch.count; index++) {
+      const entry = index === 0 ? batch.firstEntry : this.#shift();
+      this.#count--;
       if (entry === 0) continue;
       // A publish of unknown outcome stays pending in its session until a scan of the log decides.
       if (entry >> 16 === 2 && reasonCode !== OUTCOME_UNKNOWN) this.#noteReceived(entry & 0xffff, hasFailed);
@@ -291,15 +320,15 @@ export class PublishFlow {
   }
 
   #push(entry: number): void {
-    if (this.#count === this.#entries.length) this.#growEntries();
-    this.#entries[(this.#headIndex + this.#count) & (this.#entries.length - 1)] = entry;
-    this.#count++;
+    if (this.#entryCount === this.#entries.length) this.#growEntries();
+    this.#entries[(this.#headIndex + this.#entryCount) & (this.#entries.length - 1)] = entry;
+    this.#entryCount++;
   }
 
   #shift(): number {
     const entry = this.#entries[this.#headIndex]!;
     this.#headIndex = (this.#headIndex + 1) & (this.#entries.length - 1);
-    this.#count--;
+    this.#entryCount--;
     return entry;
   }
 

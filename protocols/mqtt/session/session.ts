@@ -152,8 +152,6 @@ export class Session {
   readonly connectInfo: ConnectInfo | undefined;
   readonly packetBytesMax: number;
   readonly subscriptions = new Map<string, SessionSubscription>();
-  /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. */
-  readonly received = new Map<number, 'storing' | 'stored'>();
   /** Delivers from the partitions in which this session has fallen behind live delivery. */
   lag: Lag | undefined;
   /** Messages lost on this connection, for the admin API. */
@@ -193,6 +191,7 @@ export class Session {
   readonly #metering: SessionOptions['metering'];
   /** Created by the first metered delivery. */
   #readQuota: ReadQuota | undefined;
+  #received: Map<number, 'storing' | 'stored'> | undefined;
   #closed = false;
 
   constructor(options: SessionOptions) {
@@ -214,6 +213,16 @@ export class Session {
     this.#outputBytesMax = options.outputBytesMax;
     this.wantsReasons = options.version === 5 && options.wantsProblemInformation !== false;
     this.perClient = new PerClientState(options.version, options.topicAliasMaximum);
+  }
+
+  /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. Created on first use. */
+  get received(): Map<number, 'storing' | 'stored'> {
+    this.#received ??= new Map();
+    return this.#received;
+  }
+
+  get receivedCount(): number {
+    return this.#received?.size ?? 0;
   }
 
   get inflightCount(): number {

@@ -60,6 +60,24 @@ describe('publish acknowledgements', () => {
     expect(events).toEqual(['PUBACK 7 0']);
   });
 
+  it("reach every client that shares a flush, with that flush's outcome", async () => {
+    const clients = [createFlow(5), createFlow(5), createFlow(5), createFlow(5)];
+    const [stored, failed] = [deferred(), deferred()];
+    for (const [index, write] of [stored, stored, failed, stored].entries())
+      for (const packetId of [1, 2]) clients[index].flow.add(write.promise, 1, packetId, 10);
+    stored.settle({});
+    await nextTurn();
+    const acknowledged = ['PUBACK 1 0', 'PUBACK 2 0'];
+    expect(clients.map(({ events }) => events)).toEqual([acknowledged, acknowledged, [], acknowledged]);
+    // A flush that has already ended needs a new callback.
+    clients[3].flow.add(stored.promise, 1, 3, 10);
+    failed.settle(DISK_FULL);
+    await nextTurn();
+    expect(clients[3].events).toEqual([...acknowledged, 'PUBACK 3 0']);
+    expect(clients[2].events).toEqual(['PUBACK 1 151', 'PUBACK 2 151']);
+    expect(clients.map(({ flow }) => flow.isEmpty)).toEqual([true, true, true, true]);
+  });
+
   it('follow publish order, regardless of flush order', async () => {
     const { flow, events } = createFlow(4);
     const [first, second] = [deferred(), deferred()];
