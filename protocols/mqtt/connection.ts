@@ -323,8 +323,6 @@ export class Connection implements Client, AuthChannel {
     this.#read();
     if (this.#input.length < bufferedBytes) this.#keepAlive?.recordActivity();
     else this.#keepAlive?.recordPartialPacket(chunk.length);
-    // Asks for the next chunk now. The stream would otherwise schedule a tick for that after every read.
-    this.#socket.read(0);
   }
 
   /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */

@@ -77,7 +77,7 @@ interface PublishBatch {
   nextWaiting: PublishBatch | undefined;
 }
 
-/** The batch that started last, until its write ends. Clients whose publishes share a flush also share one callback. */
+/** The batch that started last, until its write ends. Consecutive batches that wait for the same write share one callback. */
 let lastWaiting: PublishBatch | undefined;
 
 interface PublishFlowOptions extends PublishCallbacks {
@@ -170,10 +170,15 @@ export class PublishFlow {
   }
 
   static #onWritten(first: PublishBatch, result: Published | AppendRejected): void {
+    // Close the chain first, so that a re-entrant publish with the same promise gets a new callback.
     if (lastWaiting?.logWrite === first.logWrite) lastWaiting = undefined;
     let reasonCode: number = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
     if (result.refused !== undefined && result.isUncertain) reasonCode = OUTCOME_UNKNOWN;
-    for (let batch: PublishBatch | undefined = first; batch !== undefined; batch = batch.nextWaiting) {
+    for (let next: PublishBatch | undefined = first; next !== undefined; ) {
+      const batch: PublishBatch = next;
+      next = batch.nextWaiting;
+      // A batch that is queued behind a stalled write must not keep other clients' batches alive.
+      batch.nextWaiting = undefined;
       batch.reasonCode = reasonCode;
       if (result.refused !== undefined) batch.message = result.message;
       try {
@@ -265,6 +270,7 @@ export class PublishFlow {
         // Remove it first, so that a re-entrant `add` cannot extend it.
         this.#firstBatch = batch.next;
         if (batch.next === undefined) this.#lastBatch = undefined;
+        batch.next = undefined;
         hasCompletedAny = true;
         this.#bytes -= batch.bytes;
         this.#completeBatch(batch, batch.reasonCode);

@@ -78,6 +78,22 @@ describe('publish acknowledgements', () => {
     expect(clients.map(({ flow }) => flow.isEmpty)).toEqual([true, true, true, true]);
   });
 
+  it('reach a publish that joins a flush while it is being acknowledged', async () => {
+    const failed = deferred();
+    const late = createFlow(5);
+    const first = createFlow(5);
+    const last = createFlow(5, {}, () => late.flow.add(failed.promise, 1, 3, 0));
+    first.flow.add(failed.promise, 1, 1, 0);
+    last.flow.add(failed.promise, 1, 2, 0);
+    failed.settle(DISK_FULL);
+    await nextTurn();
+    expect([first, last, late].flatMap(({ events }) => events)).toEqual([
+      'PUBACK 1 151',
+      'PUBACK 2 151',
+      'PUBACK 3 151',
+    ]);
+  });
+
   it('follow publish order, regardless of flush order', async () => {
     const { flow, events } = createFlow(4);
     const [first, second] = [deferred(), deferred()];
