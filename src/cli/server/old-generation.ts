@@ -2,9 +2,12 @@
 // devices it lets the heap quadruple. With bulk data it may allow only 8 MiB, which socket read buffers use up at once.
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-const HEADROOM_BYTES = 28 * 1024 * 1024;
+const MIB = 1024 * 1024;
+const HEADROOM_BYTES = 28 * MIB;
+/** A larger heap has many connections or partitions, and needs no fixed headroom beyond this size. */
+const SMALL_HEAP_BYTES_MAX = 72 * MIB;
 /** Keeps the cost of collections proportional to allocation when the heap is large. */
-const GROWTH_PERCENT_MIN = 50;
+const GROWTH_PERCENT_MIN = 35;
 
 /** Only a full collection finalizes an object. */
 const fullCollections = new FinalizationRegistry(updateGrowth);
@@ -14,8 +17,12 @@ export function limitOldGenerationGrowth(): void {
   if (!/heap[-_]growing/.test(process.execArgv.join(' '))) updateGrowth();
 }
 
+export function growthPercent(usedBytes: number): number {
+  const headroomBytes = Math.min(HEADROOM_BYTES, SMALL_HEAP_BYTES_MAX - usedBytes);
+  return Math.max(GROWTH_PERCENT_MIN, Math.round((100 * headroomBytes) / usedBytes));
+}
+
 function updateGrowth(): void {
-  const percent = Math.round((100 * HEADROOM_BYTES) / getHeapStatistics().used_heap_size);
-  setFlagsFromString(`--heap-growing-percent=${Math.max(GROWTH_PERCENT_MIN, percent)}`);
+  setFlagsFromString(`--heap-growing-percent=${growthPercent(getHeapStatistics().used_heap_size)}`);
   fullCollections.register({}, undefined);
 }
