@@ -41,7 +41,9 @@ import {
   MSGPACK_INT64,
   MSGPACK_NIL,
   RECORD_FLAG_NULL_VALUE,
+  RECORD_KEY_AT,
   RECORD_METADATA_ARRAY,
+  RECORD_TIMESTAMP_AT,
   readInt64,
   viewOf,
 } from './frame.ts';
@@ -54,8 +56,6 @@ const METADATA_BYTES_MIN = 1 + 1 + 9 + 1 + 1;
 const PLAIN_METADATA = (RECORD_METADATA_ARRAY << 16) | MSGPACK_INT64;
 const MSGPACK_BIN_8 = 0xc4;
 const MSGPACK_EMPTY_ARRAY = 0x90;
-const TIMESTAMP_AT = FRAME_METADATA_AT + 3;
-const KEY_AT = TIMESTAMP_AT + 8;
 
 const NO_BYTES = Buffer.alloc(0);
 const NO_VIEW = viewOf(NO_BYTES);
@@ -224,10 +224,10 @@ export class BatchCursor {
     let count = 0;
     for (; count < countMax && at + FRAME_FIXED_BYTES + METADATA_BYTES_MIN <= batchEnd; count++) {
       if (view.getInt32(at + FRAME_METADATA_AT) >>> 8 !== PLAIN_METADATA) break;
-      const keyType = view.getUint8(at + KEY_AT);
+      const keyType = view.getUint8(at + RECORD_KEY_AT);
       if (keyType !== MSGPACK_NIL && keyType !== MSGPACK_BIN_8) break;
-      const keyLength = keyType === MSGPACK_NIL ? -1 : view.getUint8(at + KEY_AT + 1);
-      const headersAt = at + KEY_AT + 2 + keyLength;
+      const keyLength = keyType === MSGPACK_NIL ? -1 : view.getUint8(at + RECORD_KEY_AT + 1);
+      const headersAt = at + RECORD_KEY_AT + 2 + keyLength;
       const valueStart = headersAt + 1 + 4 + 4;
       if (valueStart > batchEnd || view.getUint8(headersAt) !== MSGPACK_EMPTY_ARRAY) break;
       const valueLength = view.getInt32(valueStart - 4);
@@ -237,13 +237,13 @@ export class BatchCursor {
       if (view.getInt32(at + FRAME_METADATA_LEN_AT) !== metadataLength) break;
       if (view.getInt32(at + FRAME_TOTAL_LEN_AT) !== metadataLength + valueLength) break;
       const offsetDelta = readInt64(view, at) - baseOffset;
-      const timestampDelta = readInt64(view, at + TIMESTAMP_AT) - baseTimestampMs;
+      const timestampDelta = readInt64(view, at + RECORD_TIMESTAMP_AT) - baseTimestampMs;
       if (offsetDelta < 0 || offsetDelta >= PLAIN_LIMIT) break;
       if (timestampDelta < 0 || timestampDelta >= PLAIN_LIMIT) break;
       const entry = count * PLAIN_RECORD_FIELDS;
       entries[entry + OFFSET_DELTA] = offsetDelta;
       entries[entry + TIMESTAMP_DELTA] = timestampDelta;
-      entries[entry + KEY_START] = at + KEY_AT + 2;
+      entries[entry + KEY_START] = at + RECORD_KEY_AT + 2;
       entries[entry + KEY_LENGTH] = keyLength;
       entries[entry + VALUE_START] = valueStart;
       entries[entry + VALUE_LENGTH] = valueLength;

@@ -44,6 +44,10 @@ export const ATTRIBUTE_ABORTS = 8;
 
 /** MessagePack prefix of a record's metadata, a four-element array of flags, timestamp, key and headers. */
 export const RECORD_METADATA_ARRAY = 0x94;
+/** Positions in a record frame, from the frame's first byte. The timestamp's type byte precedes its eight value bytes. */
+export const RECORD_FLAGS_AT = FRAME_METADATA_AT + 1;
+export const RECORD_TIMESTAMP_AT = RECORD_FLAGS_AT + 2;
+export const RECORD_KEY_AT = RECORD_TIMESTAMP_AT + 8;
 export const RECORD_FLAG_NULL_VALUE = 1;
 export const MSGPACK_NIL = 0xc0;
 export const MSGPACK_INT64 = 0xd3;

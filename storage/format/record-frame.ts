@@ -6,15 +6,16 @@ import {
   FRAME_TOTAL_LEN_AT,
   MSGPACK_INT64,
   RECORD_FLAG_NULL_VALUE,
+  RECORD_FLAGS_AT,
+  RECORD_KEY_AT,
   RECORD_METADATA_ARRAY,
+  RECORD_TIMESTAMP_AT,
   writeInt64,
 } from './frame.ts';
 import { PREFIX_BYTES_MAX } from './message-pack.ts';
 
 /** Size of the metadata before the key: array prefix, flags, and the timestamp's type byte and eight value bytes. */
-const METADATA_FIXED_BYTES = 1 + 1 + 1 + 8;
-const FLAGS_AT = FRAME_METADATA_AT + 1;
-const TIMESTAMP_AT = FRAME_METADATA_AT + 2;
+const METADATA_FIXED_BYTES = RECORD_KEY_AT - FRAME_METADATA_AT;
 
 /** Maximum record overhead, excluding key, headers, attributes and value. */
 export const RECORD_FIXED_BYTES_MAX = FRAME_FIXED_BYTES + METADATA_FIXED_BYTES + 2 * PREFIX_BYTES_MAX;
@@ -23,10 +24,10 @@ export const RECORD_FIXED_BYTES_MAX = FRAME_FIXED_BYTES + METADATA_FIXED_BYTES +
 export function writeRecordHead(view: DataView, at: number, offset: number, timestampMs: number): number {
   writeInt64(view, at, offset);
   view.setUint8(at + FRAME_METADATA_AT, RECORD_METADATA_ARRAY);
-  view.setUint8(at + FLAGS_AT, 0);
-  view.setUint8(at + TIMESTAMP_AT, MSGPACK_INT64);
-  writeInt64(view, at + TIMESTAMP_AT + 1, timestampMs);
-  return at + FRAME_METADATA_AT + METADATA_FIXED_BYTES;
+  view.setUint8(at + RECORD_FLAGS_AT, 0);
+  view.setUint8(at + RECORD_TIMESTAMP_AT - 1, MSGPACK_INT64);
+  writeInt64(view, at + RECORD_TIMESTAMP_AT, timestampMs);
+  return at + RECORD_KEY_AT;
 }
 
 /** Updates a copy of another record's head. @param headBytes length of everything before the value */
@@ -40,8 +41,8 @@ export function patchRecordHead(
 ): void {
   writeInt64(view, at, offset);
   view.setUint32(at + FRAME_TOTAL_LEN_AT, headBytes - FRAME_FIXED_BYTES + valueLength);
-  view.setUint8(at + FLAGS_AT, 0);
-  writeInt64(view, at + TIMESTAMP_AT + 1, timestampMs);
+  view.setUint8(at + RECORD_FLAGS_AT, 0);
+  writeInt64(view, at + RECORD_TIMESTAMP_AT, timestampMs);
   view.setUint32(at + headBytes - 4, valueLength);
 }
 
@@ -62,5 +63,5 @@ export function writeRecordLengths(
 
 /** Only this flag distinguishes a null value from an empty one. */
 export function markNullValue(view: DataView, at: number): void {
-  view.setUint8(at + FLAGS_AT, RECORD_FLAG_NULL_VALUE);
+  view.setUint8(at + RECORD_FLAGS_AT, RECORD_FLAG_NULL_VALUE);
 }
