@@ -92,7 +92,9 @@ const verifiable = disruptions.map(
         const consumer = startKafkaTool(VERIFIABLE_CONSUMER, [...topicArgs, ...group, '--verbose']);
         await consumer.waitFor(/"partitions_assigned"/);
         const loadArgs = ['--max-messages', `${VERIFIABLE_RECORDS}`, '--throughput', '5000'];
-        const producer = startKafkaTool(VERIFIABLE_PRODUCER, [...topicArgs, ...loadArgs]);
+        // Without keys, the producer picks partitions at random and may leave one empty.
+        const keyArgs = ['--repeating-keys', '100'];
+        const producer = startKafkaTool(VERIFIABLE_PRODUCER, [...topicArgs, ...loadArgs, ...keyArgs]);
         await producer.waitFor(new RegExp(`"value":"${VERIFIABLE_RECORDS / 3}"`));
         await hub[kind]();
         equal((await producer.finished).code, 0);
@@ -131,6 +133,7 @@ async function waitForLogEnd(hub: DedicatedHub, topic: string, consumer: Child):
   const raw = await RawKafka.connect(hub.kafkaPort);
   for (let partition = 0; partition < PARTITIONS; partition++) {
     const { highWatermark } = await raw.fetch(topic, partition, 0);
+    ok(highWatermark > 0, `partition ${partition} is empty`);
     const lastRecord = `(?=.*"partition":${partition}\\b)(?=.*"offset":${highWatermark - 1}\\b)`;
     await consumer.waitFor(new RegExp(`^${lastRecord}.*"record_data"|"record_data"${lastRecord}`, 'm'));
   }

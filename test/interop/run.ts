@@ -102,6 +102,8 @@ const directory = temporaryDirectory();
 const missing = await missingPrograms();
 const hub = await startHubProcess(directory.path, '[kafka]\ngroup_initial_rebalance_delay = "0s"\n');
 const notRun: string[] = [];
+/** Repeated at the end, because a failure's full output can push its own name out of a CI log. */
+const failures: string[] = [];
 let passed = 0;
 let failed = 0;
 
@@ -115,7 +117,10 @@ for (const testCase of cases.filter(({ name }) => name.includes(only))) {
   const { problem, summary } = await outcomeOf(testCase);
   const took = `${((performance.now() - startMs) / 1_000).toFixed(1)} s`;
   if (problem === undefined) passed += 1;
-  else failed += 1;
+  else {
+    failed += 1;
+    failures.push(`FAILED: ${testCase.name}: ${firstLineOf(problem)}`);
+  }
   process.stdout.write(
     problem === undefined
       ? `ok: ${testCase.name} (${took})\n${summary}`
@@ -133,10 +138,15 @@ if (passed + failed === 0) {
   failed += 1;
   process.stdout.write('FAILED: nothing could run\n');
 }
-for (const line of notRun) process.stdout.write(`${line}\n`);
+for (const line of [...notRun, ...failures]) process.stdout.write(`${line}\n`);
 process.stdout.write(`${passed} passed, ${failed} failed\n`);
 // A failed case may still hold sockets open.
 process.exit(failed === 0 ? 0 : 1);
+
+/** Keeps the end of a long line, which may start with a whole command. */
+function firstLineOf(problem: string): string {
+  return problem.split('\n', 1)[0]!.slice(-200);
+}
 
 /** Runs a case. `problem` is set if it failed. */
 async function outcomeOf(testCase: InteropCase): Promise<{ problem?: string; summary: string }> {
