@@ -338,7 +338,7 @@ export class EncodedRangeCache {
   }
 }
 
-function isSameVersion(a: LogVersion, b: LogVersion): boolean {
+export function isSameVersion(a: LogVersion, b: LogVersion): boolean {
   return a.leaderEpoch === b.leaderEpoch && a.compactionCount === b.compactionCount;
 }
 

@@ -5,10 +5,10 @@
 // A fetch thread does this work if the log can lend it the file. The main thread does it otherwise, and reports any
 // error that stopped the thread.
 
-import type { AbortedTransaction, Partition, Visibility } from '../../port/index.ts';
+import type { AbortedTransaction, Hub, Partition, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import type { CachedRange, EncodedRange, EncodedRangeCache, Prefetch } from './encoded-range-cache.ts';
+import { type CachedRange, type EncodedRange, isSameVersion, type Prefetch } from './encoded-range-cache.ts';
 import { addAborted, encodeRanges, type FetchContext } from './encoding.ts';
 import { needsRead } from './readable-end.ts';
 import { type FetchItem, type FetchReadContext, readItem, releaseItem } from './reading.ts';
@@ -63,35 +63,52 @@ export function predictNextFetch(
 
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
 export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Promise<void> {
+  const first = startPrefetch(kafka, target, { mayUseMainThread: true });
+  if (target.threads === undefined || first === undefined) return void (await first);
+  // The second range's offset is unknown until the first is encoded, so its job is queued as a continuation.
+  const continuation = typeof first === 'number' ? undefined : encodeInThread(kafka, target, 'encodeNext');
+  const offset = await first;
+  if (offset !== undefined)
+    await startPrefetch(kafka, { ...target, offset }, { mayUseMainThread: false, continuation });
+  (await continuation)?.ref.release();
+}
+
+interface PrefetchMeans {
+  readonly mayUseMainThread: boolean;
+  /** A job that probably encodes this range. Its result is borrowed. */
+  readonly continuation?: Promise<CachedRange | undefined> | undefined;
+}
+
+/** Prefetches a range, unless it is cached or in progress. Returns its end offset, if prefetching can continue there. */
+function startPrefetch(
+  kafka: FetchContext,
+  target: PrefetchTarget,
+  means: PrefetchMeans,
+): number | Prefetch | undefined {
   const { rangeCache } = kafka;
-  const { partition, upTo, bytesMax, threads } = target;
-  const depth = threads === undefined ? 1 : THREAD_RANGES_AHEAD;
-  let offset: number | undefined = target.offset;
-  for (let index = 0; index < depth && offset !== undefined; index++) {
-    if (partition.deleted || !needsRead(partition, offset, upTo)) return;
-    if (rangeCache.beginPrefetch(partition, upTo, offset, bytesMax)) {
-      const running: Prefetch = prefetchRange(kafka, { ...target, offset }, index === 0);
-      if (threads !== undefined) rangeCache.sharePrefetch(partition, upTo, offset, running);
-      offset = await running;
-    } else {
-      offset = await rangeCache.endOfRange(partition, upTo, offset);
-    }
-  }
+  const { partition, upTo, offset, bytesMax, threads } = target;
+  if (partition.deleted || !needsRead(partition, offset, upTo)) return undefined;
+  if (!rangeCache.beginPrefetch(partition, upTo, offset, bytesMax))
+    return rangeCache.endOfRange(partition, upTo, offset);
+  const running = prefetchRange(kafka, target, means);
+  if (threads !== undefined) rangeCache.sharePrefetch(partition, upTo, offset, running);
+  return running;
 }
 
 /** Completes a prefetch that has begun. Resolves with the range's end offset if a thread encoded it. */
 async function prefetchRange(
   kafka: FetchContext,
   target: PrefetchTarget,
-  mayUseMainThread: boolean,
+  { mayUseMainThread, continuation }: PrefetchMeans,
 ): Prefetch {
   const { rangeCache, encoder, cursor, hub } = kafka;
-  const { partition, upTo, bytesMax, threads } = target;
+  const { partition, upTo, offset, bytesMax } = target;
   const item = createPrefetchItem(target);
-  let fromThread: CachedRange | undefined;
+  let fromThread = continuation && (await continuation);
+  if (fromThread?.firstOffset === offset) fromThread.ref.retain();
+  else fromThread = await encodeInThread(kafka, target, 'encode');
   let encoded: EncodedRange | undefined;
   try {
-    if (threads !== undefined) fromThread = await encodeInThread(threads, rangeCache, target);
     if (fromThread === undefined && mayUseMainThread) {
       const readContext: FetchReadContext = {
         items: [item],
@@ -108,37 +125,35 @@ async function prefetchRange(
       encoded = encodeRanges(kafka, item, { bytesMax, atLeastOne: true });
     }
   } catch (error) {
-    reportInternalError(hub, `prefetching ${partition.topic}-${partition.partition}`, error);
+    reportPrefetchError(hub, partition, error);
   }
   releaseItem(item);
   rangeCache.endPrefetch(partition, upTo, target, fromThread ?? encoded);
   fromThread?.ref.release();
-  return fromThread?.nextOffset;
+  // After a truncation, a continuation would start at a position that belongs to other records.
+  return fromThread && isSameVersion(fromThread, partition) ? fromThread.nextOffset : undefined;
 }
 
+/** The caller must release the range. Never rejects. */
 async function encodeInThread(
-  threads: FetchThreads,
-  { pool }: EncodedRangeCache,
-  { partition, upTo, offset, bytesMax }: PrefetchTarget,
+  { rangeCache, hub }: FetchContext,
+  { partition, upTo, offset, bytesMax, threads }: PrefetchTarget,
+  method: 'encode' | 'encodeNext',
 ): Promise<CachedRange | undefined> {
+  if (threads === undefined) return undefined;
   const { leaderEpoch, compactionCount } = partition;
-  const result = await partition.readInThread({ offset, upTo }, (span) =>
-    threads.encode(span, bytesMax, pool),
-  );
+  const result = await partition
+    .readInThread({ offset, upTo }, (span) => threads[method](span, bytesMax, rangeCache.pool))
+    .catch((error: unknown) => reportPrefetchError(hub, partition, error));
   if (result === undefined) return undefined;
-  const { ref, nextOffset, records } = result;
+  const { ref, firstOffset, nextOffset, records } = result;
   const aborted: AbortedTransaction[] = [];
   addAborted(aborted, result.aborted, nextOffset);
-  return {
-    firstOffset: offset,
-    nextOffset,
-    bytes: ref.bytes,
-    ref,
-    records,
-    aborted,
-    leaderEpoch,
-    compactionCount,
-  };
+  return { firstOffset, nextOffset, bytes: ref.bytes, ref, records, aborted, leaderEpoch, compactionCount };
+}
+
+function reportPrefetchError(hub: Hub, { topic, partition }: Partition, error: unknown): undefined {
+  reportInternalError(hub, `prefetching ${topic}-${partition}`, error);
 }
 
 function createPrefetchItem({ item, offset, bytesMax }: PrefetchTarget): FetchItem {

@@ -15,6 +15,8 @@ const READS_MAX = 8;
 
 export interface EncodeJob {
   readonly span: FileSpan;
+  /** Start where the thread's previous job ended, instead of at the start of the span. */
+  readonly isContinuation: boolean;
   readonly memory: ArrayBuffer;
   readonly bytesMax: number;
 }
@@ -25,9 +27,19 @@ export interface EncodeReply {
 }
 
 export interface EncodedSpan extends SpanProgress {
+  readonly firstOffset: number;
   /** Length of the output, which is at the start of the buffer. */
   readonly byteLength: number;
   readonly records: number;
+}
+
+/** The span that a job reads. Undefined if it continues a job that encoded nothing. */
+export function spanOf(
+  { span, isContinuation }: EncodeJob,
+  previous: SpanProgress | undefined,
+): FileSpan | undefined {
+  if (!isContinuation) return span;
+  return previous && { ...span, position: previous.position, offset: previous.nextOffset };
 }
 
 /** Returns undefined if the span does not start with records that fit. */
@@ -37,6 +49,7 @@ export function encodeSpan(
   output: Buffer,
 ): EncodedSpan | undefined {
   const encoder = new BatchEncoder(output);
+  const firstOffset = source.progress.nextOffset;
   let encoded: EncodedSpan | undefined;
   for (let reads = 0; reads < READS_MAX && encoder.length < FILL_RATIO * output.length; reads++) {
     const fromOffset = source.progress.nextOffset;
@@ -47,7 +60,8 @@ export function encodeSpan(
     const { bytes, records } = encodeBatches(encoder, cursor, range, options);
     // The encoder moves to a new arena if the records are larger encoded than stored.
     if (bytes.buffer !== output.buffer) break;
-    encoded = { ...source.progress, byteLength: encoder.length, records: (encoded?.records ?? 0) + records };
+    const recordsSoFar = (encoded?.records ?? 0) + records;
+    encoded = { ...source.progress, firstOffset, byteLength: encoder.length, records: recordsSoFar };
   }
   return encoded;
 }

@@ -1,5 +1,6 @@
 // The fetch threads, which read, verify and encode backlog ranges (span-encoding.ts). A thread starts when a job finds
-// the others busy, and stops when it has been idle. The number of jobs is bounded by the limit on prefetched bytes.
+// the others busy, and stops when it has been idle. The number of jobs is bounded by the limit on prefetched bytes,
+// plus one continuation per thread.
 
 import type { Worker } from 'node:worker_threads';
 import type { Clock, FileSpan, Logger, Timer } from '../../port/index.ts';
@@ -23,10 +24,21 @@ export interface FetchThreadStatistics {
   readonly failures: number;
 }
 
+/** Undefined if the main thread has to read the records. The caller must release `ref`. */
+type ThreadResult = (EncodedSpan & { readonly ref: RefCountedBytes }) | undefined;
+
+interface Job {
+  /** Identifies the file, because the descriptor stays open until the job is answered. */
+  readonly descriptor: number;
+  /** Where the job starts reading. Unknown for a continuation until the previous job is answered. */
+  position: number | undefined;
+  resolve(reply: EncodeReply | undefined): void;
+}
+
 interface Thread {
   readonly worker: Worker;
-  /** The callbacks of unanswered jobs, oldest first. */
-  readonly jobs: ((reply: EncodeReply | undefined) => void)[];
+  /** Unanswered jobs, oldest first. */
+  readonly jobs: Job[];
   wasUsed: boolean;
   idleTimer: Timer | undefined;
 }
@@ -47,20 +59,36 @@ export class FetchThreads {
   }
 
   /**
-   * Encodes up to `bytesMax` bytes into a buffer from `pool`, which the caller must release. Resolves only when no thread
-   * can use the span's descriptor any more, and with undefined if the main thread has to read the records.
+   * Encodes up to `bytesMax` bytes into a buffer from `pool`. Resolves only when no thread can use the span's descriptor
+   * any more.
    */
-  async encode(
-    span: FileSpan,
-    bytesMax: number,
-    pool: RefCountedPool,
-  ): Promise<(EncodedSpan & { readonly ref: RefCountedBytes }) | undefined> {
+  async encode(span: FileSpan, bytesMax: number, pool: RefCountedPool): Promise<ThreadResult> {
     const thread = this.#selectThread();
-    if (thread === undefined) return undefined;
+    return thread && this.#run(thread, { span, isContinuation: false, bytesMax }, pool);
+  }
+
+  /**
+   * Like {@link encode}, but for the range after the one that a thread is encoding from the start of `span`. That thread
+   * then need not wait for the main thread between the two. Does nothing if the thread has other work.
+   */
+  async encodeNext(span: FileSpan, bytesMax: number, pool: RefCountedPool): Promise<ThreadResult> {
+    for (const thread of this.#threads) {
+      const job = thread.jobs.length === 1 ? thread.jobs[0] : undefined;
+      if (job?.descriptor === span.descriptor && job.position === span.position)
+        return this.#run(thread, { span, isContinuation: true, bytesMax }, pool);
+    }
+    return undefined;
+  }
+
+  async #run(thread: Thread, job: Omit<EncodeJob, 'memory'>, pool: RefCountedPool): Promise<ThreadResult> {
+    const { span, isContinuation, bytesMax } = job;
     const memory = pool.acquire(bytesMax).buffer as ArrayBuffer;
-    thread.worker.postMessage({ span, memory, bytesMax } satisfies EncodeJob, [memory]);
+    thread.worker.postMessage({ span, isContinuation, memory, bytesMax } satisfies EncodeJob, [memory]);
     thread.wasUsed = true;
-    const reply = await new Promise<EncodeReply | undefined>((resolve) => thread.jobs.push(resolve));
+    const position = isContinuation ? undefined : span.position;
+    const reply = await new Promise<EncodeReply | undefined>((resolve) =>
+      thread.jobs.push({ descriptor: span.descriptor, position, resolve }),
+    );
     if (reply === undefined) return undefined;
     const { encoded } = reply;
     if (encoded === undefined) {
@@ -100,14 +128,18 @@ export class FetchThreads {
     const worker = this.#options.start();
     const thread: Thread = { worker, jobs: [], wasUsed: false, idleTimer: undefined };
     let failure: unknown;
-    worker.on('message', (reply: EncodeReply) => thread.jobs.shift()?.(reply));
+    worker.on('message', (reply: EncodeReply) => {
+      thread.jobs.shift()?.resolve(reply);
+      const [next] = thread.jobs;
+      if (next !== undefined) next.position ??= reply.encoded?.position;
+    });
     worker.on('error', (error) => {
       failure = error;
     });
     worker.on('exit', (code) => {
       thread.idleTimer?.cancel();
       if (this.#threads.delete(thread)) this.#onFailure(failure ?? new Error(`exited with code ${code}`));
-      for (const resolve of thread.jobs.splice(0)) resolve(undefined);
+      for (const job of thread.jobs.splice(0)) job.resolve(undefined);
     });
     // Adding a message listener references the worker, so this comes last.
     worker.unref();

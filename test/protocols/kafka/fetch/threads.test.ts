@@ -6,7 +6,12 @@ import { join } from 'node:path';
 import type { Worker } from 'node:worker_threads';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
-import { type EncodeJob, encodeSpan } from '../../../../protocols/kafka/fetch/span-encoding.ts';
+import {
+  type EncodedSpan,
+  type EncodeJob,
+  encodeSpan,
+  spanOf,
+} from '../../../../protocols/kafka/fetch/span-encoding.ts';
 import { IDLE_CHECK_MS, RESTART_DELAY_MS } from '../../../../protocols/kafka/fetch/threads.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { encodeBatches } from '../../../../protocols/kafka/records/record-mapping.ts';
@@ -30,14 +35,19 @@ class InlineWorker extends EventEmitter {
   /** While defined, collects the replies instead of sending them. */
   held: (() => void)[] | undefined;
   isTerminated = false;
+  readonly results: { isContinuation: boolean; encoded: EncodedSpan | undefined }[] = [];
 
-  postMessage(job: EncodeJob, transfer: ArrayBuffer[]): void {
-    const { span, memory, bytesMax } = structuredClone(job, { transfer });
-    const encoded = encodeSpan(new SpanReader(span), new BatchCursor(), Buffer.from(memory, 0, bytesMax));
+  postMessage(posted: EncodeJob, transfer: ArrayBuffer[]): void {
+    const job = structuredClone(posted, { transfer });
+    const { memory, bytesMax, isContinuation } = job;
+    const span = spanOf(job, this.results.at(-1)?.encoded);
+    const output = Buffer.from(memory, 0, bytesMax);
+    const encoded = span && encodeSpan(new SpanReader(span), new BatchCursor(), output);
+    this.results.push({ isContinuation, encoded });
     const reply = (): void => void this.emit('message', { memory, encoded });
     if (this.held === undefined) setImmediate(reply);
     else this.held.push(reply);
-    this.emit('job', span.offset);
+    this.emit('job', span?.offset);
   }
 
   resume(): void {
@@ -205,6 +215,31 @@ test('a span is encoded to the same bytes as ordinary reads of its batches', asy
   }
   expect(encoded).toMatchObject({ nextOffset: offset, records: offset });
   expect(output.subarray(0, encoded!.byteLength).equals(encoder.slice(0))).toBe(true);
+});
+
+test('a thread gets the next range before it answers, and encodes each range once', async () => {
+  const { worker, consume, holdRange } = await openBacklog();
+  const offset = await holdRange();
+  const [first, second] = worker.results;
+  expect(second).toMatchObject({
+    isContinuation: true,
+    encoded: { firstOffset: first!.encoded!.nextOffset },
+  });
+  worker.resume();
+  expect((await consume(offset)).values).toEqual(numbers(offset, RECORDS));
+  const ranges = worker.results.flatMap(({ encoded }) => encoded ?? []);
+  expect(ranges.slice(1).map(({ firstOffset }) => firstOffset)).toEqual(
+    ranges.slice(0, -1).map(({ nextOffset }) => nextOffset),
+  );
+  expect(ranges.at(-1)!.nextOffset).toBe(RECORDS);
+});
+
+test('consumers at different offsets share a thread and get their own records', async () => {
+  const { consume, metric } = await openBacklog();
+  const offsets = [0, 0, 30, 270, 500];
+  const results = await Promise.all(offsets.map((offset) => consume(offset)));
+  expect(results.map(({ values }) => values)).toEqual(offsets.map((offset) => numbers(offset, RECORDS)));
+  expect(metric('fetch_thread_bytes_total')).toBeGreaterThan((RECORDS * VALUE_BYTES) / 2);
 });
 
 test('a consumer crosses segments and a batch that is too large for a thread', async () => {
