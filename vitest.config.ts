@@ -24,6 +24,8 @@ export default defineConfig({
     reporters: ['default', new CountReporter()],
     testTimeout: 20_000,
     hookTimeout: 30_000,
+    // The default of one second would make every wait a timed test.
+    expect: { poll: { timeout: 15_000 } },
     pool: 'forks',
     // Tests allocate heavily. A larger young generation lets more garbage die before it is copied.
     execArgv: ['--min-semi-space-size=16', '--max-semi-space-size=32'],

@@ -8,6 +8,7 @@ export default defineConfig({
     reporters: ['default', new CountReporter()],
     testTimeout: 180_000,
     hookTimeout: 60_000,
+    expect: { poll: { timeout: 15_000 } },
     maxWorkers: 2,
   },
 });

@@ -9,6 +9,7 @@ export default defineConfig({
     reporters: ['default', new CountReporter()],
     testTimeout: 120_000,
     hookTimeout: 60_000,
+    expect: { poll: { timeout: 15_000 } },
     maxWorkers: 1,
   },
 });

@@ -1,6 +1,6 @@
 // Limits and listeners can change at runtime without dropping connections.
 
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import type { KafkaOptions } from '../../../protocols/kafka/settings.ts';
 import { KafkaSocket, readResponse } from '../../helpers/kafka-socket.ts';
@@ -117,7 +117,7 @@ test('reloads the transaction timeout and its check interval', async () => {
     v3AndBelowTopics: topics,
   });
   expect(added.resultsByTopicV3AndBelow[0]?.resultsByPartition[0]?.partitionErrorCode).toBe(0);
-  await vi.waitFor(() => expect(kafka.log.events('warn')).toContain('transaction-timed-out'));
+  await expect.poll(() => kafka.log.events('warn')).toContain('transaction-timed-out');
 });
 
 test('reloads the connection limit of a listener', async () => {

@@ -388,7 +388,7 @@ describe('over sockets', () => {
       expect(chunks.at(-1)!.length).toBeLessThanOrEqual(maxBytes);
       offset = nextOffsetOf(chunks.at(-1)!);
       const isPrefetched = chunks.length >= 3 && offset < BATCHES * BATCH_RECORDS;
-      if (isPrefetched) await vi.waitFor(() => expect(offsetsRead()).toContain(offset));
+      if (isPrefetched) await expect.poll(() => offsetsRead()).toContain(offset);
     }
     expect(chunks.length).toBeGreaterThan(5);
     expect(new Set(offsetsRead()).size).toBe(offsetsRead().length);

@@ -141,7 +141,7 @@ describe('waiting', () => {
     await parked;
     client.socket.destroy();
     await expect(polled).rejects.toThrow();
-    await vi.waitFor(() => expect(listeners()).toBe(0));
+    await expect.poll(() => listeners()).toBe(0);
   });
 
   test('is skipped on an error or an empty request', async () => {

@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { FaultyFileSystem } from '../../../src/hub/hub-fixture.ts';
@@ -128,7 +128,7 @@ describe('membership', () => {
     const { connect, frontEnd, log } = await openTestKafka({ groupInitialRebalanceDelayMs: 60_000 });
     const client = await connect();
     const joined = client.request(api.joinGroup, 3, joinOf('g'));
-    await vi.waitFor(() => expect(frontEnd.groups?.get('g')?.members).toHaveLength(1));
+    await expect.poll(() => frontEnd.groups?.get('g')?.members).toHaveLength(1);
     await frontEnd.drain();
     expect((await joined).errorCode).toBe(ERROR_CODES.NOT_COORDINATOR);
     expect(log.events('error')).toEqual([]);
@@ -237,9 +237,7 @@ describe('after a restart', () => {
     await stableMember(await before.connect(), 'g', { sessionTimeoutMs: 60 });
     await before.close();
     const after = await openTestKafka({ directory });
-    await vi.waitFor(() =>
-      expect(after.frontEnd.groups?.get('g')).toMatchObject({ state: 'empty', generation: 2 }),
-    );
+    await expect.poll(() => after.frontEnd.groups?.get('g')).toMatchObject({ state: 'empty', generation: 2 });
   });
 });
 
@@ -269,10 +267,10 @@ describe('cleanup', () => {
     expect(groupsNow()).toEqual(expect.arrayContaining(['busy', 'idle']));
     expect(frontEnd.groups?.get('busy')).toMatchObject({ state: 'empty' });
     clock.skip(DAY_MS + 1);
-    await vi.waitFor(() => expect(groupsNow()).not.toContain('idle'));
+    await expect.poll(() => groupsNow()).not.toContain('idle');
     expect(groupsNow()).toContain('busy');
     clock.skip(DAY_MS);
-    await vi.waitFor(() => expect(groupsNow()).not.toContain('busy'));
+    await expect.poll(() => groupsNow()).not.toContain('busy');
   });
 
   test('deleting a topic removes its offsets and any group left unused', async () => {
@@ -282,6 +280,6 @@ describe('cleanup', () => {
     await commit(client, groupId, 1, { topic: 'gone' });
     expect(kafka.frontEnd.groups?.get(groupId)).toBeDefined();
     await kafka.hub.topics.delete('gone');
-    await vi.waitFor(() => expect(kafka.frontEnd.groups?.get(groupId)).toBeUndefined());
+    await expect.poll(() => kafka.frontEnd.groups?.get(groupId)).toBeUndefined();
   });
 });

@@ -181,7 +181,7 @@ describe('limits', () => {
     expect(buffers.pauses).toBeGreaterThan(0);
     expect(buffers.evictions).toBe(0);
     stuck.close();
-    await vi.waitFor(() => expect(buffers.byteLength).toBe(0));
+    await expect.poll(() => buffers.byteLength).toBe(0);
   });
 
   test('closes a connection over the listener limit and keeps the others', async () => {
@@ -208,7 +208,7 @@ describe('limits', () => {
     expect(kafka.frontEnd.counters).toMatchObject({ connectionsRefused: 1, addressLimitRefused: 1 });
     expect(kafka.log.events('warn')).toContain('kafka-connection-refused');
     first.socket.destroy();
-    await vi.waitFor(() => expect(kafka.frontEnd.listeners()[0]?.connections).toBe(1));
+    await expect.poll(() => kafka.frontEnd.listeners()[0]?.connections).toBe(1);
     await (await kafka.connect()).request(api.metadata, 1, metadataOf());
     await second.request(api.metadata, 1, metadataOf());
   });

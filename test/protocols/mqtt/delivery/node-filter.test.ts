@@ -97,9 +97,7 @@ it('makes a dispatcher read the rest of a range again if its filter is outdated 
   );
   for (const client of clients) fixture.subscribe(client, 't/#', { qos: 0 });
   for (const payload of payloads) fixture.publish('t', 't/1', payload);
-  await vi.waitUntil(() =>
-    settle().then(() => clients.every((client) => client.payloads.length >= payloads.length)),
-  );
+  while (clients.some((client) => client.packets.length < payloads.length)) await settle();
   for (const client of clients) expect(client.payloads).toEqual(payloads);
   expect(tailers.mock.lastCall![1].fromOffset).toSatisfy((offset) => offset > 0 && offset < payloads.length);
 });
