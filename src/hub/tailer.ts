@@ -36,6 +36,8 @@ export class Tailer implements TailerHandle {
   readonly #stopListening: () => void;
   #offset: number;
   #isRunning = false;
+  /** Whether the range that was passed to {@link ReadyTailers} still reaches the end of the partition. */
+  #isAtEnd = false;
   #isClosed = false;
   #retryDelayMs = TAILER_RETRY_MIN_MS;
   #retryTimer: Timer | undefined;
@@ -82,18 +84,24 @@ export class Tailer implements TailerHandle {
   }
 
   #wake(): void {
+    this.#isAtEnd = false;
     this.#clampToLogEnd();
     if (this.#isRunning || this.#isClosed || this.#retryTimer !== undefined || !this.#hasMore()) return;
     this.#isRunning = true;
-    this.#ready.add(this);
+    // The flush has just touched the log's objects. After a thousand other partitions, each would be a CPU cache miss.
+    const range = this.#readCached();
+    this.#isAtEnd = range !== undefined && range.nextOffset >= this.#endOffset();
+    this.#ready.add(this, range);
   }
 
   /** Delivers the new records. Called by {@link ReadyTailers}. */
-  run(): void {
-    if (this.#isClosed) return;
-    const range = this.#readCached();
+  run(range: RecordRange | undefined): void {
+    if (this.#isClosed) {
+      range?.release?.();
+      return;
+    }
     const delivery = range && this.#deliver(range);
-    if (delivery === undefined && !this.#hasMore()) this.#isRunning = false;
+    if (delivery === undefined && this.#isAtEnd) this.#isRunning = false;
     else void this.#catchUp(delivery); // never rejects
   }
 

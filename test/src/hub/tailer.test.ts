@@ -156,6 +156,20 @@ test('serves the tailers of an advance in order, despite one that throws, reject
   expect(log.events('error').slice(0, 3)).toEqual(['follower-failed', 'follower-failed', 'follower-failed']);
 });
 
+test('delivers records that become readable between an advance and its delivery', async () => {
+  const { partition, log } = scriptedPartition(0, 0, [() => ({ ...EMPTY_RANGE, nextOffset: 2 })]);
+  const collector = new Collector();
+  const onRange = ({ nextOffset }: RecordRange) => collector.add(`${nextOffset}`);
+  new Tailer(partition, { onRange }, contextOf(new TestLog()));
+  const readCached = (offset: number) => (offset === 0 ? { ...EMPTY_RANGE, nextOffset: 1 } : undefined);
+  for (const end of [1, 2]) {
+    Object.assign(log, { logEndOffset: end, highWatermark: end, readCached });
+    partition.notifyAdvance();
+  }
+  await collector.reached(2);
+  expect(collector.texts).toEqual(['1', '2']);
+});
+
 function contextOf(log: TestLog, clock: Clock = SYSTEM_CLOCK) {
   return { ready: new ReadyTailers(), clock, log, onClosed: () => undefined };
 }
