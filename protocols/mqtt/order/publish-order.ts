@@ -38,6 +38,8 @@ export class OrderedPartition extends StampedItem {
   lastFlushStamp = 0;
   /** The dispatcher position at which the partition failed or stalled; −1 if it has not. */
   stalledAt = -1;
+  /** Whether the partition is listed as having no undispatched record below the current stamp. */
+  isCurrent = false;
   /** Set while the dispatcher waits for other partitions. */
   wake: (() => void) | undefined;
 
@@ -58,6 +60,11 @@ export class PublishOrder {
   /** Partitions with undispatched stamped records, by whether their dispatcher is waiting for another partition. */
   readonly #active = new StampHeap<OrderedPartition>(false);
   readonly #waiting = new StampHeap<OrderedPartition>();
+  /**
+   * Partitions whose undispatched records all have the current stamp. They delay nothing until the stamp increases, so
+   * publishers that keep to their partitions cost no heap operations.
+   */
+  readonly #current: OrderedPartition[] = [];
   /** At most one listener per lagging session. */
   readonly #progressListeners = new Set<() => void>();
   #stamp: number;
@@ -101,10 +108,18 @@ export class PublishOrder {
    */
   stamp(attributes: Uint8Array, partition: Partition, previous: Partition | undefined): boolean {
     if (!this.isEnabled) return false;
-    if (partition !== previous) this.#stamp++;
+    if (partition !== previous) this.#increaseStamp();
     else if (attributes === this.#lastStamped) return false;
     this.#lastStamped = attributes;
     return patchStamp(attributes, this.#stamp);
+  }
+
+  #increaseStamp(): void {
+    this.#stamp++;
+    for (let ordered = this.#current.pop(); ordered !== undefined; ordered = this.#current.pop()) {
+      ordered.isCurrent = false;
+      this.update(ordered);
+    }
   }
 
   /** Registers a record with the current stamp. Call synchronously after appending it. */
@@ -127,9 +142,10 @@ export class PublishOrder {
       ordered.lastFlushStamp = this.#stamp;
       if (ordered.flushes.push({ offset, stamp: this.#stamp }) > FLUSHES_MAX) ordered.flushes.shift();
     }
-    if (ordered.heapIndex < 0) this.update(ordered);
+    if (ordered.heapIndex < 0 && !ordered.isCurrent) this.update(ordered);
     void write.then(() => {
       ordered.pendingWrites--;
+      if (ordered.heapIndex < 0 && ordered.stampedEnd <= (ordered.dispatcher?.position ?? 0)) return;
       // Any stamped record that is still not readable has failed.
       if (ordered.pendingWrites === 0)
         ordered.stampedEnd = Math.min(ordered.stampedEnd, ordered.partition.highWatermark);
@@ -193,9 +209,16 @@ export class PublishOrder {
     if (dispatcher !== undefined && delaysOthers(ordered)) {
       while (flushes.length > 0 && flushes[0]!.offset <= dispatcher.position)
         ordered.stamp = Math.max(ordered.stamp, flushes.shift()!.stamp);
-      this.#active.set(ordered);
+      if (ordered.stamp < this.#stamp) this.#active.set(ordered);
+      else this.#markCurrent(ordered);
     } else this.#active.delete(ordered);
     this.#wakeAdmitted();
+  }
+
+  #markCurrent(ordered: OrderedPartition): void {
+    this.#active.delete(ordered);
+    if (!ordered.isCurrent) this.#current.push(ordered);
+    ordered.isCurrent = true;
   }
 
   /** Stops waiting for a partition until its dispatcher moves again. */
@@ -251,8 +274,8 @@ export class PublishOrder {
 
 /** Whether the partition has stamped records that its dispatcher can be expected to send soon. */
 function delaysOthers({ dispatcher, partition, stampedEnd, stalledAt }: OrderedPartition): boolean {
-  if (dispatcher === undefined) return false;
+  if (dispatcher === undefined || dispatcher.position >= stampedEnd) return false;
   const { position, readableEnd } = dispatcher;
   const isBehindTransaction = position >= readableEnd && readableEnd < partition.highWatermark;
-  return position < stampedEnd && position !== stalledAt && !isBehindTransaction;
+  return position !== stalledAt && !isBehindTransaction;
 }

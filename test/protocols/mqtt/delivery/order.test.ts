@@ -89,6 +89,25 @@ describe('live delivery', () => {
     expect(client.payloads).toEqual(['c', 'b']);
   });
 
+  it('waits for a publisher that changes partition after many publishes with one stamp', async () => {
+    const fixture = manualFixture();
+    const client = fixture.client('live');
+    fixture.subscribe(client, '#');
+    for (const payload of ['0', '1']) {
+      fixture.publish('a', 'a', payload);
+      fixture.partition('a').flush();
+      await settle();
+    }
+    fixture.publish('a', 'a', '2');
+    fixture.publish('b', 'b', '3');
+    fixture.partition('b').flush();
+    await settle();
+    expect(client.payloads).toEqual(['0', '1']);
+    fixture.partition('a').flush();
+    await settle();
+    expect(client.payloads).toEqual(['0', '1', '2', '3']);
+  });
+
   it('does not wait for a later publish', async () => {
     const fixture = manualFixture();
     const client = fixture.client('live');
