@@ -335,6 +335,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       tree,
       order,
+      topics,
       createReader,
       counters,
       mappings,

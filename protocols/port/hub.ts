@@ -108,6 +108,11 @@ export interface Hub extends Security {
       readonly filter?: ReadOptions['filter'];
       /** Replaces `partition.read`. Cached records within `maxBytes` are delivered without it. */
       read?(options: ReadOptions): Promise<ReadResult>;
+      /**
+       * May be called before a read, when the records up to `endOffset` have become readable. Returning true says that the
+       * caller has handled all of them from its own copy, and skips the read. Must not throw.
+       */
+      onReadable?(endOffset: number): boolean;
       onRange(range: ReadRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
       onError?(rejection: ReadRejection, message: string): void;

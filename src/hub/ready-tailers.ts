@@ -1,29 +1,22 @@
-// Hands a flush's records to live delivery as one list, in the order in which their partitions advanced. One microtask
-// delivers them all, so a flush of many partitions costs no promise per partition, and no callback runs in the middle of
-// the flush.
-import type { RecordRange } from '../../protocols/port/index.ts';
+// The tailers that have new records, in the order in which their partitions advanced. One microtask serves them all, so
+// a flush of many partitions costs no promise per partition, and no callback runs in the middle of the flush.
 
 interface ReadyTailer {
-  /** Takes over the range. Never throws. */
-  run(range: RecordRange | undefined): void;
+  /** Never throws. */
+  run(): void;
 }
 
 export class ReadyTailers {
   #tailers: ReadyTailer[] = [];
-  #ranges: (RecordRange | undefined)[] = [];
 
-  /** @param range the tailer's new records, or undefined if it has to read them itself */
-  add(tailer: ReadyTailer, range: RecordRange | undefined): void {
-    this.#ranges.push(range);
+  add(tailer: ReadyTailer): void {
     if (this.#tailers.push(tailer) === 1) void RESOLVED.then(this.#runAll);
   }
 
   readonly #runAll = (): void => {
     const tailers = this.#tailers;
-    const ranges = this.#ranges;
     this.#tailers = [];
-    this.#ranges = [];
-    for (let index = 0; index < tailers.length; index++) tailers[index]!.run(ranges[index]);
+    for (const tailer of tailers) tailer.run();
   };
 }
 

@@ -36,8 +36,8 @@ export class Tailer implements TailerHandle {
   readonly #stopListening: () => void;
   #offset: number;
   #isRunning = false;
-  /** Whether the range that was passed to {@link ReadyTailers} still reaches the end of the partition. */
-  #isAtEnd = false;
+  /** The end offset when the tailer joined {@link ReadyTailers}; −1 after any later advance. */
+  #readyEnd = -1;
   #isClosed = false;
   #retryDelayMs = TAILER_RETRY_MIN_MS;
   #retryTimer: Timer | undefined;
@@ -84,24 +84,27 @@ export class Tailer implements TailerHandle {
   }
 
   #wake(): void {
-    this.#isAtEnd = false;
+    this.#readyEnd = -1;
     this.#clampToLogEnd();
     if (this.#isRunning || this.#isClosed || this.#retryTimer !== undefined || !this.#hasMore()) return;
     this.#isRunning = true;
     // The flush has just touched the log's objects. After a thousand other partitions, each would be a CPU cache miss.
-    const range = this.#readCached();
-    this.#isAtEnd = range !== undefined && range.nextOffset >= this.#endOffset();
-    this.#ready.add(this, range);
+    this.#readyEnd = this.#endOffset();
+    this.#ready.add(this);
   }
 
   /** Delivers the new records. Called by {@link ReadyTailers}. */
-  run(range: RecordRange | undefined): void {
-    if (this.#isClosed) {
-      range?.release?.();
-      return;
+  run(): void {
+    if (this.#isClosed) return;
+    const end = this.#readyEnd;
+    let delivery: Promise<void> | undefined;
+    if (end > this.#offset && this.#options.onReadable?.(end) === true) this.#offset = end;
+    else {
+      const range = this.#readCached();
+      delivery = range && this.#deliver(range);
     }
-    const delivery = range && this.#deliver(range);
-    if (delivery === undefined && this.#isAtEnd) this.#isRunning = false;
+    if (delivery === undefined && (this.#offset === this.#readyEnd || !this.#hasMore()))
+      this.#isRunning = false;
     else void this.#catchUp(delivery); // never rejects
   }
 

@@ -29,6 +29,7 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
     mappings: NO_MAPPINGS,
     followBytesMax: BYTES_MAX,
     tree,
+    topics,
     createReader: newReader,
     order: new PublishOrder(hub.clock, true),
     qos0LagMaxMs: () => 0,

@@ -13,9 +13,10 @@ import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted, matchesLevels } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
+import type { HeldReader } from './held-reader.ts';
 import { findEarlierBatches, type LeaderlessStart } from './leaderless-start.ts';
 import type { ReaderPool } from './reader-pool.ts';
-import type { RecordReader } from './record-reader.ts';
+import type { LiveReader, RecordReader } from './record-reader.ts';
 
 /** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
 const STEPS_PER_YIELD = 10_000;
@@ -26,6 +27,7 @@ export interface DispatcherOptions {
   readonly hub: Hub;
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly readers: ReaderPool;
+  readonly heldReader: HeldReader;
   readonly order: PublishOrder;
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
@@ -38,6 +40,7 @@ export interface DispatcherOptions {
 export class Dispatcher implements LogSource {
   readonly partition: Partition;
   readonly name: KafkaTopicName;
+  readonly #kafkaTopic: string;
   readonly #hub: Hub;
   readonly #tree: SubscriptionTree<SessionSubscription>;
   readonly #order: PublishOrder;
@@ -74,6 +77,7 @@ export class Dispatcher implements LogSource {
   constructor(partition: Partition, fromOffset: number, options: DispatcherOptions) {
     this.partition = partition;
     this.name = options.mappings.createTopicName(partition.topic);
+    this.#kafkaTopic = partition.topic;
     this.#hub = options.hub;
     this.#tree = options.tree;
     this.#order = options.order;
@@ -105,6 +109,7 @@ export class Dispatcher implements LogSource {
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
       filter: () => (this.#position < this.#unfilteredEnd ? undefined : this.#options.filter?.()),
+      onReadable: (endOffset) => this.#sendHeld(endOffset),
       onRange: (range) => this.#dispatch(range, this.#options.readers.open(range), token),
       onSkip: (from, to) => this.#onRetentionSkip(from, to),
       onError: (refusal, message) => this.#onReadError(refusal, message),
@@ -215,6 +220,16 @@ export class Dispatcher implements LogSource {
     return this.#endedSubscriptions.map(({ subscription }) => subscription.filter);
   }
 
+  /** Sends the held publish if it is the only new record and need not wait. Returns whether it did. */
+  #sendHeld(endOffset: number): boolean {
+    const { held } = this.#ordered;
+    if (held?.offset !== this.#position || endOffset !== held.offset + 1) return false;
+    if (this.#order.hasPendingBefore(held.stamp) || this.hasLeaderlessStarts) return false;
+    this.#sendRecord(this.#options.heldReader.open(held, this));
+    this.#moveTo(endOffset);
+    return true;
+  }
+
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
   #dispatch(range: ReadRange, reader: RecordReader, token: object): undefined | Promise<void> {
     if (this.#leaderlessStarts.size > 0 && !range.filteredBy?.isOutdated())
@@ -280,15 +295,19 @@ export class Dispatcher implements LogSource {
   }
 
   #endRange(range: RecordRange, reader: RecordReader): void {
-    this.#steps = 0;
-    this.#position = range.nextOffset;
     this.#options.readers.close(reader, range);
+    this.#moveTo(range.nextOffset);
+  }
+
+  #moveTo(offset: number): void {
+    this.#steps = 0;
+    this.#position = offset;
     this.#order.update(this.#ordered);
     if (this.#lastBoundaryOffset > 0 && this.#position >= this.#lastBoundaryOffset) this.#clearBoundaries();
   }
 
   /** Returns a promise, without sending, if the record must wait its turn. An error drops only this record. */
-  #sendRecord(reader: RecordReader): undefined | Promise<void> {
+  #sendRecord(reader: LiveReader): undefined | Promise<void> {
     try {
       return this.#send(reader);
     } catch (error) {
@@ -312,7 +331,7 @@ export class Dispatcher implements LogSource {
     this.#onSettled();
   }
 
-  #send(reader: RecordReader): undefined | Promise<void> {
+  #send(reader: LiveReader): undefined | Promise<void> {
     const initialSteps = this.#tree.steps;
     const match = reader.match(this);
     const offset = reader.offset;
@@ -346,9 +365,9 @@ export class Dispatcher implements LogSource {
     }
   }
 
-  #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
+  #sendTo(reader: LiveReader, delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
-    if (session.lag?.defers(this, offset) || !session.mayRead(topic, this.partition.topic)) return;
+    if (session.lag?.defers(this, offset) || !session.mayRead(topic, this.#kafkaTopic)) return;
     if (!reader.deliver(session, delivery)) session.lag?.begin(this, offset);
   }
 

@@ -11,10 +11,12 @@ import { topicPartitionKey } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
+import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import type { CatchUpOptions, LagLimits } from './catch-up.ts';
 import { CatchUp } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { HeldReader } from './held-reader.ts';
 import { readableEndOf } from './log-reads.ts';
 import { Passes } from './passes.ts';
 import { ReaderPool } from './reader-pool.ts';
@@ -25,7 +27,8 @@ export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
   readonly from?: ReadonlyMap<Partition, number> | undefined;
 }
 
-interface DispatchersOptions extends Omit<DispatcherOptions, 'onSettled' | 'readers'> {
+interface DispatchersOptions extends Omit<DispatcherOptions, 'onSettled' | 'readers' | 'heldReader'> {
+  readonly topics: RecordTopics<Session>;
   createReader(): RecordReader;
   /** 0 = no limit. */
   qos0LagMaxMs(): number;
@@ -45,6 +48,7 @@ export class Dispatchers {
     this.#options = {
       ...options,
       readers: new ReaderPool(options.createReader),
+      heldReader: new HeldReader(options.topics),
       passes: new Passes(),
       turns: this.turns,
       keptRanges: { usedBytes: 0 },

@@ -20,6 +20,7 @@ import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { REASON } from '../reason-codes.ts';
+import { HELD_INPUT_BYTES_MAX, type HeldPublish } from '../records/held-publish.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import type { RetainedPublish } from '../retained/retained-messages.ts';
@@ -79,6 +80,7 @@ export const publishHandler: PacketHandler = {
     }
     const payloadLength = bounds.payloadEnd - bounds.payloadStart;
     bounds.retain = bounds.retain && !route.ignoresRetain;
+    const { logEndOffset } = partition;
     let logWrite: Promise<Published | AppendRejected>;
     if (bounds.retain) {
       prepareRecord(client, route, partition, bytes);
@@ -96,7 +98,9 @@ export const publishHandler: PacketHandler = {
       prepareRecord(client, route, partition, bytes);
       logWrite = client.context.hub.publish(partition, record.fill);
     }
-    client.context.order.noteAppended(partition, logWrite);
+    const ordered = client.context.order.noteAppended(partition, logWrite);
+    if (ordered?.isSoleUndispatched(logEndOffset))
+      ordered.held = toHeldPublish(client, route, bytes, logEndOffset);
     client.context.counters.publishesReceived++;
     client.session.published++;
     client.context.counters.publishBytesReceived += payloadLength;
@@ -174,6 +178,20 @@ function publishDelayed(
     context.unstored.sizeOf(stored.bytes, target.key.length),
   );
   return undefined;
+}
+
+/** Returns undefined for a publish that live delivery must read from the log. */
+function toHeldPublish(
+  { session, context }: ConnectedClient,
+  route: Route,
+  bytes: Buffer,
+  offset: number,
+): HeldPublish | undefined {
+  const { qos, retain, propertiesStart, propertiesEnd, payloadStart, payloadEnd } = bounds;
+  if (retain || propertiesEnd > propertiesStart || bytes.length > HELD_INPUT_BYTES_MAX) return undefined;
+  const stamp = context.order.currentStamp;
+  const clientId = session.clientIdBytes;
+  return { offset, stamp, topic: route.key, qos, clientId, payload: bytes, payloadStart, payloadEnd };
 }
 
 function toRetainedPublish({ session }: ConnectedClient, route: Route): RetainedPublish {

@@ -3,6 +3,7 @@
 // with equal stamps in different partitions are independent. A dispatcher sends a record only when no other partition
 // has an undispatched record with a lower stamp.
 import type { AppendRejected, Clock, Partition, Published, Timer } from '../../port/index.ts';
+import type { HeldPublish } from '../records/held-publish.ts';
 import type { StampCeilingRecord } from '../state-records/stamp-record.ts';
 import { patchStamp, STAMP_ATTRIBUTE_BYTES, withStampAttribute } from './stamp.ts';
 import { StampedItem, StampHeap } from './stamp-heap.ts';
@@ -40,6 +41,8 @@ export class OrderedPartition extends StampedItem {
   stalledAt = -1;
   /** Whether the partition is listed as having no undispatched record below the current stamp. */
   isCurrent = false;
+  /** Dropped when any write ends, because another record takes the offset of one that failed. */
+  held: HeldPublish | undefined;
   /** Set while the dispatcher waits for other partitions. */
   wake: (() => void) | undefined;
 
@@ -47,6 +50,11 @@ export class OrderedPartition extends StampedItem {
     super();
     this.partition = partition;
     this.trackedFrom = partition.logEndOffset;
+  }
+
+  /** Whether the publish just noted is the only undispatched record. @param offset the log end before its append */
+  isSoleUndispatched(offset: number): boolean {
+    return this.dispatcher?.position === offset && this.stampedEnd === offset + 1;
   }
 }
 
@@ -97,6 +105,10 @@ export class PublishOrder {
     if (failure !== undefined) this.#ceilingDueStamp = 0;
   }
 
+  get currentStamp(): number {
+    return this.#stamp;
+  }
+
   /** Returns a publish's attributes with room for its stamp. */
   withAttribute(attributes: Uint8Array): Uint8Array {
     return this.isEnabled ? withStampAttribute(attributes) : attributes;
@@ -123,13 +135,14 @@ export class PublishOrder {
   }
 
   /** Registers a record with the current stamp. Call synchronously after appending it. */
-  noteAppended(partition: Partition, write: LogWrite): void {
-    if (!this.isEnabled) return;
+  noteAppended(partition: Partition, write: LogWrite): OrderedPartition | undefined {
+    if (!this.isEnabled) return undefined;
     if (this.#lastAppended?.partition !== partition) this.#lastAppended = this.#orderedPartition(partition);
     const ordered = this.#lastAppended;
     const previousEnd = ordered.stampedEnd;
     ordered.stampedEnd = partition.logEndOffset;
     if (write !== ordered.lastWrite) this.#noteFlush(ordered, previousEnd, write);
+    return ordered;
   }
 
   #noteFlush(ordered: OrderedPartition, offset: number, write: LogWrite): void {
@@ -145,6 +158,7 @@ export class PublishOrder {
     if (ordered.heapIndex < 0 && !ordered.isCurrent) this.update(ordered);
     void write.then(() => {
       ordered.pendingWrites--;
+      ordered.held = undefined;
       if (ordered.heapIndex < 0 && ordered.stampedEnd <= (ordered.dispatcher?.position ?? 0)) return;
       // Any stamped record that is still not readable has failed.
       if (ordered.pendingWrites === 0)

@@ -9,6 +9,7 @@ import type { QoS, Version } from '../packets/publish.ts';
 import type { PublishParts } from '../packets/publish-writer.ts';
 import { encodePublish, publishFirstByte, publishRemainingLength } from '../packets/publish-writer.ts';
 import { isMqttUtf8 } from '../packets/utf8.ts';
+import type { HeldPublish } from './held-publish.ts';
 import { ATTRIBUTE, isReservedName } from './record-mapping.ts';
 
 const STRING_BYTES_MAX = 65_535;
@@ -90,6 +91,20 @@ export class MessageView implements PublishParts {
     this.#clientIdStart += shiftBytes;
     this.#clientIdEnd += shiftBytes;
     return true;
+  }
+
+  /** Loads a held publish. The view does not know its publisher. */
+  readHeld(topic: Buffer, { qos, payload, payloadStart, payloadEnd }: HeldPublish): void {
+    this.topic = topic;
+    this.qos = qos;
+    this.retain = false;
+    this.remainingMs = Number.POSITIVE_INFINITY;
+    this.payload = payload;
+    this.payloadStart = payloadStart;
+    this.payloadEnd = payloadEnd;
+    this.beginRange(payload, payloadEnd);
+    this.#reset();
+    this.#hasProperties = false;
   }
 
   /** Loads a retained message, whose properties are already encoded; see retained/retained-record.ts. */

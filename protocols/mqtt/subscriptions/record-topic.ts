@@ -45,7 +45,7 @@ export class RecordTopics<Subscriber> {
 
   match(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> {
     if (cursor.attributeCount > 0 && cursor.nextAttribute() && isTopicField(cursor)) {
-      return this.#matchValidTopic(cursor.bytes, cursor.itemStart, cursor.itemEnd);
+      return this.matchValidTopic(cursor.bytes, cursor.itemStart, cursor.itemEnd);
     }
     return (
       (cursor.headerCount > 0 ? this.#fromHeaders(cursor, name) : undefined) ??
@@ -57,7 +57,7 @@ export class RecordTopics<Subscriber> {
     return (
       (name.reverseMapping === undefined ? undefined : this.#fromRules(cursor, name.reverseMapping)) ??
       this.#fromKey(cursor, name) ??
-      this.#matchValidTopic(name.bytes, 0, name.bytes.length)
+      this.matchValidTopic(name.bytes, 0, name.bytes.length)
     );
   }
 
@@ -109,7 +109,7 @@ export class RecordTopics<Subscriber> {
       : undefined;
   }
 
-  #matchValidTopic(bytes: Buffer, start: number, end: number): Match<Subscriber> {
+  matchValidTopic(bytes: Buffer, start: number, end: number): Match<Subscriber> {
     return this.#matches.getCached(bytes, start, end) ?? this.#matches.find(bytes, start, end);
   }
 

@@ -170,6 +170,19 @@ test('delivers records that become readable between an advance and its delivery'
   expect(collector.texts).toEqual(['1', '2']);
 });
 
+test('skips the read of records that onReadable has handled, and only of those', async () => {
+  const { hub } = await openTestHub(temporaryDirectory());
+  const partition = await createPartition(hub, 't');
+  const collector = new Collector();
+  hub.follow(partition, {
+    onReadable: (endOffset) => endOffset === 2,
+    onRange: (range) => collector.add(...textsOf(hub, range)),
+  });
+  for (const text of ['a', 'b', 'c']) await append(partition, text);
+  await collector.reached(2);
+  expect(collector.texts).toEqual(['a', 'c']);
+});
+
 function contextOf(log: TestLog, clock: Clock = SYSTEM_CLOCK) {
   return { ready: new ReadyTailers(), clock, log, onClosed: () => undefined };
 }

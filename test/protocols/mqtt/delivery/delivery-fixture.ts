@@ -148,6 +148,8 @@ export class DeliveryFixture {
   readonly hub = new FakeHub();
   readonly counters = newCounters();
   readonly dispatchers: Dispatchers;
+  /** Whether a partition's sole undispatched publish is held, as for a client, instead of being read from the log. */
+  holdsPublishes = false;
   readonly #queue = new FlushQueue((flush) => setImmediate(flush));
   readonly #buffers = new OutputBuffers();
   readonly newReader: () => RecordReader;
@@ -163,6 +165,7 @@ export class DeliveryFixture {
     this.dispatchers = new Dispatchers({
       hub,
       tree,
+      topics,
       createReader: this.newReader,
       order: this.#order,
       qos0LagMaxMs: () => QOS0_LAG_MAX_MS,
@@ -257,6 +260,18 @@ export class DeliveryFixture {
     this.#lastPartitions.set(options.clientId, partition);
     record.attributes = withStampAttribute(record.attributes);
     this.#order.stamp(record.attributes, partition, previous);
-    this.#order.noteAppended(partition, partition.publish(record.fill));
+    const offset = partition.logEndOffset;
+    const ordered = this.#order.noteAppended(partition, partition.publish(record.fill));
+    if (!this.holdsPublishes || options.retain || !ordered?.isSoleUndispatched(offset)) return;
+    ordered.held = {
+      offset,
+      stamp: this.#order.currentStamp,
+      topic: record.key,
+      qos: options.qos ?? 1,
+      clientId: Buffer.from(options.clientId ?? 'publisher'),
+      payload: bytes,
+      payloadStart: 0,
+      payloadEnd: bytes.length,
+    };
   }
 }

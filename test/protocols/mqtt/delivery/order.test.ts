@@ -29,6 +29,7 @@ it("keeps each publisher's order for any flush order and client pace", async () 
     topic: fc.constantFrom(...TOPICS),
     clientId: fc.constantFrom('x' as const, 'y' as const),
     qos: fc.constantFrom(0 as const, 1 as const),
+    mayBeHeld: fc.boolean(),
   });
   const steps = fc.array(step, { minLength: 30, maxLength: 120, size: 'max' });
   await fc.assert(
@@ -38,7 +39,8 @@ it("keeps each publisher's order for any flush order and client pace", async () 
       fixture.subscribe(live, '#');
       const slow = fixture.holdingClient('slow', '#', { inflightMax, qos: 1 });
       const published = { x: [] as string[], y: [] as string[] };
-      for (const [index, { kind, topic, clientId, qos }] of sequence.entries()) {
+      for (const [index, { kind, topic, clientId, qos, mayBeHeld }] of sequence.entries()) {
+        fixture.holdsPublishes = mayBeHeld;
         if (kind === 'publish') {
           published[clientId].push(clientId + index);
           fixture.publish(topic, topic, clientId + index, { clientId, qos });

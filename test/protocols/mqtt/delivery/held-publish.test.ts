@@ -1,0 +1,85 @@
+// Live delivery of a partition's sole undispatched publish, which is not read back from the log.
+import type { IPublishPacket } from 'mqtt-packet';
+import { expect, it } from 'vitest';
+import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import { publish, publishPacket, subscribe, subscribeWith } from '../../../helpers/mqtt-operations.ts';
+import { eventually, serve } from '../front-end-fixture.ts';
+
+async function serveTopic() {
+  const serving = await serve();
+  const partition = serving.hub.topics.getOrCreate('t').partitions[0] as FakePartition;
+  const [publisher, subscriber] = [await serving.client(5), await serving.client(5)];
+  await subscribe(subscriber, 't/#');
+  const nextPayload = async () => `${(await subscriber.expect('publish')).payload}`;
+  return { ...serving, partition, publisher, subscriber, nextPayload };
+}
+
+/** Returns the packets that several kinds of subscriber get for one publish per QoS, and the number of log reads. */
+async function deliver(isAlone: boolean) {
+  const { hub, client, partition, publisher, subscriber } = await serveTopic();
+  hub.flushMode = 'manual';
+  const [old, identified] = [await client(4), await client(5, { properties: { topicAliasMaximum: 5 } })];
+  await subscribe(old, { topic: '#', qos: 0 });
+  await subscribeWith(identified, [{ topic: 't/+', qos: 2, nl: true }], { subscriptionIdentifier: 7 });
+  await subscribe(publisher, { topic: 't/+', qos: 1, nl: true }, { topic: 't/2', qos: 0 });
+  const packets: IPublishPacket[] = [];
+  for (const qos of [0, 1, 2] as const) {
+    const { logEndOffset } = partition;
+    const published = publishPacket(`t/${qos}`, { qos, messageId: qos + 1, payload: 'é'.repeat(100 * qos) });
+    publisher.send(published);
+    await eventually(() => partition.logEndOffset > logEndOffset);
+    // No filter matches this topic except `#`, whose subscriber skips it below.
+    if (!isAlone) void hub.produce('t', { value: 'other', headers: [['mqtt.topic', 'other']] });
+    partition.flush();
+    for (const receiver of [subscriber, old, identified]) packets.push(await receiver.expect('publish'));
+    if (!isAlone) await old.expect('publish');
+  }
+  publisher.send({ cmd: 'pingreq' });
+  for (let packet = await publisher.next(); packet.cmd !== 'pingresp'; packet = await publisher.next())
+    if (packet.cmd === 'publish') packets.push(packet);
+  return { packets, reads: partition.reads };
+}
+
+it('sends the same packets as delivery from the log, without reading it', async () => {
+  const [held, stored] = [await deliver(true), await deliver(false)];
+  expect(held.packets).toHaveLength(10);
+  expect(held.packets).toEqual(stored.packets);
+  expect(held.reads).toBe(0);
+  expect(stored.reads).toBeGreaterThanOrEqual(3);
+});
+
+it('reads a publish with properties or RETAIN from the log', async () => {
+  const { client, publisher, subscriber } = await serveTopic();
+  const properties = { contentType: 'text/plain', userProperties: { a: 'b' } };
+  await publish(publisher, 't/1', { properties });
+  expect(await subscriber.expect('publish')).toMatchObject({ properties });
+  const asPublished = await client(5);
+  await subscribe(asPublished, { topic: 't/#', qos: 0, rap: true });
+  await publish(publisher, 't/1', { retain: true });
+  expect(await asPublished.expect('publish')).toMatchObject({ retain: true });
+});
+
+it('never sends a publish whose write failed in place of the record that takes its offset', async () => {
+  const { hub, partition, publisher, nextPayload } = await serveTopic();
+  hub.flushMode = 'manual';
+  publisher.send(publishPacket('t/1', { payload: 'failed' }));
+  await eventually(() => partition.logEndOffset === 1);
+  partition.fail({ refused: 'storage', message: 'a bad sector' });
+  expect((await publisher.expect('puback')).reasonCode).toBeGreaterThanOrEqual(0x80);
+  void hub.produce('t', { value: 'stored' });
+  partition.flush();
+  expect(await nextPayload()).toBe('stored');
+});
+
+it('never sends a rejected publish in place of a pending record', async () => {
+  const { hub, partition, publisher, nextPayload } = await serveTopic();
+  hub.flushMode = 'manual';
+  void hub.produce('t', { value: 'stored' });
+  // The pending record is flushed before the rejection is handled.
+  partition.publish = async () => {
+    partition.flush();
+    return { refused: 'storage', message: 'a bad sector' };
+  };
+  publisher.send(publishPacket('t/1', { payload: 'rejected' }));
+  expect(await nextPayload()).toBe('stored');
+});
