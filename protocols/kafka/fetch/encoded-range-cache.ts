@@ -193,11 +193,15 @@ export class EncodedRangeCache {
     const cache = this.#getOrCreateCache(partition, upTo);
     const entry = cache.entries.get(offset);
     const exists = cache.prefetches.has(offset) || (entry !== undefined && this.#isValid(entry, partition));
-    if (exists || this.#prefetchBytes + bytesMax > Math.min(PREFETCH_BYTES_MAX, this.bytesMax)) return false;
+    if (exists || !this.hasPrefetchCapacity(bytesMax)) return false;
     if (entry !== undefined) this.#evict(entry);
     cache.prefetches.set(offset, undefined);
     this.#prefetchBytes += bytesMax;
     return true;
+  }
+
+  hasPrefetchCapacity(bytes: number): boolean {
+    return this.#prefetchBytes + bytes <= Math.min(PREFETCH_BYTES_MAX, this.bytesMax);
   }
 
   /** Makes fetches wait for a prefetch that has begun, instead of repeating its work. */

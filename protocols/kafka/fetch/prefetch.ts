@@ -61,12 +61,20 @@ export function predictNextFetch(
   return { partition, upTo, offset, bytesMax: Math.min(bytesMax, PREFETCH_BYTES_MAX), threads, item };
 }
 
+/** Only one of the consumers that share a prefetch starts the range after it. */
+const continuedPrefetches = new WeakSet<Prefetch>();
+
 /** Call this after sending the preceding response, to avoid delaying it. Never rejects. */
 export async function prefetch(kafka: FetchContext, target: PrefetchTarget): Promise<void> {
   const first = startPrefetch(kafka, target, { mayUseMainThread: true });
   if (target.threads === undefined || first === undefined) return void (await first);
-  // The second range's offset is unknown until the first is encoded, so its job is queued as a continuation.
-  const continuation = typeof first === 'number' ? undefined : encodeInThread(kafka, target, 'encodeNext');
+  let continuation: Promise<CachedRange | undefined> | undefined;
+  if (typeof first !== 'number') {
+    if (continuedPrefetches.has(first)) return;
+    continuedPrefetches.add(first);
+    // The second range's offset is unknown until the first is encoded, so its job is queued as a continuation.
+    continuation = encodeInThread(kafka, target, true);
+  }
   const offset = await first;
   if (offset !== undefined)
     await startPrefetch(kafka, { ...target, offset }, { mayUseMainThread: false, continuation });
@@ -106,7 +114,7 @@ async function prefetchRange(
   const item = createPrefetchItem(target);
   let fromThread = continuation && (await continuation);
   if (fromThread?.firstOffset === offset) fromThread.ref.retain();
-  else fromThread = await encodeInThread(kafka, target, 'encode');
+  else fromThread = await encodeInThread(kafka, target, false);
   let encoded: EncodedRange | undefined;
   try {
     if (fromThread === undefined && mayUseMainThread) {
@@ -130,20 +138,25 @@ async function prefetchRange(
   releaseItem(item);
   rangeCache.endPrefetch(partition, upTo, target, fromThread ?? encoded);
   fromThread?.ref.release();
-  // After a truncation, a continuation would start at a position that belongs to other records.
+  // Stop prefetching if the leader changed or the log was compacted.
   return fromThread && isSameVersion(fromThread, partition) ? fromThread.nextOffset : undefined;
 }
 
-/** The caller must release the range. Never rejects. */
+/** Encodes the target's range, or as a continuation the one after it. The caller must release it. Never rejects. */
 async function encodeInThread(
   { rangeCache, hub }: FetchContext,
   { partition, upTo, offset, bytesMax, threads }: PrefetchTarget,
-  method: 'encode' | 'encodeNext',
+  isContinuation: boolean,
 ): Promise<CachedRange | undefined> {
   if (threads === undefined) return undefined;
   const { leaderEpoch, compactionCount } = partition;
   const result = await partition
-    .readInThread({ offset, upTo }, (span) => threads[method](span, bytesMax, rangeCache.pool))
+    .readInThread({ offset, upTo }, async (span) => {
+      if (!isContinuation) return threads.encode(span, bytesMax, rangeCache.pool);
+      // Without capacity the result would be discarded. Checked late, because other partitions reserve theirs first.
+      if (!rangeCache.hasPrefetchCapacity(bytesMax)) return undefined;
+      return threads.encodeNext(span, bytesMax, rangeCache.pool);
+    })
     .catch((error: unknown) => reportPrefetchError(hub, partition, error));
   if (result === undefined) return undefined;
   const { ref, firstOffset, nextOffset, records } = result;

@@ -6,13 +6,14 @@ import { join } from 'node:path';
 import type { Worker } from 'node:worker_threads';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { EncodedRangeCache } from '../../../../protocols/kafka/fetch/encoded-range-cache.ts';
 import {
   type EncodedSpan,
   type EncodeJob,
   encodeSpan,
   spanOf,
 } from '../../../../protocols/kafka/fetch/span-encoding.ts';
-import { IDLE_CHECK_MS, RESTART_DELAY_MS } from '../../../../protocols/kafka/fetch/threads.ts';
+import { FetchThreads, IDLE_CHECK_MS, RESTART_DELAY_MS } from '../../../../protocols/kafka/fetch/threads.ts';
 import { BatchEncoder } from '../../../../protocols/kafka/records/batch-encoder.ts';
 import { encodeBatches } from '../../../../protocols/kafka/records/record-mapping.ts';
 import type { BatchOptions, Partition, RecordRange } from '../../../../protocols/port/index.ts';
@@ -161,7 +162,11 @@ test('a real thread serves a backlog, and the main thread takes over when it die
     start: () => startWorker('src/fetch.worker'),
   });
   expect(threads.start).not.toHaveBeenCalled();
+  const encodeNext = vi.spyOn(FetchThreads.prototype, 'encodeNext');
+  onTestFinished(() => encodeNext.mockRestore());
   expect((await consume()).values).toEqual(numbers(0, RECORDS));
+  // The first continuation is queued while the thread starts.
+  expect(encodeNext.mock.settledResults[0]!.value.records).toBeGreaterThan(0);
   expect(metric('fetch_thread_bytes_total')).toBeGreaterThan((RECORDS * VALUE_BYTES) / 2);
 
   await threads.start.mock.results[0]!.value.terminate();
@@ -232,6 +237,17 @@ test('a thread gets the next range before it answers, and encodes each range onc
     ranges.slice(0, -1).map(({ nextOffset }) => nextOffset),
   );
   expect(ranges.at(-1)!.nextOffset).toBe(RECORDS);
+});
+
+test('no continuation is queued if its result could not be cached', async () => {
+  const { worker, holdRange } = await openBacklog();
+  const capacity = vi.spyOn(EncodedRangeCache.prototype, 'hasPrefetchCapacity');
+  onTestFinished(() => capacity.mockRestore());
+  capacity.mockReturnValue(false).mockReturnValueOnce(true);
+  await holdRange();
+  expect(capacity).toHaveBeenCalledTimes(2);
+  expect(worker.results).toMatchObject([{ isContinuation: false }]);
+  worker.resume();
 });
 
 test('consumers at different offsets share a thread and get their own records', async () => {
