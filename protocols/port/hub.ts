@@ -110,11 +110,13 @@ export interface Hub extends Security {
       read?(options: ReadOptions): Promise<ReadResult>;
       /**
        * May be called before a read, when the records up to `endOffset` have become readable. Returning true says that the
-       * caller has handled all of them from its own copy, and skips the read. Must not throw.
+       * caller has handled all of them from its own copy, and skips the read.
        */
       onReadable?(endOffset: number): boolean;
       onRange(range: ReadRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
+      /** A reopened log has lost its unflushed tail, so new records reuse the offsets from `toOffset` on. */
+      onRewind?(toOffset: number): void;
       onError?(rejection: ReadRejection, message: string): void;
     },
   ): TailerHandle;

@@ -89,7 +89,7 @@ export class Tailer implements TailerHandle {
     if (this.#isRunning || this.#isClosed || this.#retryTimer !== undefined || !this.#hasMore()) return;
     this.#isRunning = true;
     // The flush has just touched the log's objects. After a thousand other partitions, each would be a CPU cache miss.
-    this.#readyEnd = this.#endOffset();
+    if (!this.#partition.deleted) this.#readyEnd = this.#endOffset();
     this.#ready.add(this);
   }
 
@@ -98,14 +98,26 @@ export class Tailer implements TailerHandle {
     if (this.#isClosed) return;
     const end = this.#readyEnd;
     let delivery: Promise<void> | undefined;
-    if (end > this.#offset && this.#options.onReadable?.(end) === true) this.#offset = end;
-    else {
+    if (end <= this.#offset || !this.#offerReadable(end)) {
       const range = this.#readCached();
       delivery = range && this.#deliver(range);
     }
     if (delivery === undefined && (this.#offset === this.#readyEnd || !this.#hasMore()))
       this.#isRunning = false;
     else void this.#catchUp(delivery); // never rejects
+  }
+
+  /** Returns whether the records up to `end` need no read. */
+  #offerReadable(end: number): boolean {
+    const fromOffset = this.#offset;
+    try {
+      if (this.#options.onReadable?.(end) !== true) return false;
+      this.#offset = end;
+    } catch (error) {
+      this.#offset = end;
+      this.#reportSkipped(fromOffset, error);
+    }
+    return true;
   }
 
   #readCached(): RecordRange | undefined {
@@ -137,6 +149,7 @@ export class Tailer implements TailerHandle {
       logEndOffset,
     });
     this.#offset = logEndOffset;
+    this.#options.onRewind?.(logEndOffset);
   }
 
   #hasMore(): boolean {

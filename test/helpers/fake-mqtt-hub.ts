@@ -143,6 +143,14 @@ export class FakePartition implements Partition {
     pending?.settle(refused);
   }
 
+  /** Drops readable records, as when a log with a relaxed flush reopens without its tail. */
+  loseFrom(offset: number): void {
+    this.#batches.length = offset;
+    this.highWatermark = offset;
+    this.markedEnd = offset;
+    this.#notify();
+  }
+
   async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
     if (beforeOffset < 0 || beforeOffset > this.highWatermark)
       return { refused: 'offset-out-of-range', message: `offset ${beforeOffset}` };

@@ -112,6 +112,7 @@ export class Dispatcher implements LogSource {
       onReadable: (endOffset) => this.#sendHeld(endOffset),
       onRange: (range) => this.#dispatch(range, this.#options.readers.open(range), token),
       onSkip: (from, to) => this.#onRetentionSkip(from, to),
+      onRewind: (offset) => this.#onRewind(offset),
       onError: (refusal, message) => this.#onReadError(refusal, message),
     });
   }
@@ -395,6 +396,12 @@ export class Dispatcher implements LogSource {
     this.#position = toOffset;
     this.#order.update(this.#ordered);
     this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });
+  }
+
+  #onRewind(offset: number): void {
+    // Other partitions must not wait for the lost records.
+    this.#ordered.stampedEnd = Math.min(this.#ordered.stampedEnd, offset);
+    this.#moveTo(offset);
   }
 
   #onReadError(refusal: string, message: string): void {

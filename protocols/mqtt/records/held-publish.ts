@@ -15,5 +15,5 @@ export interface HeldPublish {
   readonly payloadEnd: number;
 }
 
-/** Limit on the input buffer that a held publish keeps alive. */
+/** Limit on the input chunk of a held publish. Holding a larger one saves little and keeps more memory alive. */
 export const HELD_INPUT_BYTES_MAX = 4096;

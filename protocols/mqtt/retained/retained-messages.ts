@@ -344,6 +344,8 @@ export class RetainedMessages {
       properties,
       payload,
     });
+    // An update may stay in memory and be ordered by its offset, which a log with a relaxed flush can lose and reuse.
+    if (tailer.partition.isFlushRelaxed) return { topic, value, owner, defersFlush };
     const expiresAtMs =
       message.expiryAt < 0 ? Number.POSITIVE_INFINITY : timestampMs + message.expirySeconds * 1000;
     return { topic, value, owner, defersFlush, source, sourceOffset, timestampMs, expiresAtMs };

@@ -57,7 +57,7 @@ export class RetainedTailer {
   readonly partition: Partition;
   readonly source: SourcePartition;
   /** The high watermark at startup. Records below it may already be in the table. */
-  readonly recoveryEnd: number;
+  recoveryEnd: number;
   readonly #options: RetainedTailerOptions;
   readonly #visibility: 'lastStable' | 'highWatermark';
   readonly #stopListening: () => void;
@@ -158,8 +158,9 @@ export class RetainedTailer {
 
   /** Starts reading on demand, so that an idle partition costs only a listener. */
   #advance(): void {
-    if (this.#closed || this.partition.deleted || this.#position >= this.partition.highWatermark) return;
-    if (this.#skipUnmarked()) return;
+    if (this.#closed || this.partition.deleted) return;
+    if (Math.max(this.#position, this.#lookAheadOffset) > this.partition.logEndOffset) this.#rewind();
+    if (this.#position >= this.partition.highWatermark || this.#skipUnmarked()) return;
     this.#options.onBehind(this);
     this.#tailer ??= this.#startTailer(this.#visibility, this.#position);
     const { lastStableOffset, highWatermark } = this.partition;
@@ -168,6 +169,16 @@ export class RetainedTailer {
         'highWatermark',
         Math.max(lastStableOffset, this.#position, this.#lookAheadOffset),
       );
+  }
+
+  /** A reopened log may have lost its unflushed tail. New records reuse those offsets and must be processed. */
+  #rewind(): void {
+    const { isReplicated, openError, logEndOffset } = this.partition;
+    // A replica that is behind will receive the same records again, and a log that is not open has no known end.
+    if (isReplicated || openError !== undefined) return;
+    this.recoveryEnd = Math.min(this.recoveryEnd, logEndOffset);
+    this.#lookAheadOffset = Math.min(this.#lookAheadOffset, logEndOffset);
+    this.#moveTo(Math.min(this.#position, logEndOffset), 0);
   }
 
   /** Advances without reading if no new record is marked as retained, which is the common case. */

@@ -113,6 +113,14 @@ test('delivers nothing after close, and reports a deleted topic', async () => {
   expect(collector.texts).toEqual(['live']);
 });
 
+test('reports the deletion of an empty topic', async () => {
+  const { hub } = await openTestHub(temporaryDirectory());
+  const partition = await createPartition(hub, 't');
+  const error = new Promise((onError) => hub.follow(partition, { onRange() {}, onError }));
+  await hub.topics.delete('t');
+  expect(await error).toBe('unknown-topic');
+});
+
 test('skips a range whose handler throws, and continues', async () => {
   const { hub, log } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
@@ -170,17 +178,21 @@ test('delivers records that become readable between an advance and its delivery'
   expect(collector.texts).toEqual(['1', '2']);
 });
 
-test('skips the read of records that onReadable has handled, and only of those', async () => {
-  const { hub } = await openTestHub(temporaryDirectory());
+test('skips the read of records that onReadable has handled or failed on', async () => {
+  const { hub, log } = await openTestHub(temporaryDirectory());
   const partition = await createPartition(hub, 't');
   const collector = new Collector();
   hub.follow(partition, {
-    onReadable: (endOffset) => endOffset === 2,
+    onReadable(endOffset) {
+      if (endOffset === 3) throw new Error('mine');
+      return endOffset === 2;
+    },
     onRange: (range) => collector.add(...textsOf(hub, range)),
   });
-  for (const text of ['a', 'b', 'c']) await append(partition, text);
+  for (const text of ['a', 'b', 'c', 'd']) await append(partition, text);
   await collector.reached(2);
-  expect(collector.texts).toEqual(['a', 'c']);
+  expect(collector.texts).toEqual(['a', 'd']);
+  expect(log.events('error')).toEqual(['follower-failed']);
 });
 
 function contextOf(log: TestLog, clock: Clock = SYSTEM_CLOCK) {

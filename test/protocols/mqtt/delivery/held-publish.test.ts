@@ -1,8 +1,18 @@
 // Live delivery of a partition's sole undispatched publish, which is not read back from the log.
 import type { IPublishPacket } from 'mqtt-packet';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import type { AppendRejected } from '../../../../protocols/port/index.ts';
+import type { HubPartition } from '../../../../src/hub/partition.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
-import { publish, publishPacket, subscribe, subscribeWith } from '../../../helpers/mqtt-operations.ts';
+import { startHub } from '../../../helpers/hub.ts';
+import {
+  connect,
+  publish,
+  publishPacket,
+  subscribe,
+  subscribeWith,
+} from '../../../helpers/mqtt-operations.ts';
+import { temporaryDirectory } from '../../../src/hub/hub-fixture.ts';
 import { eventually, serve } from '../front-end-fixture.ts';
 
 async function serveTopic() {
@@ -71,15 +81,31 @@ it('never sends a publish whose write failed in place of the record that takes i
   expect(await nextPayload()).toBe('stored');
 });
 
-it('never sends a rejected publish in place of a pending record', async () => {
+it('never sends a publish that was not appended in place of the next record', async () => {
   const { hub, partition, publisher, nextPayload } = await serveTopic();
-  hub.flushMode = 'manual';
-  void hub.produce('t', { value: 'stored' });
-  // The pending record is flushed before the rejection is handled.
-  partition.publish = async () => {
-    partition.flush();
-    return { refused: 'storage', message: 'a bad sector' };
-  };
+  let reject = (_rejection: AppendRejected): void => undefined;
+  const rejection = new Promise<AppendRejected>((resolve) => {
+    reject = resolve;
+  });
+  const append = vi.spyOn(partition, 'publish').mockReturnValueOnce(rejection);
   publisher.send(publishPacket('t/1', { payload: 'rejected' }));
-  expect(await nextPayload()).toBe('stored');
+  await eventually(() => append.mock.calls.length === 1);
+  await hub.produce('t', { value: 'stored' });
+  const payload = await nextPayload();
+  reject({ refused: 'storage', message: 'a bad sector' });
+  expect(payload).toBe('stored');
+});
+
+it('needs no read from a real log', async () => {
+  const hub = await startHub(temporaryDirectory());
+  onTestFinished(() => hub.stop());
+  const client = await connect(hub.mqttPort);
+  await subscribe(client, 't/#');
+  const publisher = await connect(hub.mqttPort);
+  await publish(publisher, 't/1');
+  await client.expect('publish');
+  const read = vi.spyOn(hub.broker.hub.topics.partition('t', 0) as HubPartition, 'readCached');
+  await publish(publisher, 't/1', { payload: 'held' });
+  expect(`${(await client.expect('publish')).payload}`).toBe('held');
+  expect(read).not.toHaveBeenCalled();
 });
