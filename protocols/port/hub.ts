@@ -115,7 +115,10 @@ export interface Hub extends Security {
       onReadable?(endOffset: number): boolean;
       onRange(range: ReadRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
-      /** A reopened log has lost its unflushed tail, so new records reuse the offsets from `toOffset` on. */
+      /**
+       * A reopened log has lost its unflushed tail, so new records reuse the offsets from `toOffset` on. The caller must
+       * close the tailer, whose range in progress may be lost, and start another.
+       */
       onRewind?(toOffset: number): void;
       onError?(rejection: ReadRejection, message: string): void;
     },

@@ -142,7 +142,9 @@ export class Tailer implements TailerHandle {
     // A replica that is behind will receive the same records again, and a log that is not open has no known end.
     if (this.#partition.isReplicated || this.#partition.openError !== undefined) return;
     const { logEndOffset } = this.#partition;
-    if (this.#isRunning || this.#partition.deleted || this.#offset <= logEndOffset) return;
+    if (this.#isClosed || this.#partition.deleted || this.#offset <= logEndOffset) return;
+    // Only a caller with `onRewind` can abandon the range in progress.
+    if (this.#isRunning && this.#options.onRewind === undefined) return;
     this.#log.warn('follower-beyond-end', {
       partition: this.#partition.name,
       offset: this.#offset,

@@ -95,6 +95,11 @@ export class Dispatcher implements LogSource {
     const visibility = this.#options.mappings.visibilityOf(this.partition.topic);
     if (this.#closed || visibility === this.#visibility) return;
     this.#visibility = visibility;
+    this.#restartTailer();
+  }
+
+  /** Abandons the range in progress. */
+  #restartTailer(): void {
     this.#order.endWait(this.#ordered);
     this.#order.update(this.#ordered);
     this.#tailer.close();
@@ -401,7 +406,8 @@ export class Dispatcher implements LogSource {
   #onRewind(offset: number): void {
     // Other partitions must not wait for the lost records.
     this.#ordered.stampedEnd = Math.min(this.#ordered.stampedEnd, offset);
-    this.#moveTo(offset);
+    this.#position = Math.min(this.#position, offset);
+    this.#restartTailer();
   }
 
   #onReadError(refusal: string, message: string): void {

@@ -78,6 +78,8 @@ export class RetainedTailer {
   #failure: AppendRejected | undefined;
   #cancelRetryDelay: (() => void) | undefined;
   #name: KafkaTopicName | undefined;
+  /** Counts lost tails. A range that was read before the last one must not move the position. */
+  #rewinds = 0;
   #closed = false;
 
   constructor(
@@ -176,6 +178,13 @@ export class RetainedTailer {
     const { isReplicated, openError, logEndOffset } = this.partition;
     // A replica that is behind will receive the same records again, and a log that is not open has no known end.
     if (isReplicated || openError !== undefined) return;
+    this.#rewinds++;
+    this.#tailer?.close();
+    this.#tailer = undefined;
+    this.#stopLookAhead();
+    for (const [topic, offset] of this.#clearedByLookAhead)
+      if (offset >= logEndOffset) this.#clearedByLookAhead.delete(topic);
+    this.#failWaiters({ refused: 'storage', message: 'The log lost records that were not flushed' });
     this.recoveryEnd = Math.min(this.recoveryEnd, logEndOffset);
     this.#lookAheadOffset = Math.min(this.#lookAheadOffset, logEndOffset);
     this.#moveTo(Math.min(this.#position, logEndOffset), 0);
@@ -198,11 +207,19 @@ export class RetainedTailer {
 
   #startTailer(visibility: 'lastStable' | 'highWatermark', fromOffset: number): TailerHandle {
     const isLookAhead = visibility !== this.#visibility;
+    const rewinds = this.#rewinds;
     return this.#options.hub.follow(this.partition, {
       fromOffset,
       maxBytes: READ_BYTES,
       visibility,
-      onRange: (range) => this.#serialize(() => this.#processRange(range, isLookAhead)),
+      onRange: (range) =>
+        this.#serialize(() =>
+          rewinds === this.#rewinds ? this.#processRange(range, isLookAhead) : undefined,
+        ),
+      onRewind: () => {
+        this.#rewind();
+        this.#advance();
+      },
       onSkip: (_from, to) => (isLookAhead ? undefined : this.#moveTo(to, 0)),
       onError: (refusal, message) => {
         // A takeover closes this tailer next, and the waiters then ask the new leader.
@@ -274,6 +291,7 @@ export class RetainedTailer {
 
   /** Retries until the write succeeds. No further range is read in the meantime. */
   async #write(changes: readonly RetainedChange[], range: RecordRange, isLookAhead: boolean): Promise<void> {
+    const rewinds = this.#rewinds;
     for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
       const failure = await this.#options.write(changes, isLookAhead ? undefined : range.nextOffset);
       if (failure === undefined) break;
@@ -288,7 +306,7 @@ export class RetainedTailer {
       if (this.#closed) return;
     }
     this.#failure = undefined;
-    this.#finish(range, isLookAhead);
+    if (rewinds === this.#rewinds) this.#finish(range, isLookAhead);
   }
 
   #delay(delayMs: number): Promise<void> {
