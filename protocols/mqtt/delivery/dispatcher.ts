@@ -408,6 +408,8 @@ export class Dispatcher implements LogSource {
     this.#ordered.stampedEnd = Math.min(this.#ordered.stampedEnd, offset);
     this.#position = Math.min(this.#position, offset);
     this.#restartTailer();
+    // Last, because clearing the boundaries may close this dispatcher.
+    this.#moveTo(this.#position);
   }
 
   #onReadError(refusal: string, message: string): void {

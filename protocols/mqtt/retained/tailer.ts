@@ -184,7 +184,8 @@ export class RetainedTailer {
     this.#stopLookAhead();
     for (const [topic, offset] of this.#clearedByLookAhead)
       if (offset >= logEndOffset) this.#clearedByLookAhead.delete(topic);
-    this.#failWaiters({ refused: 'storage', message: 'The log lost records that were not flushed' });
+    for (const { offset, resolve } of this.#waiters) if (offset >= logEndOffset) resolve(RECORD_LOST);
+    this.#waiters = this.#waiters.filter(({ offset }) => offset < logEndOffset);
     this.recoveryEnd = Math.min(this.recoveryEnd, logEndOffset);
     this.#lookAheadOffset = Math.min(this.#lookAheadOffset, logEndOffset);
     this.#moveTo(Math.min(this.#position, logEndOffset), 0);
@@ -359,4 +360,5 @@ const PARTITION_CLOSED: AppendRejected = {
   refused: 'unknown-topic',
   message: 'The partition was deleted or closed',
 };
+const RECORD_LOST: AppendRejected = { refused: 'storage', message: 'The record was lost before its flush' };
 const NO_CHANGES: readonly RetainedChange[] = [];
