@@ -16,6 +16,9 @@ const jars: JarSet = {
 /** Returns the reason if the broker is unavailable. */
 export const prepareKafkaBroker = (): Promise<string | undefined> => prepareJars(jars);
 
+/** Test batches have a fixed, old timestamp, so Kafka's first retention check, 30 s after its start, would delete them. */
+export const NO_RETENTION_CHECKS = { 'log.initial.task.delay.ms': 3_600_000 };
+
 export const KAFKA_CLUSTER_ID = 'cG9seWxvZy1kaWZmZXJlbg';
 
 /** For settings that name the ports. */

@@ -3,7 +3,7 @@
 import fc from 'fast-check';
 import { startHubProcess, temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { InteropCase } from '../case.ts';
-import { startKafkaBroker } from '../kafka-broker.ts';
+import { NO_RETENTION_CHECKS, startKafkaBroker } from '../kafka-broker.ts';
 import { aclFilter, EXISTING, MISSING, partitions, requestsOf } from './acl-requests.ts';
 import { type Program, type Request, runProgram, type Step, type StepResult } from './program.ts';
 import { joining, ready, send, topic, topicForGroups } from './requests.ts';
@@ -65,6 +65,7 @@ const USERS = [
 const USER_NAMES = ['admin', ...USERS.map(({ name }) => name)];
 
 const KAFKA_SETTINGS = {
+  ...NO_RETENTION_CHECKS,
   'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
   // The broker reaches its controller anonymously.
   'super.users': 'User:admin;User:ANONYMOUS',

@@ -3,7 +3,7 @@
 
 import type { InteropCase } from '../case.ts';
 import { withDedicatedHub } from '../dedicated-hub.ts';
-import { startKafkaBroker } from '../kafka-broker.ts';
+import { NO_RETENTION_CHECKS, startKafkaBroker } from '../kafka-broker.ts';
 import { adminPrograms } from './admin-programs.ts';
 import { type Difference, differences, Normalizer } from './comparison.ts';
 import { EXCEPTIONS, type Exception } from './exceptions.ts';
@@ -14,6 +14,7 @@ import { transactionPrograms } from './transaction-programs.ts';
 
 /** Makes Kafka load its state topics quickly and compute assignments immediately. */
 const KAFKA_SETTINGS = {
+  ...NO_RETENTION_CHECKS,
   'offsets.topic.num.partitions': 1,
   'transaction.state.log.num.partitions': 1,
   'group.initial.rebalance.delay.ms': 0,
