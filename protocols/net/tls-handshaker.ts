@@ -7,6 +7,7 @@ import {
   type TLSSocket,
   type TlsOptions,
 } from 'node:tls';
+import { MessageChannel } from 'node:worker_threads';
 import { sliceLargeWrites } from './tls-writes.ts';
 import { TurnScheduler } from './turn-scheduler.ts';
 
@@ -30,13 +31,27 @@ export interface HandshakeHandler<S> {
   onFailed(error: HandshakeError): void;
 }
 
+/**
+ * Node completes a TLS write in the event loop's next check phase, and drops an alert that is due before then. If the
+ * ServerHello were written from `setImmediate`, a quick client's reply could be read first, and a client that is refused
+ * would not learn why. Port messages arrive in the poll phase, so the write completes before the next read.
+ */
+function inPollPhase(callback: () => void): void {
+  const { port1, port2 } = new MessageChannel();
+  port1.once('message', () => {
+    port1.close();
+    callback();
+  });
+  port2.postMessage(undefined);
+}
+
 export class TlsHandshaker {
   /** Includes the session ticket keys, so a handshaker with these settings resumes the sessions of this one. */
   readonly settings: TlsOptions;
   /** Never listens. Node verifies client certificates only for sockets that a tls.Server has created. */
   readonly #server: Server;
   readonly #handshakes = new WeakMap<Socket, HandshakeHandler<Socket>>();
-  readonly #turns = new TurnScheduler({ monotonic: () => performance.now() });
+  readonly #turns = new TurnScheduler({ monotonic: () => performance.now() }, inPollPhase);
 
   constructor(settings: TlsOptions) {
     this.#server = createServer(settings);

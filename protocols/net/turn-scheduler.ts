@@ -12,11 +12,17 @@ interface Slice {
 
 export class TurnScheduler {
   readonly #clock: Pick<Clock, 'monotonic'>;
+  readonly #schedule: (callback: () => void) => void;
   #slices = new Map<string, Slice>();
   #isEndScheduled = false;
 
-  constructor(clock: Pick<Clock, 'monotonic'>) {
+  /** @param schedule runs its callback within one iteration of the event loop; deferred work runs in that callback */
+  constructor(
+    clock: Pick<Clock, 'monotonic'>,
+    schedule = (callback: () => void): void => void timers.setImmediate(callback),
+  ) {
     this.#clock = clock;
+    this.#schedule = schedule;
   }
 
   mayRun(owner: string, nowMs: number): boolean {
@@ -39,7 +45,7 @@ export class TurnScheduler {
   }
 
   #begin(owner: string, slice: Slice): Slice {
-    if (!this.#isEndScheduled) timers.setImmediate(() => void this.#endIteration());
+    if (!this.#isEndScheduled) this.#schedule(() => void this.#endIteration());
     this.#isEndScheduled = true;
     this.#slices.set(owner, slice);
     return slice;

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Duplex } from 'node:stream';
 import tls from 'node:tls';
+import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Listener, type Peer } from '../../protocols/net/listener.ts';
 import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
@@ -130,6 +131,27 @@ describe('handshake', () => {
     const counts = new Set<number>();
     while (failures < sockets.length) counts.add(await nextTurn().then(() => failures));
     expect([...counts].filter((count) => count > 0)).toEqual([1, 2, 3]);
+  });
+
+  test('sends the alert for a missing certificate to a client that replies while the server is busy', async () => {
+    const { cert, key } = certificates.server;
+    const handshaker = new TlsHandshaker({ cert, key, requestCert: true, rejectUnauthorized: true });
+    const handler = { onSecure: vi.fn(), onFailed: vi.fn() };
+    const server = net.createServer((socket) => handshaker.accept(socket, handler)).listen(0, '127.0.0.1');
+    onTestFinished(() => void server.close());
+    await once(server, 'listening');
+    // Blocks before each poll, so that the client's reply is already there.
+    const busy = setInterval(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50), 1);
+    onTestFinished(() => clearInterval(busy));
+    const client = new Worker(
+      `const { parentPort, workerData: port } = require('node:worker_threads');
+      require('node:tls').connect({ host: '127.0.0.1', port, rejectUnauthorized: false }).resume()
+        .on('error', ({ code }) => parentPort.postMessage(code))
+        .on('close', () => parentPort.postMessage('closed without an alert'));`,
+      { eval: true, workerData: (server.address() as net.AddressInfo).port },
+    );
+    expect(await once(client, 'message')).toEqual(['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED']);
+    expect(handler.onSecure).not.toHaveBeenCalled();
   });
 
   test('closes a half-open socket whose client disconnected before the handshake began', async () => {
