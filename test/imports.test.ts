@@ -44,6 +44,9 @@ const PROTOCOL_IMPORTS = [
   [/^protocols\/sinks\/writers\/kafka/, /^protocols\/kafka\/(client\/|messages\/|error-codes)/],
 ];
 
+/** The files of the hub that the dashboard bundles. They import only each other. */
+const SHARED_WITH_DASHBOARD = ['src/admin/csv.ts', 'src/admin/record-csv.ts', 'protocols/reading-number.ts'];
+
 const SCHEMA_FORMATS = 'protocols/schemas/formats/';
 const MQTT_MODE_FOLDER = /^protocols\/mqtt\/(standalone|cluster)\//;
 /** The names that distinguish a single node from a cluster. */
@@ -103,6 +106,9 @@ function bypassedWriteRule(file, code) {
 
 /** Returns the rule that an import breaks, if any. */
 function brokenRule(from, to) {
+  if (SHARED_WITH_DASHBOARD.includes(from) && !SHARED_WITH_DASHBOARD.includes(to))
+    return 'a file that the dashboard bundles imports only other such files';
+  if (from.startsWith('src/dashboard/') && SHARED_WITH_DASHBOARD.includes(to)) return undefined;
   // The schema formats are pure, so the port and everything above it may use them.
   if (to.startsWith(SCHEMA_FORMATS) && !/^(storage|src\/dashboard)\//.test(from)) return undefined;
   if (from.startsWith(SCHEMA_FORMATS) && !to.startsWith('storage/base/'))

@@ -1,4 +1,5 @@
 // Filters records by the fields of their JSON or decoded value, with an expression such as `battery < 20 and site.name = "Lyon"`.
+import { decimalNumber } from '../../../protocols/reading-number.ts';
 import { memberOf } from '../../../protocols/schemas/formats/decoded-output.ts';
 import type { Decoder, SelectedFields } from '../decoding/decoding.ts';
 import { AdminError } from '../http/errors.ts';
@@ -12,10 +13,9 @@ const VALUE_BYTES_MAX = 1024 * 1024;
 const QUOTED = String.raw`"(?:[^"\\]|\\.)*"`;
 const NAME = String.raw`${QUOTED}|[^\s.="!<>~]+`;
 const COMPARISON = String.raw`\s*((?:${NAME})(?:\.(?:${NAME}))*)(?:\s*(==?|!=|<=?|>=?|~)\s*(${QUOTED}|[^\s"=<>][^\s"]*))?(?:\s+and\s+(?=\S)|\s*$)`;
-const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
 const JSON_CONTAINER = /^\s*[{[]/;
 
-const INTEGER = /^-?\d+$/;
+const INTEGER = /^\s*[+-]?\d+\s*$/;
 /** With decoding, a path that starts with this unquoted name refers to the key. */
 const KEY_PATH = /^\$key(\.|$)/;
 
@@ -105,22 +105,26 @@ function parse(expression: string): Comparison[] {
   return comparisons;
 }
 
-/** A quoted literal is a string. An unquoted one also stands for the number, boolean or null that it spells. */
+/**
+ * A quoted literal is a string. An unquoted one also stands for the number, boolean or null that it spells.
+ * A number is compared in the same way with a field that is a number and with one that is a quoted number.
+ */
 function fieldTest(operator: string, literal: string): FieldTest {
   const string = unquote(literal);
-  const number = NUMBER.test(literal) ? Number(literal) : undefined;
+  const number = decimalNumber(literal);
   const isRounded = INTEGER.test(literal) && !Number.isSafeInteger(number);
   /** Comparisons between a bigint and a number are exact. */
   const exact = isRounded ? BigInt(literal) : number;
   const equals: FieldTest = (field, text) => {
-    if (typeof field === 'string') return field === string;
+    if (typeof field === 'string') return field === string || order(field) === 0;
     if (typeof field === 'bigint') return order(field) === 0;
     if (typeof field === 'number')
       return field === number && (!isRounded || text === '' || text.includes(literal));
     return (field === null || typeof field === 'boolean') && String(field) === literal;
   };
   /** NaN if the field and the literal have different types. */
-  const order = (field: unknown): number => {
+  const order = (source: unknown): number => {
+    const field = number !== undefined && typeof source === 'string' ? quotedNumber(source) : source;
     if (exact !== undefined && typeof field === 'bigint')
       return Number(field > exact) - Number(field < exact);
     if (number !== undefined) return typeof field === 'number' ? field - number : Number.NaN;
@@ -138,10 +142,21 @@ function fieldTest(operator: string, literal: string): FieldTest {
     case '>=':
       return (field) => order(field) >= 0;
     case '~':
-      return (field) => typeof field === 'string' && field.includes(string);
+      return (field) =>
+        typeof field === 'string'
+          ? field.includes(string)
+          : number !== undefined &&
+            (typeof field === 'number' || typeof field === 'bigint') &&
+            String(field).includes(string);
     default:
       return equals;
   }
+}
+
+/** An integer keeps all its digits, because long identifiers are quoted for that purpose. */
+function quotedNumber(text: string): number | bigint | undefined {
+  const number = decimalNumber(text);
+  return number !== undefined && INTEGER.test(text) ? BigInt(text) : number;
 }
 
 function unquote(token: string): string {

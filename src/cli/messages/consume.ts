@@ -23,6 +23,7 @@ Examples:
   polylog consume 'spBv1.0/#' --where 'values.Temperature > 20' --format '%k %v'
   polylog consume orders --group billing        resume from the group's offsets and commit the printed records
   polylog consume orders --format '%p %o %k %v'
+  polylog consume orders --format csv > orders.csv
 
 Prints one JSON object per line. In --format: %t topic, %p partition, %o offset, %T timestamp, %k key, %v value, %h headers, %%.
 With --decode, %k and %v are the decoded JSON.
@@ -103,7 +104,7 @@ function addReadCommand(
     .option('--uncommitted', 'include records of open and aborted transactions')
     .addOption(new Option('--key <encoding>', 'key encoding').choices(FORMATS).default('text'))
     .addOption(new Option('--value <encoding>', 'value encoding').choices(FORMATS).default('text'))
-    .option('--format <text>', 'line template to use instead of JSON');
+    .option('--format <text>', 'csv, or a line template, to use instead of JSON');
 }
 
 /** Resolves the topic argument. In an MQTT filter, a colon is an ordinary character. */

@@ -1,13 +1,15 @@
 // Reads and prints records for `polylog consume` and `polylog tail`. Without --follow it stops at the end offsets that a
 // topic had when its read began.
 import { setMaxListeners } from 'node:events';
+import { RECORD_CSV_HEADER } from '../../admin/record-csv.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { queryString } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { csvOutput } from '../terminal/csv-output.ts';
 import { Progress } from '../terminal/progress.ts';
 import type { Range } from './range.ts';
-import { decodedForm, recordPrinter } from './record-printer.ts';
+import { CSV_FORMAT, decodedForm, recordPrinter } from './record-printer.ts';
 
 export interface ConsumeOptions extends AdminOptions {
   readonly partition?: number;
@@ -59,6 +61,8 @@ export class Consumer {
   #remainingRecords: number;
   #printedRecords = 0;
   #isOutputOpen = true;
+  /** Printed with the first record, or after an empty result, so that a refused request prints nothing. */
+  #pendingHeader: string;
 
   constructor(admin: AdminClient, options: ConsumeOptions, selection: Selection, io: CliIo) {
     this.#admin = admin;
@@ -66,6 +70,7 @@ export class Consumer {
     this.#io = io;
     this.#selection = selection;
     this.#formatLine = recordPrinter(options, (text) => io.err(text));
+    this.#pendingHeader = options.format === CSV_FORMAT ? RECORD_CSV_HEADER : '';
     // Show progress only when the output is redirected.
     this.#progress = new Progress(io.columns === undefined ? io : {});
     this.#remainingRecords = options.limit ?? Number.POSITIVE_INFINITY;
@@ -78,12 +83,20 @@ export class Consumer {
       throw new CommandError('--group cannot be combined with --follow.', EXIT.usage);
     try {
       await (follow === true ? this.#followTopics(range.from) : this.#readTopics(range));
+      if (this.#pendingHeader !== '') await this.#print('');
     } finally {
       this.#progress.end();
     }
     // Ctrl-C is the normal way to end --follow, but it leaves a range incomplete.
     if (this.#isInterrupted && this.#options.follow !== true)
       throw new CommandError(`interrupted after ${this.#printedRecords} records`);
+  }
+
+  #print(output: string | Buffer): Promise<boolean> {
+    if (this.#options.format !== CSV_FORMAT) return this.#io.write(output);
+    const csv = this.#pendingHeader + output;
+    this.#pendingHeader = '';
+    return this.#io.write(csvOutput(csv, this.#io));
   }
 
   get #isInterrupted(): boolean {
@@ -169,7 +182,7 @@ export class Consumer {
       )) {
         end = parseTrailer(text);
         if (end !== undefined) continue;
-        this.#isOutputOpen = await this.#io.write(this.#formatLine(text));
+        this.#isOutputOpen = await this.#print(this.#formatLine(text));
         if (!this.#isOutputOpen) return nextOffset;
         this.#remainingRecords--;
         this.#printedRecords++;
@@ -214,7 +227,7 @@ export class Consumer {
         if (event === 'record') {
           // Counted before the write, during which another topic's record can arrive.
           const remaining = --this.#remainingRecords;
-          if (remaining < 0 || !(await this.#io.write(this.#formatLine(data))) || remaining === 0) return;
+          if (remaining < 0 || !(await this.#print(this.#formatLine(data))) || remaining === 0) return;
         } else if (event === 'end') throw new CommandError(`${event}: ${data}`);
         else if (event !== 'start' && event !== 'position') this.#io.err(`${event}: ${data}\n`);
       }
@@ -230,7 +243,10 @@ export class Consumer {
 
   get #filterParameters(): Readonly<Record<string, string | undefined>> {
     const { match, contains, where, uncommitted, key, value } = this.#options;
-    const keyEncoding = ENCODINGS[key];
+    // A cell holds JSON as it is stored. Parsing it here would round large integers.
+    const encodingOf = (format: Format): string | undefined =>
+      format === 'json' && this.#options.format === CSV_FORMAT ? undefined : ENCODINGS[format];
+    const keyEncoding = encodingOf(key);
     return {
       // The API applies keyEncoding to the key filter too.
       key: match !== undefined && keyEncoding === 'base64' ? Buffer.from(match).toString('base64') : match,
@@ -240,7 +256,7 @@ export class Consumer {
       mqttFilter: this.#selection.mqttFilter,
       isolation: uncommitted === true ? 'read_uncommitted' : undefined,
       keyEncoding,
-      valueEncoding: ENCODINGS[value],
+      valueEncoding: encodingOf(value),
     };
   }
 }

@@ -1,5 +1,9 @@
 // Formats records for `polylog consume`. The API's JSON is passed through when possible, which keeps large numbers
 // exact.
+import { recordCsvRow } from '../../admin/record-csv.ts';
+
+/** The value of --format that is not a template. */
+export const CSV_FORMAT = 'csv';
 
 interface PrintOptions {
   readonly key: string;
@@ -71,7 +75,7 @@ export function recordPrinter(
       warnings.add(warning);
       warn(`Warning, first at offset ${offset} of ${topic}:${partition}: ${warning}\n`);
     }
-    return renderTemplate(record, format, { key, value });
+    return format === CSV_FORMAT ? recordCsvRow(record) : renderTemplate(record, format, { key, value });
   };
 }
 

@@ -16,7 +16,7 @@ it.each([
   ['battery < 20 and ok = true', false],
   ['battery = "17.5"', false],
   ['zip == 10001', true],
-  ['zip > 5', false],
+  ['zip > 5', true],
   ['site.name = "New York and Lyon"', true],
   ['site.name ~ York', true],
   ['tags.0 != b', true],
@@ -30,6 +30,36 @@ it.each([
   ['zip.length', false],
 ])('evaluates %s as %s', (expression, expected) => {
   expect(matches(expression, VALUE)).toBe(expected);
+});
+
+it.each(['=', '==', '!=', '<', '<=', '>', '>=', '~'])(
+  'treats a quoted number as a number with %s',
+  (operator) => {
+    const outcomes = new Set();
+    for (const field of ['47', '-3.5', '0', '100'])
+      for (const literal of ['47', '47.0', '4.7e1', '+47', '5', '-4', '0', '.5']) {
+        const expression = `temp ${operator} ${literal}`;
+        const expected = matches(expression, `{"temp":${field}}`);
+        expect(matches(expression, `{"temp":"${field}"}`), `${expression} for ${field}`).toBe(expected);
+        outcomes.add(expected);
+      }
+    expect(outcomes.size).toBe(2);
+  },
+);
+
+it.each([
+  ['a > 40', '47', true],
+  ['a = 47', '47.00', true],
+  ['a != 47', ' 47', false],
+  ['a = "47"', '47.00', false],
+  ['a > "5"', '47', false],
+  ['a < 1', '', false],
+  ['a > 1', '0x10', false],
+  ['a > 1', '47 C', false],
+  ['a = 9007199254740992', '9007199254740993', false],
+  ['a > 9007199254740992', '9007199254740993', true],
+])('evaluates %s for the string "%s" as %s', (expression, field, expected) => {
+  expect(matches(expression, JSON.stringify({ a: field }))).toBe(expected);
 });
 
 it.each([

@@ -181,6 +181,24 @@ describe('produce and consume', () => {
     );
   });
 
+  it('prints CSV with one header, exact values and no formulas', async () => {
+    const records = [
+      { key: '=A1', value: '{"temp":"47","n":9007199254740993}', headers: [{ name: 'h', value: '1' }] },
+      { key: 'küche', value: '-3.5' },
+    ].map((record) => JSON.stringify({ ...record, partition: 0, timestampMs: 1788273000000 }));
+    await outputOf(['produce', 'sheet', '--json'], `${records.join('\n')}\n`);
+    const header =
+      '\uFEFFtimeUtc,timestampMs,topic,partition,offset,mqttTopic,key,value,keyEncoding,valueEncoding,headers\r\n';
+    const start = '2026-09-01 14:30:00,1788273000000,sheet,0';
+    const first = `${start},0,,'=A1,"{""temp"":""47"",""n"":9007199254740993}",utf8,utf8,"[{""name"":""h"",""value"":""1"",""valueEncoding"":""utf8""}]"\r\n`;
+    const csv = (...argv) => outputOf(['consume', 'sheet', '--format', 'csv', ...argv]);
+    expect(await csv('--value', 'json')).toBe(`${header}${first}${start},1,,küche,-3.5,utf8,utf8,\r\n`);
+    expect(await csv('--where', 'temp > 40')).toBe(header + first);
+    expect(await csv('--where', 'temp > 40', '--follow', '-n', '1')).toBe(header + first);
+    expect(await csv('--where', 'temp > 50')).toBe(header);
+    expect((await run(['consume', 'nothing', '--format', 'csv'])).out).toBe('');
+  });
+
   it('round-trips 64-bit integers exactly', async () => {
     await outputOf(['produce', 'numbers'], '{"n":9007199254740993}\n');
     const printed = await outputOf(['consume', 'numbers', '--value', 'json']);
