@@ -10,8 +10,6 @@ const EXTERNAL = [
   '@bufbuild/protobuf',
   '@grpc/grpc-js',
   '@grpc/proto-loader',
-  '@node-rs/crc32',
-  '@toondepauw/node-zstd',
   'jsonc-parser',
   'lz4-napi',
   'msgpackr-extract',

@@ -2,9 +2,10 @@
 // SSE 4.2 is six times faster, but loading it on another CPU, such as QEMU's default, ends the process with SIGILL.
 import { closeSync, openSync, readSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { crc32c as portableCrc32c } from '@node-rs/crc32';
+import type { crc32c } from '@node-rs/crc32';
+import { requireNative } from './native-module.ts';
 
-type Crc32c = typeof portableCrc32c;
+type Crc32c = typeof crc32c;
 
 /** Covers the first processor's flags. Reading all processors is slow on a large machine. */
 const CPU_INFO_BYTES = 4096;
@@ -15,7 +16,7 @@ export function selectNativeCrc32c(cpuInfo = readCpuInfo, loadSse42 = loadSse42B
   } catch {
     // There is no /proc, or the optional package is not installed.
   }
-  return portableCrc32c;
+  return requireNative<{ crc32c: Crc32c }>('@node-rs/crc32').crc32c;
 }
 
 function loadSse42Build(): Crc32c {

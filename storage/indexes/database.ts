@@ -1,8 +1,8 @@
 // The ordered key-value store behind the offset index. Writes are not synced: lost rows are rebuilt from the log.
-import { ClassicLevel } from 'classic-level';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { LevelHandle } from '../leveldb/handle.ts';
+import { loadClassicLevel } from '../leveldb/library.ts';
 
 export interface IndexRow {
   readonly key: Buffer;
@@ -44,7 +44,7 @@ export async function openLevelIndex(
     onCorrupt(error);
   }
   try {
-    await ClassicLevel.destroy(directory);
+    await (await loadClassicLevel()).destroy(directory);
     return await open(directory);
   } catch {
     // destroy() cannot remove foreign entries, such as a directory named like a LevelDB file.

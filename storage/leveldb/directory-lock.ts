@@ -12,6 +12,7 @@ import { constants, existsSync } from 'node:fs';
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
+import { NativeModuleError } from '../base/native-module.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { lockedError } from './errors.ts';
@@ -59,7 +60,7 @@ export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): 
     return { close };
   } catch (error) {
     await close();
-    throw toStorageError(error, `locking ${directory}`);
+    throw error instanceof NativeModuleError ? error : toStorageError(error, `locking ${directory}`);
   }
 }
 

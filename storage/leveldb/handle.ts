@@ -3,11 +3,12 @@
 // After a failed append LevelDB keeps writing after the partial record, and its next recovery drops those
 // acknowledged writes. After a failed sync or compaction it rejects every write. Reopening fixes both.
 import { join } from 'node:path';
-import { ClassicLevel, type DatabaseOptions } from 'classic-level';
+import type { ClassicLevel, DatabaseOptions } from 'classic-level';
 import { StorageError } from '../errors.ts';
 import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
 import { removeIfExists, writeWholeFile } from '../files/metadata-file.ts';
 import { fromLevelError } from './errors.ts';
+import { loadClassicLevel } from './library.ts';
 
 /** Free space a reopen needs besides the rewritten logs and manifest. */
 const REOPEN_MARGIN_BYTES = 64 * 1024;
@@ -34,7 +35,7 @@ export class LevelHandle<K, V> {
     options: DatabaseOptions<K, V>,
     fileSystem = nodeFileSystem,
   ): Promise<LevelHandle<K, V>> {
-    const level = new ClassicLevel<K, V>(directory, options);
+    const level = new (await loadClassicLevel())<K, V>(directory, options);
     const handle = new LevelHandle(level, fileSystem);
     await handle.#run(() => level.open());
     return handle;

@@ -85,8 +85,9 @@ export async function startConfiguredHub(
   config: string,
   nodeOptions: readonly string[] = [],
   program = OWN_PROGRAM,
+  node = process.execPath,
 ): Promise<HubProcess> {
-  const child = new Child(process.execPath, [...nodeOptions, ...startArguments(program, config)], {
+  const child = new Child(node, [...nodeOptions, ...startArguments(program, config)], {
     workingDirectory: directory,
     // Allows for half-hour benchmarks.
     timeoutMs: 3_600_000,

@@ -2,6 +2,7 @@
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import { crc32c } from '../../../storage/base/crc32c.ts';
+import { loadZstd } from '../../../storage/base/zstd.ts';
 import { headerByteLength } from '../records/batch-encoder.ts';
 import { COMPRESSION } from '../records/compression.ts';
 import {
@@ -45,7 +46,7 @@ const COMPRESSORS: Readonly<Record<Compression, (section: Buffer) => Promise<Buf
   gzip: promisify(gzip),
   snappy: async (section) => (await import('snappy')).compress(section),
   lz4: async (section) => (await import('lz4-napi')).compressFrame(section),
-  zstd: async (section) => new (await import('@toondepauw/node-zstd')).Encoder(ZSTD_LEVEL).encode(section),
+  zstd: async (section) => loadZstd().encode(section, ZSTD_LEVEL),
 };
 
 /** @param records at least one */

@@ -6,6 +6,7 @@
 //
 // The content size is not trusted: each compressed block counts as the largest that its frame allows.
 
+import { loadZstd } from '../../../storage/base/zstd.ts';
 import { Codec } from './codec.ts';
 import { checkOutputBytes, type DecompressionGate, SYNC_OUTPUT_BYTES_MAX } from './decompression-limits.ts';
 import { invalidRecord } from './errors.ts';
@@ -22,7 +23,7 @@ const BLOCK_RAW = 0;
 const BLOCK_RLE = 1;
 const BLOCK_COMPRESSED = 2;
 
-const ZSTD = new Codec('zstd', async () => new (await import('@toondepauw/node-zstd')).Decoder());
+const ZSTD = new Codec('zstd', async () => loadZstd());
 
 export function decompressZstd(
   section: Buffer,
@@ -46,8 +47,10 @@ export function decompressZstd(
   }
   checkOutputBytes(outputBytes, outputBytesMax);
   return gate.run(outputBytes, () =>
-    ZSTD.run((decoder) =>
-      outputBytes > SYNC_OUTPUT_BYTES_MAX ? decoder.decode(section) : decoder.decodeSync(section),
+    ZSTD.run((zstd) =>
+      outputBytes > SYNC_OUTPUT_BYTES_MAX
+        ? zstd.decode(section, outputBytes)
+        : zstd.decodeSync(section, outputBytes),
     ),
   );
 }

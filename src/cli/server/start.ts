@@ -67,10 +67,10 @@ async function openBroker(
   io: CliIo,
   onStopProgress: () => void,
 ): Promise<Broker | undefined> {
-  const { startBroker } = await import('../../broker.ts');
   const version = packageVersion();
   const importServer = () => import('../../admin/server.ts');
   try {
+    const { startBroker } = await import('../../broker.ts');
     return await startBroker(config.broker, log, {
       hasFetchThreads: true,
       defaultIoThreads: 'auto',

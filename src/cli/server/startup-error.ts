@@ -28,6 +28,7 @@ const EXPECTED_ERROR_CODES = new Set([
   'disk-full',
   'io',
   'corrupt',
+  'unsupported-platform',
 ]);
 
 /** Only a corrupt MetaStore prevents startup. A corrupt log affects only its partition. */
