@@ -1,0 +1,205 @@
+// The file operations of a directory target. They run in directory.worker.ts, because they can block forever.
+import { randomUUID } from 'node:crypto';
+import fs from 'node:fs/promises';
+import { dirname, join, sep } from 'node:path';
+import { type ByteRange, checkSize, type StoredObject, TargetError } from './target.ts';
+
+/** No key starts with a dot, so listings never show it. */
+const TEMPORARY_DIRECTORY = '.incomplete';
+const ABANDONED_AFTER_MS = 60 * 60_000;
+const UNSUPPORTED = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL', 'EISDIR', 'EACCES'];
+
+export interface DirectorySettings {
+  readonly root: string;
+  readonly localDirectories: readonly string[];
+  readonly localReserveBytes: number;
+}
+
+let hasRemovedAbandoned = false;
+
+export const directoryFiles = {
+  /** Returns the local directory whose disk the object was written to, if any. */
+  async put(settings: DirectorySettings, key: string, bytes: Uint8Array): Promise<string | undefined> {
+    const { root } = settings;
+    const sharedWith = await checkDisk(settings, bytes.length);
+    const temporary = join(root, TEMPORARY_DIRECTORY, randomUUID());
+    await makeDirectories(root, [TEMPORARY_DIRECTORY]);
+    try {
+      await fs.writeFile(temporary, bytes, { flag: 'wx', mode: 0o600, flush: true });
+      if (!hasRemovedAbandoned) await removeAbandoned(temporary);
+      const parents = key.split('/').slice(0, -1);
+      const place = () => makeDirectories(root, parents).then(() => publish(temporary, root, key));
+      // A concurrent delete may remove a parent while it is empty.
+      await place().catch((error: unknown) => (codeOf(error) === 'ENOENT' ? place() : Promise.reject(error)));
+      // Every parent, because the process that created one may have died before flushing it.
+      for (let depth = parents.length; depth >= 0; depth--)
+        await syncDirectory(join(root, ...parents.slice(0, depth)));
+    } finally {
+      await fs.unlink(temporary).catch(() => {}); // renamed, or left to removeAbandoned
+    }
+    return sharedWith;
+  },
+
+  async get({ root }: DirectorySettings, key: string, range: ByteRange | undefined): Promise<Buffer> {
+    const file = await fs.open(join(root, key)).catch(ignoring('ENOENT', 'ENOTDIR'));
+    if (file === undefined) {
+      await checkRoot(root);
+      throw new TargetError('missing', `object ${key} does not exist in ${root}`);
+    }
+    try {
+      const offset = range?.offset ?? 0;
+      const length = Math.max(0, Math.min(range?.length ?? Infinity, (await file.stat()).size - offset));
+      checkSize(key, length);
+      const bytes = Buffer.allocUnsafeSlow(length);
+      let filled = 0;
+      for (let last = 1; filled < length && last > 0; filled += last)
+        last = (await file.read(bytes, filled, length - filled, offset + filled)).bytesRead;
+      return bytes.subarray(0, filled);
+    } finally {
+      await file.close();
+    }
+  },
+
+  /** Lists the one directory that `prefix` points into. The key of a subdirectory ends with `/`. */
+  async entries({ root }: DirectorySettings, prefix: string): Promise<StoredObject[]> {
+    const parent = prefix.slice(0, prefix.lastIndexOf('/') + 1);
+    const names = await fs.readdir(join(root, parent)).catch(ignoring('ENOENT', 'ENOTDIR'));
+    if (!names?.length) await checkRoot(root);
+    const entries: StoredObject[] = [];
+    for (const key of (names ?? []).map((name) => parent + name)) {
+      if (!key.startsWith(prefix) || key === 'lost+found') continue;
+      const status = await fs.lstat(join(root, key)).catch(ignoring('ENOENT'));
+      if (status?.isFile() || status?.isDirectory())
+        entries.push({
+          key: status.isFile() ? key : `${key}/`,
+          size: status.size,
+          modifiedMs: status.mtimeMs,
+        });
+    }
+    return entries.sort((a, b) => (a.key < b.key ? -1 : 1));
+  },
+
+  async delete({ root }: DirectorySettings, key: string): Promise<void> {
+    await checkRoot(root);
+    await fs.unlink(join(root, key)).catch(ignoring('ENOENT', 'ENOTDIR'));
+    // Pruning deletes a manifest before the objects that it names, and a power loss must not reorder that.
+    await syncDirectory(dirname(join(root, key))).catch(ignoring('ENOENT', 'ENOTDIR'));
+    try {
+      for (let parent = dirname(key); parent !== '.'; parent = dirname(parent))
+        await fs.rmdir(join(root, parent));
+    } catch {} // not empty
+  },
+};
+
+export function toTargetError(error: unknown, root: string): TargetError {
+  if (error instanceof TargetError) return error;
+  const code = codeOf(error);
+  const message = `backup directory ${root}: ${(error as Error).message}`;
+  if (['ENOSPC', 'EDQUOT', 'EFBIG'].includes(code)) return new TargetError('full', message);
+  return new TargetError(['EACCES', 'EPERM', 'EROFS'].includes(code) ? 'denied' : 'unavailable', message);
+}
+
+/** The mount point in `fstab` that contains `path` but is not among `mounts`. Both have the format of fstab(5). */
+export function missingMount(path: string, fstab: string, mounts: string): string | undefined {
+  const mountPoints = (table: string): string[] =>
+    Array.from(table.matchAll(/^[ \t]*[^#\s]\S*[ \t]+(\/\S+?)\/?[ \t]/gm), ([, point]) =>
+      point!.replace(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8))),
+    );
+  const mounted = mountPoints(mounts);
+  return mountPoints(fstab).find((point) => `${path}/`.startsWith(`${point}/`) && !mounted.includes(point));
+}
+
+/** The root is never created: below a missing mount, that would put the backups on the hub's own disk. */
+async function checkRoot(root: string): Promise<number> {
+  const status = await fs.stat(root).catch(ignoring('ENOENT', 'ENOTDIR'));
+  if (!status?.isDirectory())
+    throw new TargetError(
+      'unavailable',
+      `backup directory ${root} does not exist; mount its file system, or create the directory`,
+    );
+  if (sep === '/') {
+    const [fstab, mounts] = await Promise.all(
+      ['/etc/fstab', '/proc/self/mounts'].map((file) => fs.readFile(file, 'utf8').catch(() => undefined)),
+    );
+    const point = fstab && mounts && missingMount(await fs.realpath(root), fstab, mounts);
+    if (point)
+      throw new TargetError(
+        'unavailable',
+        `backup directory ${root} is on ${point}, which is in /etc/fstab but is not mounted`,
+      );
+  }
+  return status.dev;
+}
+
+async function checkDisk(settings: DirectorySettings, byteSize: number): Promise<string | undefined> {
+  const { root, localDirectories, localReserveBytes } = settings;
+  const device = await checkRoot(root);
+  for (const directory of localDirectories) {
+    if ((await fs.stat(directory).catch(() => undefined))?.dev !== device) continue;
+    const { bavail, bsize } = await fs.statfs(root);
+    if (bavail * bsize - byteSize >= localReserveBytes) return directory;
+    throw new TargetError(
+      'full',
+      `backup directory ${root} is on the same disk as ${directory}, where ${localReserveBytes} bytes must stay free; check that its file system is mounted`,
+    );
+  }
+  return undefined;
+}
+
+async function makeDirectories(root: string, names: readonly string[]): Promise<void> {
+  for (let depth = 1; depth <= names.length; depth++)
+    await fs.mkdir(join(root, ...names.slice(0, depth)), 0o700).catch(ignoring('EEXIST'));
+}
+
+async function publish(temporary: string, root: string, key: string): Promise<void> {
+  const path = join(root, key);
+  const exists = new TargetError('exists', `object ${key} already exists in ${root}`);
+  try {
+    return await fs.link(temporary, path);
+  } catch (error) {
+    if (codeOf(error) === 'EEXIST') throw exists;
+    if (!UNSUPPORTED.includes(codeOf(error))) throw error;
+  }
+  // Without hard links, only rename is atomic. It overwrites, so a lock file excludes other writers of this key.
+  const lock = join(dirname(temporary), `${key.replaceAll('/', ',').slice(-240)}.lock`);
+  await fs.writeFile(lock, '', { flag: 'wx' }).catch((error: unknown) => {
+    throw codeOf(error) === 'EEXIST' ? exists : error;
+  });
+  try {
+    if (await fs.lstat(path).catch(ignoring('ENOENT'))) throw exists;
+    await fs.rename(temporary, path);
+  } finally {
+    await fs.unlink(lock);
+  }
+}
+
+/** Removes what killed writers left. Ages are relative to a new file, because the file server has its own clock. */
+async function removeAbandoned(newFile: string): Promise<void> {
+  hasRemovedAbandoned = true;
+  const nowMs = (await fs.stat(newFile)).mtimeMs;
+  for (const name of await fs.readdir(dirname(newFile))) {
+    const path = join(dirname(newFile), name);
+    const status = await fs.stat(path).catch(ignoring('ENOENT'));
+    if (status && status.mtimeMs < nowMs - ABANDONED_AFTER_MS) await fs.rm(path, { force: true });
+  }
+}
+
+/** Some network file systems cannot flush a directory; their servers commit each directory operation. */
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await fs.open(path).catch(ignoring(...UNSUPPORTED));
+  try {
+    await directory?.sync().catch(ignoring(...UNSUPPORTED));
+  } finally {
+    await directory?.close();
+  }
+}
+
+function codeOf(error: unknown): string {
+  return (error as NodeJS.ErrnoException).code ?? '';
+}
+
+function ignoring(...codes: string[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!codes.includes(codeOf(error))) throw error;
+  };
+}

@@ -1,0 +1,170 @@
+// Signed requests to one S3 bucket. Only the given keys are used: no profiles, no instance metadata and no redirects.
+import { createHash } from 'node:crypto';
+import http from 'node:http';
+import https from 'node:https';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+import aws4 from 'aws4';
+import { DEFAULT_TIMEOUT_MS, OBJECT_BYTES_MAX, TargetError, type TargetOptions } from './target.ts';
+
+const RETRY_DELAYS_MS = [50, 500];
+/** 409 reports a concurrent conditional write. */
+const RETRIED_STATUSES = [408, 409, 429, 500, 502, 503, 504];
+const HASH_SLICE_BYTES = 256 * 1024;
+/** S3 refuses signatures that are 15 minutes off. */
+const CLOCK_SKEW_MS_MAX = 5 * 60_000;
+
+export interface S3Request {
+  readonly method: 'GET' | 'PUT' | 'DELETE';
+  /** Percent-encoded and relative to the bucket, with any query. */
+  readonly path: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: Uint8Array;
+}
+
+export interface S3Response {
+  readonly status: number;
+  readonly body: Buffer;
+  /** Whether an earlier attempt may have taken effect. */
+  readonly isRetry: boolean;
+}
+
+/** The URL of a bucket, ending with `/`. @throws TargetError invalid */
+export function bucketUrl(bucket: string, { endpoint, region }: TargetOptions): URL {
+  if (!/^[a-z\d][\w.-]{1,254}$/i.test(bucket))
+    throw new TargetError('invalid', 'the backup URL has no valid bucket name; use s3://BUCKET/PREFIX');
+  if (region !== undefined && !/^[\w-]{1,63}$/.test(region))
+    throw new TargetError('invalid', 'the S3 region must be a name such as eu-west-1');
+  if (endpoint === undefined) {
+    if (region === undefined)
+      throw new TargetError(
+        'invalid',
+        'an S3 target needs a region for AWS, or the endpoint of another server',
+      );
+    const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`;
+    // AWS's wildcard certificate does not cover a name with dots.
+    return new URL(/^[a-z\d-]+$/.test(bucket) ? `https://${bucket}.${host}/` : `https://${host}/${bucket}/`);
+  }
+  const url = /^https?:\/\//i.test(endpoint) && URL.canParse(endpoint) ? new URL(endpoint) : undefined;
+  if (url === undefined || url.username + url.password + url.search + url.hash !== '')
+    throw new TargetError('invalid', 'the S3 endpoint must be https://HOST[:PORT] or http://HOST[:PORT]');
+  return new URL(`${url.pathname.replace(/\/$/, '')}/${bucket}/`, url);
+}
+
+export class S3Client {
+  readonly url: URL;
+  readonly #region: string;
+  readonly #credentials: aws4.Credentials;
+  readonly #timeoutMs: number;
+  readonly #agent: http.Agent;
+  /** The server's time minus the local time, once a request was refused for it. */
+  #clockOffsetMs = 0;
+  #isClosed = false;
+
+  /** @throws TargetError invalid */
+  constructor(bucket: string, options: TargetOptions) {
+    const { accessKeyId, secretAccessKey, sessionToken, ca } = options;
+    this.url = bucketUrl(bucket, options);
+    if (!accessKeyId || !secretAccessKey)
+      throw new TargetError('invalid', 'an S3 target needs an access key ID and a secret access key');
+    if (/[^!-~]/.test(accessKeyId + (sessionToken ?? '')))
+      throw new TargetError('invalid', 'the S3 access key ID and session token must be ASCII without spaces');
+    this.#credentials = { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
+    this.#region = options.region ?? 'us-east-1';
+    this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    this.#agent =
+      this.url.protocol === 'https:'
+        ? new https.Agent({ keepAlive: true, ...(ca && { ca }) })
+        : new http.Agent({ keepAlive: true });
+  }
+
+  /** Retries lost connections and temporary errors twice. @throws TargetError unavailable, or the signal's reason */
+  async send(request: S3Request, signal: AbortSignal | undefined): Promise<S3Response> {
+    const headers = { ...request.headers, ...(request.body && (await contentHeaders(request.body))) };
+    for (let attempt = 0; ; attempt++) {
+      const delayMs = RETRY_DELAYS_MS[attempt];
+      signal?.throwIfAborted();
+      if (this.#isClosed) throw new TargetError('unavailable', `the connection to ${this.url} is closed`);
+      try {
+        const { status, body, serverMs } = await this.#exchange({ ...request, headers }, signal);
+        const offsetMs = serverMs - Date.now();
+        const isSkewed = status === 403 && Math.abs(offsetMs - this.#clockOffsetMs) > CLOCK_SKEW_MS_MAX;
+        if (isSkewed) this.#clockOffsetMs = offsetMs;
+        if (delayMs === undefined || !(isSkewed || RETRIED_STATUSES.includes(status)))
+          return { status, body, isRetry: attempt > 0 };
+      } catch (error) {
+        signal?.throwIfAborted();
+        if (error instanceof TargetError) throw error;
+        const { message, code } = error as NodeJS.ErrnoException;
+        if (delayMs === undefined) throw new TargetError('unavailable', `${this.url}: ${message || code}`);
+      }
+      await delay(delayMs, undefined, { signal }).catch(() => {}); // the next attempt throws the reason
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#agent.destroy();
+  }
+
+  #exchange(
+    { method, path, headers, body }: S3Request,
+    signal: AbortSignal | undefined,
+  ): Promise<{ status: number; body: Buffer; serverMs: number }> {
+    const date = new Date(Date.now() + this.#clockOffsetMs).toISOString().replace(/[:-]|\.\d+/g, '');
+    const signed = aws4.sign(
+      {
+        service: 's3',
+        region: this.#region,
+        host: this.url.host,
+        method,
+        path: this.url.pathname + path,
+        headers: { ...headers, 'X-Amz-Date': date },
+      },
+      this.#credentials,
+    );
+    const options = { method, path: signed.path, headers: signed.headers, agent: this.#agent, signal };
+    return new Promise((resolve, reject) => {
+      const transport = this.url.protocol === 'https:' ? https : http;
+      const request = transport.request(this.url, { ...options, timeout: this.#timeoutMs });
+      const fail = (error: Error): void => {
+        reject(error);
+        request.destroy();
+      };
+      request.on('error', reject);
+      request.on('timeout', () =>
+        fail(new TargetError('unavailable', `${this.url} did not respond within ${this.#timeoutMs} ms`)),
+      );
+      request.on('response', (response) => {
+        const chunks: Buffer[] = [];
+        let byteSize = 0;
+        response.on('error', reject);
+        response.on('data', (chunk: Buffer) => {
+          byteSize += chunk.length;
+          if (byteSize <= OBJECT_BYTES_MAX) chunks.push(chunk);
+          else fail(new TargetError('invalid', `${this.url} sent more than ${OBJECT_BYTES_MAX} bytes`));
+        });
+        response.on('end', () => {
+          const serverMs = Date.parse(response.headers.date ?? '');
+          resolve({ status: response.statusCode ?? 0, body: Buffer.concat(chunks), serverMs });
+        });
+      });
+      request.end(body);
+    });
+  }
+}
+
+/** Both checksums, because some servers verify only one. Yields between slices, so that clients are not delayed. */
+async function contentHeaders(body: Uint8Array): Promise<Record<string, string>> {
+  const md5 = createHash('md5');
+  const sha256 = createHash('sha256');
+  for (let start = 0; start < body.length; start += HASH_SLICE_BYTES) {
+    if (start > 0) await nextTurn();
+    for (const hash of [md5, sha256]) hash.update(body.subarray(start, start + HASH_SLICE_BYTES));
+  }
+  return {
+    'Content-Length': String(body.length),
+    'Content-Type': 'application/octet-stream',
+    'Content-MD5': md5.digest('base64'),
+    'X-Amz-Content-Sha256': sha256.digest('hex'),
+  };
+}

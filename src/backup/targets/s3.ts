@@ -1,0 +1,146 @@
+// A backup target under a prefix of an S3 bucket.
+import { S3Client, type S3Response } from './s3-client.ts';
+import {
+  type BackupTarget,
+  type ByteRange,
+  checkKey,
+  checkSize,
+  isKey,
+  type StoredObject,
+  TargetError,
+  type TargetOptions,
+} from './target.ts';
+
+const FULL_PATTERN = /StorageFull|Quota|CapExceeded/;
+const ADVICE = new Map([
+  ['NoSuchBucket', 'create the bucket'],
+  ['InvalidAccessKeyId', 'check the access key ID'],
+  ['SignatureDoesNotMatch', 'check the secret access key'],
+  ['ExpiredToken', 'renew the session token'],
+  ['AccessDenied', 'the key needs permission to list the bucket and to get, put and delete objects'],
+  ['AuthorizationHeaderMalformed', 'check the region'],
+  ['PermanentRedirect', 'check the region'],
+]);
+
+export class S3Target implements BackupTarget {
+  readonly #client: S3Client;
+  /** Empty, or ending with `/`. It needs no escaping in XML. */
+  readonly #prefix: string;
+  #acceptsConditions = true;
+
+  /** @throws TargetError invalid */
+  constructor(url: URL, options: TargetOptions) {
+    this.#client = new S3Client(url.hostname, options);
+    const prefix = url.pathname.replace(/^\/|\/$/g, '');
+    if (prefix !== '' && !isKey(prefix))
+      throw new TargetError(
+        'invalid',
+        'the prefix of an S3 URL must be up to 8 names of letters, digits and "_.+=-", separated by "/"',
+      );
+    this.#prefix = prefix && `${prefix}/`;
+  }
+
+  async put(key: string, body: Uint8Array, signal?: AbortSignal): Promise<void> {
+    checkSize(key, body.length);
+    const exists = new TargetError('exists', `object ${key} already exists in ${this.#location}`);
+    // Some servers accept If-None-Match and ignore it.
+    if (await this.#read(key, { offset: 0, length: 1 }, signal)) throw exists;
+    const request = { method: 'PUT', path: this.#pathOf(key), body } as const;
+    let response = this.#acceptsConditions
+      ? await this.#client.send({ ...request, headers: { 'If-None-Match': '*' } }, signal)
+      : undefined;
+    if (response === undefined || response.status === 501) {
+      this.#acceptsConditions = false;
+      response = await this.#client.send(request, signal);
+    }
+    if (response.status === 200) return;
+    if (response.status !== 412) throw this.#errorOf(response, `writing ${key}`);
+    // After a lost response, the existing object may be this call's own.
+    if (!response.isRetry || !(await this.#read(key, undefined, signal))?.equals(body)) throw exists;
+  }
+
+  async get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer> {
+    const bytes = await this.#read(key, range, signal);
+    if (bytes !== undefined) return bytes;
+    throw new TargetError('missing', `object ${key} does not exist in ${this.#location}`);
+  }
+
+  async *list(prefix: string, signal?: AbortSignal): AsyncGenerator<StoredObject> {
+    checkKey(`${prefix}x`);
+    const query = `?list-type=2&prefix=${encodeURIComponent(this.#prefix + prefix)}`;
+    for (let path = query; ; ) {
+      const response = await this.#client.send({ method: 'GET', path }, signal);
+      if (response.status !== 200) throw this.#errorOf(response, 'listing objects');
+      const xml = response.body.toString();
+      const token = element(xml, 'NextContinuationToken');
+      const next = token && `${query}&continuation-token=${encodeURIComponent(token)}`;
+      const isTruncated = element(xml, 'IsTruncated') === 'true';
+      // Pruning must never take part of a listing for the whole.
+      const invalid = new TargetError('unavailable', `${this.#location} did not send a valid S3 listing`);
+      if (!/<\/ListBucketResult>\s*$/.test(xml) || (isTruncated && (!next || next === path))) throw invalid;
+      for (const entry of xml.split('<Contents>').slice(1)) {
+        const key = element(entry, 'Key')?.slice(this.#prefix.length);
+        const size = Number(element(entry, 'Size'));
+        const modifiedMs = Date.parse(element(entry, 'LastModified') ?? '');
+        if (key === undefined || Number.isNaN(size + modifiedMs)) throw invalid;
+        if (isKey(key)) yield { key, size, modifiedMs };
+      }
+      if (!isTruncated || !next) return;
+      path = next;
+    }
+  }
+
+  async delete(key: string, signal?: AbortSignal): Promise<void> {
+    const response = await this.#client.send({ method: 'DELETE', path: this.#pathOf(key) }, signal);
+    if (response.status >= 300 && codeOf(response) !== 'NoSuchKey')
+      throw this.#errorOf(response, `deleting ${key}`);
+  }
+
+  async close(): Promise<void> {
+    this.#client.close();
+  }
+
+  get #location(): string {
+    return `${this.#client.url}${this.#prefix}`;
+  }
+
+  #pathOf(key: string): string {
+    checkKey(key);
+    return (this.#prefix + key).split('/').map(encodeURIComponent).join('/');
+  }
+
+  async #read(key: string, range: ByteRange | undefined, signal?: AbortSignal): Promise<Buffer | undefined> {
+    const { offset = 0, length = Infinity } = range ?? {};
+    const headers = range ? { Range: `bytes=${offset}-${offset + Math.max(1, length) - 1}` } : {};
+    const response = await this.#client.send({ method: 'GET', path: this.#pathOf(key), headers }, signal);
+    if (response.status === 200) return response.body.subarray(offset, offset + length);
+    if (response.status === 206) return response.body.subarray(0, length);
+    if (response.status === 416) return Buffer.alloc(0);
+    if (codeOf(response) === 'NoSuchKey') return undefined;
+    throw this.#errorOf(response, `reading ${key}`);
+  }
+
+  /** Takes only the code from the response, because the rest can repeat the access key ID and session token. */
+  #errorOf(response: S3Response, action: string): TargetError {
+    const { status } = response;
+    const code = codeOf(response);
+    const advice = ADVICE.has(code) ? `; ${ADVICE.get(code)}` : '';
+    const message = `${action} in ${this.#location} failed with HTTP ${`${status} ${code}`.trim()}${advice}`;
+    if (status === 507 || FULL_PATTERN.test(code)) return new TargetError('full', message);
+    return new TargetError(status === 401 || status === 403 ? 'denied' : 'unavailable', message);
+  }
+}
+
+function codeOf({ body }: S3Response): string {
+  return /<Code>([A-Za-z]{1,64})<\/Code>/.exec(body.toString('utf8', 0, 4096))?.[1] ?? '';
+}
+
+/** The text of the first element with this name. S3's listings have no attributes or CDATA in these elements. */
+function element(xml: string, name: string): string | undefined {
+  const entities: Record<string, string> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" };
+  return new RegExp(`<${name}>([^<]*)</${name}>`)
+    .exec(xml)?.[1]
+    ?.replace(/&(?:#(x?[\da-f]+)|(\w+));/gi, (whole, number?: string, entity = '') =>
+      number === undefined ? (entities[entity] ?? whole) : String.fromCharCode(Number(`0${number}`)),
+    );
+}

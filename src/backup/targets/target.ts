@@ -1,0 +1,79 @@
+// The object store that holds restore points. See README.md.
+
+export const OBJECT_BYTES_MAX = 1024 * 1024 * 1024;
+export const DEFAULT_TIMEOUT_MS = 60_000;
+
+const KEY_PATTERN = /^\w[\w.+=-]{0,199}(?:\/\w[\w.+=-]{0,199}){0,7}$/;
+
+export interface StoredObject {
+  readonly key: string;
+  readonly size: number;
+  /** By the target's clock. */
+  readonly modifiedMs: number;
+}
+
+export interface ByteRange {
+  readonly offset: number;
+  readonly length: number;
+}
+
+/**
+ * Keys are up to eight names joined by `/`. A name has letters, digits and `_.+=-`, and starts with a letter, digit or `_`.
+ * Every method rejects with a {@link TargetError}, or with the signal's reason. A `put` or `delete` that was aborted or
+ * was `unavailable` may still take effect.
+ */
+export interface BackupTarget {
+  /** Stores a whole object durably, or nothing. Rejects with `exists` instead of overwriting. */
+  put(key: string, bytes: Uint8Array, signal?: AbortSignal): Promise<void>;
+  /** Returns fewer bytes than `range.length` if the object ends earlier. Rejects with `missing` if there is no such object. */
+  get(key: string, range?: ByteRange, signal?: AbortSignal): Promise<Buffer>;
+  /** Yields the objects whose keys start with `prefix`, in byte order of their keys. */
+  list(prefix: string, signal?: AbortSignal): AsyncIterable<StoredObject>;
+  /** Succeeds if the object does not exist. */
+  delete(key: string, signal?: AbortSignal): Promise<void>;
+  /** Fails the calls in progress. It does not wait for the target. */
+  close(): Promise<void>;
+}
+
+export interface TargetOptions {
+  /** How long the target may make no progress before a call fails. */
+  readonly timeoutMs?: number | undefined;
+  /** Directory targets: the hub's data directory and volumes. A target on one of their disks leaves `localReserveBytes` free. */
+  readonly localDirectories?: readonly string[] | undefined;
+  readonly localReserveBytes?: number | undefined;
+  /** Directory targets: called once if objects are written to the disk of this one of `localDirectories`. */
+  readonly onSharedDisk?: ((localDirectory: string) => void) | undefined;
+  /** S3: the URL of a server other than AWS, which is addressed in path style. One of this and `region` is required. */
+  readonly endpoint?: string | undefined;
+  readonly region?: string | undefined;
+  readonly accessKeyId?: string | undefined;
+  readonly secretAccessKey?: string | undefined;
+  readonly sessionToken?: string | undefined;
+  /** S3: PEM certificates to trust instead of Node's. */
+  readonly ca?: string | Buffer | undefined;
+}
+
+/** The message never contains credentials. */
+export class TargetError extends Error {
+  /** `missing` concerns one object. A missing directory or bucket is `unavailable`. */
+  readonly code: 'exists' | 'missing' | 'full' | 'denied' | 'unavailable' | 'invalid';
+
+  constructor(code: TargetError['code'], message: string) {
+    super(message);
+    this.name = 'TargetError';
+    this.code = code;
+  }
+}
+
+export function isKey(key: string): boolean {
+  return KEY_PATTERN.test(key);
+}
+
+export function checkKey(key: string): void {
+  if (!isKey(key)) throw new TargetError('invalid', `invalid object key ${JSON.stringify(key)}`);
+}
+
+export function checkSize(key: string, byteSize: number): void {
+  if (byteSize > OBJECT_BYTES_MAX)
+    throw new TargetError('invalid', `object ${key} is larger than ${OBJECT_BYTES_MAX} bytes`);
+}
