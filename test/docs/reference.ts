@@ -8,12 +8,13 @@ import { type SchemaNode, schemaTree } from '../../src/config/schema-tree.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from '../../src/metrics/definitions.ts';
 import { renderApiTable } from '../protocols/kafka/api-table.ts';
 import { differences, packetTable, propertyTable, reasonTable } from '../protocols/mqtt/coverage-tables.ts';
+import { CONFIG_SECTIONS } from './config-sections.ts';
 
 const IGNORED_TOPIC_CONFIGS = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name);
 
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
   'docs/admin-api.md': { errors: errorTable },
-  'docs/configuration.md': { keys: keyTable, 'ignored topic configs': ignoredTopicConfigs },
+  'docs/configuration.md': { keys: keySections, 'ignored topic configs': ignoredTopicConfigs },
   'docs/kafka.md': { apis: () => renderApiTable(APIS) },
   'docs/mqtt.md': { reasons: reasonTable },
   'protocols/mqtt/EDGE-CASES.md': { packets: packetTable, properties: propertyTable, differences },
@@ -46,8 +47,34 @@ function table(headings: string[], rows: string[][]): string {
   return [line(headings), `|${'---|'.repeat(headings.length)}`, ...rows.map(line)].join('\n');
 }
 
-function keyTable(): string {
-  return table(['Key', 'Type', 'Default', 'Description'], keyRows(schemaTree(configSchema), ''));
+/** One heading and table per section of the file, after a list of the sections. */
+function keySections(): string {
+  const sections = new Map<string, string[][]>();
+  for (const row of keyRows(schemaTree(configSchema), '')) {
+    const name = sectionOf(row[0]!.slice(1));
+    sections.set(name, [...(sections.get(name) ?? []), row]);
+  }
+  const introductions = [...sections.keys()].map((name) => {
+    const introduction = CONFIG_SECTIONS[name];
+    if (introduction === undefined) throw new Error(`Describe ${name} in test/docs/config-sections.ts`);
+    return [name, introduction] as const;
+  });
+  const anchor = (name: string) => `${name.replace(/[^\w]/g, '')}-keys`;
+  return [
+    introductions.map(([name]) => `[${code(name)}](#${anchor(name)})`).join(' · '),
+    ...introductions.flatMap(([name, introduction]) => [
+      `### ${code(name)} keys`,
+      introduction,
+      table(['Key', 'Type', 'Default', 'Description'], sections.get(name)!),
+    ]),
+  ].join('\n\n');
+}
+
+/** Returns the header of the key's section: the longest one that is described, or else the outermost. */
+function sectionOf(key: string): string {
+  const [first, second] = key.replace(/[[\]`]/g, '').split('.');
+  if (`[${first}.${second}]` in CONFIG_SECTIONS) return `[${first}.${second}]`;
+  return key.startsWith('[[') ? `[[${first}]]` : `[${first}]`;
 }
 
 function keyRows(node: SchemaNode, key: string): string[][] {
@@ -72,8 +99,8 @@ function keyRows(node: SchemaNode, key: string): string[][] {
 
 function topicConfigDefault(key: string): string {
   const definition = DEFINITIONS.find(({ name }) => key === `topics.config."${name}"`);
-  // The flush configs inherit from [storage].
-  if (definition === undefined || definition.name.startsWith('flush.')) return '';
+  // The flush configs inherit from [storage], and min.insync.replicas follows the number of replicas.
+  if (definition === undefined || /^(flush\.|min\.insync\.)/.test(definition.name)) return '';
   return Number(definition.default) > Number.MAX_SAFE_INTEGER ? 'unlimited' : code(definition.default);
 }
 
