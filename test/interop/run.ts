@@ -1,7 +1,7 @@
 // `npm run test:interop` tests the built hub with third-party clients and tools. Skipped cases are listed with a
 // reason. The last line is `N passed, N failed`; the run fails if no case could run.
 
-import { describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
+import { Child, describeRunning, killChildrenExcept, runningChildren } from '../helpers/child.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { avroCompatibility } from './avro-compatibility.ts';
 import { bankTransfer } from './bank.ts';
@@ -97,10 +97,29 @@ const cases: readonly InteropCase[] = [
   bankTransfer,
 ];
 
+/** These compare timeouts and rates with another broker's, so nothing runs beside them. */
+const ALONE = new Set([readmeTryIt, ...mqttDifferential, ...mqttDelivery, ...fleetPatterns, ...bridgeLimits]);
+/** These mostly wait, so a second process runs them beside the rest. It has its own hub and its own children. */
+const BESIDE = new Set([
+  ...packageCases,
+  ...imageCases,
+  ...supervisionCases,
+  ...bridges,
+  ...postgresWriterCases,
+  ...postgresConnectionCases,
+  ...postgresSinkCases,
+  kafkaWriterCase,
+  sinkFaults,
+  bankTransfer,
+]);
+const SECOND_PROCESS = '--second-process';
+
 const CASE_MS = 60_000;
+const SUITE_MS = 3_600_000;
 
 /** `npm run test:interop -- TEXT` runs the cases whose name contains TEXT. */
 const only = process.argv[2] ?? '';
+const selected = cases.filter(({ name }) => name.includes(only));
 
 const directory = temporaryDirectory();
 const missing = await missingPrograms();
@@ -111,25 +130,14 @@ const failures: string[] = [];
 let passed = 0;
 let failed = 0;
 
-for (const testCase of cases.filter(({ name }) => name.includes(only))) {
-  const lacking = testCase.needs.find((program) => missing.has(program));
-  if (lacking !== undefined) {
-    notRun.push(`not run: ${testCase.name} — ${missing.get(lacking)}`);
-    continue;
-  }
-  const startMs = performance.now();
-  const { problem, summary } = await outcomeOf(testCase);
-  const took = `${((performance.now() - startMs) / 1_000).toFixed(1)} s`;
-  if (problem === undefined) passed += 1;
-  else {
-    failed += 1;
-    failures.push(`FAILED: ${testCase.name}: ${firstLineOf(problem)}`);
-  }
-  process.stdout.write(
-    problem === undefined
-      ? `ok: ${testCase.name} (${took})\n${summary}`
-      : `FAILED: ${testCase.name}\n${problem}\n`,
-  );
+if (process.argv[3] === SECOND_PROCESS) await runCases(selected.filter((testCase) => BESIDE.has(testCase)));
+else if (only !== '') await runCases(selected);
+else {
+  await runCases(cases.filter((testCase) => ALONE.has(testCase)));
+  const args = [...process.execArgv, import.meta.filename, only, SECOND_PROCESS];
+  const second = new Child(process.execPath, args, { timeoutMs: SUITE_MS });
+  await runCases(cases.filter((testCase) => !ALONE.has(testCase) && !BESIDE.has(testCase)));
+  await addResultsOf(second);
 }
 
 const { code } = await hub.stop();
@@ -146,6 +154,39 @@ for (const line of [...notRun, ...failures]) process.stdout.write(`${line}\n`);
 process.stdout.write(`${passed} passed, ${failed} failed\n`);
 // A failed case may still hold sockets open.
 process.exit(failed === 0 ? 0 : 1);
+
+async function runCases(testCases: readonly InteropCase[]): Promise<void> {
+  for (const testCase of testCases) {
+    const lacking = testCase.needs.find((program) => missing.has(program));
+    if (lacking !== undefined) {
+      notRun.push(`not run: ${testCase.name} — ${missing.get(lacking)}`);
+      continue;
+    }
+    const startMs = performance.now();
+    const { problem, summary } = await outcomeOf(testCase);
+    const took = `${((performance.now() - startMs) / 1_000).toFixed(1)} s`;
+    if (problem === undefined) passed += 1;
+    else {
+      failed += 1;
+      failures.push(`FAILED: ${testCase.name}: ${firstLineOf(problem)}`);
+    }
+    process.stdout.write(
+      problem === undefined
+        ? `ok: ${testCase.name} (${took})\n${summary}`
+        : `FAILED: ${testCase.name}\n${problem}\n`,
+    );
+  }
+}
+
+async function addResultsOf(second: Child): Promise<void> {
+  const { code } = await second.finished;
+  const totals = /^(\d+) passed, (\d+) failed\n/m;
+  const [, secondPassed = 0, secondFailed = 0] = totals.exec(second.output) ?? [];
+  process.stdout.write(second.output.replace(totals, ''));
+  passed += Number(secondPassed);
+  failed += Math.max(Number(secondFailed), code === 0 ? 0 : 1);
+  if (code !== 0) failures.push(`FAILED: the second process exited with ${code}; its output is above`);
+}
 
 /** Keeps the end of a long line, which may start with a whole command. */
 function firstLineOf(problem: string): string {
