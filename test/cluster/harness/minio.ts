@@ -1,0 +1,65 @@
+// A MinIO server on loopback, with one bucket. The first use installs conda-forge's build into node_modules/.cache.
+import { equal } from 'node:assert/strict';
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { S3Client } from '../../../src/backup/targets/s3-client.ts';
+import type { TestCertificate } from '../../helpers/certificates.ts';
+import { Child } from '../../helpers/child.ts';
+import { addressOf, freePort } from '../../helpers/ports.ts';
+import { Service } from './service.ts';
+import { until } from './until.ts';
+
+const PROGRAM = join(import.meta.dirname, '../../../node_modules/.cache/minio/minio');
+const KEYS = { accessKeyId: 'polylog-test', secretAccessKey: 'polylog-test-secret' };
+export const BUCKET = 'backups';
+
+export interface Minio {
+  readonly process: Service;
+  /** For `openTarget`. */
+  readonly options: typeof KEYS & { readonly endpoint: string; readonly ca: string | undefined };
+}
+
+async function install(): Promise<void> {
+  if (existsSync(PROGRAM)) return;
+  mkdirSync(dirname(PROGRAM), { recursive: true });
+  // Test files run in parallel, so each installs under its own name.
+  const temporary = mkdtempSync(`${PROGRAM}-`);
+  const prefix = join(temporary, 'environment');
+  const args = ['create', '-y', '-p', prefix, '--override-channels', '-c', 'conda-forge', 'minio-server'];
+  const child = new Child('micromamba', args, { timeoutMs: 170_000 });
+  equal((await child.finished).code, 0, `micromamba could not install minio-server:\n${child.output}`);
+  renameSync(join(prefix, 'bin/minio'), PROGRAM);
+  rmSync(temporary, { recursive: true });
+}
+
+export async function startMinio(directory: string, certificate?: TestCertificate): Promise<Minio> {
+  await install();
+  const certificates = join(directory, 'minio-certificates');
+  mkdirSync(certificates, { recursive: true });
+  if (certificate !== undefined) {
+    writeFileSync(join(certificates, 'public.crt'), certificate.cert);
+    writeFileSync(join(certificates, 'private.key'), certificate.key);
+  }
+  const address = addressOf(await freePort());
+  const environment = [
+    `HOME=${directory}`,
+    'MINIO_UPDATE=off',
+    'MINIO_BROWSER=off',
+    `MINIO_ROOT_USER=${KEYS.accessKeyId}`,
+    `MINIO_ROOT_PASSWORD=${KEYS.secretAccessKey}`,
+  ];
+  const args = ['server', '--address', address, '--certs-dir', certificates, join(directory, 'minio-data')];
+  const process = new Service(['env', '-i', ...environment, PROGRAM, ...args], join(directory, 'minio.log'));
+  process.start();
+  const options = {
+    ...KEYS,
+    endpoint: `${certificate ? 'https' : 'http'}://${address}`,
+    ca: certificate?.ca,
+  };
+  const client = new S3Client(BUCKET, options);
+  await until('MinIO has created the bucket', async () => {
+    const { status, body } = await client.send({ method: 'PUT', path: '' }, undefined);
+    if (!body.includes('BucketAlreadyOwnedByYou')) equal(status, 200, `${body}`);
+  }).finally(() => client.close());
+  return { process, options };
+}
