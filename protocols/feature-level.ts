@@ -21,6 +21,8 @@ export const FEATURE_LEVELS = {
   'schema-extensions': 4,
   'schema-registry': 3,
   'schema-validation': 3,
+  /** The peer requests with which one node takes a backup of the whole cluster. */
+  'online-backup': 4,
   /** `[[schema_binding]]`, and the topic configs for the subject strategy and for writers that register. */
   'schema-bindings': 4,
   sinks: 3,

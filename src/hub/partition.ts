@@ -33,7 +33,7 @@ import { withDeadline } from '../../storage/base/timeout.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
-import type { Leadership } from './leadership.ts';
+import type { AppendPause, Leadership } from './leadership.ts';
 import { BATCH_BYTES_MAX } from './limits.ts';
 import { toAppendRejection, toReadRejection } from './storage-errors.ts';
 
@@ -338,7 +338,9 @@ export class HubPartition implements Partition {
       const acknowledged = replicated ?? this.#flushResults.of(append.committed);
       return { baseOffset, logStartOffset, logAppendTimeMs, acknowledged };
     }
-    const acknowledged = this.#writeResults.of(append.written);
+    const written = this.#writeResults.of(append.written);
+    const pause = this.#leadership?.pause;
+    const acknowledged = pause === undefined ? written : afterPause(pause, written);
     return {
       baseOffset,
       logStartOffset,
@@ -556,6 +558,10 @@ export class HubPartition implements Partition {
     log.setHighWatermark(committedOffset);
     this.#advanceListeners.notify();
   }
+}
+
+function afterPause<Result>({ ended }: AppendPause, result: Promise<Result>): Promise<Result> {
+  return ended.then(() => result);
 }
 
 function detach(log: PartitionLog): void {

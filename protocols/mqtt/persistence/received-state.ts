@@ -20,6 +20,14 @@ interface LoggedPublish {
   readonly packetId: number;
 }
 
+/** Far above the publishes of one connection between two state writes. Other numbers belong to other connections. */
+const NUMBER_RANGE = 2 ** 22;
+
+/** Whether a cluster's scan from `firstNumber` selects the record with this publish number. */
+export function isInScan(number: number, firstNumber: number): boolean {
+  return number >= firstNumber && number < firstNumber + NUMBER_RANGE;
+}
+
 /** Yields the QoS 2 publishes of persistent sessions, with the cursor at each one's record. */
 export function* readPublishes(cursor: RecordCursor, range: RecordRange): Generator<LoggedPublish> {
   cursor.reset(range);

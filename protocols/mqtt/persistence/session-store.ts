@@ -19,6 +19,7 @@ import {
   decodeSession,
   encodeReceived,
   encodeSession,
+  hasPublishScan,
   idOfKey,
   RECORD_KIND,
   recordKey,
@@ -100,6 +101,10 @@ export class SessionStore {
   #loadedWills: Map<string, Buffer> | undefined = new Map();
   /** Presence records by client ID, kept until they are taken. */
   #loadedPresence: Map<string, Buffer> | undefined = new Map();
+  /** The client IDs that a single node finds connected in a cluster's backup. */
+  readonly clusterHolders = new Set<string>();
+  /** The client IDs whose stored QoS 2 state names a scan that a cluster member left unfinished. */
+  readonly unscanned = new Set<string>();
   #table: SessionTable | undefined;
   readonly #indexer: BacklogIndexer | undefined;
   #backlogIndexOffset = -1;
@@ -194,6 +199,11 @@ export class SessionStore {
 
   remove(clientId: string): Promise<undefined | AppendRejected> {
     return this.write(clientId, { session: null, ...this.removals(clientId) });
+  }
+
+  removeHolder(clientId: string): Promise<undefined | AppendRejected> {
+    const record = { key: recordKey(RECORD_KIND.HOLDER, clientId), value: null };
+    return this.#openTable.write(this.#openTable.partitionOf(clientId), [record]);
   }
 
   /** Returns the changes that delete all of a client's records except the session record. */
@@ -352,6 +362,12 @@ export class SessionStore {
         return;
       case RECORD_KIND.RECEIVED:
         this.index.applyReceived(id, value, offset);
+        if (value !== null && hasPublishScan(value)) this.unscanned.add(id);
+        else this.unscanned.delete(id);
+        return;
+      case RECORD_KIND.HOLDER:
+        if (value === null) this.clusterHolders.delete(id);
+        else this.clusterHolders.add(id);
         return;
       case RECORD_KIND.WILL:
         if (value === null) this.#loadedWills?.delete(id);

@@ -79,6 +79,8 @@ export class LocalSessions implements Sessions {
     const store = await SessionStore.open(options.hub, options.indexer);
     const sessions = new LocalSessions(store, new Wills(willContext, store.wills), options);
     await sessions.#qos2Recovery.recover();
+    // A cluster that this node becomes later would take them for open connections. The next start retries a failure.
+    await Promise.all(Array.from(store.clusterHolders, (clientId) => store.removeHolder(clientId)));
     for (const clientId of store.index.clientIds()) sessions.#timers.schedule(clientId);
     return sessions;
   }

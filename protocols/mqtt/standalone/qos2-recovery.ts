@@ -3,7 +3,7 @@
 // below it. A partition's checkpoint is on disk before its first such publish, and advances periodically.
 import type { AppendRejected, Clock, Hub, Logger, Partition, Timer } from '../../port/index.ts';
 import { MqttError } from '../errors.ts';
-import { readPublishes } from '../persistence/received-state.ts';
+import { isInScan, readPublishes } from '../persistence/received-state.ts';
 import type { SessionStore, StoredRecords } from '../persistence/session-store.ts';
 import { REASON } from '../reason-codes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -94,6 +94,7 @@ export class Qos2Recovery {
    * applyRecovered}.
    */
   async recover(): Promise<void> {
+    await this.#finishClusterScans();
     const recoveredPublishes = new Map<string, RecoveredPublish[]>();
     const ends: LogPosition[] = [];
     for (const [topicId, positions] of this.#store.checkpoints()) {
@@ -134,6 +135,33 @@ export class Qos2Recovery {
     this.#stopListening();
     this.#timer?.cancel();
     await this.#checkpoint();
+  }
+
+  /** In a cluster's backup, each publishing session names its own scan. One pass per partition serves them all. */
+  async #finishClusterScans(): Promise<void> {
+    const sessions = new Map<string, StoredRecords>();
+    const starts = new Map<Partition, number>();
+    for (const clientId of [...this.#store.unscanned]) {
+      const stored = await this.#store.read(clientId).catch(() => undefined); // reported when its client connects
+      if (stored !== undefined) sessions.set(clientId, stored);
+      for (const { topicId, partition, offset } of stored?.received.scan?.starts ?? []) {
+        const handle = this.#hub.topics.getById(topicId)?.partitions[partition];
+        if (handle !== undefined) starts.set(handle, Math.min(offset, starts.get(handle) ?? offset));
+      }
+    }
+    const found = new Map<string, RecoveredPublish[]>();
+    for (const [partition, offset] of starts) await this.#scan(partition, offset, found);
+    const writes = Array.from(sessions, async ([clientId, { received }]) => {
+      const byPacketId = new Map(received.publishes.map((publish) => [publish.packetId, publish]));
+      for (const { sessionNumber, publish } of found.get(clientId) ?? [])
+        if (isInScan(sessionNumber, received.scan!.firstNumber)) byPacketId.set(publish.packetId, publish);
+      const publishes = [...byPacketId.values()];
+      const failure = await this.#store.write(clientId, { received: { completeUpTo: [], publishes } });
+      if (failure === undefined) return;
+      const { message } = failure;
+      this.#log.error('mqtt-session-incomplete', { clientId, publishes: publishes.length, message });
+    });
+    await Promise.all(writes);
   }
 
   #deleteCheckpoints(topicId: string): void {

@@ -233,8 +233,10 @@ export class RetainedTailers implements RetainedIndexing {
     for (const topic of this.#hub.topics.list()) {
       if (topic.internal) continue;
       for (const { partition, lastStableOffset } of topic.partitions) {
-        if (lastStableOffset === 0) continue;
-        records.push(checkpointRecord(this.#table.internSource(topic.topicId, partition), lastStableOffset));
+        const source = this.#table.internSource(topic.topicId, partition);
+        // A table from a cluster's backup has checkpoints, but no marker.
+        if (lastStableOffset === 0 || this.#table.positions.has(source)) continue;
+        records.push(checkpointRecord(source, lastStableOffset));
       }
     }
     const failure = await this.#table.writeInternal(records);

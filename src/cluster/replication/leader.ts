@@ -3,7 +3,7 @@ import type { AppendRejected, Published } from '../../../protocols/port/index.ts
 import { assert } from '../../../storage/base/assert.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/index.ts';
-import type { Leadership } from '../../hub/leadership.ts';
+import type { AppendPause, Leadership } from '../../hub/leadership.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
 import { liveKey, type PartitionRecord, unverifiedLogOf } from '../metadata/records.ts';
 import { COMMITTED, CommitWaiters } from './commit-waiters.ts';
@@ -29,6 +29,7 @@ export class Leader implements Leadership {
   readonly followers = new Map<number, FollowerProgress>();
   /** The number of the latest barrier, which followers echo. */
   barrier = 0;
+  pause: AppendPause | undefined = undefined;
   readonly #context: ReplicationContext;
   readonly #owner: LeaderOwner;
   readonly #waiters: CommitWaiters;
@@ -82,6 +83,11 @@ export class Leader implements Leadership {
     );
     this.#handoverOffset = isHandingOver && hasSuccessor ? this.log.replica!.sealedEndOffset : undefined;
     if (!isHandingOver) this.wake();
+  }
+
+  setPause(pause: AppendPause | undefined): void {
+    this.pause = pause;
+    if (pause === undefined && !this.#isStopped) this.advance();
   }
 
   /** Also called when the log fails or a node's health changes. */
@@ -224,6 +230,7 @@ export class Leader implements Leadership {
     if (!this.hasMinIsr) return;
     const { log } = this;
     let offset = log.replica!.storedOffset;
+    if (this.pause !== undefined) offset = Math.min(offset, this.pause.endOffset);
     for (const follower of this.followers.values()) {
       if (this.isSuccessor(follower.nodeId) || follower.joinWaitMs > 0)
         offset = Math.min(offset, follower.offset);

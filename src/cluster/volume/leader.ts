@@ -3,7 +3,7 @@ import type { AppendRejected, Published, Timer } from '../../../protocols/port/i
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import type { EpochDirectory } from '../../../storage/volume/index.ts';
-import type { Leadership } from '../../hub/leadership.ts';
+import type { AppendPause, Leadership } from '../../hub/leadership.ts';
 import { COMMITTED, CommitWaiters } from '../replication/commit-waiters.ts';
 import { COMMIT_TIMEOUT_MS, TICK_MS } from '../replication/limits.ts';
 import type { VolumeContext } from './context.ts';
@@ -16,12 +16,14 @@ interface LeaderEvents {
 
 export class VolumeLeader implements Leadership {
   readonly epochStartOffset: number;
+  pause: AppendPause | undefined = undefined;
   readonly #context: VolumeContext;
   readonly #log: PartitionLog;
   readonly #directory: EpochDirectory;
   readonly #events: LeaderEvents;
   readonly #waiters: CommitWaiters;
   #expiryTimer: Timer | undefined;
+  #storedOffset = 0;
   #isStopped = false;
 
   constructor(context: VolumeContext, log: PartitionLog, directory: EpochDirectory, events: LeaderEvents) {
@@ -32,9 +34,8 @@ export class VolumeLeader implements Leadership {
     this.#events = events;
     this.#waiters = new CommitWaiters(context.host.clock);
     log.onCommitted = (offset) => {
-      log.setHighWatermark(offset);
-      this.#waiters.commit(offset);
-      events.onAdvance();
+      this.#storedOffset = offset;
+      this.#advance();
     };
     log.onStartMoved = events.onAdvance;
     // A corrupt log keeps its leader and serves reads, because a successor would find the same damage.
@@ -44,6 +45,12 @@ export class VolumeLeader implements Leadership {
 
   get isFenced(): boolean {
     return this.#isStopped || !this.#context.host.mayLead(this.#context.liveNodeIds);
+  }
+
+  setPause(pause: AppendPause | undefined): void {
+    this.pause = pause;
+    if (pause === undefined && !this.#isStopped && this.#storedOffset > this.#log.highWatermark)
+      this.#advance();
   }
 
   checkAppend(): AppendRejected | undefined {
@@ -79,6 +86,13 @@ export class VolumeLeader implements Leadership {
     this.#isStopped = true;
     this.#expiryTimer?.cancel();
     this.#waiters.fail(this.#notLeader());
+  }
+
+  #advance(): void {
+    const offset = Math.min(this.#storedOffset, this.pause?.endOffset ?? Number.POSITIVE_INFINITY);
+    this.#log.setHighWatermark(offset);
+    this.#waiters.commit(offset);
+    this.#events.onAdvance();
   }
 
   #notLeader(): AppendRejected {

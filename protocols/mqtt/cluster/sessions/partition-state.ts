@@ -3,12 +3,7 @@ import type { Hub, StateRecord, StateTable } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import { SessionStore, type SessionTable } from '../../persistence/session-store.ts';
 import { decodeHolder, type Holder } from '../../state-records/holder-record.ts';
-import {
-  hasPublishScan,
-  idOfKey,
-  RECORD_KIND,
-  type StoredWill,
-} from '../../state-records/session-records.ts';
+import { idOfKey, RECORD_KIND, type StoredWill } from '../../state-records/session-records.ts';
 import { decodeWillRecord } from '../../state-records/will-record.ts';
 
 /** An operation cannot complete now and must be repeated. */
@@ -29,8 +24,6 @@ export class PartitionState {
   readonly partition: number;
   readonly store: SessionStore;
   readonly holders = new Map<string, ActiveHolder>();
-  /** Client IDs whose stored QoS 2 state may be incomplete. */
-  readonly unscanned = new Set<string>();
   /** Offsets of will records, by client ID and record ID. */
   readonly wills = new Map<string, Map<string, number>>();
   isLoaded = true;
@@ -50,6 +43,11 @@ export class PartitionState {
       write: (_, records) => (this.isLoaded ? table().write(partition, records) : Promise.resolve(UNLOADED)),
     };
     this.store = SessionStore.onTable(hub, this.#table);
+  }
+
+  /** Client IDs whose stored QoS 2 state may be incomplete. */
+  get unscanned(): ReadonlySet<string> {
+    return this.store.unscanned;
   }
 
   /** Commits and applies the records atomically. @throws RetryLater */
@@ -72,9 +70,6 @@ export class PartitionState {
     if (key[0] === RECORD_KIND.HOLDER) this.#applyHolder(idOfKey(key), value);
     else if (key[0] === RECORD_KIND.WILL) this.#applyWill(idOfKey(key), value, offset);
     else this.store.apply(key, value, offset);
-    if (key[0] !== RECORD_KIND.RECEIVED) return;
-    if (value !== null && hasPublishScan(value)) this.unscanned.add(idOfKey(key));
-    else this.unscanned.delete(idOfKey(key));
   }
 
   #applyHolder(clientId: string, value: Buffer | null): void {

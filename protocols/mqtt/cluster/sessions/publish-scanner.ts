@@ -2,14 +2,12 @@
 // partition share one barrier and one pass.
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
 import type { DataPlane, Hub, Partition, RecordCursor, RecordRange } from '../../../port/index.ts';
-import { readPublishes } from '../../persistence/received-state.ts';
+import { isInScan, readPublishes } from '../../persistence/received-state.ts';
 import type { LogPosition } from '../../state-records/log-positions.ts';
 import type { PublishScan, ReceivedPublish } from '../../state-records/session-records.ts';
 import { RetryLater } from './partition-state.ts';
 
 const READ_BYTES = 1024 * 1024;
-/** Far above the publishes of one connection between two state writes. Other numbers belong to other connections. */
-const NUMBER_RANGE = 2 ** 22;
 
 interface Search {
   readonly firstNumber: number;
@@ -94,8 +92,7 @@ function collect(
 ): void {
   for (const { clientId, sessionNumber: number, packetId } of readPublishes(cursor, range)) {
     for (const { firstNumber, found } of pass.searchesByClient.get(clientId) ?? []) {
-      if (number >= firstNumber && number < firstNumber + NUMBER_RANGE)
-        found.push({ packetId, topicId, partition, offset: cursor.offset });
+      if (isInScan(number, firstNumber)) found.push({ packetId, topicId, partition, offset: cursor.offset });
     }
   }
 }
