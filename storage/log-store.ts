@@ -22,6 +22,7 @@ import {
 import { withDescriptorLimit } from './files/descriptor-budget.ts';
 import { INDEX_DIRECTORY, MANIFEST_FILE } from './files/file-names.ts';
 import { nodeFileSystem } from './files/file-system.ts';
+import { withFlushMeter } from './files/flush-meter.ts';
 import { FormatFeatures } from './files/format-features.ts';
 import { MetadataRevisionFile } from './files/metadata-revision.ts';
 import { OpenFiles } from './files/open-files.ts';
@@ -121,7 +122,10 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     },
     options.logDirs ?? [],
   );
-  const rawFileSystem = logDirs.guard(volume?.mountIn(localFileSystem) ?? localFileSystem);
+  const rawFileSystem = withFlushMeter(
+    logDirs.guard(volume?.mountIn(localFileSystem) ?? localFileSystem),
+    counters,
+  );
   const fileSystem = withDescriptorLimit(rawFileSystem, METADATA_FILES_OPEN_MAX);
   await prepareDirectory(fileSystem, directory);
   const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;

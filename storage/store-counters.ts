@@ -10,6 +10,8 @@ export interface StoreCounters {
   /** Batches per flush. */
   readonly flushBatches: Histogram;
   flushedBatches: number;
+  /** Estimated bytes written to the device, in whole pages and with file system metadata. Excludes LevelDB. */
+  flushedBytes: number;
   appendedRecords: number;
   appendedBytes: number;
   /** Bytes not yet flushed in their segments, including `journalBacklogBytes`. */
@@ -48,6 +50,7 @@ export function newCounters(): StoreCounters {
     flushSeconds: new Histogram(),
     flushBatches: new Histogram(BATCH_COUNT_BUCKETS),
     flushedBatches: 0,
+    flushedBytes: 0,
     appendedRecords: 0,
     appendedBytes: 0,
     unflushedBytes: 0,

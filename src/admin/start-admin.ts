@@ -39,8 +39,8 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const openListeners: OpenListener[] = [];
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
-  const metrics = new LazyMetrics({ target, version, operations, counters });
   const history = new History(target, counters);
+  const metrics = new LazyMetrics({ target, version, operations, counters, history });
   const peers = target.hub.cluster.multiNode?.peers;
   const router = peers && new (await import('./cluster/router.ts')).ClusterRouter(target, peers);
   const sharedOptions = {

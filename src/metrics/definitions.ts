@@ -167,6 +167,10 @@ export const METRICS = {
   log_unflushed_bytes: gauge('Bytes appended but not yet flushed'),
   log_flush_seconds: histogram('Time from the start of a write to the end of its flush'),
   log_flush_batches: histogram('Batches per flush'),
+  log_flushed_bytes_total: counter('Estimated bytes written to the storage device, in whole pages'),
+  log_flushed_bytes_per_day: gauge(
+    'Estimated bytes written to the storage device per day, at the rate of the last hour',
+  ),
   log_journal_flushes_total: counter('Flushes of the journal'),
   log_journal_commits_total: counter('Partition commits that shared a journal flush'),
   log_journal_checkpoints_total: counter('Completed journal checkpoints'),

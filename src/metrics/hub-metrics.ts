@@ -100,6 +100,7 @@ function collectStore(target: MetricsTarget, sink: MetricSink): void {
   sink.add('log_unflushed_bytes', counters.unflushedBytes - counters.journalBacklogBytes);
   sink.addHistogram('log_flush_seconds', counters.flushSeconds);
   sink.addHistogram('log_flush_batches', counters.flushBatches);
+  sink.add('log_flushed_bytes_total', counters.flushedBytes);
   sink.add('log_journal_flushes_total', counters.journalFlushes);
   sink.add('log_journal_commits_total', counters.journalCommits);
   sink.add('log_journal_checkpoints_total', counters.journalCheckpoints);

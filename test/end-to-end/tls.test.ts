@@ -10,6 +10,7 @@ import { text } from 'node:stream/consumers';
 import { connect, createServer } from 'node:tls';
 import { Kafka, logLevel } from 'kafkajs';
 import { connectAsync } from 'mqtt';
+import { parse as parseToml } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
@@ -19,6 +20,7 @@ import { readConfig } from '../../src/config/load.ts';
 import { checkPaths } from '../../src/config/paths.ts';
 import { formatIssue } from '../../src/config/sources.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
+import { packageFile } from '../../src/package-files.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { TEST_IO_THREADS } from '../helpers/io-threads.ts';
@@ -135,6 +137,26 @@ describe('polylog init', () => {
       output: expect.stringContaining('hub.key already exists'),
     });
     expect([readdirSync(pathOf('used')), read('used/hub.key')]).toEqual([['hub.key'], 'mine']);
+  });
+
+  test('offers --edge, which applies the packaged profile with and without --secure', async () => {
+    expect((await polylog('init', 'offer')).output).toContain('polylog init --edge');
+    const storageOf = (toml: string) => {
+      const { storage, topics } = parseToml(toml);
+      return { storage, topics };
+    };
+    const profile = storageOf(readFileSync(packageFile('config', 'examples', 'edge.toml'), 'utf8'));
+    expect(profile.storage).toMatchObject({ flush_interval: '10s', retention_size: '2GiB' });
+    for (const flags of [[], ['--secure']]) {
+      const name = `edge${flags.length}`;
+      expect((await polylog('init', '--edge', ...flags, name)).output).toContain('a power loss can lose');
+      const toml = read(`${name}/polylog.toml`);
+      expect(storageOf(toml)).toEqual(profile);
+      expect(toml).toContain('# - A power loss can lose');
+      expect(parse(toml).config?.broker.listeners.some(({ tls }) => tls !== undefined)).toBe(
+        flags.length > 0,
+      );
+    }
   });
 
   test('without --secure writes a loopback configuration', async () => {

@@ -10,6 +10,7 @@ const SAMPLES_MAX = 3_600_000 / SAMPLE_INTERVAL_MS;
 /** With more topics than this, they are read once a minute: 10,000 of them take over 10 ms. */
 const TOPICS_PER_SAMPLE_MAX = 1000;
 const SAMPLES_PER_MINUTE = 60_000 / SAMPLE_INTERVAL_MS;
+const SECONDS_PER_DAY = 86_400;
 /** Topics and consumers kept per sample. */
 export const RANKED_MAX = 20;
 
@@ -20,6 +21,7 @@ interface Totals {
   readonly delivered: ByProtocol;
   dropped: number;
   failedLogins: number;
+  readonly flushedBytes: number;
 }
 
 /** Counts cover the `seconds` since the previous sample. */
@@ -77,6 +79,16 @@ export class History {
     return this.#samples.slice(-minutes * SAMPLES_PER_MINUTE);
   }
 
+  /** Extrapolates the samples, which exclude the writes of startup. 0 until the second sample. */
+  flushedBytesPerDay(): number {
+    let [bytes, seconds] = [0, 0];
+    for (const sample of this.#samples) {
+      bytes += sample.flushedBytes;
+      seconds += sample.seconds;
+    }
+    return bytes === 0 ? 0 : Math.round((bytes / seconds) * SECONDS_PER_DAY);
+  }
+
   #tick(): void {
     const { clock } = this.#target.hub;
     this.#timer = clock.setTimer(SAMPLE_INTERVAL_MS, () => this.#tick());
@@ -102,6 +114,7 @@ export class History {
       delivered: byProtocol((name) => totals.delivered[name] - before.delivered[name]),
       dropped: totals.dropped - before.dropped,
       failedLogins: totals.failedLogins - before.failedLogins,
+      flushedBytes: totals.flushedBytes - before.flushedBytes,
       connections: connectionCounts(this.#target),
       logBytes,
       busiest: isFirst ? [] : largest(appendsByTopic, ({ records }) => records, RANKED_MAX),
@@ -115,6 +128,7 @@ export class History {
       delivered: byProtocol(() => 0),
       dropped: 0,
       failedLogins: 0,
+      flushedBytes: this.#target.storeCounters.flushedBytes,
     };
     const sink: MetricSink = {
       add(name, value, labels = {}) {

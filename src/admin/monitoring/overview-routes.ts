@@ -34,6 +34,9 @@ const overviewSchema = z
     logBytes: count.meta({ description: 'Size on disk.' }),
     uncompressedLogBytes: count,
     disk: z.strictObject({ totalBytes: z.number(), usableBytes: z.number() }).nullable(),
+    flushedBytesPerDay: count.meta({
+      description: 'Estimated bytes written to storage devices per day, at the rate of the last hour.',
+    }),
     connections: perProtocol,
     problems: z
       .array(z.string())
@@ -110,6 +113,7 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
         logBytes: all.reduce((sum, { bytes }) => sum + bytes, 0),
         uncompressedLogBytes: all.reduce((sum, { uncompressedBytes }) => sum + uncompressedBytes, 0),
         disk: disk ?? null,
+        flushedBytesPerDay: history.flushedBytesPerDay(),
         connections: connectionCounts(target),
         problems: problems.map(({ message }) => message),
         busiestTopics: largest(

@@ -5,12 +5,14 @@ import type { Metrics } from '../../metrics/metrics.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { ProcessControls } from '../http/process-controls.ts';
 import type { AdminTarget } from '../http/target.ts';
+import type { History } from '../monitoring/history.ts';
 
 export interface LazyMetricsOptions {
   readonly target: AdminTarget;
   readonly version: string;
   readonly operations: ProcessControls | undefined;
   readonly counters: HttpCounters;
+  readonly history: History;
 }
 
 export class LazyMetrics {
@@ -35,7 +37,7 @@ export class LazyMetrics {
   }
 
   async #create(): Promise<Metrics> {
-    const { target, version, operations, counters } = this.#options;
+    const { target, version, operations, counters, history } = this.#options;
     const { Metrics } = await import('../../metrics/metrics.ts');
     const { hub, startedAtMs, recovery, storeCounters, groups } = target;
     return new Metrics(
@@ -52,6 +54,7 @@ export class LazyMetrics {
           target.collect(sink);
           counters.collect(sink);
           sink.addHistogram('event_loop_delay_seconds', this.#eventLoopDelay.seconds);
+          sink.add('log_flushed_bytes_per_day', history.flushedBytesPerDay());
           const reloads = operations?.configuration?.reloads;
           if (reloads === undefined) return;
           sink.add('config_reload_total', reloads.applied, { result: 'applied' });

@@ -8,6 +8,8 @@ interface Overview {
   readonly records: number;
   readonly logBytes: number;
   readonly disk: { readonly usableBytes: number } | null;
+  /** Absent before 0.4.0. */
+  readonly flushedBytesPerDay?: number;
   readonly connections: { readonly kafka: number; readonly mqtt: number };
 }
 
@@ -45,12 +47,22 @@ export function addStatusCommand(cli: CommandLine): void {
   );
 }
 
-function totalLines({ topics, records, logBytes, disk, connections }: Overview): string[] {
+function totalLines({
+  topics,
+  records,
+  logBytes,
+  disk,
+  flushedBytesPerDay,
+  connections,
+}: Overview): string[] {
   return [
     `Clients: ${connections.kafka} Kafka, ${connections.mqtt} MQTT`,
     `Topics:  ${topics}`,
     `Records: ${records}`,
     `Disk:    ${formatByteCount(logBytes)} used${disk ? `, ${formatByteCount(disk.usableBytes)} free` : ''}`,
+    ...(flushedBytesPerDay === undefined
+      ? []
+      : [`Writes:  about ${formatByteCount(flushedBytesPerDay)} per day`]),
   ];
 }
 

@@ -9,6 +9,7 @@ import type { InitOptions } from './init.ts';
 const EXAMPLES = `
 Examples:
   polylog init                                           write polylog.toml for local development
+  polylog init --edge                                    flush less often, for an SD card or eMMC
   polylog init --secure                                  add TLS and an admin user, on loopback
   polylog init --secure --host hub.example,192.0.2.7 /etc/polylog
 
@@ -20,6 +21,10 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
     .command('init')
     .description('write a configuration file')
     .argument('[directory]', 'directory to write to, created if missing', '.')
+    .option(
+      '--edge',
+      'for an SD card or eMMC: flush every 10 seconds and keep 2 GiB; a power loss can lose acknowledged messages',
+    )
     .option('--secure', 'also write a local CA, a certificate and a random admin password')
     .option(
       '--host <name>',

@@ -1,12 +1,13 @@
 // `polylog init`: writes a new configuration, either completely or not at all.
-import { mkdir, open, readFile, rm } from 'node:fs/promises';
+import { mkdir, open, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expandHome } from '../../config/data-directory.ts';
-import { packageFile } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { EDGE_NOTICE, EDGE_OFFER, edgeSections, type Profile, packagedConfig } from './profiles.ts';
 import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
 
 export interface InitOptions {
+  readonly edge?: boolean;
   readonly secure?: boolean;
   readonly rsa?: boolean;
   readonly host?: readonly string[];
@@ -15,8 +16,13 @@ export interface InitOptions {
 export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
   const directory = path.resolve(io.workingDirectory, expandHome(target));
   const { files, instructions } = options.secure
-    ? await secureSetup(directory, options.host ?? [], options.rsa ? 'rsa' : 'ecdsa')
-    : await localSetup();
+    ? await secureSetup(
+        directory,
+        options.host ?? [],
+        options.rsa ? 'rsa' : 'ecdsa',
+        options.edge ? await edgeSections() : '',
+      )
+    : await localSetup(options.edge ? 'edge' : 'default');
   try {
     await writeAll(directory, files);
   } catch (error) {
@@ -28,14 +34,13 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
   }
   const list = files.map(({ name, purpose }) => `  ${name.padEnd(15)} ${purpose}\n`).join('');
   io.out(
-    `Created in ${directory}:\n${list}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
+    `Created in ${directory}:\n${list}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}\n${options.edge ? EDGE_NOTICE : EDGE_OFFER}`,
   );
   return EXIT.done;
 }
 
-async function localSetup(): Promise<Setup> {
-  const packagedConfig = await readFile(packageFile('config', 'polylog.toml'), 'utf8');
-  const content = packagedConfig.replace(/^#:schema .*\n/, '');
+async function localSetup(profile: Profile): Promise<Setup> {
+  const content = await packagedConfig(profile);
   return {
     files: [{ name: 'polylog.toml', content, purpose: 'configuration' }],
     instructions:

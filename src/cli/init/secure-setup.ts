@@ -21,18 +21,22 @@ const PORTS = { kafka: 9093, mqtt: 8883, 'mqtt-ws': 8084, http: 9643 } as const;
 const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
 const PASSWORD_BYTES = 16;
 
-/** @param hosts names under which remote clients reach the hub; without any, it listens on loopback */
+/**
+ * @param hosts names under which remote clients reach the hub; without any, it listens on loopback
+ * @param storageSections TOML tables to include, each followed by an empty line
+ */
 export async function secureSetup(
   directory: string,
   hosts: readonly string[],
   keyType: KeyType,
+  storageSections: string,
 ): Promise<Setup> {
   const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
   const ca = await createLocalCa(Date.now(), keyType);
   const hubKeyPair = await ca.issue(serverRequest(names));
   const password = randomBytes(PASSWORD_BYTES).toString('hex');
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
-  const config = configText(directory, remoteHosts, await hashPassword(password));
+  const config = configText(directory, remoteHosts, await hashPassword(password), storageSections);
   return {
     files: [
       { name: 'polylog.toml', content: config, purpose: 'configuration', isSecret: true },
@@ -56,7 +60,12 @@ export async function secureSetup(
   };
 }
 
-function configText(directory: string, remoteHosts: readonly string[], passwordHash: string): string {
+function configText(
+  directory: string,
+  remoteHosts: readonly string[],
+  passwordHash: string,
+  storageSections: string,
+): string {
   const [advertisedHost] = remoteHosts;
   const wildcard = remoteHosts.some((name) => name.includes(':')) ? '::' : '0.0.0.0';
   const host = advertisedHost === undefined ? '127.0.0.1' : wildcard;
@@ -88,7 +97,7 @@ protocol = "http"
 bind = "127.0.0.1:9640"
 auth = ["plain"]
 
-[mqtt]
+${storageSections}[mqtt]
 copied_headers = "ignore"
 delayed_publish = true
 queues = true

@@ -27,6 +27,7 @@ interface Summary {
   logBytes: number;
   uncompressedLogBytes: number;
   disk: { totalBytes: number; usableBytes: number } | null;
+  flushedBytesPerDay: number;
   connections: Record<Protocol, number>;
   busiestTopics: { topic: string; recordsPerSecond: number }[];
   laggingConsumers: Pick<
@@ -111,6 +112,11 @@ function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefin
         ]
           .filter(Boolean)
           .join(' · ')}
+      />
+      <Stat
+        label="Writes per day"
+        value={formatBytes(summary.flushedBytesPerDay)}
+        note="Estimated flash wear"
       />
       <Stat
         label="Worst lag"

@@ -183,6 +183,7 @@ it('keeps an hour of samples, each with the change since the previous one', asyn
   const target = {
     hub: { clock, topics: hub.topics },
     groups,
+    storeCounters: broker.storeCounters,
     listeners: () => [],
     collect: (sink) => broker.collect(sink),
   };
@@ -206,6 +207,40 @@ it('keeps an hour of samples, each with the change since the previous one', asyn
       ],
     },
   ]);
+});
+
+it('extrapolates the writes of the last hour to a day, without those of startup', () => {
+  const clock = new TestClock();
+  const storeCounters = { flushedBytes: 1_000_000 };
+  const { hub, groups } = admin;
+  const target = {
+    hub: { clock, topics: hub.topics },
+    groups,
+    storeCounters,
+    listeners: () => [],
+    collect() {},
+  };
+  const history = new History(target, new HttpCounters(hub));
+  const run = (samples: number, bytesPerSecond: number) => {
+    for (let sample = 0; sample < samples; sample++) {
+      storeCounters.flushedBytes += (bytesPerSecond * SAMPLE_INTERVAL_MS) / 1000;
+      clock.jump(SAMPLE_INTERVAL_MS);
+    }
+    return history.flushedBytesPerDay();
+  };
+  history.start();
+  expect(run(2, 0)).toBe(0);
+  expect(run(720, 1000)).toBe(86_400_000);
+  clock.skewMs = 86_400_000;
+  expect(run(360, 0)).toBe(43_200_000);
+  expect(run(360, 0)).toBe(0);
+});
+
+it('counts the flushed bytes of each append, and their daily rate in the overview', async () => {
+  const before = admin.broker.storeCounters.flushedBytes;
+  await admin.append('other', 0, [{ value: '1' }]);
+  expect(admin.broker.storeCounters.flushedBytes - before).toBeGreaterThanOrEqual(8192);
+  expect(await get('overview')).toHaveProperty('flushedBytesPerDay', expect.any(Number));
 });
 
 it("leaves denied topics out of a group's lag and its history", async () => {

@@ -96,6 +96,7 @@ it('prints the problems with links and fails on an error', async () => {
   const { exitCode, out } = await run('status');
   expect(out).toMatch(/\nerror: bridge "cloud" is down: .*\n {2}http.*\/#\/mqtt\?tab=bridges\n/);
   expect(out).toContain('has no members and a lag of 3, plus 7 records in partitions without a commit');
+  expect(out).toMatch(/\nWrites: {2}about [\d.]+ \w*B per day\n/);
   expect(out).not.toContain('\u001b');
   expect(exitCode).toBe(1);
 });
@@ -137,6 +138,7 @@ it('reports repeated failed logins for a minute', async () => {
   const sampled = {
     hub: { clock, topics: hub.topics },
     groups,
+    storeCounters: broker.storeCounters,
     listeners: () => [],
     collect: (sink) => broker.collect(sink),
   };

@@ -44,6 +44,15 @@ it('adds the shorter history of a restarted node to the newest samples', () => {
   ]);
 });
 
+it('adds up the writes per day of the nodes that report them', () => {
+  const common = { disk: null, connections: {}, problems: [], laggingConsumers: [] };
+  const replies = [3, undefined, 4].map((flushedBytesPerDay, nodeId) => ({
+    nodeId,
+    reply: { ...common, flushedBytesPerDay },
+  }));
+  expect(mergeOverviews(replies).flushedBytesPerDay).toBe(7);
+});
+
 it('adds up the sizes before compression, which a 0.2.0 node does not report', () => {
   const common = { disk: null, connections: {}, problems: [], laggingConsumers: [] };
   const merged = mergeOverviews([

@@ -1,0 +1,27 @@
+// The packaged configurations from which `polylog init` starts.
+import { readFile } from 'node:fs/promises';
+import { packageFile } from '../../package-files.ts';
+
+const FILES = { default: ['polylog.toml'], edge: ['examples', 'edge.toml'] } as const;
+
+export type Profile = keyof typeof FILES;
+
+export const EDGE_OFFER = `The hub flushes before every acknowledgement, which writes about 8 KiB per message at low rates.
+For an SD card or eMMC, consider polylog init --edge.
+`;
+
+export const EDGE_NOTICE = `To reduce flash wear, the hub flushes every 10 seconds: a power loss can lose the messages acknowledged since then.
+Above 2 GiB, it deletes the oldest records, even unread ones. Both settings are under [storage].
+`;
+
+/** Omits the schema directive, whose path is relative to the package. */
+export async function packagedConfig(profile: Profile): Promise<string> {
+  return (await readFile(packageFile('config', ...FILES[profile]), 'utf8')).replace(/^#:schema .*\n/, '');
+}
+
+/** The edge profile's opening comment on its trade-offs, and its storage and topic tables. */
+export async function edgeSections(): Promise<string> {
+  const text = await packagedConfig('edge');
+  const tradeOffs = text.slice(0, text.indexOf('#\n# The listeners'));
+  return tradeOffs + text.slice(text.indexOf('\n[storage]\n') + 1, text.indexOf('\n[mqtt]\n') + 1);
+}
