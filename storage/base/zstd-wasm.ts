@@ -32,17 +32,35 @@ type DeferredOperation = (input: Buffer, parameter: number) => Promise<Buffer>;
 
 /** ZSTD_error_memory_allocation in zstd_errors.h. A failed call returns the negated code. */
 const MEMORY_ALLOCATION_ERROR = 64;
+const SINGLE_SEGMENT_BIT = 0x20;
+const WINDOW_LOG_MIN = 10;
 
 export function loadWasmZstd(): Record<'encodeSync' | 'decodeSync', Operation> &
   Record<'encode' | 'decode', DeferredOperation> {
   const module = instantiate();
   const encodeSync: Operation = (content, level) =>
-    call(module, content, module._ZSTD_compressBound(content.length), (...buffers) =>
-      module._ZSTD_compress(...buffers, level),
+    withoutContentSize(
+      call(module, content, module._ZSTD_compressBound(content.length), (...buffers) =>
+        module._ZSTD_compress(...buffers, level),
+      ),
+      content.length,
     );
   const decodeSync: Operation = (frames, contentBytesMax) =>
     call(module, frames, contentBytesMax, (...buffers) => module._ZSTD_decompress(...buffers));
   return { encodeSync, decodeSync, encode: deferred(encodeSync), decode: deferred(decodeSync) };
+}
+
+/**
+ * Rewrites the frame header (RFC 8878 §3.1.1.1) to the form that the native library writes and compressed segments
+ * require: a descriptor of 0 and a window size. The frame has no dictionary ID or checksum.
+ */
+function withoutContentSize(frame: Buffer, contentBytes: number): Buffer {
+  const descriptor = frame[4]!;
+  const isSingleSegment = (descriptor & SINGLE_SEGMENT_BIT) !== 0;
+  const blocksStart = (isSingleSegment ? 5 : 6) + [isSingleSegment ? 1 : 0, 2, 4, 8][descriptor >> 6]!;
+  const windowLog = Math.max(WINDOW_LOG_MIN, Math.ceil(Math.log2(contentBytes)));
+  const window = isSingleSegment ? (windowLog - WINDOW_LOG_MIN) << 3 : frame[5]!;
+  return Buffer.concat([frame.subarray(0, 4), Buffer.of(0, window), frame.subarray(blocksStart)]);
 }
 
 /** Lets the event loop run between the blocks of a long job. */

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { Decoder, Encoder } from '@toondepauw/node-zstd';
 import { expect, it } from 'vitest';
 import { loadWasmZstd } from '../../../storage/base/zstd-wasm.ts';
+import { BlockTable } from '../../../storage/compressed/compressed-format.ts';
 
 const wasm = loadWasmZstd();
 const text = (bytes) => Buffer.alloc(bytes, '{"device":"pump-7","celsius":21.5}');
@@ -12,6 +13,17 @@ it.each([0, 1, 70_000, 20 << 20])('exchanges %i bytes with the native library', 
   expect(new Decoder().decodeSync(await wasm.encode(content, 1)).equals(content)).toBe(true);
   expect((await wasm.decode(new Encoder(3).encodeSync(content), bytes)).equals(content)).toBe(true);
 });
+
+it.each([1, 255, 256, 1_025, 65_535, 65_536, 131_072])(
+  'writes a block of %i bytes as segments require',
+  (byteSize) => {
+    const frame = wasm.encodeSync(text(byteSize), 1);
+    const table = new BlockTable({ blockBytes: 131_072, byteSize });
+    table.add(0, frame);
+    expect(table.matches(0, frame)).toBe(true);
+    expect(new Decoder().decodeSync(frame).equals(text(byteSize))).toBe(true);
+  },
+);
 
 it('decodes consecutive frames, and skips skippable ones', () => {
   const frame = new Encoder(1).encodeSync(text(1_000));
