@@ -143,6 +143,10 @@ export class Compaction {
         log.config().deleteRetentionMs,
         clock.guard,
       );
+      log.reach = {
+        endOffset: Math.max(plannedEnd, log.reach?.endOffset ?? 0),
+        purgedOffset: Math.max(tombstoneExpiryOffset, log.reach?.purgedOffset ?? 0),
+      };
       await log.beforePurging(tombstoneExpiryOffset);
       // The file tells `log verify` that gaps between offsets are legal, also after an interrupted first pass.
       if (previousCheckpoint === NOTHING_COMPACTED)

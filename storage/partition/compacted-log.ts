@@ -21,6 +21,8 @@ export interface CompactedLog extends LogContext {
   config(): LogConfig;
   /** Undefined until it has been read. */
   checkpoint: CompactionCheckpoint | undefined;
+  /** The furthest end and tombstone expiry offset of the passes that have begun since the log was opened. */
+  reach: { readonly endOffset: number; readonly purgedOffset: number } | undefined;
   /** Whether the log is open, has not failed and awaits no repair. */
   isWritable(): boolean;
   /** Records below this offset are flushed, visible and outside any open transaction. */

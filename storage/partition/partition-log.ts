@@ -471,6 +471,7 @@ export class PartitionLog implements FlusherHost {
     this.#compactedLog ??= {
       config: () => this.config,
       checkpoint: undefined,
+      reach: undefined,
       isWritable: () => this.#state.isWritable && (this.isSoleCopy || this.damagedSegments.length === 0),
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
       isClosed: (segment) => this.#appender.isClosed(segment),

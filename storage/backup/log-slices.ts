@@ -1,0 +1,148 @@
+// Reads a log for a restore point as a consumer would, so that no file is held and no lock is taken.
+import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
+import { StorageError } from '../errors.ts';
+import type { PartitionLog } from '../partition/partition-log.ts';
+import { encodeProducerSnapshot } from '../producers/snapshot.ts';
+import { type EpochStart, epochStarts } from '../segments/leader-epochs.ts';
+import { modifiedAtMs } from '../segments/segment.ts';
+import type { StoreContext } from '../store-context.ts';
+
+const SLICE_BYTES = 1024 * 1024;
+
+/** A log at one instant. */
+export interface LogPosition {
+  readonly topic: string;
+  readonly topicId: string;
+  readonly partition: number;
+  readonly startOffset: number;
+  readonly endOffset: number;
+  readonly leaderEpoch: number;
+  /** Set if it is above `endOffset`: the next record gets at least this offset. */
+  readonly usedEndOffset?: number | undefined;
+  /** The leader epochs that have batches, ascending. They reveal a truncation between two points. */
+  readonly epochs: readonly EpochStart[];
+  /** The uncompressed size. */
+  readonly byteSize: number;
+  readonly compacts: boolean;
+  /** The producer snapshot at `endOffset`, if there are producers. */
+  readonly producers?: { readonly base64: string; readonly stableOffset: number } | undefined;
+}
+
+/** Whole batches of one segment, with verified checksums. */
+export interface LogSlice {
+  /** The requested offset, or a higher one if the records between have been deleted. */
+  readonly offset: number;
+  readonly nextOffset: number;
+  /** Empty only if retention or compaction has removed everything up to the requested end. */
+  readonly bytes: Buffer;
+  /** Whether the offsets are unreadable. `bytes` is then an empty batch. */
+  readonly isDamaged: boolean;
+  /** Whether `offset` begins a segment. A restore then begins one too. */
+  readonly startsSegment: boolean;
+  /** The time of the segment's last append. */
+  readonly appendedAtMs: number;
+  /** Before the read, each key had at most one record below this offset. */
+  readonly cleanedOffset: number;
+  /** Tombstones and transaction markers below this offset may be missing. */
+  readonly purgedOffset: number;
+  /** Records may be missing in favour of later ones below this offset. */
+  readonly compactedOffset: number;
+}
+
+export class LogSlices {
+  readonly #context: StoreContext;
+  /** By log, the checkpoint's offset when it was first read. It bounds what earlier processes have purged. */
+  readonly #initialCleanedOffsets = new WeakMap<PartitionLog, number>();
+
+  constructor(context: StoreContext) {
+    this.#context = context;
+  }
+
+  /** @throws StorageError if the log is closed or has failed */
+  position(log: PartitionLog): LogPosition {
+    const { segments, state } = log.compacted;
+    state.ensureWritable();
+    log.sealShared();
+    const { topic, topicId, partition, leaderEpoch, logEndOffset, usedEndOffset, producers } = log;
+    const snapshot = producers?.size
+      ? encodeProducerSnapshot(producers, leaderEpoch, logEndOffset)
+      : undefined;
+    return {
+      topic,
+      topicId,
+      partition,
+      startOffset: log.logStartOffset,
+      endOffset: logEndOffset,
+      leaderEpoch,
+      usedEndOffset: usedEndOffset > logEndOffset ? usedEndOffset : undefined,
+      epochs: epochStarts(segments),
+      byteSize: log.byteSize,
+      compacts: log.config.compacts,
+      producers: snapshot && {
+        base64: snapshot.bytes.toString('base64'),
+        stableOffset: snapshot.stableOffset,
+      },
+    };
+  }
+
+  /** Flushes the log up to `endOffset` and reads the next batches below it. @throws StorageError */
+  async read(log: PartitionLog, fromOffset: number, endOffset: number): Promise<LogSlice> {
+    const flushError = log.flushedOffset < endOffset ? await log.flush() : undefined;
+    if (flushError !== undefined) throw flushError;
+    const cleanedOffset = await this.#cleanedOffset(log);
+    for (;;) {
+      const offset = Math.min(Math.max(fromOffset, log.logStartOffset), endOffset);
+      try {
+        const batches = await this.#readBatches(log, offset, endOffset);
+        const { reach } = log.compacted;
+        const purgedBefore = log.replica?.purgedOffset ?? this.#initialCleanedOffsets.get(log) ?? 0;
+        return {
+          ...batches,
+          offset,
+          cleanedOffset,
+          purgedOffset: Math.max(purgedBefore, reach?.purgedOffset ?? 0),
+          compactedOffset: Math.max(cleanedOffset, reach?.endOffset ?? 0),
+        };
+      } catch (error) {
+        const isOvertaken = error instanceof StorageError && error.code === 'offset-out-of-range';
+        if (!isOvertaken || log.logStartOffset <= offset) throw error;
+      }
+    }
+  }
+
+  async #cleanedOffset(log: PartitionLog): Promise<number> {
+    let initial = this.#initialCleanedOffsets.get(log);
+    if (initial === undefined) {
+      const stored = await readCompactionCheckpoint(this.#context.fileSystem, log.directory);
+      // A checkpoint past the log end is left over from a truncation.
+      initial = stored.cleanedOffset > log.logEndOffset ? 0 : stored.cleanedOffset;
+      this.#initialCleanedOffsets.set(log, initial);
+    }
+    return log.compacted.checkpoint?.cleanedOffset ?? initial;
+  }
+
+  async #readBatches(
+    log: PartitionLog,
+    offset: number,
+    endOffset: number,
+  ): Promise<Pick<LogSlice, 'bytes' | 'nextOffset' | 'isDamaged' | 'startsSegment' | 'appendedAtMs'>> {
+    const range = offset < endOffset ? await log.read(offset, SLICE_BYTES, endOffset) : undefined;
+    const bytes = range ? Buffer.from(range.bytes.subarray(range.start, range.end)) : Buffer.alloc(0);
+    range?.release?.();
+    const { segments } = log.compacted;
+    const segment = segments.at(segments.floorIndex(offset));
+    const nowMs = this.#context.clock.now();
+    const indexedAtMs = (segment?.index?.times ?? segment?.times)?.appendedAtMs;
+    // The file may have been replaced since the read. A time that is too late only delays retention.
+    const appendedAtMs =
+      indexedAtMs ?? (segment ? await modifiedAtMs(this.#context, segment).catch(() => nowMs) : nowMs);
+    return {
+      bytes,
+      nextOffset: range?.nextOffset ?? endOffset,
+      isDamaged:
+        segment?.damage?.ranges?.some((gap) => gap.offset <= offset && offset < gap.endOffset) === true,
+      startsSegment: segment?.baseOffset === offset,
+      appendedAtMs,
+    };
+  }
+}
