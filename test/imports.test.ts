@@ -17,9 +17,10 @@ const LAYERS = {
   'protocols/mqtt/':
     'admin bridge handlers transports cluster standalone system security queue share retained persistence devices delivery backlog order publish session state-records subscriptions output mapping records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
-  'src/': 'dashboard aedes cli embedded admin lifecycle cluster backup security hub metrics logging config',
+  'src/':
+    'dashboard aedes cli embedded admin series lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
-    'dashboard cluster monitoring openapi node schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
+    'dashboard cluster monitoring openapi node series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'backup bench log messages admin init server credentials terminal',
@@ -29,6 +30,7 @@ const LAYERS = {
 const PROTOCOL_IMPORTS = [
   [/^src\/broker\.ts$/, /./],
   [/^src\/fetch\.worker\.ts$/, /^protocols\/kafka\/fetch\/span-encoding\.ts$/],
+  [/^src\/series\/series\.worker\.ts$/, /^protocols\/mqtt\/subscriptions\/topic-selector\.ts$/],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/config\/mappings\.ts$/, /^protocols\/mqtt\/mapping\//],
   [

@@ -279,6 +279,8 @@ export interface MessageNotPublished {
 export interface MqttMappingAdmin {
   /** Mapping rules in order of precedence. */
   list(): readonly MappingView[];
+  /** The settings that determine a record's MQTT topic, as text that a worker thread can compile. */
+  routing(): string;
   /** Returns an error message if the topic is invalid. */
   ofTopic(topic: string, clientId: string): TopicMapping | string;
   /** @param onlyTopic limits the result to one Kafka topic */

@@ -7,6 +7,7 @@ import type { Peer } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import { anonymousPrincipal } from '../../protocols/principals.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
+import type { SeriesEngine } from '../series/engine.ts';
 import { HttpAuthenticator } from './auth/authenticator.ts';
 import { checkAnonymousWrite, checkSameOrigin } from './auth/browser.ts';
 import { admitRequest, challenges } from './auth/guard.ts';
@@ -67,6 +68,7 @@ import { errorBodyForBothApis, registryErrorBody, schemaRegistryRoutes } from '.
 import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
+import { seriesRoute } from './series/route.ts';
 import { sinkRoutes } from './sinks/routes.ts';
 import { tailRoute } from './tail/routes.ts';
 import { topicOffsetRoutes } from './topics/offset-routes.ts';
@@ -87,6 +89,7 @@ export interface HttpServerOptions {
   readonly counters: HttpCounters;
   readonly history: History;
   readonly limits: RequestLimits;
+  readonly series: SeriesEngine;
   readonly operations?: ProcessControls;
   /** Undefined on a single node. */
   readonly router?: ClusterRouter | undefined;
@@ -190,6 +193,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttSubscriptionRoutes(server, target);
   mqttBridgeRoutes(server, target);
   topicTreeRoute(server, target, limits);
+  seriesRoute(server, options);
   mqttRetainedRoutes(server, target, limits);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);

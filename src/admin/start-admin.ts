@@ -6,8 +6,10 @@ import type { Socket } from 'node:net';
 import { Listener } from '../../protocols/net/listener.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { ListenerConfig } from '../config/broker-config.ts';
+import { availableCores } from '../config/io-threads.ts';
 import { SYSTEM_CLOCK } from '../hub/clock.ts';
 import { type AdminServer, listenError } from '../lifecycle/listeners.ts';
+import { SeriesEngine } from '../series/engine.ts';
 import { HttpCounters } from './http/counters.ts';
 import type { ProcessControls } from './http/process-controls.ts';
 import { createRequestLimits } from './http/request-limits.ts';
@@ -39,8 +41,9 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const openListeners: OpenListener[] = [];
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
+  const series = new SeriesEngine(target.hub, availableCores());
   const history = new History(target, counters);
-  const metrics = new LazyMetrics({ target, version, operations, counters, history });
+  const metrics = new LazyMetrics({ target, version, operations, counters, history, series });
   const peers = target.hub.cluster.multiNode?.peers;
   const router = peers && new (await import('./cluster/router.ts')).ClusterRouter(target, peers);
   const sharedOptions = {
@@ -49,6 +52,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
     counters,
     history,
     metrics,
+    series,
     limits: createRequestLimits(target.hub),
   };
   const admin: AdminServer = {
@@ -64,6 +68,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
       router?.close();
       history.close();
       await Promise.all(openListeners.splice(0).map((listener) => listener.close()));
+      await series.close();
       await metrics.close();
     },
   };

@@ -134,6 +134,13 @@ export const METRICS = {
   sink_held_records: gauge('Rejected records that wait for the target to accept another', 'sink'),
   sink_failures_total: counter('Failed attempts of the sink, which are retried', 'sink'),
 
+  series_queries_total: counter(
+    'Series queries that were complete, partial or abandoned by their client',
+    'result',
+  ),
+  series_scanned_bytes_total: counter('Bytes of records that series queries have scanned'),
+  series_cache_bytes: gauge('Memory of the cached buckets of series queries'),
+
   groups: gauge('Consumer groups', 'state'),
   group_lag_max: gauge('Maximum partition lag in records, for the groups with the highest lag', 'group'),
 

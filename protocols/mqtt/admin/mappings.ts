@@ -16,6 +16,7 @@ import { filterPattern, reachPrefilter, rulesReaching } from '../mapping/reach.t
 import type { CompiledRule, MappingRule } from '../mapping/rule.ts';
 import { DEFAULT_QOS } from '../subscriptions/deliveries.ts';
 import { isIgnoredCopy, resolveMessageTopic } from '../subscriptions/record-topic.ts';
+import { describeRouting } from '../subscriptions/topic-selector.ts';
 import {
   isShared,
   isTopicFilter,
@@ -124,6 +125,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
 
   return {
     list: () => mappings.rules.map(({ rule }) => toMappingView(rule)),
+    routing: () => describeRouting(mappings, options.topicLevelsMax),
     ofTopic: resolveTopic,
     ofFilter: resolveFilter,
     ofRecord: resolveRecord,

@@ -1,22 +1,16 @@
 // Passes the records of one request from their cursor to the port's decoder, and writes its results as JSON.
-import { DECODED_HEADERS_MAX } from '../../../protocols/decoded-headers.ts';
 import type {
   DecodingResult,
-  EncodedHeader,
   EncodedRecord,
   RecordCursor,
   RecordPart,
   ValueDecoder,
 } from '../../../protocols/port/index.ts';
-import { KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER } from '../../../protocols/schemas/formats/wire.ts';
+import { encodedRecordAt } from '../../../protocols/schemas/decoding/encoded-record.ts';
 import { truncatedEnd } from '../http/byte-text.ts';
 import type { DecodedForm, Decoder, SelectedFields, SelectedPaths } from './decoding.ts';
 
 const DECODING_MS_MAX = 5000;
-const SCHEMA_HEADERS = [KEY_SCHEMA_HEADER, VALUE_SCHEMA_HEADER].map((name) => ({
-  name,
-  bytes: Buffer.from(name),
-}));
 
 export interface RecordDecoderOptions {
   readonly values: ValueDecoder;
@@ -52,16 +46,7 @@ export class RecordDecoder implements Decoder {
   }
 
   #recordAt(cursor: RecordCursor): EncodedRecord {
-    const { bytes, offset, timestampMs, keyStart, keyEnd, valueStart, valueEnd } = cursor;
-    return {
-      offset,
-      timestampMs,
-      key: keyStart < 0 ? null : bytes.subarray(keyStart, keyEnd),
-      value: valueStart < 0 ? null : bytes.subarray(valueStart, valueEnd),
-      headers: schemaHeaders(cursor),
-      attributes: [],
-      mqttTopic: this.#options.topicOf(cursor),
-    };
+    return encodedRecordAt(cursor, this.#options.topicOf(cursor));
   }
 
   #member(name: string, result: DecodingResult<string>): string {
@@ -95,23 +80,4 @@ function both<Result>(
 
 function outputOf<Output>(result: DecodingResult<Output>): Output | undefined {
   return result?.refused === undefined ? result?.output : undefined;
-}
-
-/** The last header or source attribute with each of the two names. */
-function schemaHeaders(cursor: RecordCursor): EncodedHeader[] {
-  const found = new Map<string, EncodedHeader>();
-  const visit = ({ bytes, nameStart, nameEnd, itemStart, itemEnd }: RecordCursor): void => {
-    for (const { name, bytes: wanted } of SCHEMA_HEADERS)
-      if (
-        itemStart >= 0 &&
-        nameEnd - nameStart === wanted.length &&
-        wanted.compare(bytes, nameStart, nameEnd) === 0
-      )
-        found.set(name, { name, value: bytes.subarray(itemStart, itemEnd) });
-  };
-  cursor.rewindHeaders();
-  for (let count = 0; count < DECODED_HEADERS_MAX && cursor.nextHeader(); count++) visit(cursor);
-  cursor.rewindAttributes();
-  while (cursor.nextAttribute()) visit(cursor);
-  return [...found.values()];
 }

@@ -46,6 +46,8 @@ export interface RequestLimits {
   /** Reads of a single record. Each buffers one batch until its response is sent. */
   readonly singleReads: ConcurrencyLimit;
   readonly tails: ConcurrencyLimit;
+  /** Series queries, including those of the Prometheus API. A Grafana dashboard sends many at once. */
+  readonly series: ConcurrencyLimit;
   readonly largeReads: LargeReads;
 }
 
@@ -54,6 +56,7 @@ export function createRequestLimits(hub: Hub): RequestLimits {
     reads: new ConcurrencyLimit(hub, 'range reads', 16),
     singleReads: new ConcurrencyLimit(hub, 'single-record reads', 16),
     tails: new ConcurrencyLimit(hub, 'tails', 32),
+    series: new ConcurrencyLimit(hub, 'series queries', 64),
     largeReads: new LargeReads(hub.clock, hub.memory.buffers),
   };
 }

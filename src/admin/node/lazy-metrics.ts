@@ -2,6 +2,7 @@
 import type { MetricSink } from '../../../protocols/port/index.ts';
 import { EventLoopDelay } from '../../metrics/event-loop-delay.ts';
 import type { Metrics } from '../../metrics/metrics.ts';
+import type { SeriesEngine } from '../../series/engine.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { ProcessControls } from '../http/process-controls.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -13,6 +14,7 @@ export interface LazyMetricsOptions {
   readonly operations: ProcessControls | undefined;
   readonly counters: HttpCounters;
   readonly history: History;
+  readonly series: SeriesEngine;
 }
 
 export class LazyMetrics {
@@ -37,7 +39,7 @@ export class LazyMetrics {
   }
 
   async #create(): Promise<Metrics> {
-    const { target, version, operations, counters, history } = this.#options;
+    const { target, version, operations, counters, history, series } = this.#options;
     const { Metrics } = await import('../../metrics/metrics.ts');
     const { hub, startedAtMs, recovery, storeCounters, groups } = target;
     return new Metrics(
@@ -53,6 +55,7 @@ export class LazyMetrics {
         collect: (sink: MetricSink) => {
           target.collect(sink);
           counters.collect(sink);
+          series.collect(sink);
           sink.addHistogram('event_loop_delay_seconds', this.#eventLoopDelay.seconds);
           sink.add('log_flushed_bytes_per_day', history.flushedBytesPerDay());
           const reloads = operations?.configuration?.reloads;

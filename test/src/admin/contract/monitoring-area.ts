@@ -26,6 +26,16 @@ export const monitoringArea: Area = {
       valid: [`${PATH}/topics/written/records/0/0/forms`],
       invalid: [rejected(`${PATH}/topics/hidden/records/0/0/forms`, 403, 'forbidden')],
     },
+    [`GET ${PATH}/series`]: {
+      valid: [
+        `${PATH}/series?filter=%23&from=earliest`,
+        `${PATH}/series?filter=a&filter=b&field=c&format=csv`,
+      ],
+      invalid: [
+        rejected(`${PATH}/series?filter=a&step=0`, 400, 'invalid_request', 'step'),
+        rejected(`${PATH}/series?filter=a&kafkaTopic=missing`, 404, 'not_found', 'kafkaTopic'),
+      ],
+    },
     [`GET ${PATH}/mqtt/topics`]: {
       valid: [`${PATH}/mqtt/topics`, `${PATH}/mqtt/topics?parent=r`, `${PATH}/mqtt/topics?parent=`],
       invalid: [rejected(`${PATH}/mqtt/topics?parent=%23`, 400, 'invalid_request', 'parent')],

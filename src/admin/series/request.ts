@@ -1,0 +1,129 @@
+// Admits an HTTP request to the series engine, runs its query and streams its response.
+import { Readable } from 'node:stream';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { ReadQuota } from '../../../protocols/net/read-quota.ts';
+import { resourceOwner } from '../../../protocols/owners.ts';
+import type { MessagingDirectory, Partition } from '../../../protocols/port/index.ts';
+import type { SeriesEngine } from '../../series/engine.ts';
+import type { SeriesResult } from '../../series/result.ts';
+import { runQuery } from '../../series/run-query.ts';
+import type { QueryOptions } from '../../series/running-query.ts';
+import { auditDenial } from '../http/access.ts';
+import { AdminError } from '../http/errors.ts';
+import { sendStream } from '../http/http-server.ts';
+import { refreshView } from '../http/nodes.ts';
+import { admitRead, metered } from '../http/read-quota.ts';
+import type { RequestLimits } from '../http/request-limits.ts';
+import { memoryOf } from '../http/request-memory.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { requireMessaging } from '../mqtt/mqtt-admin.ts';
+import { RecordReader } from '../records/reader.ts';
+
+/** Grafana gives up after 30 s. */
+const TIMEOUT_MS = 25_000;
+const SERIES_MAX = 1000;
+const POINTS_MAX = 500_000;
+/** A result may take a third of the memory for requests, at about 200 bytes per point. */
+const BUDGET_BYTES_PER_POINT = 600;
+const CHUNK_LENGTH = 64 * 1024;
+
+export const JSON_CONTENT_TYPE = 'application/json; charset=utf-8';
+
+export interface SeriesContext {
+  readonly target: AdminTarget;
+  readonly limits: RequestLimits;
+  readonly series: SeriesEngine;
+}
+
+export type RequestQuery = Pick<QueryOptions, 'selection' | 'range' | 'partitions'> &
+  Partial<Pick<QueryOptions, 'accepts' | 'seriesMax' | 'timeoutMs'>>;
+
+export class SeriesRequest {
+  readonly messaging: MessagingDirectory;
+  readonly #context: SeriesContext;
+  readonly #request: FastifyRequest;
+  readonly #reply: FastifyReply;
+  readonly #quota: ReadQuota;
+
+  /** @throws AdminError not_found, quota_exceeded, too_many_requests */
+  constructor(context: SeriesContext, request: FastifyRequest, reply: FastifyReply) {
+    this.#context = context;
+    this.#request = request;
+    this.#reply = reply;
+    this.messaging = requireMessaging(context.target);
+    this.#quota = admitRead(context.target.hub, request.principal, reply.raw);
+    reply.raw.once('close', context.limits.series.acquire(request.principal));
+  }
+
+  /**
+   * Returns all partitions of the Kafka topics to which the filters map. Added partitions and other partitioners spread
+   * the records of one MQTT topic over several.
+   * @throws AdminError invalid_request, forbidden, not_found
+   */
+  async partitionsOf(filters: readonly string[], kafkaTopic?: string): Promise<Partition[]> {
+    const { hub } = this.#context.target;
+    const { principal } = this.#request;
+    await refreshView(hub);
+    const names = new Set<string>();
+    for (const filter of filters) {
+      const mapping = filter.startsWith('$share/')
+        ? 'must not be shared'
+        : this.messaging.mappings.ofFilter(filter);
+      if (typeof mapping === 'string')
+        throw new AdminError('invalid_request', `filter: ${mapping}`, { field: 'filter' });
+      for (const { topic } of mapping.topics) names.add(topic);
+    }
+    if (!filters.some((filter) => hub.access.allowsSubscription(principal, filter)))
+      throw auditDenial(hub.access, principal, 'read', 'mqtt', filters[0]!);
+    if (kafkaTopic === undefined) return [...names].flatMap((name) => hub.topics.get(name)?.partitions ?? []);
+    const topic = hub.topics.get(kafkaTopic);
+    if (topic?.internal === false) return [...topic.partitions];
+    // Only a caller who may describe the topic learns that it is missing.
+    if (!hub.access.allows(principal, 'describe', 'topic', kafkaTopic)) return [];
+    throw new AdminError('not_found', `topic "${kafkaTopic}" does not exist or is internal`, {
+      field: 'kafkaTopic',
+    });
+  }
+
+  run(query: RequestQuery): Promise<SeriesResult> {
+    const { target, limits, series } = this.#context;
+    const { hub } = target;
+    const { mappings, records } = this.messaging;
+    const request = this.#request;
+    const memory = memoryOf(request);
+    const reader = new RecordReader(hub, limits, request, this.#reply.raw);
+    return runQuery(series, {
+      seriesMax: SERIES_MAX,
+      pointsMax: Math.min(POINTS_MAX, Math.floor(hub.memory.buffers.bytesMax / BUDGET_BYTES_PER_POINT)),
+      timeoutMs: TIMEOUT_MS,
+      ...query,
+      principal: request.principal,
+      routing: mappings.routing(),
+      topicOf: records.topicOf,
+      read: (partition, options) => reader.read(partition, options),
+      isAbandoned: () => request.socket.destroyed,
+      onHeld: (bytes) => memory.hold('decoding', bytes),
+    });
+  }
+
+  /** Generates the body in the caller's turns, and charges it to the read quota. */
+  send(contentType: string, parts: Iterable<string>): FastifyReply {
+    const chunks = metered(this.#chunksOf(parts), this.#quota, this.#reply.raw);
+    return sendStream(this.#reply, contentType, Readable.from(chunks, { objectMode: false }));
+  }
+
+  async *#chunksOf(parts: Iterable<string>): AsyncGenerator<string> {
+    const { target, series } = this.#context;
+    const owner = resourceOwner(target.hub.access, this.#request.principal);
+    let chunk = '';
+    for (const part of parts) {
+      chunk += part;
+      const turn = series.turns.wait(owner);
+      if (turn !== undefined) await turn;
+      if (chunk.length < CHUNK_LENGTH) continue;
+      yield chunk;
+      chunk = '';
+    }
+    if (chunk !== '') yield chunk;
+  }
+}

@@ -1,0 +1,155 @@
+// GET /api/v1/series: the readings of MQTT topics over time, in buckets.
+import * as z from 'zod';
+import type { Partition } from '../../../protocols/port/index.ts';
+import { formatDuration, parseDuration } from '../../../protocols/time-spec.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { ALL_FIELDS, parseField, WHOLE_VALUE } from '../../series/fields.ts';
+import { epochGrid } from '../../series/query.ts';
+import { averageOf, type Bucket, type SeriesResult } from '../../series/result.ts';
+import { CSV_CONTENT_TYPE } from '../csv.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { errorResponses } from '../http/schemas.ts';
+import { parseTimeQuery } from '../http/time-query.ts';
+import { seriesCsv } from './csv.ts';
+import { JSON_CONTENT_TYPE, type SeriesContext, SeriesRequest } from './request.ts';
+import {
+  BUCKETS_MAX,
+  DEFAULT_POINTS,
+  type SeriesPoint,
+  type SeriesQuery,
+  type SeriesResponse,
+  seriesQuery,
+  seriesResponse,
+} from './schemas.ts';
+
+const DAY_MS = 86_400_000;
+/** Few distinct steps make it likely that queries share cached buckets. */
+const AUTOMATIC_STEPS = '1ms 10ms 100ms 1s 2s 5s 10s 15s 30s 1m 2m 5m 10m 15m 30m 1h 2h 3h 6h 12h 1d'
+  .split(' ')
+  .map((text) => parseDuration(text)!);
+const LOOKUPS_AT_ONCE = 8;
+
+type Summary = Omit<SeriesResponse, 'series'>;
+
+export function seriesRoute(server: HttpServer, context: SeriesContext): void {
+  server.get('/api/v1/series', {
+    config: { role: 'user', errorCodes: ['not_found', 'quota_exceeded'] },
+    schema: {
+      operationId: 'getSeries',
+      summary: 'Get the readings of MQTT topics over time, in buckets.',
+      tags: ['mqtt'],
+      querystring: seriesQuery,
+      response: {
+        200: {
+          description: 'The series. A partial result also has the header `Polylog-Partial` with the reason.',
+          content: { 'application/json': { schema: seriesResponse }, 'text/csv': { schema: z.string() } },
+        },
+        ...errorResponses,
+      },
+    },
+    handler: async (request, reply) => {
+      const { query } = request;
+      const fields = parseFields(query.field ?? [WHOLE_VALUE]);
+      const nowMs = context.target.hub.clock.now();
+      const range = { fromMs: parseTime(query, 'from', nowMs), toMs: parseTime(query, 'to', nowMs) };
+      if (range.toMs <= range.fromMs) throw invalid('from', 'must be before "to"');
+      const call = new SeriesRequest(context, request, reply);
+      const filters = [...new Set(query.filter)].sort();
+      const partitions = await call.partitionsOf(filters, query.kafkaTopic);
+      const fromMs = range.fromMs > 0 ? range.fromMs : await firstTimestamp(partitions, range.toMs - 1);
+      const stepMs = chooseStep(query, range.toMs - fromMs);
+      const result = await call.run({
+        selection: { filters, fields, grid: epochGrid(stepMs) },
+        range,
+        partitions,
+      });
+      const { partial, notNumbers } = result;
+      if (partial !== undefined) reply.header('polylog-partial', partial.reason);
+      if (query.format === 'csv') {
+        const series = result.list().map((each) => ({ ...each, points: pointsOf(each.buckets()) }));
+        reply.header('content-disposition', 'attachment; filename="series.csv"');
+        return call.send(CSV_CONTENT_TYPE, seriesCsv(series)) as never;
+      }
+      const summary = {
+        fromMs,
+        toMs: range.toMs,
+        stepMs,
+        notNumbers,
+        isPartial: partial !== undefined,
+        ...(partial && { partialReason: partial.reason, partialMessage: partial.message }),
+      };
+      return call.send(JSON_CONTENT_TYPE, seriesJson(result, summary)) as never;
+    },
+  });
+}
+
+function parseFields(fields: readonly string[]): string[] {
+  const distinct = [...new Set(fields)].sort();
+  if (distinct.includes(ALL_FIELDS) && distinct.length > 1)
+    throw invalid('field', '* cannot be combined with other fields');
+  const malformed = distinct.find((field) => parseField(field) === undefined);
+  if (malformed === undefined) return distinct;
+  const hint = 'separate names with dots, and quote a name that has one: sensors."pm2.5"';
+  throw invalid('field', `${JSON.stringify(malformed)} is not a path`, hint);
+}
+
+function parseTime(query: SeriesQuery, field: 'from' | 'to', nowMs: number): number {
+  const time = parseTimeQuery(query[field], nowMs);
+  const forms = 'write now, earliest, -24h, 2026-09-01, 2026-09-01T00:00:00Z or milliseconds since the epoch';
+  if ('message' in time) throw invalid(field, time.message, time.hint ?? forms);
+  if (time.kind === 'max-timestamp') throw invalid(field, `"${time.query}" is not a time`, forms);
+  if (time.kind === 'earliest') return 0;
+  // The range excludes its end, but a reading of this millisecond may already be stored.
+  const isNow = time.kind !== 'time' || /^@?now$/i.test(time.query);
+  return isNow ? nowMs + Number(field === 'to') : time.timestampMs;
+}
+
+/** The scan reports a partition that cannot be read. */
+async function firstTimestamp(partitions: readonly Partition[], latestMs: number): Promise<number> {
+  const firsts = await mapConcurrently(partitions, LOOKUPS_AT_ONCE, (partition) =>
+    partition.offsetForTime(0, 'lastStable').catch(() => undefined),
+  );
+  return firsts.reduce((minMs, first) => Math.min(minMs, first?.timestampMs ?? minMs), latestMs);
+}
+
+function chooseStep({ step, points = DEFAULT_POINTS }: SeriesQuery, spanMs: number): number {
+  if (step === undefined) return automaticStep(spanMs, points);
+  const stepMs = /^\d{1,15}$/.test(step) ? Number(step) : parseDuration(step);
+  if (!stepMs)
+    throw invalid('step', `"${step}" is not a positive duration`, 'write a unit, such as 10s, 5m or 1h');
+  if ((spanMs - 1) / stepMs < BUCKETS_MAX + 1) return stepMs;
+  const hint = `use a step of ${formatDuration(automaticStep(spanMs, BUCKETS_MAX))} or more, or a shorter range`;
+  throw invalid('step', `${step} divides the range into more than ${BUCKETS_MAX} buckets`, hint);
+}
+
+function automaticStep(spanMs: number, points: number): number {
+  const minMs = (spanMs - 1) / points;
+  return AUTOMATIC_STEPS.find((stepMs) => stepMs >= minMs) ?? Math.ceil(minMs / DAY_MS) * DAY_MS;
+}
+
+function* pointsOf(buckets: Iterable<Bucket>): Generator<SeriesPoint> {
+  for (const bucket of buckets) {
+    const { timeMs, count, min, max, first, last } = bucket;
+    yield { timeMs, count, min, max, avg: averageOf(bucket), first, last };
+  }
+}
+
+function* seriesJson(result: SeriesResult, summary: Summary): Generator<string> {
+  yield '{"series":[';
+  for (const [index, { topic, field, notNumbers, buckets }] of result.list().entries()) {
+    const head = JSON.stringify({ topic, field: field === WHOLE_VALUE ? null : field, notNumbers });
+    yield `${index === 0 ? '' : ','}${head.slice(0, -1)},"points":[`;
+    let separator = '';
+    for (const point of pointsOf(buckets())) {
+      yield separator + JSON.stringify(point);
+      separator = ',';
+    }
+    yield ']}';
+  }
+  yield `],${JSON.stringify(summary).slice(1)}`;
+}
+
+function invalid(field: string, problem: string, hint?: string): AdminError {
+  return new AdminError('invalid_request', `${field}: ${problem}`, { field, hint });
+}

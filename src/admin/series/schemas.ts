@@ -1,0 +1,82 @@
+// The parameters and the response of GET /api/v1/series.
+import * as z from 'zod';
+import { FIELD_LENGTH_MAX } from '../../series/fields.ts';
+import { PARTIAL_REASONS } from '../../series/result.ts';
+import { count, integerQuery, milliseconds, topicParam } from '../http/schemas.ts';
+
+export const FILTERS_MAX = 64;
+const FIELDS_MAX = 16;
+export const DEFAULT_POINTS = 500;
+export const BUCKETS_MAX = 100_000;
+
+function repeatable(item: z.ZodString, countMax: number) {
+  return z.preprocess(
+    (value) => (typeof value === 'string' ? [value] : value),
+    z.array(item, 'is required').max(countMax, `may be given at most ${countMax} times`),
+  );
+}
+
+export const seriesQuery = z.strictObject({
+  filter: repeatable(z.string().max(65_535), FILTERS_MAX).meta({
+    description: 'An MQTT topic filter. Repeat it to select more topics.',
+  }),
+  field: repeatable(z.string().max(FIELD_LENGTH_MAX), FIELDS_MAX).optional().meta({
+    description:
+      'A path such as `climate.celsius`, or `*` for every numeric field. Repeatable. Default: the payload itself.',
+  }),
+  from: z
+    .string()
+    .max(64)
+    .default('-1h')
+    .meta({ description: 'The start of the range: a time, or `earliest`.' }),
+  to: z.string().max(64).default('now').meta({ description: 'The end of the range, which it excludes.' }),
+  step: z.string().max(64).optional().meta({
+    description: 'The width of a bucket, such as `5m`, or milliseconds. Default: chosen from `points`.',
+  }),
+  points: integerQuery(
+    1,
+    BUCKETS_MAX,
+    `Without \`step\`: about how many buckets to use at most. Default: ${DEFAULT_POINTS}.`,
+  ),
+  kafkaTopic: topicParam.optional().meta({
+    description: 'The Kafka topic to search. Default: those to which the filters map.',
+  }),
+  format: z.enum(['json', 'csv']).default('json'),
+});
+
+const pointSchema = z.strictObject({
+  timeMs: milliseconds.meta({ description: 'The start of the bucket.' }),
+  count,
+  min: z.number(),
+  max: z.number(),
+  avg: z.number(),
+  first: z.number(),
+  last: z.number(),
+});
+
+export const seriesResponse = z
+  .strictObject({
+    series: z.array(
+      z.strictObject({
+        topic: z.string(),
+        field: z.string().nullable().meta({ description: 'Null for the payload itself.' }),
+        notNumbers: count,
+        points: z.array(pointSchema),
+      }),
+    ),
+    fromMs: milliseconds,
+    toMs: milliseconds,
+    stepMs: count,
+    notNumbers: count.meta({
+      description:
+        'The values that were missing or were not numbers, including those of topics without a series.',
+    }),
+    isPartial: z.boolean(),
+    partialReason: z.enum(PARTIAL_REASONS).optional(),
+    partialMessage: z.string().optional(),
+  })
+  .meta({ id: 'Series', description: 'The non-empty buckets of each MQTT topic and field.' });
+
+export type SeriesQuery = z.output<typeof seriesQuery>;
+export type SeriesResponse = z.output<typeof seriesResponse>;
+export type SeriesPoint = z.output<typeof pointSchema>;

@@ -1,0 +1,58 @@
+// The state that a node's series queries share. It holds no thread and no memory until the first query.
+import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
+import type { Hub, MetricSink, Partition } from '../../protocols/port/index.ts';
+import { startWorker } from '../../storage/base/start-worker.ts';
+import { BlockCache } from './block-cache.ts';
+import { ScanThreads } from './scan-threads.ts';
+
+const MEBIBYTE = 1024 ** 2;
+const CACHE_BYTES_MAX = 128 * MEBIBYTE;
+const THREADS_MAX = 4;
+/** The part of the memory for requests that each thread requires. It allows two threads from about 512 MiB. */
+const BUDGET_BYTES_PER_THREAD = 48 * MEBIBYTE;
+
+export class SeriesEngine {
+  readonly hub: Hub;
+  readonly cache: BlockCache;
+  readonly threads: ScanThreads;
+  readonly turns: TurnScheduler;
+  readonly counters = { scannedBytes: 0, complete: 0, partial: 0, abandoned: 0 };
+  readonly #configIds = new WeakMap<object, number>();
+  #nextConfigId = 0;
+
+  constructor(hub: Hub, cores: number) {
+    const { clock, memory } = hub;
+    const { bytesMax } = memory.buffers;
+    const threads = Math.max(1, Math.floor(Math.min(THREADS_MAX, cores, bytesMax / BUDGET_BYTES_PER_THREAD)));
+    this.hub = hub;
+    this.cache = new BlockCache(Math.min(CACHE_BYTES_MAX, bytesMax / 4), () => clock.monotonic());
+    this.threads = new ScanThreads(threads, () => startWorker('src/series/series.worker'), clock);
+    this.turns = new TurnScheduler(clock);
+  }
+
+  /**
+   * While this text stays the same, so do the committed records at or above the log start offset. Truncation and reopening
+   * raise the leader epoch. Undefined for a compacted partition that another node leads and compacts unnoticed. Its
+   * `cleanup.policy` can also have changed and changed back, so each config has an ID.
+   */
+  logVersionOf(partition: Partition): string | undefined {
+    const config = this.hub.topics.get(partition.topic)?.config;
+    if (config === undefined || (config.cleanupPolicy.includes('compact') && !partition.isLeader))
+      return undefined;
+    if (!this.#configIds.has(config)) this.#configIds.set(config, this.#nextConfigId++);
+    const { topicId, leaderEpoch, compactionCount } = partition;
+    return `${topicId}/${partition.partition}/${leaderEpoch}/${compactionCount}/${this.#configIds.get(config)}`;
+  }
+
+  collect(sink: MetricSink): void {
+    const { scannedBytes, ...queries } = this.counters;
+    for (const [result, count] of Object.entries(queries))
+      sink.add('series_queries_total', count, { result });
+    sink.add('series_scanned_bytes_total', scannedBytes);
+    sink.add('series_cache_bytes', this.cache.byteLength);
+  }
+
+  close(): Promise<void> {
+    return this.threads.close();
+  }
+}

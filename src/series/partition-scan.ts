@@ -1,0 +1,214 @@
+// One query's work on one partition: uses the cached blocks, skips what lies outside the range, and scans the rest.
+//
+// The cache has three lists per partition: the timestamps of scanned offsets, which all queries share; the buckets of
+// a selection, which all users share; and the buckets that needed decoding, because users may read different schemas.
+import type { Partition, SpanProgress } from '../../protocols/port/index.ts';
+import { type Block, isOutside, type Offsets, subtract } from './block.ts';
+import { decodeRecords } from './decode.ts';
+import type { RunningQuery } from './running-query.ts';
+import type { ScanJob, ScanReply } from './scan-job.ts';
+
+const READ_BYTES = 1024 * 1024;
+/** Fewer offsets are scanned sooner than the segments are listed. */
+const SEGMENT_LOOKUP_OFFSETS_MIN = 10_000;
+/** The cache keeps a block with a missing schema or birth message for this long. */
+const PROVISIONAL_MS = 60_000;
+
+export interface Piece extends Offsets {
+  /** Whether to scan only the query's time range. The buckets are then of no use to other queries. */
+  readonly isClipped?: boolean;
+}
+
+/** The partition cannot be read now. */
+export class ScanError extends Error {}
+
+export class PartitionScan {
+  readonly partition: Partition;
+  readonly #query: RunningQuery;
+  /** Undefined if nothing may be cached. */
+  readonly #logVersion: string | undefined;
+  readonly #timesKey: string;
+  readonly #sharedKey: string;
+  readonly #decodedKey: string;
+  /** Every record below this offset is older than the range. */
+  #start = 0;
+  /** A thread that reads the file itself cannot leave out aborted transactions. */
+  #hasAborts = false;
+
+  constructor(query: RunningQuery, partition: Partition) {
+    this.partition = partition;
+    this.#query = query;
+    this.#logVersion = query.engine.logVersionOf(partition);
+    this.#timesKey = `${this.#logVersion}`;
+    this.#sharedKey = `${this.#timesKey} ${query.selectionKey}`;
+    this.#decodedKey = `${this.#sharedKey} ${query.readerKey}`;
+  }
+
+  /** Adds the cached buckets to the result, and returns what is left to scan. @throws ScanError */
+  async plan(): Promise<Piece[]> {
+    const { partition } = this;
+    const { range } = this.#query.options;
+    const end = partition.lastStableOffset;
+    const first = await partition.offsetForTime(range.fromMs, 'lastStable').catch(toScanError);
+    if (first === undefined || first.offset >= end) return [];
+    this.#start = first.offset;
+    const offsets = { start: first.offset, end };
+    const blocks = disjoint(
+      [...this.#find(this.#sharedKey, offsets), ...this.#find(this.#decodedKey, offsets)],
+      end,
+    );
+    const skipped = this.#find(this.#timesKey, offsets).filter((times) => isOutside(times, range));
+    let gaps = subtract(offsets, [...blocks, ...skipped]);
+    if (gaps.reduce((sum, gap) => sum + gap.end - gap.start, 0) >= SEGMENT_LOOKUP_OFFSETS_MIN)
+      gaps = subtract(offsets, [...blocks, ...skipped, ...(await this.#olderSegments())]);
+    const edges: Piece[] = [];
+    for (const block of blocks) {
+      const turn = this.#query.waitForTurn();
+      if (turn !== undefined) await turn;
+      if (this.#query.isStopped()) return [];
+      edges.push(...this.#use(block));
+    }
+    return [...edges, ...gaps];
+  }
+
+  /** @throws ScanError */
+  async scan(piece: Piece): Promise<void> {
+    const query = this.#query;
+    let { start } = piece;
+    for (;;) {
+      start = Math.max(start, this.partition.logStartOffset);
+      if (start >= piece.end || query.isStopped()) return;
+      const reply = await this.#runJob({ ...piece, start });
+      for (const block of reply?.blocks ?? []) {
+        query.engine.counters.scannedBytes += block.scannedBytes;
+        await this.#accept(block, block === reply?.blocks.at(-1) ? reply.encoded : undefined, piece);
+        start = block.end;
+      }
+    }
+  }
+
+  /** A single record with a timestamp in the future puts the lookup by time before these segments. */
+  async #olderSegments(): Promise<Offsets[]> {
+    const { fromMs } = this.#query.options.range;
+    return (await this.partition.segments().catch(toScanError))
+      .filter(({ active, maxTimestampMs = fromMs }) => !active && maxTimestampMs < fromMs)
+      .map(({ baseOffset, endOffset }) => ({ start: baseOffset, end: endOffset }));
+  }
+
+  /** Returns undefined if the query has stopped, or if the records were deleted meanwhile. */
+  async #runJob(piece: Piece): Promise<ScanReply | undefined> {
+    const { partition } = this;
+    const query = this.#query;
+    const options = { offset: piece.start, upTo: 'lastStable' } as const;
+    if (!this.#hasAborts) {
+      const result = await partition.readInThread<SpanProgress & ScanReply>(options, async (span) => {
+        const reply = await this.#submit({ span }, piece);
+        return reply?.progress && reply.blocks.length > 0 ? { ...reply, ...reply.progress } : undefined;
+      });
+      if (result?.aborted?.length) this.#hasAborts = true;
+      else if (result !== undefined) return result;
+    }
+    if (query.isStopped()) return undefined;
+    const range = await query.options.read(partition, { ...options, maxBytes: READ_BYTES });
+    if (range.refused === 'offset-out-of-range' && partition.logStartOffset > piece.start) return undefined;
+    if (range.refused !== undefined) throw new ScanError(range.message);
+    try {
+      const { nextOffset, aborted } = range;
+      if (query.isStopped()) return undefined;
+      if (nextOffset <= piece.start) throw new ScanError(`offset ${piece.start} is not readable`);
+      const bytes = new Uint8Array(range.bytes.subarray(range.start, range.end));
+      const reply = await this.#submit({ batches: { bytes, nextOffset, aborted } }, piece);
+      if (reply === undefined && !query.isStopped()) throw new ScanError('the node is shutting down');
+      return reply;
+    } finally {
+      range.release?.();
+    }
+  }
+
+  #submit(source: ScanJob['source'], { start, end, isClipped }: Piece): Promise<ScanReply | undefined> {
+    const query = this.#query;
+    const { selection, range, routing } = query.options;
+    // For a single topic, buckets cost no more than timestamps, and a query of the next range can use them.
+    const isWide = selection.filters.some((filter) => /[+#]/.test(filter));
+    const job = {
+      source,
+      offsets: { start, end },
+      selection,
+      routing,
+      kafkaTopic: this.partition.topic,
+      clip: isClipped ? range : undefined,
+      skipsFromMs: isWide ? range.toMs : Number.POSITIVE_INFINITY,
+    };
+    return query.engine.threads.run(query.owner, job, () => !query.isStopped());
+  }
+
+  async #accept(scanned: Block, encoded: ScanReply['encoded'], { isClipped }: Piece): Promise<void> {
+    const query = this.#query;
+    const { range, selection } = query.options;
+    const { topic, partition } = this.partition;
+    this.#keepTimes(scanned);
+    if (scanned.buckets === undefined || (encoded !== undefined && isOutside(scanned, range))) return;
+    let block = scanned;
+    if (encoded !== undefined) {
+      const decoded = await decodeRecords(scanned, encoded, {
+        decoder: await query.decoderOf(topic),
+        cursor: query.engine.hub.cursor(),
+        partition,
+        selection,
+        mayRead: (mqttTopic) => query.mayRead(mqttTopic, topic),
+        isStopped: () => query.isStopped(),
+        waitForTurn: () => query.waitForTurn(),
+      });
+      if (decoded === undefined) return;
+      block = decoded.block;
+      if (decoded.outage !== undefined) query.result.markPartial('unavailable', decoded.outage);
+      else if (!isClipped) this.#keep(this.#decodedKey, block, decoded.isFinal ? undefined : PROVISIONAL_MS);
+    } else if (!isClipped) this.#keep(this.#sharedKey, block);
+    for (const edge of this.#use(block)) await this.scan(edge);
+  }
+
+  /** Adds a block to the result. If the range ends within one of its buckets, returns the piece to scan instead. */
+  #use(block: Block): Piece[] {
+    const query = this.#query;
+    if (isOutside(block, query.options.range) || query.add(block.buckets!, this.partition.topic)) return [];
+    return [{ start: Math.max(block.start, this.#start), end: block.end, isClipped: true }];
+  }
+
+  /** Other queries have scanned with other boundaries. The block's bounds also hold for each part of it. */
+  #keepTimes(block: Block): void {
+    for (const part of subtract(block, this.#find(this.#timesKey, block)))
+      this.#keep(this.#timesKey, { ...block, ...part, buckets: undefined, bucketBytes: 0 });
+  }
+
+  #find(key: string, offsets: Offsets): Block[] {
+    return this.#isCacheValid
+      ? this.#query.engine.cache.find(key, offsets, this.partition.logStartOffset)
+      : [];
+  }
+
+  #keep(key: string, block: Block, lifetimeMs?: number): void {
+    if (this.#isCacheValid) this.#query.engine.cache.add(key, block, this.#query.startMs, lifetimeMs);
+  }
+
+  get #isCacheValid(): boolean {
+    return (
+      this.#logVersion !== undefined && this.#logVersion === this.#query.engine.logVersionOf(this.partition)
+    );
+  }
+}
+
+/** Selects blocks that do not overlap and that end at or below `end`. */
+function disjoint(blocks: Block[], end: number): Block[] {
+  let position = 0;
+  return blocks
+    .sort((left, right) => left.start - right.start)
+    .filter((block) => {
+      const fits = block.start >= position && block.end <= end;
+      if (fits) position = block.end;
+      return fits;
+    });
+}
+
+function toScanError(cause: Error): never {
+  throw new ScanError(cause.message, { cause });
+}

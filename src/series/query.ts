@@ -1,0 +1,33 @@
+// The definition of a series query, and the arithmetic of its buckets.
+
+/** Divides time into buckets. One starts at `phaseMs` plus each multiple of `stepMs`. */
+export interface Grid {
+  readonly stepMs: number;
+  readonly phaseMs: number;
+  /** If above 0, another bucket starts this long after each of those. */
+  readonly splitMs: number;
+}
+
+/** From `fromMs` up to, but excluding, `toMs`. */
+export interface TimeRange {
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** The part of a query that determines a record's contribution. Queries with equal selections share cached buckets. */
+export interface Selection {
+  /** Valid MQTT topic filters; at least one. */
+  readonly filters: readonly string[];
+  /** See fields.ts. */
+  readonly fields: readonly string[];
+  readonly grid: Grid;
+}
+
+export function epochGrid(stepMs: number): Grid {
+  return { stepMs, phaseMs: 0, splitMs: 0 };
+}
+
+export function bucketStart({ stepMs, phaseMs, splitMs }: Grid, timeMs: number): number {
+  const startMs = Math.floor((timeMs - phaseMs) / stepMs) * stepMs + phaseMs;
+  return timeMs - startMs >= splitMs ? startMs + splitMs : startMs;
+}

@@ -1,0 +1,160 @@
+// Collects the buckets that a query may see, within its limits.
+import {
+  BucketTable,
+  COLUMN,
+  COUNT,
+  FIRST,
+  FIRST_MS,
+  LAST,
+  LAST_MS,
+  MAX,
+  MIN,
+  type OpenColumn,
+  type PackedBuckets,
+  ROW_LENGTH,
+  START_MS,
+  SUM,
+} from './buckets.ts';
+import type { TimeRange } from './query.ts';
+
+/** Memory of a row's entry in its column's map, and of the table's spare capacity. */
+const ROW_OVERHEAD_BYTES = 96;
+
+export const PARTIAL_REASONS = ['time', 'series', 'points', 'unavailable'] as const;
+export type PartialReason = (typeof PARTIAL_REASONS)[number];
+
+export interface ResultLimits {
+  readonly seriesMax: number;
+  readonly pointsMax: number;
+}
+
+export interface Bucket {
+  readonly timeMs: number;
+  readonly count: number;
+  readonly min: number;
+  readonly max: number;
+  readonly sum: number;
+  readonly first: number;
+  readonly last: number;
+  readonly lastMs: number;
+}
+
+export interface Series {
+  readonly topic: string;
+  readonly field: string;
+  readonly notNumbers: number;
+  /** In time order. */
+  buckets(): Generator<Bucket>;
+}
+
+export class SeriesResult {
+  /** The values that were missing or were not numbers, including those of topics without a series. */
+  notNumbers = 0;
+  /** The first reason why readings are missing. */
+  partial: { readonly reason: PartialReason; readonly message: string } | undefined;
+  readonly #range: TimeRange;
+  readonly #limits: ResultLimits;
+  readonly #table = new BucketTable();
+  #seriesCount = 0;
+
+  constructor(range: TimeRange, limits: ResultLimits) {
+    this.#range = range;
+    this.#limits = limits;
+  }
+
+  get byteLength(): number {
+    return this.#table.byteLength + this.#table.rowCount * ROW_OVERHEAD_BYTES;
+  }
+
+  markPartial(reason: PartialReason, message: string): void {
+    this.partial ??= { reason, message };
+  }
+
+  /**
+   * Adds the buckets within the range. Returns false, and adds nothing, if a bucket has readings on both sides of one of
+   * the range's ends.
+   */
+  add({ columns, rows }: PackedBuckets, isVisible: (topic: string, field: string) => boolean): boolean {
+    const { fromMs, toMs } = this.#range;
+    const visible = columns.map(({ topic, field }) => isVisible(topic, field));
+    const inRange: number[] = [];
+    for (let at = 0; at < rows.length; at += ROW_LENGTH) {
+      const firstMs = rows[at + FIRST_MS]!;
+      const lastMs = rows[at + LAST_MS]!;
+      if (!visible[rows[at + COLUMN]!] || lastMs < fromMs || firstMs >= toMs) continue;
+      if (firstMs < fromMs || lastMs >= toMs) return false;
+      inRange.push(at);
+    }
+    for (const at of inRange) {
+      const { topic, field, isNumber } = columns[rows[at + COLUMN]!]!;
+      if (isNumber) this.#addNumbers(topic, field, rows, at);
+      else this.#addOthers(topic, field, rows, at);
+    }
+    return true;
+  }
+
+  /** By topic, then by field. */
+  list(): Series[] {
+    return this.#table.columns
+      .filter(({ isNumber }) => isNumber)
+      .sort((left, right) => compareText(left.topic, right.topic) || compareText(left.field, right.field))
+      .map((column) => {
+        const { topic, field } = column;
+        const at = this.#table.findColumn(topic, field, false)?.positions.get(0);
+        const notNumbers = at === undefined ? 0 : this.#table.rows[at + COUNT]!;
+        return { topic, field, notNumbers, buckets: () => this.#bucketsOf(column) };
+      });
+  }
+
+  #addNumbers(topic: string, field: string, rows: Float64Array, at: number): void {
+    const { seriesMax, pointsMax } = this.#limits;
+    const table = this.#table;
+    const startMs = rows[at + START_MS]!;
+    const column = table.findColumn(topic, field, true);
+    if (column === undefined && this.#seriesCount === seriesMax) {
+      this.markPartial('series', `more than ${seriesMax} series match; select fewer topics or fields`);
+    } else if (table.rowCount >= pointsMax && !column?.positions.has(startMs)) {
+      this.markPartial('points', `the result exceeds ${pointsMax} points; use a larger step or fewer series`);
+    } else {
+      if (column === undefined) this.#seriesCount++;
+      table.addRow(column ?? table.openColumn(topic, field, true), startMs, rows, at);
+    }
+  }
+
+  /** Any number of topics can lack a field, so only a limited number get a count of their own before their first number. */
+  #addOthers(topic: string, field: string, rows: Float64Array, at: number): void {
+    const table = this.#table;
+    this.notNumbers += rows[at + COUNT]!;
+    const isKept =
+      table.columns.length < 10 * this.#limits.seriesMax ||
+      (table.findColumn(topic, field, false) ?? table.findColumn(topic, field, true)) !== undefined;
+    if (isKept) table.addRow(table.openColumn(topic, field, false), 0, rows, at);
+  }
+
+  *#bucketsOf({ positions }: OpenColumn): Generator<Bucket> {
+    const { rows } = this.#table;
+    for (const timeMs of Float64Array.from(positions.keys()).sort()) {
+      const at = positions.get(timeMs)!;
+      yield {
+        timeMs,
+        count: rows[at + COUNT]!,
+        min: rows[at + MIN]!,
+        max: rows[at + MAX]!,
+        sum: rows[at + SUM]!,
+        first: rows[at + FIRST]!,
+        last: rows[at + LAST]!,
+        lastMs: rows[at + LAST_MS]!,
+      };
+    }
+  }
+}
+
+/** Rounded to 15 digits, which hides most of the error of summation. Finite even if the sum has overflowed. */
+export function averageOf({ sum, count, min, max }: Pick<Bucket, 'sum' | 'count' | 'min' | 'max'>): number {
+  const average = Number.isFinite(sum) ? Number((sum / count).toPrecision(15)) : min / 2 + max / 2;
+  return Math.min(max, Math.max(min, average));
+}
+
+function compareText(left: string, right: string): number {
+  return Number(left > right) - Number(left < right);
+}

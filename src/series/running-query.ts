@@ -1,0 +1,114 @@
+// The state of one query, which the scans of its partitions share.
+import { createHash } from 'node:crypto';
+import { resourceOwner } from '../../protocols/owners.ts';
+import type {
+  Partition,
+  Principal,
+  ReadOptions,
+  ReadResult,
+  RecordCursor,
+  ValueDecoder,
+} from '../../protocols/port/index.ts';
+import type { PackedBuckets } from './buckets.ts';
+import type { SeriesEngine } from './engine.ts';
+import type { Selection, TimeRange } from './query.ts';
+import { type ResultLimits, SeriesResult } from './result.ts';
+
+export interface QueryOptions extends ResultLimits {
+  readonly selection: Selection;
+  readonly range: TimeRange;
+  readonly partitions: readonly Partition[];
+  readonly principal: Principal;
+  /** See `MqttMappingAdmin.routing`. */
+  readonly routing: string;
+  readonly timeoutMs: number;
+  /** Narrows the selection further. */
+  accepts?(topic: string, field: string): boolean;
+  topicOf(cursor: RecordCursor, kafkaTopic: string): string;
+  read(partition: Partition, options: ReadOptions): Promise<ReadResult>;
+  isAbandoned(): boolean;
+  /** Called with the memory that the result and the decoders hold. */
+  onHeld(bytes: number): void;
+}
+
+export class RunningQuery {
+  readonly engine: SeriesEngine;
+  readonly options: QueryOptions;
+  readonly result: SeriesResult;
+  readonly owner: string;
+  readonly startMs: number;
+  readonly selectionKey: string;
+  /** Equal for queries that may read the same topics and schemas. */
+  readonly readerKey: string;
+  hasFailed = false;
+  readonly #decoders = new Map<string, Promise<ValueDecoder>>();
+  readonly #decoderBytes = new Map<string, number>();
+
+  constructor(engine: SeriesEngine, options: QueryOptions) {
+    const { access, clock } = engine.hub;
+    const { principal, selection, routing } = options;
+    this.engine = engine;
+    this.options = options;
+    this.result = new SeriesResult(options.range, options);
+    this.owner = resourceOwner(access, principal);
+    this.startMs = clock.monotonic();
+    this.selectionKey = createHash('sha256')
+      .update(JSON.stringify([selection, routing]))
+      .digest('base64');
+    this.readerKey = access.enforced ? JSON.stringify([principal, access.version]) : '';
+  }
+
+  /** Call it only when work remains, because a timeout marks the result as partial. */
+  isStopped(): boolean {
+    const { timeoutMs } = this.options;
+    if (this.hasFailed || this.options.isAbandoned()) return true;
+    if (this.engine.hub.clock.monotonic() - this.startMs < timeoutMs) return false;
+    const message = `the scan did not finish within ${timeoutMs / 1000} s; repeat the query to continue it`;
+    this.result.markPartial('time', message);
+    return true;
+  }
+
+  /** Returns undefined while the owner's share of the event loop lasts. */
+  waitForTurn(): Promise<void> | undefined {
+    return this.engine.turns.wait(this.owner);
+  }
+
+  mayRead(mqttTopic: string, kafkaTopic: string): boolean {
+    const { access } = this.engine.hub;
+    return !access.enforced || access.allowsMqtt(this.options.principal, 'read', mqttTopic, kafkaTopic);
+  }
+
+  /** See {@link SeriesResult.add}. */
+  add(buckets: PackedBuckets, kafkaTopic: string): boolean {
+    const isAdded = this.result.add(
+      buckets,
+      (topic, field) => this.mayRead(topic, kafkaTopic) && (this.options.accepts?.(topic, field) ?? true),
+    );
+    this.#reportMemory();
+    return isAdded;
+  }
+
+  decoderOf(topic: string): Promise<ValueDecoder> {
+    const decoder =
+      this.#decoders.get(topic) ??
+      this.engine.hub.schemas.openDecoder({
+        topic,
+        owner: this.owner,
+        principal: this.options.principal,
+        isExact: false,
+        topicOf: (cursor) => this.options.topicOf(cursor, topic),
+        onHeld: (bytes) => {
+          this.#decoderBytes.set(topic, bytes);
+          this.#reportMemory();
+        },
+      });
+    this.#decoders.set(topic, decoder);
+    return decoder;
+  }
+
+  #reportMemory(): void {
+    let bytes = this.result.byteLength;
+    for (const decoderBytes of this.#decoderBytes.values()) bytes += decoderBytes;
+    this.options.onHeld(bytes);
+  }
+}

@@ -1,0 +1,103 @@
+// The scan threads. Their owners take turns job by job, so a long query delays another user's by one job at most. A
+// thread starts when a job finds the others busy, and stops when it has been idle.
+import type { Worker } from 'node:worker_threads';
+import type { Clock, Timer } from '../../protocols/port/index.ts';
+import { FairQueue } from '../../storage/base/fair-queue.ts';
+import type { ScanJob, ScanReply } from './scan-job.ts';
+
+/** Longer than the usual refresh intervals of dashboards. */
+const IDLE_MS = 90_000;
+
+interface Task {
+  readonly job: ScanJob;
+  isWanted(): boolean;
+  resolve(reply: ScanReply | undefined): void;
+  reject(error: unknown): void;
+}
+
+interface Thread {
+  readonly worker: Worker;
+  task: Task | undefined;
+  idleTimer: Timer | undefined;
+}
+
+export class ScanThreads {
+  readonly countMax: number;
+  readonly #start: () => Worker;
+  readonly #clock: Pick<Clock, 'setTimer'>;
+  readonly #threads = new Set<Thread>();
+  readonly #queue = new FairQueue<Task>();
+  #isClosed = false;
+
+  constructor(countMax: number, start: () => Worker, clock: Pick<Clock, 'setTimer'>) {
+    this.countMax = countMax;
+    this.#start = start;
+    this.#clock = clock;
+  }
+
+  /**
+   * Settles only when no thread can use the job's descriptor any more. Resolves with undefined if the job is no longer
+   * wanted when its turn comes, or the threads are closed. Rejects if its thread fails.
+   */
+  run(owner: string, job: ScanJob, isWanted: () => boolean): Promise<ScanReply | undefined> {
+    return new Promise((resolve, reject) => {
+      this.#queue.add(owner, { job, isWanted, resolve, reject });
+      this.#dispatch();
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#threads].map(({ worker }) => worker.terminate()));
+  }
+
+  #dispatch(): void {
+    for (;;) {
+      const idle = [...this.#threads].find(({ task }) => task === undefined);
+      const task = idle !== undefined || this.#threads.size < this.countMax ? this.#queue.shift() : undefined;
+      if (task === undefined) return;
+      try {
+        if (this.#isClosed || !task.isWanted()) task.resolve(undefined);
+        else this.#assign(idle ?? this.#startThread(), task);
+      } catch (error) {
+        task.reject(error);
+      }
+    }
+  }
+
+  #assign(thread: Thread, task: Task): void {
+    const { source } = task.job;
+    thread.worker.postMessage(task.job, 'batches' in source ? [source.batches.bytes.buffer] : []);
+    thread.task = task;
+    thread.idleTimer?.cancel();
+  }
+
+  #startThread(): Thread {
+    const worker = this.#start();
+    const thread: Thread = { worker, task: undefined, idleTimer: undefined };
+    let failure: unknown;
+    worker.on('message', (reply: ScanReply) => {
+      thread.task?.resolve(reply);
+      thread.task = undefined;
+      thread.idleTimer = this.#clock.setTimer(IDLE_MS, () => {
+        this.#threads.delete(thread);
+        void worker.terminate();
+      });
+      this.#dispatch();
+    });
+    worker.on('error', (error) => {
+      failure = error;
+    });
+    worker.on('exit', (code) => {
+      this.#threads.delete(thread);
+      thread.idleTimer?.cancel();
+      if (this.#isClosed) thread.task?.resolve(undefined);
+      else thread.task?.reject(failure ?? new Error(`a scan thread exited with code ${code}`));
+      this.#dispatch();
+    });
+    // Adding a message listener references the worker, so this comes last.
+    worker.unref();
+    this.#threads.add(thread);
+    return thread;
+  }
+}

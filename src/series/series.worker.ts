@@ -1,0 +1,55 @@
+// The entry of a scan thread. It receives one job at a time.
+import { parentPort } from 'node:worker_threads';
+import { TopicSelector } from '../../protocols/mqtt/subscriptions/topic-selector.ts';
+import { BatchCursor, prepareSpan, SpanReader } from '../../storage/read/index.ts';
+import type { ScanJob, ScanReply } from './scan-job.ts';
+import { Scanner } from './scanner.ts';
+
+/** The main thread reads larger batches. */
+const READ_BYTES = 1024 * 1024;
+
+const cursor = new BatchCursor();
+const buffer = Buffer.allocUnsafeSlow(READ_BYTES);
+/** Kept for the next job, which usually belongs to the same query. */
+let lastSelector: { readonly key: string; readonly selector: TopicSelector } | undefined;
+
+parentPort?.on('message', (job: ScanJob) => {
+  run(job).then(
+    (reply) => parentPort?.postMessage(reply, buffersOf(reply)),
+    // Thrown outside the promise, because `--unhandled-rejections` could otherwise keep the thread running.
+    (error: unknown) =>
+      process.nextTick(() => {
+        throw error;
+      }),
+  );
+});
+
+async function run(job: ScanJob): Promise<ScanReply> {
+  const { source } = job;
+  const scanner = new Scanner(job, cursor, selectorOf(job));
+  let reader: SpanReader | undefined;
+  if ('span' in source) {
+    await prepareSpan(source.span);
+    reader = new SpanReader(source.span);
+    scanner.run(() => reader?.next(buffer, 0));
+  } else {
+    const { bytes, nextOffset, aborted } = source.batches;
+    const ranges = [{ bytes: Buffer.from(bytes.buffer), start: 0, end: bytes.length, nextOffset, aborted }];
+    scanner.run(() => ranges.pop());
+  }
+  return { blocks: scanner.blocks, encoded: scanner.encoded, progress: reader?.progress };
+}
+
+function selectorOf({ routing, kafkaTopic, selection: { filters } }: ScanJob): TopicSelector {
+  const key = JSON.stringify([routing, kafkaTopic, filters]);
+  if (lastSelector?.key !== key)
+    lastSelector = { key, selector: new TopicSelector(routing, kafkaTopic, filters) };
+  return lastSelector.selector;
+}
+
+function buffersOf({ blocks, encoded }: ScanReply): ArrayBuffer[] {
+  return [
+    ...blocks.flatMap(({ buckets }) => buckets?.rows.buffer ?? []),
+    ...(encoded ? [encoded.bytes.buffer] : []),
+  ];
+}
