@@ -73,6 +73,7 @@ function withTestDefaults(config: PolylogConfig): PolylogConfig {
       copied_headers: config.mqtt?.copied_headers ?? 'ignore',
       delayed_publish: config.mqtt?.delayed_publish ?? true,
       queues: config.mqtt?.queues ?? true,
+      last_values: config.mqtt?.last_values ?? true,
     },
     // Timestamps and expiry follow a fake Date.
     storage: { clock_check: false, ...config.storage },

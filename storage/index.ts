@@ -13,6 +13,7 @@ export type {
 export { loadGuardedClock } from './clock/clock-file.ts';
 export { selectRecords } from './compaction/select-records.ts';
 export { StorageError, type StorageErrorCode, toStorageError } from './errors.ts';
+export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
 export { BatchCursor } from './format/batch-cursor.ts';

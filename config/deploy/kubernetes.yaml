@@ -51,6 +51,7 @@ data:
     copied_headers = "ignore"
     delayed_publish = true
     queues = true
+    last_values = true
     denied_action = "drop"
 
     [log]

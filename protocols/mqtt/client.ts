@@ -8,6 +8,7 @@ import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { Devices } from './devices/devices.ts';
 import type { DeviceDirectory } from './devices/directory.ts';
 import type { HookClient, Hooks } from './hooks.ts';
+import type { LastValues } from './last/last-values.ts';
 import type { BufferBudgets, ConnectionBuffers } from './limits/connection-buffers.ts';
 import type { LoginRuleLimits } from './limits/login-rule-limits.ts';
 import type { WillLimits } from './limits/will-limits.ts';
@@ -46,6 +47,7 @@ export interface Context {
   readonly devices: Devices;
   readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;
+  readonly lastValues: LastValues;
   readonly order: PublishOrder;
   readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
@@ -151,7 +153,8 @@ export function toHookClient({ session, listener, remoteAddress }: ConnectedClie
   return { clientId: session.clientId, listener, remoteAddress };
 }
 
-export function toRetainedContext({ retained, routes, hub, counters }: Context) {
+export function toRetainedContext(context: Context) {
+  const { retained, routes, hub, counters } = context;
   const { topics, clock, log } = hub;
-  return { retained, routes, topics, clock, log, counters };
+  return { retained, routes, topics, clock, log, counters, last: context };
 }

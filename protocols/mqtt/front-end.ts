@@ -30,6 +30,7 @@ import { Devices } from './devices/devices.ts';
 import type { DeviceDirectory } from './devices/directory.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
+import { LastValues } from './last/last-values.ts';
 import { InputBudget } from './limits/input-budget.ts';
 import { LoginRuleLimits } from './limits/login-rule-limits.ts';
 import { OutputBudget } from './limits/output-budget.ts';
@@ -195,6 +196,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       this.#context.mappings.replace(newOptions.mappings, newOptions.copiedHeaders);
     }
     this.#indexer?.reconfigure();
+    this.#context?.lastValues.reconfigure();
     this.#context?.devices.reconfigure();
     if (changesSysInterval) this.#context?.sys.intervalChanged();
     for (const connection of this.#connections) connection.optionsChanged();
@@ -296,6 +298,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     await context?.sessions.close();
     await this.#wills?.close();
     context?.dispatchers.close();
+    await context?.lastValues.close();
     await context?.retained.close();
   }
 
@@ -407,9 +410,21 @@ class ListeningFrontEnd implements MqttFrontEnd {
       devices.load(0, sessions.store.presence, [], 'hub-restarted').start();
       await sessions.wills.recover();
     }
+    const directory = await openDirectory(hub, sessions, devices);
+    const lastValues = new LastValues({
+      hub,
+      options,
+      mappings,
+      topics,
+      slicer: retained.slicer,
+      userOf: (id) =>
+        clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.connections[0]?.user,
+      refreshOffsets: () => hub.cluster.multiNode?.dataPlane.refreshOffsets(),
+    });
     return {
       hub,
       options,
+      lastValues,
       shared,
       queues: new QueueSubscriptions(
         { hub, dispatchers, counters, clients, reader: createReader() },
@@ -436,7 +451,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       dispatchers,
       indexer,
       devices,
-      directory: await openDirectory(hub, sessions, devices),
+      directory,
       order,
       queueLimits,
       budgets: {

@@ -36,7 +36,7 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
 }
 
 export function collectGauges(
-  { clients, sessions, retained, tree, budgets, devices }: Context,
+  { clients, sessions, retained, tree, budgets, devices, lastValues }: Context,
   sink: MetricSink,
 ): void {
   let inflight = 0;
@@ -54,6 +54,7 @@ export function collectGauges(
   };
   for (const [use, bytes] of Object.entries(memory)) sink.add('mqtt_memory_bytes', bytes, { use });
   devices.collect(sink);
+  lastValues.collect(sink);
   sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);
   sink.add('mqtt_retained_bytes', retained.byteLength);

@@ -14,6 +14,8 @@ export const DEFAULT_OPTIONS = {
   bridges: [] as readonly BridgeOptions[],
   /** Whether `$queue/` filters join work queues. */
   queues: false,
+  /** Whether the newest record of each topic is indexed, and the states of devices are stored. */
+  lastValues: false,
   copiedHeaders: 'follow' as CopiedHeaders,
   /** Whether `$delayed/<seconds>/<topic>` delays a publish. */
   delayedPublish: false,

@@ -71,6 +71,12 @@ export interface Hub extends Security {
   readonly memory: MemoryBudget;
   /** Set by its service before any service starts. */
   delays?: Delays;
+  /** Files of this node for data that can be derived from the logs again. A crash may lose them, and backups omit them. */
+  readonly cacheFiles?: {
+    /** Undefined if the file is missing or damaged. */
+    read(name: string): Promise<Buffer | undefined>;
+    write(name: string, pieces: readonly Buffer[]): Promise<void>;
+  };
 
   cursor(): RecordCursor;
 

@@ -29,6 +29,7 @@ export type * from './devices.ts';
 export type * from './front-end.ts';
 export type * from './hub.ts';
 export type * from './kafka-admin.ts';
+export type * from './last-values.ts';
 export type * from './log-dirs.ts';
 export type * from './metrics.ts';
 export type * from './mqtt-admin.ts';

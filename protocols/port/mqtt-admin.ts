@@ -3,6 +3,7 @@
 import type { MqttBridgeAdmin } from './bridges.ts';
 import type { DelayedPublish, DelayResolution } from './delayed.ts';
 import type { MqttDeviceAdmin } from './devices.ts';
+import type { MqttLastValues } from './last-values.ts';
 import type { MqttRecordReader, QueueSize, RecordMapping, SubscriberView } from './mqtt-inspector.ts';
 import type { AppendRejected } from './partition.ts';
 import type { Principal } from './security.ts';
@@ -14,6 +15,7 @@ export interface MessagingDirectory {
   readonly sessions: MqttSessionAdmin;
   readonly subscriptions: MqttSubscriptionAdmin;
   readonly retained: MqttRetainedAdmin;
+  readonly lastValues: MqttLastValues;
   readonly publisher: MessagePublisher;
   readonly mappings: MqttMappingAdmin;
   readonly subscribers: MqttSubscriberAdmin;

@@ -39,6 +39,7 @@ import { mqttBridgeRoutes } from './mqtt/bridges.ts';
 import { mqttClientRoutes } from './mqtt/clients.ts';
 import { deviceMessagesRoute } from './mqtt/device-messages.ts';
 import { mqttDeviceRoutes } from './mqtt/devices.ts';
+import { lastValuesRoute } from './mqtt/last-values.ts';
 import { mappingRoutes } from './mqtt/mappings.ts';
 import { mqttPublishRoutes } from './mqtt/publish.ts';
 import { recordFormsRoute } from './mqtt/record-forms.ts';
@@ -194,6 +195,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttBridgeRoutes(server, target);
   topicTreeRoute(server, target, limits);
   seriesRoute(server, options);
+  lastValuesRoute(server, target, limits);
   mqttRetainedRoutes(server, target, limits);
   mqttPublishRoutes(server, target);
   mappingRoutes(server, target);

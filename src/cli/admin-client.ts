@@ -229,14 +229,18 @@ export class AdminClient {
   }
 
   /** Iterates over a paginated list. */
-  async *items<Item>(path: string): AsyncGenerator<Item> {
+  async *items<Item, Fields = unknown>(
+    path: string,
+    onPage?: (page: Fields) => unknown,
+  ): AsyncGenerator<Item> {
     const separator = path.includes('?') ? '&' : '?';
     let cursor = '';
     do {
-      const page = await this.request<{ items: Item[]; next: string | null }>(
+      const page = await this.request<Fields & { items: Item[]; next: string | null }>(
         'GET',
         `${path}${separator}limit=${PAGE_SIZE}${cursor === '' ? '' : `&cursor=${encodeURIComponent(cursor)}`}`,
       );
+      onPage?.(page);
       yield* page.items;
       cursor = page.next ?? '';
     } while (cursor !== '');

@@ -11,6 +11,7 @@ import { addDelayedCommands } from './admin/delayed.ts';
 import { addDeviceCommands } from './admin/devices.ts';
 import { addGroupCommands } from './admin/groups.ts';
 import { addHealthCommand } from './admin/health.ts';
+import { addLastCommand } from './admin/last.ts';
 import { addMappingCommands } from './admin/mapping.ts';
 import { addNodeCommands } from './admin/nodes.ts';
 import { addPartitionCommands } from './admin/partitions.ts';
@@ -170,6 +171,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addSchemaCommands(cli);
   addDelayedCommands(cli);
   addRetainedCommands(cli);
+  addLastCommand(cli);
   addMappingCommands(cli);
   addMqttClientCommands(cli);
   addUserCommands(cli);

@@ -33,6 +33,10 @@ export const mqttSchema = z
       description:
         'Whether `$queue/<group>/<filter>` joins a work queue (recommended). Otherwise it is an ordinary topic filter.',
     }),
+    last_values: z.boolean().prefault(false).meta({
+      description:
+        'Whether the hub keeps the [last value](last-values.md) of each MQTT topic and the last state of each device (recommended). Otherwise `$last/<filter>` is an ordinary topic filter.',
+    }),
     denied_action: z.enum(['disconnect', 'drop']).prefault('disconnect').meta({
       description:
         'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop" (recommended): accepts it, discards the message and audits the denial, as Mosquitto does.',
@@ -148,6 +152,7 @@ export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
     packetBytesMax: Math.min(mqtt.max_packet_size, MQTT_PACKET_BYTES_MAX),
     copiedHeaders: mqtt.copied_headers,
     queues: mqtt.queues,
+    lastValues: mqtt.last_values,
     deniedAction: mqtt.denied_action,
     delayedPublish: mqtt.delayed_publish,
     connectTimeoutMs: mqtt.connect_timeout,

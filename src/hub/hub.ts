@@ -29,7 +29,7 @@ import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { delay } from '../../storage/base/timeout.ts';
-import { BatchCursor, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
+import { BatchCursor, CacheFiles, Histogram, type LogStore, type MetaStore } from '../../storage/index.ts';
 import type { DeclaredTopic, TopicDefaults } from '../config/broker-config.ts';
 import type { AvailableMemory } from '../config/memory.ts';
 import { PartlyAppliedError } from '../config/partly-applied.ts';
@@ -201,6 +201,7 @@ export class LocalHub implements Hub {
   readonly random: Random;
   readonly log: Logger;
   readonly memory: MemoryBudget;
+  readonly cacheFiles: CacheFiles;
   readonly queues = new LazyQueues(this);
   delays?: Delays;
   readonly #declaredTopics: DeclaredTopics;
@@ -227,6 +228,7 @@ export class LocalHub implements Hub {
     this.topics = options.topics;
     this.cluster = options.cluster;
     this.logDirs = new HubLogDirs(options);
+    this.cacheFiles = new CacheFiles(options.store.context.fileSystem, options.store.directory);
     this.settings = createSettingsView(options.live, options.store, options.cluster);
     this.access = options.security.access;
     this.authenticator = options.security.authenticator;

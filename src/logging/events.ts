@@ -55,6 +55,12 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-bridge-throttled':
       'A bridge reduced its rate because the remote broker refused or ignored messages.',
     'mqtt-checkpoint-failed': 'The checkpoint of the QoS 2 recovery scan could not be stored.',
+    'mqtt-last-values-full':
+      'The last-value index has no room for some new MQTT topics. Their messages are still stored.',
+    'mqtt-last-values-failed':
+      'The last-value index could not read a partition, or could not load or store its checkpoint.',
+    'mqtt-last-values-not-sent':
+      'A `$last/` subscription did not receive the values of a partition that was unreadable for 15 s.',
     'mqtt-backlog-not-indexed':
       'The backlog index could not be loaded or extended. Returning sessions scan the log instead.',
     'mqtt-client-events-delayed': 'Client events could not be written. They are retried every second.',

@@ -26,6 +26,7 @@ export function createMqttAdmin(
     sessions: createSessionAdmin(context, sizes),
     subscriptions: createSubscriptionAdmin(context),
     retained: createRetainedAdmin(context),
+    lastValues: context.lastValues,
     publisher: messagePublisher(context),
     mappings,
     subscribers: createSubscriberAdmin(context, mappings, sizes),

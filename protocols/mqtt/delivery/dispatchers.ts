@@ -12,6 +12,7 @@ import { PositionSnapshots, toLogPosition } from '../state-records/position-snap
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Lag, LogSource } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { CatchUpOptions, LagLimits } from './catch-up.ts';
 import { CatchUp } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
@@ -161,6 +162,14 @@ export class Dispatchers {
     return { topicId, partition, offset: readableEndOf(handle, this.#options.mappings) };
   }
 
+  /** Whether a subscription has yet to receive the record from the log. */
+  isAhead(session: Session, filter: string, partition: Partition, offset: number): boolean {
+    const dispatcher = this.#dispatchers.get(partition);
+    const subscription = session.subscriptions.get(filter);
+    if (dispatcher === undefined || subscription === undefined) return false;
+    return offset >= sessionCursor(session, dispatcher) && hasStarted(subscription, dispatcher, offset);
+  }
+
   /** Returns the session's next offset in each partition, omitting those at offset 0. */
   cursorPositions(session: Session): LogPosition[] {
     const positions: LogPosition[] = [];
@@ -208,7 +217,7 @@ export class Dispatchers {
         const leaderEpoch = dispatcher.startEpochOf(subscription);
         if (leaderEpoch !== undefined) starts.push(toEpochStart(dispatcher.partition, leaderEpoch));
       }
-      const isPending = session.retained?.isPending(filter) === true;
+      const pending = session.retained?.pendingRequest(filter);
       stored.push({
         filter,
         qos,
@@ -216,7 +225,8 @@ export class Dispatchers {
         retainAsPublished,
         identifier,
         starts,
-        ...(isPending ? { isRetainedPending: true } : {}),
+        ...(pending && { isRetainedPending: true }),
+        ...(pending?.isLast && { isLast: true }),
       });
     }
     return stored;

@@ -5,7 +5,9 @@ import type { Partition } from '../../port/index.ts';
 import type { ConnectedClient, Context, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
+import { readableEndOf } from '../delivery/log-reads.ts';
 import { protocolError } from '../errors.ts';
+import { stripLastPrefix } from '../last/last-filter.ts';
 import { awaitTurn, nextPortion } from '../limits/packet-turns.ts';
 import type { MqttOptions } from '../options.ts';
 import { encodeSuback } from '../packets/cold-packets.ts';
@@ -42,6 +44,7 @@ export const subscribeHandler: PacketHandler = {
     const added: AddedFilters = {
       filters: new Set(),
       bytes: 0,
+      lastCount: 0,
       countMax: client.context.subscriptionLimits.remainingCount(session),
     };
     const codes = packet.requests.map((request) => decideSubackCode(client, request, added));
@@ -92,6 +95,8 @@ function begin(client: ConnectedClient, packet: SubscribePacket): Progress {
 /** A filter and its optional replay start. */
 interface ReplayableRequest extends SubscriptionRequest {
   readonly from: string | undefined;
+  /** The filter had the prefix `$last/`. */
+  readonly isLast: boolean;
   /** Access rules refer to this, because `qos` may be lowered. */
   readonly requestedQos: number;
 }
@@ -100,12 +105,20 @@ interface ReplayablePacket extends SubscribePacket {
   readonly requests: readonly ReplayableRequest[];
 }
 
-function parseRequests(packet: SubscribePacket, { shared, queues }: Context): ReplayablePacket {
+function parseRequests(packet: SubscribePacket, { shared, queues, options }: Context): ReplayablePacket {
   const requests = packet.requests.map((request) => {
-    const { filter, from } = splitReplayFilter(request.filter);
+    const lastFilter = stripLastPrefix(request.filter, options);
+    const { filter, from } = splitReplayFilter(lastFilter ?? request.filter);
     const qosMax = queues.isQueue(filter) ? 1 : isShared(filter) ? shared.qosMax : 2;
     const qos = Math.min(request.qos, qosMax) as SubscriptionRequest['qos'];
-    return { ...request, filter, qos, requestedQos: request.qos, from: from ?? packet.from };
+    return {
+      ...request,
+      filter,
+      qos,
+      requestedQos: request.qos,
+      from: from ?? packet.from,
+      isLast: lastFilter !== undefined,
+    };
   });
   return { ...packet, requests };
 }
@@ -150,7 +163,7 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   const queueJoins = new Map<string, Promise<readonly [string, QueueRefusal | undefined]>>();
   for (const request of requests) {
     const { filter, from } = request;
-    if (!maySubscribe(client, request)) continue;
+    if (!maySubscribe(client, request) || isLastMisplaced(client, request)) continue;
     if (client.context.queues.isQueue(filter)) {
       if (!queueJoins.has(filter))
         queueJoins.set(
@@ -239,7 +252,8 @@ function buildSuback(session: Session, packetId: number, { codes, reason: queueR
 const REASON_STRINGS: Readonly<Record<number, string>> = {
   [REASON.IMPLEMENTATION_SPECIFIC_ERROR]: 'Invalid replay start, or a storage error',
   [REASON.NOT_AUTHORIZED]: 'Not authorized to subscribe',
-  [REASON.TOPIC_FILTER_INVALID]: 'Topic filter exceeds the level, length or wildcard limit',
+  [REASON.TOPIC_FILTER_INVALID]:
+    'Topic filter exceeds the level, length or wildcard limit, or combines $last/ with another prefix or a replay',
   [REASON.QUOTA_EXCEEDED]: 'Subscription limit reached',
   [REPLAY_FORBIDDEN]: 'Replay is not allowed for these topics or for shared subscriptions',
 };
@@ -248,6 +262,7 @@ const REASON_STRINGS: Readonly<Record<number, string>> = {
 interface AddedFilters {
   readonly filters: Set<string>;
   bytes: number;
+  lastCount: number;
   readonly countMax: number;
 }
 
@@ -261,6 +276,7 @@ function checkRequest(filter: string, noLocal: boolean): void {
 function decideSubackCode(client: ConnectedClient, request: ReplayableRequest, added: AddedFilters): number {
   const reasonCode =
     checkAccess(client, request) ||
+    checkLast(client, request, added) ||
     checkGroup(client, request) ||
     checkReplay(client, request) ||
     checkLimits(client, request, added) ||
@@ -326,6 +342,46 @@ function joinGroups(
   }
 }
 
+/** `$last/` combines with no other prefix, and with no replay start. */
+function isLastMisplaced({ context }: ConnectedClient, { filter, from, isLast }: ReplayableRequest): boolean {
+  if (!isLast) return stripLastPrefix(filter, context.options) !== undefined;
+  const hasPrefix =
+    isShared(filter) ||
+    context.queues.isQueue(filter) ||
+    stripLastPrefix(filter, context.options) !== undefined;
+  return hasPrefix || from !== undefined;
+}
+
+function checkLast(client: ConnectedClient, request: ReplayableRequest, added: AddedFilters): number {
+  const { mappings, lastValues } = client.context;
+  if (isLastMisplaced(client, request)) return REASON.TOPIC_FILTER_INVALID;
+  if (!request.isLast) return REASON.SUCCESS;
+  if (!mappings.allowsReplay(request.filter)) return REPLAY_FORBIDDEN;
+  return lastValues.mayOpenCuts(client.session.owner, ++added.lastCount)
+    ? REASON.SUCCESS
+    : REASON.QUOTA_EXCEEDED;
+}
+
+/**
+ * Last values end before any open transaction. If a mapping rule starts subscriptions after it, a new `$last/`
+ * subscription replays the records in between.
+ */
+function lastValueStarts(
+  { session, context }: ConnectedClient,
+  filter: string,
+): Map<Partition, number> | undefined {
+  if (session.subscriptions.has(filter) || context.mappings.rules.length === 0) return undefined;
+  const partitions = context.hub.topics
+    .list()
+    .flatMap(({ internal, partitions }) => (internal ? [] : partitions));
+  const open = partitions.filter(
+    (partition) => partition.lastStableOffset < readableEndOf(partition, context.mappings),
+  );
+  return open.length === 0
+    ? undefined
+    : new Map(open.map((partition) => [partition, partition.lastStableOffset]));
+}
+
 function checkReplay(client: ConnectedClient, { filter, from }: ReplayableRequest): number {
   if (from === undefined) return REASON.SUCCESS;
   // One member cannot rewind a shared subscription, because all members use the same cursor.
@@ -350,9 +406,13 @@ function grantedSubscriptions(
 ): NewSubscription[] {
   return requests
     .filter((_request, index) => !isFailure(codes[index]!))
-    .map(({ filter, from, qos, noLocal, retainAsPublished }) => ({
+    .map(({ filter, from, isLast, qos, noLocal, retainAsPublished }) => ({
       subscriber: client.session,
-      from: from === undefined ? undefined : preparationByClient.get(client)?.offsets.get(from),
+      from: isLast
+        ? lastValueStarts(client, filter)
+        : from === undefined
+          ? undefined
+          : preparationByClient.get(client)?.offsets.get(from),
       filter,
       qos,
       noLocal,
@@ -364,7 +424,7 @@ function grantedSubscriptions(
 /** Applies Retain Handling (section 3.8.3.1), which is always 0 in MQTT 3. */
 function retainedRequests(
   { session, context }: ConnectedClient,
-  { requests, identifier }: SubscribePacket,
+  { requests, identifier }: ReplayablePacket,
   codes: readonly number[],
 ): RetainedRequest[] {
   return requests
@@ -374,7 +434,7 @@ function retainedRequests(
       if (context.queues.isQueue(filter)) return false;
       return retainHandling === 0 || !session.subscriptions.has(filter);
     })
-    .map(({ filter, qos, noLocal }) => ({ filter, qos, noLocal, identifier }));
+    .map(({ filter, qos, noLocal, isLast }) => ({ filter, qos, noLocal, identifier, isLast }));
 }
 
 function checkLimits(

@@ -1,6 +1,7 @@
 // UNSUBSCRIBE (section 3.10).
 
 import type { ConnectedClient, PacketHandler } from '../client.ts';
+import { stripLastPrefix } from '../last/last-filter.ts';
 import { awaitTurn } from '../limits/packet-turns.ts';
 import { encodeUnsuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -21,7 +22,13 @@ export const unsubscribeHandler: PacketHandler = {
       : context.sessions.prepareUnsubscribe(session, client.publishes);
     if (preparing !== undefined) return preparing.then(() => preparedClients.add(client));
     const packet = readUnsubscribe(bytes, start, end, session.version);
-    const filters = packet.filters.map((filter) => splitReplayFilter(filter).filter);
+    const filters = packet.filters.map((filter) => {
+      // The subscription may predate `mqtt.last_values`, and so have the prefix in its name.
+      const lastFilter = session.subscriptions.has(filter)
+        ? undefined
+        : stripLastPrefix(filter, context.options);
+      return lastFilter ?? splitReplayFilter(filter).filter;
+    });
     for (const filter of filters) checkTopicFilter(filter);
     const codes = context.dispatchers
       .unsubscribe(session, filters)

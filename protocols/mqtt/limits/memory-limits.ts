@@ -7,6 +7,8 @@ export interface MemoryLimits {
   readonly retainedIndexBytesMax: number;
   /** Number of messages in the cache of retained messages. */
   readonly retainedCacheCountMax: number;
+  /** Limit on the estimated memory of the last-value index, which is outside the heap. */
+  readonly lastValueBytesMax: number;
   /** Limit on the estimated memory of the subscriptions of connected clients. */
   readonly subscriptionBytesTotalMax: number;
   /** Limit on the estimated memory of all stored sessions. */
@@ -38,6 +40,7 @@ export function memoryLimits(memory: {
     retainedIndexBytesMax: ofHeap(4),
     // A cached message takes about 512 bytes of heap, which makes this a thirty-second.
     retainedCacheCountMax: ofHeap(32 * 512),
+    lastValueBytesMax: Math.min(ofTotal(6), 1024 * MIB),
     subscriptionBytesTotalMax: ofHeap(6),
     sessionBytesTotalMax: ofHeap(4),
     deviceHistoryBytesMax: Math.min(ofHeap(32), 64 * MIB),

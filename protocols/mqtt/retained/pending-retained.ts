@@ -1,5 +1,6 @@
 // Keeps the progress of retained message delivery while a persistent session is offline (section 4.1). Progress is held
 // in memory only: after a restart, delivery starts over for the subscriptions stored as pending.
+import type { LastDelivery } from '../last/last-delivery.ts';
 import type { RetainedRequest } from '../session/session.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
@@ -23,6 +24,8 @@ export interface RetainedFilterProgress {
   snapshot: RetainedSnapshot;
   /** Matched topics not yet sent. Their payloads are not kept, because the client may stay offline for long. */
   unsent: readonly UnsentTopic[];
+  /** Replaces the retained messages for a `$last/` subscription. */
+  readonly last: LastDelivery | undefined;
 }
 
 export class PendingRetained {

@@ -5,6 +5,7 @@ import { delay } from '../../../storage/base/timeout.ts';
 import type { Clock, Logger, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { isStateClosed } from '../errors.ts';
+import { LastDelivery, type LastDeliveryContext } from '../last/last-delivery.ts';
 import type { Routes } from '../publish/routes.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { RetainedRequest, RetainedSender, Session } from '../session/session.ts';
@@ -41,6 +42,7 @@ export interface RetainedDeliveryOptions {
   readonly clock: Clock;
   readonly log: Logger;
   readonly counters: MqttCounters;
+  readonly last: LastDeliveryContext;
 }
 
 export class RetainedDelivery implements RetainedSender {
@@ -48,7 +50,7 @@ export class RetainedDelivery implements RetainedSender {
   /** Queue of filters. The first is in progress. */
   #filterQueue: RetainedFilterProgress[] = [];
   /** The QoS 1 and 2 filters in the queue. Built on demand, and dropped when the queue changes. */
-  #pendingFilters: ReadonlySet<string> | undefined;
+  #pendingFilters: ReadonlyMap<string, RetainedRequest> | undefined;
   readonly #message = new MessageView();
   #sendLoop: Promise<void> | undefined;
 
@@ -62,9 +64,12 @@ export class RetainedDelivery implements RetainedSender {
 
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
-      if (!this.#mayMatch(request)) continue;
+      if (!request.isLast && !this.#mayMatch(request)) continue;
       const snapshot = this.#options.retained.snapshot();
-      this.#filterQueue.push({ request, cursor: undefined, snapshot, unsent: [] });
+      const last = request.isLast
+        ? new LastDelivery(this.#options.last, this.#options.session, request)
+        : undefined;
+      this.#filterQueue.push({ request, cursor: undefined, snapshot, unsent: [], last });
     }
     if (this.#filterQueue.length > QUEUE_SLACK + 2 * this.#options.session.subscriptions.size)
       this.#compactQueue();
@@ -78,7 +83,7 @@ export class RetainedDelivery implements RetainedSender {
     this.#filterQueue = this.#filterQueue.filter((progress, index) => {
       const isKept =
         index === 0 || (latest.get(progress.request.filter) === progress && this.#isSubscribed(progress));
-      if (!isKept) progress.snapshot.close();
+      if (!isKept) closeViews(progress);
       return isKept;
     });
   }
@@ -88,6 +93,7 @@ export class RetainedDelivery implements RetainedSender {
     this.#sendLoop = savedProgress.then((progress) => {
       for (const filterProgress of progress) {
         if (filterProgress.cursor === undefined) filterProgress.snapshot = this.#options.retained.snapshot();
+        filterProgress.last?.reopen(this.#options.session);
       }
       this.#filterQueue = [...progress, ...this.#filterQueue];
       this.#pendingFilters = undefined;
@@ -95,12 +101,13 @@ export class RetainedDelivery implements RetainedSender {
     });
   }
 
-  /** Whether a QoS 1 or 2 subscription still has retained messages to send. */
-  isPending(filter: string): boolean {
-    this.#pendingFilters ??= new Set(
-      this.#filterQueue.flatMap(({ request }) => (request.qos > 0 ? [request.filter] : [])),
+  pendingRequest(filter: string): RetainedRequest | undefined {
+    this.#pendingFilters ??= new Map(
+      this.#filterQueue.flatMap(({ request }) =>
+        request.qos > 0 ? [[request.filter, request] as const] : [],
+      ),
     );
-    return this.#pendingFilters.has(filter);
+    return this.#pendingFilters.get(filter);
   }
 
   suspend(): void {
@@ -129,7 +136,7 @@ export class RetainedDelivery implements RetainedSender {
   #onLoopEnded(): void {
     const { session } = this.#options;
     this.#sendLoop = undefined;
-    if (session.closed) for (const { snapshot } of this.#filterQueue) snapshot.close();
+    if (session.closed) for (const progress of this.#filterQueue) closeViews(progress);
     else if (this.#filterQueue.length > 0) this.#start();
     else session.lag?.resume();
   }
@@ -143,7 +150,7 @@ export class RetainedDelivery implements RetainedSender {
       progress = this.#filterQueue[0]
     ) {
       try {
-        await this.#sendMatches(progress);
+        await (progress.last?.send(toDelivery(session, progress.request)) ?? this.#sendMatches(progress));
       } catch (error) {
         // The table is unreadable. Skip the rest of this filter and continue with the next.
         log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
@@ -151,7 +158,7 @@ export class RetainedDelivery implements RetainedSender {
       if (session.closed) return;
       this.#filterQueue.shift();
       this.#pendingFilters = undefined;
-      progress.snapshot.close();
+      closeViews(progress);
       const { filter, qos } = progress.request;
       if (qos > 0 && session.subscriptions.has(filter)) session.durable?.retainedSent(filter);
     }
@@ -340,6 +347,11 @@ export function resumeRetained(
   session.retained = delivery;
   if (savedProgress !== undefined) delivery.resume(savedProgress);
   else delivery.add(pendingSubscriptions);
+}
+
+function closeViews({ snapshot, last }: RetainedFilterProgress): void {
+  snapshot.close();
+  last?.close();
 }
 
 /** RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8]. */

@@ -92,7 +92,8 @@ export interface RetainedSender {
   /** While true, records wait in the log so that they follow the retained messages. Calls `Lag.resume` when done. */
   readonly isSending: boolean;
   add(requests: readonly RetainedRequest[]): void;
-  isPending(filter: string): boolean;
+  /** The unfinished request of a QoS 1 or 2 subscription. */
+  pendingRequest(filter: string): RetainedRequest | undefined;
   /** Saves the unsent retained messages for the client's next connection. */
   suspend(): void;
 }
@@ -103,6 +104,8 @@ export interface RetainedRequest {
   readonly noLocal: boolean;
   /** Subscription Identifier; 0 if absent. */
   readonly identifier: number;
+  /** Asks for last values instead of retained messages. */
+  readonly isLast?: boolean | undefined;
 }
 
 /** Follows a persistent session's inbound QoS 2 publishes into the log. */

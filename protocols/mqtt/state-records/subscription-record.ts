@@ -19,6 +19,8 @@ export interface StoredSubscription {
   readonly identifier: number;
   /** Retained messages of the filter have not all been sent. */
   readonly isRetainedPending?: boolean;
+  /** The pending messages are the last values of a `$last/` subscription. */
+  readonly isLast?: boolean;
   /** The subscription's first offset in partitions where the session's cursor may be earlier, and its epoch starts. */
   readonly starts: readonly LogPosition[];
 }
@@ -58,9 +60,11 @@ export function countSubscriptions(value: Buffer): number {
 }
 
 function writeSubscription(writer: RecordWriter, subscription: StoredSubscription): void {
-  const { qos, noLocal, retainAsPublished, isRetainedPending } = subscription;
+  const { qos, noLocal, retainAsPublished, isRetainedPending, isLast } = subscription;
   writer.string(subscription.filter);
-  writer.byte(qos | (noLocal ? 4 : 0) | (retainAsPublished ? 8 : 0) | (isRetainedPending ? 16 : 0));
+  writer.byte(
+    qos | (noLocal ? 4 : 0) | (retainAsPublished ? 8 : 0) | (isRetainedPending ? 16 : 0) | (isLast ? 32 : 0),
+  );
   writer.integer(subscription.identifier);
   writePositions(writer, subscription.starts);
 }
@@ -78,6 +82,7 @@ export function readSubscription(parser: RecordParser): StoredSubscription {
     identifier,
     starts,
     ...((bits & 16) === 0 ? {} : { isRetainedPending: true }),
+    ...((bits & 32) === 0 ? {} : { isLast: true }),
   };
 }
 

@@ -101,6 +101,7 @@ ${storageSections}[mqtt]
 copied_headers = "ignore"
 delayed_publish = true
 queues = true
+last_values = true
 denied_action = "drop"
 
 [[user]]

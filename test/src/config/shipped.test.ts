@@ -50,6 +50,7 @@ it('the default file is equivalent to the built-in defaults, except for the reco
     'mqtt.copied_headers': 'ignore',
     'mqtt.delayed_publish': true,
     'mqtt.queues': true,
+    'mqtt.last_values': true,
   };
   for (const { path, node } of schemaValues(schemaTree(configSchema))) {
     const shown = valueAt(raw.values, path);

@@ -163,6 +163,7 @@ export const MQTT_PROBES: Probes = {
   'delayed.delay_max': probe(['2d', '1h'], [0, TOPIC_NAME_INVALID], delaying, DELAYS_ON),
   'delayed.user_size_max': probe(['1MiB', '1B'], [0, QUOTA_EXCEEDED], delaying, DELAYS_ON),
   'delayed.count_max': probe([100, 0], [0, QUOTA_EXCEEDED], delaying, DELAYS_ON),
+  'mqtt.last_values': probe([false, true], [NOT_AUTHORIZED, FILTER_INVALID], subscribing('$last/$last/')),
   'mqtt.queues': probe([false, true], [NOT_AUTHORIZED, TOPIC_NAME_INVALID], async (hub) => {
     const client = await hub.mqtt();
     return async () => {

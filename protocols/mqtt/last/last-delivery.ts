@@ -1,0 +1,157 @@
+// Sends the last values of one `$last/` subscription, a page at a time and under the client's flow control. It sends the
+// values below the subscription's start offsets, while live messages wait in the log, so there is no gap and no repeat.
+import { delay } from '../../../storage/base/timeout.ts';
+import type { Hub, LastValue, ReadRange, RecordCursor } from '../../port/index.ts';
+import type { MqttCounters } from '../counters.ts';
+import type { Dispatchers } from '../delivery/dispatchers.ts';
+import { MessageView } from '../records/message-view.ts';
+import type { RetainedRequest, Session } from '../session/session.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { LastValues, OpenCut } from './last-values.ts';
+import { inLogOrder, readDirectly, readFirst, visitRange } from './value-reader.ts';
+
+const PAGE_VALUES = 256;
+/** How long delivery waits for unreadable partitions. The client's other messages wait with it. */
+const UNAVAILABLE_WAIT_MS = 15_000;
+const RETRY_DELAY_MS = 100;
+
+export interface LastDeliveryContext {
+  readonly hub: Hub;
+  readonly lastValues: LastValues;
+  readonly dispatchers: Dispatchers;
+  readonly counters: MqttCounters;
+}
+
+export class LastDelivery {
+  readonly #context: LastDeliveryContext;
+  readonly #request: RetainedRequest;
+  /** Undefined while the client is offline. Its next connection continues with the values of that time. */
+  #cut: OpenCut | undefined;
+  /** The last topic of the completed pages, and the topics after it that have been sent. */
+  #after: string | undefined;
+  readonly #sent = new Set<string>();
+  #giveUpAtMs: number | undefined;
+
+  /** Must be created synchronously with the subscription. */
+  constructor(context: LastDeliveryContext, session: Session, request: RetainedRequest) {
+    this.#context = context;
+    this.#request = request;
+    this.#cut = context.lastValues.openCut(session.owner);
+  }
+
+  /** Continues for the session's next connection. */
+  reopen({ owner }: Session): void {
+    this.#cut ??= this.#context.lastValues.openCut(owner);
+    this.#giveUpAtMs = undefined;
+  }
+
+  close(): void {
+    this.#cut?.close();
+    this.#cut = undefined;
+  }
+
+  /** Resolves when all values are sent or the subscription has ended. */
+  async send(delivery: Delivery<Session>): Promise<void> {
+    const { subscriber: session } = delivery;
+    const { lastValues } = this.#context;
+    const { filter } = this.#request;
+    const opened = this.#cut;
+    if (opened === undefined) return;
+    const isEnded = () => session.closed || !session.subscriptions.has(filter) || !opened.isCurrent();
+    while (!isEnded() && !(await opened.reach()) && (await this.#waitForPartition(session)));
+    // A queued message is older than the last value, so it must not be the last that the client sees.
+    await session.lag?.sendQueueFirst();
+    const allows = (topic: string, kafkaTopic: string) => session.mayRead(topic, kafkaTopic);
+    for (let isLastPage = false; !isLastPage; ) {
+      const search = { filter, after: this.#after, limit: PAGE_VALUES, cut: opened.cut, allows };
+      const page = await lastValues.search(search, session.owner, isEnded);
+      await this.#sendPage(page, delivery, isEnded);
+      if (isEnded()) return;
+      this.#after = search.after;
+      for (const { topic } of page) this.#sent.delete(topic);
+      isLastPage = page.length < PAGE_VALUES;
+    }
+  }
+
+  async #sendPage(
+    page: readonly LastValue[],
+    delivery: Delivery<Session>,
+    isEnded: () => boolean,
+  ): Promise<void> {
+    const { subscriber: session } = delivery;
+    let unsent = inLogOrder(page.filter(({ topic }) => !this.#sent.has(topic)));
+    while (unsent.length > 0 && !isEnded()) {
+      if (!session.hasCapacity) {
+        await session.waitForCapacity();
+        continue;
+      }
+      const range = await readFirst(unsent, readDirectly);
+      if (isEnded()) return;
+      if (range === 'gone') unsent.shift();
+      else if (range !== 'unavailable') await this.#sendRange(unsent, range, delivery, isEnded);
+      else if (!(await this.#waitForPartition(session)))
+        unsent = unsent.filter(({ partition }) => partition !== unsent[0]!.partition);
+    }
+  }
+
+  async #sendRange(
+    unsent: LastValue[],
+    range: ReadRange,
+    delivery: Delivery<Session>,
+    isEnded: () => boolean,
+  ): Promise<void> {
+    const { hub, lastValues } = this.#context;
+    const { subscriber: session } = delivery;
+    const cursor = hub.cursor();
+    const message = new MessageView();
+    message.beginRange(range.bytes, range.end);
+    await lastValues.inSlice(session.owner, () => {
+      if (isEnded()) return;
+      visitRange(unsent, range, cursor, (value, isFound) => {
+        const isHandled =
+          session.hasCapacity && this.#deliver(value, isFound ? cursor : undefined, message, delivery);
+        if (isHandled) this.#sent.add(value.topic);
+        return isHandled;
+      });
+    });
+    if (!message.isReferenced) range.release?.();
+  }
+
+  /** Returns false if the client is blocked. */
+  #deliver(
+    value: LastValue,
+    record: RecordCursor | undefined,
+    message: MessageView,
+    delivery: Delivery<Session>,
+  ): boolean {
+    const { hub, lastValues, dispatchers, counters } = this.#context;
+    const { subscriber: session } = delivery;
+    const { partition, offset } = value;
+    const match = lastValues.confirm(value, record);
+    if (record === undefined || !match?.delivers || !session.mayRead(value.topic, partition.topic))
+      return true;
+    // A subscription that existed before may have the record in its backlog.
+    if (dispatchers.isAhead(session, this.#request.filter, partition, offset)) return true;
+    message.read(record, match.encodedTopic, hub.clock, match.defaultQos);
+    if (message.remainingMs <= 0) {
+      counters.droppedExpired++;
+      return true;
+    }
+    if (this.#request.noLocal && message.isFrom(session.clientIdBytes)) return true;
+    message.retain = true;
+    if (session.version === 5) message.buildProperties(record);
+    return session.deliver(message, delivery, { source: partition, sourceOffset: offset });
+  }
+
+  /** Waits before a retry. Returns false, and reports the omission, once the time for that is used up. */
+  async #waitForPartition({ clientId }: Session): Promise<boolean> {
+    const { clock, log } = this.#context.hub;
+    this.#giveUpAtMs ??= clock.monotonic() + UNAVAILABLE_WAIT_MS;
+    if (clock.monotonic() >= this.#giveUpAtMs) {
+      log.warn('mqtt-last-values-not-sent', { clientId, filter: this.#request.filter });
+      return false;
+    }
+    await delay(clock, RETRY_DELAY_MS);
+    return true;
+  }
+}

@@ -1,0 +1,239 @@
+// The positions of the newest records, within a memory limit. It does no I/O; indexer.ts feeds it.
+//
+// Each partition has its own row for a topic, and a search picks the newest one that the reader may see. So a deleted
+// or truncated partition uncovers the values of the others, and partitions can be indexed in any order.
+import type { LastValue, Partition, RecordCursor } from '../../port/index.ts';
+import type { Mappings } from '../mapping/mappings.ts';
+import { nameIs } from '../records/message-view.ts';
+import { ATTRIBUTE } from '../records/record-mapping.ts';
+import { isTopicField } from '../records/routing-headers.ts';
+import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import { type Cut, Cuts, type RowState } from './cuts.ts';
+import { compareNames, matchesName, rangeOfFilter } from './name-order.ts';
+import { PositionTable, rowBytes } from './position-table.ts';
+import { Reserve } from './reserve.ts';
+import { Source } from './source.ts';
+
+const CLIENT_ID_NAME = Buffer.from(ATTRIBUTE.CLIENT_ID);
+/** The work of a removal or of a matching name, in units of one visited row. */
+const STEPS_PER_HIT = 16;
+const STEPS_PER_SLICE = 32_768;
+
+export interface IndexOptions {
+  readonly mappings: Mappings;
+  readonly topics: Pick<RecordTopics<unknown>, 'match'>;
+  readonly bytesMax: number;
+  readonly seed: number;
+  /** The user of a client, if this node knows it. */
+  userOf(clientId: string): string | undefined;
+}
+
+export interface Search {
+  readonly filter: string;
+  /** Advanced by each slice. */
+  after: string | undefined;
+  readonly limit: number;
+  /** Leaves out the records from its end offsets on. */
+  readonly cut?: Cut | undefined;
+  allows(topic: string, kafkaTopic: string): boolean;
+}
+
+export class LastValueIndex {
+  readonly table: PositionTable;
+  readonly reserve: Reserve;
+  readonly cuts = new Cuts();
+  readonly sources = new Map<Partition, Source>();
+  readonly bytesMax: number;
+  /** Indexed since the caller last reset it. */
+  newTombstones = 0;
+  readonly #options: IndexOptions;
+  /** Rows of other sources are ignored until {@link sweep} removes them. */
+  readonly #sourceById = new Map<number, Source>();
+  #lastSourceId = 0;
+
+  constructor(options: IndexOptions) {
+    this.#options = options;
+    this.bytesMax = options.bytesMax;
+    this.table = new PositionTable(options.seed);
+    this.reserve = new Reserve(options.bytesMax);
+  }
+
+  get bytes(): number {
+    return this.table.bytes + this.reserve.overheadBytes;
+  }
+
+  /** Starts the partition without any rows. */
+  addSource(partition: Partition): Source {
+    this.removeSource(partition);
+    const name = this.#options.mappings.createTopicName(partition.topic);
+    const source = new Source(++this.#lastSourceId, partition, name);
+    this.sources.set(partition, source);
+    this.#sourceById.set(source.id, source);
+    return source;
+  }
+
+  removeSource(partition: Partition): void {
+    this.#sourceById.delete(this.sources.get(partition)?.id ?? 0);
+    this.sources.delete(partition);
+  }
+
+  /** Returns undefined if the row's record has left the log, as far as its offsets tell. */
+  sourceOf(row: number): Source | undefined {
+    const source = this.#sourceById.get(this.table.sourceOf(row));
+    return source !== undefined && this.table.offsetOf(row) >= source.partition.logStartOffset
+      ? source
+      : undefined;
+  }
+
+  /** Indexes the records of the cursor's batch from `fromOffset` on. */
+  addBatch(source: Source, cursor: RecordCursor, fromOffset: number): void {
+    const { table, cuts } = this;
+    const { name } = source;
+    const hasRules = name.reverseMapping !== undefined;
+    let defaultRow = 0;
+    while (cursor.nextRecord()) {
+      if (cursor.offset < fromOffset) continue;
+      const { bytes } = cursor;
+      let row: number;
+      // These shortcuts of `RecordTopics.match` avoid its cache, which a large number of topics would thrash.
+      if (cursor.attributeCount > 0 && cursor.nextAttribute() && isTopicField(cursor)) {
+        row = this.#rowOf(source, cursor, bytes, cursor.itemStart, cursor.itemEnd);
+      } else if (hasRules || cursor.headerCount > 0) {
+        row = this.#matchRow(source, cursor);
+      } else if (name.isTopicKey(bytes, cursor.keyStart, cursor.keyEnd)) {
+        row = table.find(source.id, bytes, cursor.keyStart, cursor.keyEnd) || this.#matchRow(source, cursor);
+      } else {
+        defaultRow ||= this.#matchRow(source, cursor);
+        row = defaultRow;
+      }
+      if (row === 0) continue;
+      if (cuts.openCount > 0) cuts.beforeChange(table, row, source, cursor.offset);
+      if (cursor.valueEnd < 0) this.newTombstones++;
+      table.set(
+        row,
+        cursor.offset,
+        cursor.timestampMs,
+        cursor.valueEnd < 0 ? -1 : cursor.valueEnd - cursor.valueStart,
+      );
+    }
+  }
+
+  /** Adds a stored row. @param reserveUser as {@link Reserve.userOf} returned it */
+  restore(source: Source, name: Buffer, state: RowState, reserveUser: string | undefined): void {
+    if (this.bytes + rowBytes(name.length) > this.bytesMax) {
+      source.omittedEnd = Math.max(source.omittedEnd, state.offset + 1);
+      return;
+    }
+    const row = this.table.add(source.id, name, 0, name.length);
+    this.table.set(row, state.offset, state.timestampMs, state.valueBytes);
+    if (reserveUser !== undefined) this.reserve.take(row, name, reserveUser);
+  }
+
+  /** Removes a value whose record turned out to be gone. */
+  discard({ topic, partition, offset }: LastValue): void {
+    const name = Buffer.from(topic);
+    const row = this.table.find(this.sources.get(partition)?.id ?? 0, name, 0, name.length);
+    if (row !== 0 && this.table.offsetOf(row) === offset) this.#remove(row);
+  }
+
+  /** Frees the rows that no longer matter, for one slice of work. Returns the row to continue at, or 0 at the end. */
+  sweep(fromRow: number): number {
+    const { table } = this;
+    let row = fromRow;
+    for (let steps = 0; row < table.rowEnd && steps < STEPS_PER_SLICE; row++, steps++) {
+      if (table.sourceOf(row) === 0) continue;
+      const source = this.sourceOf(row);
+      if (source !== undefined && (table.valueBytesOf(row) >= 0 || table.offsetOf(row) >= source.settledEnd))
+        continue;
+      steps += STEPS_PER_HIT;
+      // A tombstone stays while it may hide the value of another partition.
+      if (source === undefined || table.groups(table.nameOf(row)).next().value.length === 1)
+        this.#remove(row);
+    }
+    return row < table.rowEnd ? row : 0;
+  }
+
+  /** Appends matching values for one slice of work. Returns whether the search is complete. */
+  search(search: Search, values: LastValue[]): boolean {
+    const { table } = this;
+    const filter = Buffer.from(search.filter);
+    const { first, end } = rangeOfFilter(search.filter);
+    // The smallest name that follows `after`.
+    const next = Buffer.from(search.after === undefined ? '' : `${search.after}/`);
+    let steps = 0;
+    for (const rows of table.groups(compareNames(next, 0, next.length, first) > 0 ? next : first)) {
+      const row = rows[0]!;
+      if (end !== undefined && table.compare(row, end) >= 0) break;
+      const nameStart = table.nameStartOf(row);
+      const nameEnd = table.nameEndOf(row);
+      steps += rows.length + ((nameEnd - nameStart) >> 5);
+      if (matchesName(filter, table.names, nameStart, nameEnd)) {
+        steps += STEPS_PER_HIT * rows.length;
+        const value = this.#newest(table.names.toString('utf8', nameStart, nameEnd), rows, search);
+        if (value !== undefined) values.push(value);
+      }
+      if (values.length < search.limit && steps < STEPS_PER_SLICE) continue;
+      search.after = table.names.toString('utf8', nameStart, nameEnd);
+      return values.length >= search.limit;
+    }
+    return true;
+  }
+
+  /** Offsets order the records of one partition, and timestamps those of different ones. */
+  #newest(topic: string, rows: readonly number[], { cut, allows }: Search): LastValue | undefined {
+    let newest: LastValue | undefined;
+    for (const row of rows) {
+      const source = this.sourceOf(row);
+      if (source === undefined || !allows(topic, source.partition.topic)) continue;
+      const state = this.cuts.stateOf(this.table, row, source, cut);
+      if (state === 'unknown') return undefined;
+      if (state === undefined || state.timestampMs < (newest?.timestampMs ?? Number.NEGATIVE_INFINITY))
+        continue;
+      const { offset, timestampMs, valueBytes } = state;
+      newest = { topic, partition: source.partition, offset, timestampMs, valueBytes };
+    }
+    return newest !== undefined && newest.valueBytes >= 0 ? newest : undefined;
+  }
+
+  #matchRow(source: Source, cursor: RecordCursor): number {
+    const { topics, mappings } = this.#options;
+    cursor.rewindAttributes();
+    const { key, topic, delivers } = topics.match(cursor, source.name);
+    // A header or key that imitates a client event.
+    if (!delivers && mappings.isClientEvent(topic)) return 0;
+    return this.#rowOf(source, cursor, key, 0, key.length);
+  }
+
+  /** Returns 0 if the topic is new and there is no room for it. */
+  #rowOf(source: Source, cursor: RecordCursor, bytes: Buffer, start: number, end: number): number {
+    return this.table.find(source.id, bytes, start, end) || this.#add(source, cursor, bytes, start, end);
+  }
+
+  #add(source: Source, cursor: RecordCursor, bytes: Buffer, start: number, end: number): number {
+    const freeBytes = this.bytesMax - this.bytes;
+    const needsReserve = freeBytes - rowBytes(end - start) < this.reserve.bytesMax;
+    const user = needsReserve ? this.#userOf(cursor) : undefined;
+    if (user !== undefined && !this.reserve.admits(bytes.subarray(start, end), user, freeBytes)) {
+      source.omittedEnd = cursor.offset + 1;
+      return 0;
+    }
+    const row = this.table.add(source.id, bytes, start, end);
+    this.table.set(row, -1, -1, -1);
+    if (user !== undefined) this.reserve.take(row, bytes.subarray(start, end), user);
+    return row;
+  }
+
+  /** Empty if unknown. */
+  #userOf(cursor: RecordCursor): string {
+    for (cursor.rewindAttributes(); cursor.nextAttribute(); )
+      if (nameIs(CLIENT_ID_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd))
+        return this.#options.userOf(cursor.bytes.toString('utf8', cursor.itemStart, cursor.itemEnd)) ?? '';
+    return '';
+  }
+
+  #remove(row: number): void {
+    this.reserve.release(row, this.table.nameEndOf(row) - this.table.nameStartOf(row));
+    this.cuts.forget(row);
+    this.table.remove(row);
+  }
+}

@@ -1,0 +1,229 @@
+// The last values of a node: runs the index while `mqtt.last_values` is set, and answers queries from it.
+import { FairShare } from '../../../storage/base/fair-share.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import { type Owner, ownerOf } from '../../owners.ts';
+import type {
+  Hub,
+  LastValue,
+  LastValueQuery,
+  LastValuesGap,
+  LastValuesStatus,
+  MetricSink,
+  MqttLastValues,
+  Partition,
+  RecordCursor,
+} from '../../port/index.ts';
+import type { MqttOptions } from '../options.ts';
+import type { Session } from '../session/session.ts';
+import type { Match } from '../subscriptions/deliveries.ts';
+import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import type { Cut } from './cuts.ts';
+import { Indexer } from './indexer.ts';
+import { type IndexOptions, LastValueIndex, type Search } from './last-value-index.ts';
+import { inLogOrder, readDirectly, readFirst, visitRange } from './value-reader.ts';
+
+const REFRESH_WAIT_MS = 3000;
+/** Estimated memory of an open cut, and of each of its end offsets. */
+const CUT_BYTES = 512;
+const CUT_PARTITION_BYTES = 48;
+/** The limit for all open cuts, as a part of the index's limit. */
+const CUTS_FRACTION = 1 / 4;
+
+export interface LastValuesOptions extends Pick<IndexOptions, 'mappings' | 'userOf'> {
+  readonly hub: Hub;
+  readonly options: MqttOptions;
+  readonly topics: RecordTopics<Session>;
+  /** Shares the event loop among users; see retained/time-slicer.ts. */
+  readonly slicer: { begin(owner: Owner): Promise<void>; end(): void };
+  /** Waits until this node knows of every acknowledged write. Resolves with the partitions for which that failed. */
+  refreshOffsets(): Promise<readonly Partition[]> | undefined;
+}
+
+/** The values at one moment. */
+export interface OpenCut {
+  readonly cut: Cut;
+  /** Resolves when the index has the cut's records, or with false if a partition cannot be read. */
+  reach(): Promise<boolean>;
+  /** False once the index has been replaced or switched off. */
+  isCurrent(): boolean;
+  close(): void;
+}
+
+export class LastValues implements MqttLastValues {
+  readonly #options: LastValuesOptions;
+  readonly #cutBytes = new FairShare(0);
+  #indexer: Indexer | undefined;
+  /** Undefined while the index is off. */
+  #routing: string | undefined;
+  #closing: Promise<unknown> | undefined;
+
+  constructor(options: LastValuesOptions) {
+    this.#options = options;
+    this.reconfigure();
+  }
+
+  get isEnabled(): boolean {
+    return this.#indexer !== undefined;
+  }
+
+  /** Starts or stops the index, or replaces it if records now have other MQTT topics. */
+  reconfigure(): void {
+    const { hub, options, mappings } = this.#options;
+    const settings = [
+      options.mappings.map((rule) => ({ ...rule, declaredAt: undefined })),
+      options.copiedHeaders,
+      options.topicLevelsMax,
+      mappings.clientEventsTopic,
+    ];
+    const routing = options.lastValues ? JSON.stringify(settings) : undefined;
+    if (routing === this.#routing) return;
+    this.#routing = routing;
+    void this.close();
+    if (routing === undefined) return;
+    const bytesMax = options.lastValueBytesMax;
+    const index = new LastValueIndex({ ...this.#options, bytesMax, seed: hub.random.below(2 ** 31) });
+    this.#cutBytes.limit = bytesMax * CUTS_FRACTION;
+    this.#indexer = new Indexer(hub, index, routing);
+  }
+
+  async close(): Promise<void> {
+    this.#closing = Promise.all([this.#closing, this.#indexer?.close()]).then(Boolean);
+    this.#indexer = undefined;
+    await this.#closing;
+  }
+
+  status(): LastValuesStatus {
+    const indexer = this.#indexer;
+    const { table, bytes = 0, bytesMax = this.#options.options.lastValueBytesMax } = indexer?.index ?? {};
+    let unindexedRecords = 0;
+    for (const { partition, nextOffset } of indexer?.index.sources.values() ?? [])
+      unindexedRecords += Math.max(0, partition.lastStableOffset - nextOffset);
+    const gap = indexer?.isBackfilling ? 'indexing' : this.#omissions();
+    return { topics: table?.size ?? 0, bytes, bytesMax, unindexedRecords, gap };
+  }
+
+  collect(sink: MetricSink): void {
+    if (!this.isEnabled) return;
+    const { topics, bytes, unindexedRecords, gap } = this.status();
+    sink.add('mqtt_memory_bytes', bytes, { use: 'last_values' });
+    sink.add('mqtt_last_values', topics);
+    sink.add('mqtt_last_values_unindexed_records', unindexedRecords);
+    for (const reason of ['indexing', 'memory-limit'] as const)
+      sink.add('mqtt_last_values_partial', Number(gap === reason), { reason });
+  }
+
+  async refresh(): Promise<LastValuesGap | undefined> {
+    const unconfirmed = (await this.#options.refreshOffsets()) ?? [];
+    const indexer = this.#indexer;
+    if (indexer === undefined) return undefined;
+    const isRead = await withDeadline(
+      this.#options.hub.clock,
+      REFRESH_WAIT_MS,
+      indexer.reach(indexer.ends()),
+    );
+    if (isRead === 'deadline' || indexer !== this.#indexer)
+      return unconfirmed.length > 0 ? 'unavailable' : 'indexing';
+    const isClosed = [...indexer.index.sources.keys()].some(({ openError }) => openError !== undefined);
+    return !isRead || isClosed || unconfirmed.length > 0 ? 'unavailable' : this.#omissions();
+  }
+
+  find({ filter, principal, after, search, limit, isCancelled }: LastValueQuery): Promise<LastValue[]> {
+    const { access } = this.#options.hub;
+    const text = search?.toLowerCase();
+    const allows = (topic: string, kafkaTopic: string) =>
+      (text === undefined || topic.toLowerCase().includes(text)) &&
+      (!access.enforced || access.allowsMqtt(principal, 'read', topic, kafkaTopic));
+    return this.search({ filter, after, limit, allows }, ownerOf(access, principal), isCancelled);
+  }
+
+  async search(search: Search, owner: Owner, isCancelled?: () => boolean): Promise<LastValue[]> {
+    const values: LastValue[] = [];
+    for (let isComplete = false; !isComplete && isCancelled?.() !== true; )
+      isComplete = await this.inSlice(owner, () => this.#indexer?.index.search(search, values) ?? true);
+    return values;
+  }
+
+  /** Runs short synchronous work in the owner's next turn. */
+  async inSlice<Result>(owner: Owner, work: () => Result): Promise<Result> {
+    const { slicer } = this.#options;
+    await slicer.begin(owner);
+    try {
+      return work();
+    } finally {
+      slicer.end();
+    }
+  }
+
+  async read(
+    values: readonly LastValue[],
+    visit: (value: LastValue, record: RecordCursor) => void,
+    read = readDirectly,
+  ): Promise<boolean> {
+    const cursor = this.#options.hub.cursor();
+    let isComplete = true;
+    for (let unread = inLogOrder(values); unread.length > 0; ) {
+      const range = await readFirst(unread, read);
+      if (range === 'gone') unread.shift();
+      else if (range === 'unavailable') {
+        isComplete = false;
+        const { partition } = unread[0]!;
+        unread = unread.filter((value) => value.partition !== partition);
+      } else {
+        try {
+          visitRange(unread, range, cursor, (value, isFound) => {
+            if (this.confirm(value, isFound ? cursor : undefined) !== undefined) visit(value, cursor);
+            return true;
+          });
+        } finally {
+          range.release?.();
+        }
+      }
+    }
+    return isComplete;
+  }
+
+  /** Returns the match of a value's record. If the record is missing or has another topic, it discards the value. */
+  confirm(value: LastValue, record: RecordCursor | undefined): Match<Session> | undefined {
+    const index = this.#indexer?.index;
+    const source = index?.sources.get(value.partition);
+    const match = record && source && this.#options.topics.match(record, source.name);
+    record?.rewindAttributes();
+    record?.rewindHeaders();
+    if (match?.topic === value.topic) return match;
+    index?.discard(value);
+    return undefined;
+  }
+
+  /** Whether the memory for open cuts has room for this many more. */
+  mayOpenCuts(owner: Owner, count: number): boolean {
+    return this.#cutBytes.refusal(owner, count * this.#bytesPerCut()) === undefined;
+  }
+
+  /** Opens a view of the values that are committed now. Undefined while the index is off. */
+  openCut(owner: Owner): OpenCut | undefined {
+    const indexer = this.#indexer;
+    if (indexer === undefined) return undefined;
+    const cut = indexer.index.cuts.open(indexer.ends());
+    const bytes = this.#bytesPerCut();
+    this.#cutBytes.take(owner, bytes);
+    return {
+      cut,
+      reach: () => indexer.reach(cut.ends),
+      isCurrent: () => indexer === this.#indexer,
+      close: () => {
+        indexer.index.cuts.close();
+        this.#cutBytes.release(owner, bytes);
+      },
+    };
+  }
+
+  #bytesPerCut(): number {
+    return CUT_BYTES + CUT_PARTITION_BYTES * (this.#indexer?.index.sources.size ?? 0);
+  }
+
+  #omissions(): 'memory-limit' | undefined {
+    for (const source of this.#indexer?.index.sources.values() ?? [])
+      if (source.hasOmissions) return 'memory-limit';
+    return undefined;
+  }
+}

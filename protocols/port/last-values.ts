@@ -1,0 +1,73 @@
+// The newest committed record of each MQTT topic, as positions in the log.
+import type { Partition, ReadOptions, ReadResult } from './partition.ts';
+import type { RecordCursor } from './records.ts';
+import type { Principal } from './security.ts';
+
+export interface LastValue {
+  /** The MQTT topic. */
+  readonly topic: string;
+  readonly partition: Partition;
+  readonly offset: number;
+  readonly timestampMs: number;
+  /** The size of the payload. */
+  readonly valueBytes: number;
+}
+
+/**
+ * Why values may be missing or outdated.
+ * - `indexing`: older records are still being read.
+ * - `unavailable`: a partition cannot be read.
+ * - `memory-limit`: the index had no room for some topics.
+ */
+export type LastValuesGap = 'indexing' | 'unavailable' | 'memory-limit';
+
+export interface LastValueQuery {
+  /** A valid topic filter. */
+  readonly filter: string;
+  /** Only the records that this principal may read count. */
+  readonly principal: Principal;
+  /** The last topic of the previous page. Followed by U+0000, it also excludes the topics below it. */
+  readonly after?: string | undefined;
+  /** A case-insensitive substring of the topic. */
+  readonly search?: string | undefined;
+  readonly limit: number;
+  /** Ends the search early, with an incomplete result. */
+  isCancelled?(): boolean;
+}
+
+export interface LastValuesStatus {
+  /** A topic counts once for each partition that has it. */
+  readonly topics: number;
+  readonly bytes: number;
+  readonly bytesMax: number;
+  readonly unindexedRecords: number;
+  /** The gap that is known without reading the log. */
+  readonly gap: LastValuesGap | undefined;
+}
+
+/** Every node has the whole index. It is empty unless {@link isEnabled}. */
+export interface MqttLastValues {
+  /** The setting `mqtt.last_values`. */
+  readonly isEnabled: boolean;
+  status(): LastValuesStatus;
+  /**
+   * Brings the index up to date with every acknowledged write, and waits for that for a few seconds at most. Call it
+   * once before the {@link find} calls of a request. Never rejects.
+   */
+  refresh(): Promise<LastValuesGap | undefined>;
+  /**
+   * Returns up to `limit` values without reading the log. They are sorted level by level, so a topic directly precedes
+   * those below it. Compaction may have removed a value's record, which only {@link read} detects.
+   */
+  find(query: LastValueQuery): Promise<LastValue[]>;
+  /**
+   * Visits the records that still exist, in log order. The cursor is valid only during the call.
+   * @param read replaces `Partition.read`
+   * @returns false if a partition could not be read
+   */
+  read(
+    values: readonly LastValue[],
+    visit: (value: LastValue, record: RecordCursor) => void,
+    read?: (partition: Partition, options: ReadOptions) => Promise<ReadResult>,
+  ): Promise<boolean>;
+}

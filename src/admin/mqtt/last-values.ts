@@ -1,0 +1,163 @@
+// The route that lists the newest message of each MQTT topic.
+import * as z from 'zod';
+import type { LastValue, MessagingDirectory, RecordCursor } from '../../../protocols/port/index.ts';
+import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { nameQuery, nextCursor, pageQuery } from '../http/paging.ts';
+import { admitRead } from '../http/read-quota.ts';
+import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts';
+import { memoryOf } from '../http/request-memory.ts';
+import { count, errorResponses, milliseconds } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { RecordReader } from '../records/reader.ts';
+import { requireMessaging } from './mqtt-admin.ts';
+
+/** A page ends with the message that brings its topics and payloads to this size. */
+const PAGE_BYTES_MAX = 4 * 1024 * 1024;
+const REQUESTS_MAX = 32;
+
+export const partialReasonSchema = z.enum(['indexing', 'unavailable', 'memory-limit']).nullable().meta({
+  description:
+    'Why last values may be missing or outdated. `indexing`: older records are still being read. `unavailable`: a partition cannot be read. `memory-limit`: the index had no room for some topics.',
+});
+
+const itemSchema = z
+  .strictObject({
+    topic: z.string().meta({ description: 'The MQTT topic.' }),
+    timestampMs: milliseconds,
+    value: z.string(),
+    valueEncoding: textEncoding,
+    bytes: count.meta({ description: 'Payload size.' }),
+    qos: z.int().min(0).max(2),
+    retain: z.boolean().meta({ description: 'Whether the message was published with the retain flag.' }),
+    expired: z.boolean().meta({ description: 'Whether its Message Expiry Interval has passed.' }),
+    kafkaTopic: z.string(),
+    partition: count,
+    offset: count,
+  })
+  .meta({ id: 'MqttLastValue', description: 'The newest committed message of an MQTT topic.' });
+
+const pageSchema = z
+  .strictObject({
+    items: z.array(itemSchema),
+    next: z.string().nullable().meta({ description: 'Cursor of the next page; null on the last one.' }),
+    isPartial: z.boolean(),
+    partialReason: partialReasonSchema,
+  })
+  .meta({ id: 'MqttLastValuePage', description: 'A page of last values, by topic.' });
+
+type Item = z.output<typeof itemSchema>;
+
+export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
+  const requests = new ConcurrencyLimit(target.hub, 'last value requests', REQUESTS_MAX);
+  server.get('/api/v1/mqtt/last-values', {
+    config: { role: 'user', errorCodes: ['not_found', 'quota_exceeded', 'too_many_requests'] },
+    schema: {
+      operationId: 'listMqttLastValues',
+      summary: 'List the newest message of each MQTT topic. A size limit can end a page before `limit`.',
+      tags: ['mqtt'],
+      querystring: z.strictObject({
+        ...pageQuery.shape,
+        filter: z
+          .string()
+          .min(1)
+          .max(65_535)
+          .optional()
+          .meta({ description: 'An MQTT topic filter. Default: #.' }),
+        valueEncoding: textEncoding
+          .optional()
+          .meta({ description: 'Default: utf8, with base64 for invalid UTF-8.' }),
+      }),
+      response: { 200: pageSchema, ...errorResponses },
+    },
+    handler: async (request, reply) => {
+      const { principal } = request;
+      const { filter = '#', valueEncoding, ...paging } = request.query;
+      const messaging = requireMessaging(target);
+      const { lastValues } = messaging;
+      checkRequest(messaging, filter);
+      const { limit, ...names } = nameQuery(paging);
+      const quota = admitRead(target.hub, principal);
+      const release = requests.acquire(principal);
+      try {
+        const gap = await lastValues.refresh();
+        const isCancelled = () => reply.raw.destroyed;
+        const found = await lastValues.find({ ...names, filter, principal, limit: limit + 1, isCancelled });
+        const page = withinPageSize(found.slice(0, limit));
+        const reader = new RecordReader(target.hub, limits, request, reply.raw);
+        const items = new Map<LastValue, Item>();
+        let bytes = 0;
+        const visit = (value: LastValue, record: RecordCursor) => {
+          items.set(value, toItem(messaging, value, record, valueEncoding));
+          bytes += sizeOf(value);
+          memoryOf(request).hold('response', bytes);
+        };
+        const isRead = await lastValues.read(page, visit, (partition, options) =>
+          reader.readToBuffer(partition, options),
+        );
+        quota.charge(bytes);
+        const partialReason = isRead ? (gap ?? null) : 'unavailable';
+        return {
+          items: page.flatMap((value) => items.get(value) ?? []),
+          next: nextCursor({ names: page.map(({ topic }) => topic), hasMore: found.length > page.length }),
+          isPartial: partialReason !== null,
+          partialReason,
+        };
+      } finally {
+        release();
+      }
+    },
+  });
+}
+
+function checkRequest({ lastValues, retained }: MessagingDirectory, filter: string): void {
+  if (!lastValues.isEnabled)
+    throw new AdminError('not_found', 'last values are switched off', {
+      hint: 'set last_values = true under [mqtt], and run `polylog reload`',
+    });
+  const problem = filter.startsWith('$last/')
+    ? 'the prefix $last/ is only for subscriptions; omit it'
+    : retained.illegalFilter(filter);
+  if (problem !== undefined)
+    throw new AdminError('invalid_request', `filter: ${problem}`, { field: 'filter' });
+}
+
+function sizeOf({ topic, valueBytes }: LastValue): number {
+  return topic.length + valueBytes;
+}
+
+function withinPageSize(values: readonly LastValue[]): readonly LastValue[] {
+  let bytes = 0;
+  const last = values.findIndex((value) => {
+    bytes += sizeOf(value);
+    return bytes >= PAGE_BYTES_MAX;
+  });
+  return last < 0 ? values : values.slice(0, last + 1);
+}
+
+function toItem(
+  { records }: MessagingDirectory,
+  { topic, partition, offset, timestampMs, valueBytes }: LastValue,
+  record: RecordCursor,
+  preferredEncoding: TextEncoding | undefined,
+): Item {
+  const { qos, retain, expired } = records.messageOf(record, partition.topic);
+  const { text, encoding } = bytesToText(
+    record.bytes.subarray(record.valueStart, record.valueEnd),
+    preferredEncoding,
+  );
+  return {
+    topic,
+    timestampMs,
+    value: text,
+    valueEncoding: encoding,
+    bytes: valueBytes,
+    qos,
+    retain,
+    expired,
+    kafkaTopic: partition.topic,
+    partition: partition.partition,
+    offset,
+  };
+}
