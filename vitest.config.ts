@@ -11,7 +11,7 @@ const SLOW = [
   'test/protocols/kafka/fetch/threads.test.ts',
   'test/protocols/schemas/retained-memory.test.ts',
   'test/release/data.test.ts',
-  'test/src/{admin/contract,admin/cluster/routes,cli/server/start,lifecycle/reloadable-keys,security/http-logins/rule-memory}.test.ts',
+  'test/src/{admin/contract,admin/cluster/routes,cli/demo,cli/server/start,lifecycle/reloadable-keys,security/http-logins/rule-memory}.test.ts',
   'test/storage/{compaction/crash,inspect/inspection}.test.ts',
 ];
 const part = process.env['POLYLOG_TESTS'];

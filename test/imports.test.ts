@@ -23,7 +23,7 @@ const LAYERS = {
     'dashboard cluster monitoring openapi node series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'offline operations topics forwarding volume replication controller membership metadata peers etcd',
-  'src/cli/': 'backup bench log messages admin init server credentials terminal',
+  'src/cli/': 'demo backup bench log messages admin init server credentials terminal',
 };
 
 /** The only imports into a protocol's folder from outside, as [importer, imported] patterns. */
@@ -42,12 +42,17 @@ const PROTOCOL_IMPORTS = [
     /^src\/security\/rules\//,
     /^protocols\/mqtt\/(mapping\/|bridge-names|topic-filter|subscriptions\/record-topic)/,
   ],
-  [/^src\/cli\/bench\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
+  [/^src\/cli\/(bench|demo)\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
   [/^protocols\/sinks\/writers\/kafka/, /^protocols\/kafka\/(client\/|messages\/|error-codes)/],
 ];
 
 /** The files of the hub that the dashboard bundles. They import only each other. */
-const SHARED_WITH_DASHBOARD = ['src/admin/csv.ts', 'src/admin/record-csv.ts', 'protocols/reading-number.ts'];
+const SHARED_WITH_DASHBOARD = [
+  'src/admin/csv.ts',
+  'src/admin/record-csv.ts',
+  'src/admin/series/csv.ts',
+  'protocols/reading-number.ts',
+];
 
 const SCHEMA_FORMATS = 'protocols/schemas/formats/';
 const MQTT_MODE_FOLDER = /^protocols\/mqtt\/(standalone|cluster)\//;

@@ -161,7 +161,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   userRoutes(server, target);
   ruleRoutes(server, target);
   quotaRoutes(server, target);
-  infoRoutes(server, target, version);
+  infoRoutes(server, target, version, operations.isDemo === true);
   scrubRoutes(server, target);
   clockRoutes(server, target);
   volumeRoutes(server, target);

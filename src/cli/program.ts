@@ -63,6 +63,7 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 a running hub cannot be reach
 const START_EXAMPLES = `
 Examples:
   polylog start
+  polylog start --demo                                   try the hub with simulated devices
   polylog start --config gateway.toml
   polylog start --set listener.kafka.bind=127.0.0.1:9192 --set server.data_dir=/tmp/hub
   POLYLOG__LOG__LEVEL=debug polylog start                override any setting; see docs/configuration.md
@@ -130,8 +131,10 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
 
   addConfigOptions(program.command('start'))
     .description('run the hub until SIGTERM or SIGINT')
+    .option('--demo', 'run a simulated fleet in a temporary directory; ignores --config')
     .addHelpText('after', START_EXAMPLES)
-    .action(async (options: ConfigOptions) => {
+    .action(async (options: ConfigOptions & { readonly demo?: true }) => {
+      if (options.demo) return finish(await (await import('./demo/demo.ts')).startDemo(options, io));
       const { start } = await import('./server/start.ts');
       finish(await start(options, io));
     });

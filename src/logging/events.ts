@@ -215,6 +215,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'peer-rejected':
       'A connection between nodes was rejected, for example for a wrong secret, certificate or cluster ID.',
     'peer-request-failed': 'A request from another node failed with an internal error.',
+    'demo-client-failed': 'A simulated client of `--demo` failed, and will be restarted.',
     ready: 'The hub is ready. Replaces the startup banner when the log format is JSON.',
     'repeats-left-out': 'Repeats of an event were suppressed. Gives their count and the last occurrence.',
     'isr-changed': 'The leader changed the in-sync replicas of a partition.',

@@ -6,6 +6,7 @@ import { AdminError } from './errors.ts';
 export interface ProcessControls {
   readonly configuration?: Configuration | undefined;
   readonly levels?: LogLevels | undefined;
+  readonly isDemo?: boolean;
 }
 
 /** @throws AdminError `not_found` */

@@ -14,6 +14,7 @@ const infoSchema = z
     nodeId: z.int(),
     startedAtMs: milliseconds,
     uptimeMs: count,
+    isDemo: z.literal(true).optional().meta({ description: 'Present if the hub runs with `--demo`.' }),
   })
   .meta({
     id: 'HubInfo',
@@ -48,7 +49,7 @@ const listenerSchema = z
 
 const listenerPage = pageSchema(listenerSchema, 'ListenerPage', 'All listeners.');
 
-export function infoRoutes(server: HttpServer, target: AdminTarget, version: string): void {
+export function infoRoutes(server: HttpServer, target: AdminTarget, version: string, isDemo: boolean): void {
   const { hub } = target;
 
   server.get('/api/v1/info', {
@@ -66,6 +67,7 @@ export function infoRoutes(server: HttpServer, target: AdminTarget, version: str
       startedAtMs: target.startedAtMs,
       // The wall clock can move backwards.
       uptimeMs: Math.max(0, ageMs(hub.clock, target.startedAtMs)),
+      ...(isDemo && { isDemo }),
     }),
   });
 

@@ -12,6 +12,7 @@ export interface BannerInfo {
   readonly dataDirectory: string;
   readonly listeners: readonly BannerListener[];
   readonly recovery: Recovery;
+  readonly notice?: string | undefined;
 }
 
 const PROTOCOL_LABELS: Readonly<Record<string, string>> = {
@@ -32,6 +33,7 @@ export function banner(info: BannerInfo): string {
     `Configuration: ${info.configFile}`,
     ...exampleLines(info.listeners),
     '',
+    ...(info.notice === undefined ? [] : [info.notice, '']),
     'Press Ctrl-C to stop.',
   ];
   return `${lines.join('\n')}\n`;

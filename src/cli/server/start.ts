@@ -1,5 +1,6 @@
 // `polylog start`. The broker is imported only after the configuration has been validated.
 
+import type { ProcessControls } from '../../admin/http/process-controls.ts';
 import { Configuration } from '../../config/configuration.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import { formatIssue } from '../../config/sources.ts';
@@ -18,7 +19,15 @@ import { createSystemdNotifier } from './systemd.ts';
 import { retainTickShape } from './tick-shape.ts';
 import { limitYoungGeneration } from './young-generation.ts';
 
-export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
+/** The additions of `--demo`. */
+export interface Demo {
+  /** Printed with the banner. */
+  readonly notice: string;
+  /** Resolves with a function that stops the simulation. */
+  simulate(broker: Broker, log: HubLogger): Promise<() => void>;
+}
+
+export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promise<number> {
   const options = toLoadOptions(flags, io);
   const config = await configFromOptions(options, io);
   if (!config) return EXIT.failed;
@@ -43,10 +52,12 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
     },
   });
   process.on('SIGHUP', () => void configuration.reload());
-  const broker = await openBroker(config, log, configuration, io, signals.extendDeadline);
+  const controls = { configuration, levels: log.levels, isDemo: demo !== undefined };
+  const broker = await openBroker(config, log, controls, io, signals.extendDeadline);
   if (!broker) return EXIT.failed;
   brokerRef.broker = broker;
-  announceReady(config, broker, log, io);
+  const stopSimulation = await demo?.simulate(broker, log);
+  announceReady(config, broker, log, io, demo);
   const systemd = createSystemdNotifier(io.environment, log);
   systemd.ready();
   const cause = await Promise.race([
@@ -55,6 +66,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
   ]);
   log.info('stopping', cause);
   systemd.stopping();
+  stopSimulation?.();
   await broker.stop();
   log.close();
   return 'signal' in cause ? EXIT.done : EXIT.failed;
@@ -63,7 +75,7 @@ export async function start(flags: ConfigOptions, io: CliIo): Promise<number> {
 async function openBroker(
   config: LoadedConfig,
   log: HubLogger,
-  configuration: Configuration,
+  operations: ProcessControls,
   io: CliIo,
   onStopProgress: () => void,
 ): Promise<Broker | undefined> {
@@ -83,7 +95,7 @@ async function openBroker(
           listeners,
           version,
           log,
-          operations: { configuration, levels: log.levels },
+          operations,
         });
       },
     });
@@ -97,12 +109,13 @@ async function openBroker(
 }
 
 /** Prints the banner, or logs a `ready` event if the log format is JSON. */
-function announceReady(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliIo): void {
+function announceReady(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliIo, demo?: Demo): void {
   const listeners = broker.listeners();
   const readyAfterMs = performance.now();
   if (config.log.format === 'json') {
     const addresses = listeners.map(({ name, protocol, host, port }) => ({ name, protocol, host, port }));
     log.info('ready', { readyAfterMs: Math.round(readyAfterMs), listeners: addresses });
+    if (demo !== undefined) io.out(`${demo.notice}\n`);
     return;
   }
   const { dataDirectory } = config.broker;
@@ -118,6 +131,7 @@ function announceReady(config: LoadedConfig, broker: Broker, log: HubLogger, io:
         ...view,
       })),
       recovery,
+      notice: demo?.notice,
     }),
   );
 }

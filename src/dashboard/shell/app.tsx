@@ -3,10 +3,10 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useErrorBoundary, useState } from 'preact/hooks';
 import { isReachable, loadSession, session } from '../api/client.ts';
-import { useUnavailableNodes } from '../api/hooks.ts';
+import { useApi, useRole, useUnavailableNodes } from '../api/hooks.ts';
 import { ApiReference } from '../reference/api-reference.tsx';
 import { Login } from '../security/login.tsx';
-import { useScreen } from '../state/route.ts';
+import { link, useScreen } from '../state/route.ts';
 import { useStore } from '../state/store.ts';
 import { Failure, Loading } from '../ui/states.tsx';
 import { useScreens } from './screens.ts';
@@ -34,6 +34,7 @@ export function App() {
 function Shell() {
   const screens = useScreens();
   const requested = useScreen();
+  const isViewer = useRole('viewer');
   const reachable = useStore(isReachable);
   const { id, title, Screen } = location.pathname.endsWith('/docs')
     ? REFERENCE
@@ -54,11 +55,26 @@ function Shell() {
             Connection to the hub lost. Reconnecting…
           </div>
         )}
+        {isViewer && <DemoNotice />}
         <UnavailableNodes />
         <Boundary key={id}>
           <Screen />
         </Boundary>
       </main>
+    </div>
+  );
+}
+
+function DemoNotice() {
+  if (!useApi<{ isDemo?: true }>('info', 0).data?.isDemo) return null;
+  return (
+    <div class="notice">
+      <span>
+        <strong>Demo.</strong> All devices and data are simulated, and are deleted when the hub stops.{' '}
+        <a href={link('plots', { filter: 'plant/+/temp', field: 'celsius', from: '-24h' })}>
+          Plot the last day
+        </a>
+      </span>
     </div>
   );
 }

@@ -1,0 +1,40 @@
+// The demo's configuration file.
+import { createServer } from 'node:net';
+import { stringify } from 'smol-toml';
+
+const HOST = '127.0.0.1';
+const LISTENERS = [
+  { name: 'kafka', protocol: 'kafka', port: 9092 },
+  { name: 'mqtt', protocol: 'mqtt', port: 1883 },
+  { name: 'mqtt-ws', protocol: 'mqtt-ws', port: 8083 },
+  { name: 'admin', protocol: 'http', port: 9640 },
+];
+
+/** @param settings the values of --set */
+export async function demoConfig(sinkPort: number, settings: readonly string[]): Promise<string> {
+  const listener = await Promise.all(
+    LISTENERS.map(async ({ name, protocol, port }) => {
+      const isOverridden = settings.some((setting) => setting.startsWith(`listener.${name}.`));
+      return { name, protocol, bind: `${HOST}:${isOverridden ? 0 : await preferredPort(port)}` };
+    }),
+  );
+  return stringify({
+    server: { data_dir: 'data' },
+    listener,
+    mqtt: { copied_headers: 'ignore', delayed_publish: true, queues: true, last_values: true },
+    kafka: { group_initial_rebalance_delay: '0s' },
+    // A demo that is left running must not fill the temporary directory.
+    topics: { config: { 'retention.ms': '2d', 'retention.bytes': '32MiB', 'segment.bytes': '8MiB' } },
+    topic: [{ name: 'plant', partitions: 3 }, { name: 'jobs' }, { name: 'commands' }],
+    sink: [{ name: 'warehouse', topics: ['plant'], url: `http://${HOST}:${sinkPort}/readings` }],
+    log: { level: 'error' },
+  });
+}
+
+/** Returns `port` if it is free, and otherwise 0, so that the demo can run beside a real hub. */
+export function preferredPort(port: number): Promise<number> {
+  return new Promise((resolve) => {
+    const probe = createServer((socket) => socket.destroy());
+    probe.once('error', () => resolve(0)).listen(port, HOST, () => probe.close(() => resolve(port)));
+  });
+}
