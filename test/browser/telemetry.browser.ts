@@ -45,8 +45,7 @@ it("counts topics, and returns from a topic's history to the same page of the op
   await ui.open('mqtt');
   await ui.sees('fleet 60 topics 300 recent messages');
   for (const name of ['fleet', HTML, 'a-long-building-name', 'Next', 'sensor-7']) await ui.click(name);
-  await ui.sees('5 records');
-  await ui.sees('sensor-7704', ui.page.locator('figure'));
+  await ui.sees('sensor-7 5 700 702 704 704');
   await ui.page.goBack();
   await ui.sees('Page 2');
   await expect.poll(() => ui.page.getByRole('link', { name: 'sensor-7' }).isVisible()).toBe(true);

@@ -1,11 +1,10 @@
-// The CSV form of series, with one row per bucket. The CLI imports this file too.
+// The CSV form of series, with one row per bucket. The CLI and the dashboard import this file too.
 import { csvHeader, csvRow, csvTime } from '../csv.ts';
-import type { SeriesPoint } from './schemas.ts';
 
 interface CsvSeries {
   readonly topic: string;
   readonly field: string | null;
-  readonly points: Iterable<SeriesPoint>;
+  readonly points: Iterable<Record<'timeMs' | 'count' | 'min' | 'max' | 'avg' | 'first' | 'last', number>>;
 }
 
 export function* seriesCsv(series: Iterable<CsvSeries>): Generator<string> {

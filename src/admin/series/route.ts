@@ -62,7 +62,7 @@ export function seriesRoute(server: HttpServer, context: SeriesContext): void {
       const result = await call.run({
         selection: { filters, fields, grid: epochGrid(stepMs) },
         range,
-        partitions,
+        partitions: query.rangeOnly === 'true' ? [] : partitions,
       });
       const { partial, notNumbers } = result;
       if (partial !== undefined) reply.header('polylog-partial', partial.reason);

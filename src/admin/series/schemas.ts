@@ -41,6 +41,10 @@ export const seriesQuery = z.strictObject({
   kafkaTopic: topicParam.optional().meta({
     description: 'The Kafka topic to search. Default: those to which the filters map.',
   }),
+  rangeOnly: z.enum(['true', 'false']).optional().meta({
+    description:
+      'Resolves the range and the step, but reads no series. For a client that requests a long range in parts.',
+  }),
   format: z.enum(['json', 'csv']).default('json'),
 });
 

@@ -65,7 +65,7 @@ export interface LogRecord extends Position, EncodedValue {
   headers: Header[];
   producerId?: number;
   transactional?: true;
-  mqtt?: { clientId?: string };
+  mqtt?: { clientId?: string; topic?: string };
 }
 
 export interface MappingRule {

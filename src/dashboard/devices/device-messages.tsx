@@ -4,6 +4,7 @@ import type { EncodedValue, Page, Position } from '../api/types.ts';
 import { formatBytes, formatTime } from '../format/numbers.ts';
 import { previewValue } from '../format/payload.ts';
 import { recordLink } from '../records/query.ts';
+import { link } from '../state/route.ts';
 import { Card } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { type Column, Table } from '../ui/table.tsx';
@@ -34,11 +35,21 @@ const COLUMNS: Column<Message>[] = [
 
 export function DeviceMessages({ clientId }: { clientId: string }) {
   const messages = useApi<Page<Message>>(path`mqtt/devices/${clientId}/messages`, POLL_MS);
+  const topics = [...new Set(messages.data?.items.map(({ mqttTopic }) => mqttTopic))].sort();
   const empty = (
     <Empty title="No recent messages">None were found among the newest records that you may read.</Empty>
   );
   return (
-    <Card title="Recent messages">
+    <Card
+      title="Recent messages"
+      actions={
+        topics.length > 0 && (
+          <a class="button" href={link('plots', { filter: topics.join('\n') })}>
+            Plot history
+          </a>
+        )
+      }
+    >
       <Loaded resource={messages}>
         {({ items }) => <Table rows={items} columns={COLUMNS} empty={empty} />}
       </Loaded>

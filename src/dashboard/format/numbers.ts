@@ -10,6 +10,11 @@ export function formatCompact(value: number): string {
   return COMPACT.format(value);
 }
 
+/** Hides binary rounding, but keeps close ticks of large numbers apart. */
+export function formatReading(value: number): string {
+  return String(Number(value.toPrecision(15)));
+}
+
 /** Marks an estimate, which is an upper bound. */
 export function formatQueued(queue: { queued?: number; queuedIsEstimate?: boolean }): string {
   return `${queue.queuedIsEstimate ? '≤ ' : ''}${formatCount(queue.queued)}`;

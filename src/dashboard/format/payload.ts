@@ -1,4 +1,5 @@
 // Renders bytes as text, JSON, hex, MessagePack or CBOR. Integers never pass through a double, so they stay exact.
+import { readingNumber } from '../../../protocols/reading-number.ts';
 import type { Decoded, EncodedValue, LogRecord } from '../api/types.ts';
 import { binaryToJson, detectBinary, gunzip, hex } from './binary.ts';
 
@@ -127,7 +128,7 @@ export function numberAt(value: EncodedValue, field: string, view: View): number
     const name = token.startsWith('"') ? String(parseJson(token) ?? token) : token;
     member = (member as Record<string, unknown> | null)?.[name];
   }
-  return typeof member === 'number' && Number.isFinite(member) ? member : undefined;
+  return readingNumber(member);
 }
 
 /** Allows an incomplete character at the end, where a value may have been cut. */

@@ -116,8 +116,8 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
   }, []);
   const name = isSearch ? topic : topic.slice(topic.lastIndexOf('/') + 1) || '(empty level)';
   const history = kafkaTopic && {
-    href: link('records', { topic: kafkaTopic, mqttFilter: topic, plot: 1 }),
-    title: 'Show the history and plot',
+    href: link('plots', { filter: topic, kafkaTopic }),
+    title: 'Plot the history',
     onClick: () => {
       visitedTopic = topic;
     },

@@ -1,4 +1,5 @@
 // Chooses the field to plot and divides records into series.
+import { readingNumber } from '../../../protocols/reading-number.ts';
 import type { LogRecord } from '../api/types.ts';
 import { formatPath, jsonOf, previewValue, type View } from '../format/payload.ts';
 
@@ -22,7 +23,8 @@ export interface Point {
 export function numericFields(records: readonly LogRecord[], view: View): string[] {
   const ranks = new Map<string, number>();
   const visit = (value: unknown, path: string[]): void => {
-    if (typeof value === 'number') ranks.set(formatPath(path), rankOf(path.at(-1) ?? '', value));
+    const number = readingNumber(value);
+    if (number !== undefined) ranks.set(formatPath(path), rankOf(path.at(-1) ?? '', number));
     if (typeof value !== 'object' || value === null || path.length === FIELD_DEPTH_MAX) return;
     for (const [name, member] of Object.entries(
       Array.isArray(value) ? value.slice(0, LISTED_ITEMS_MAX) : value,
@@ -39,7 +41,8 @@ export function numericFields(records: readonly LogRecord[], view: View): string
   return [...ranks.keys()].sort((a, b) => ranks.get(a)! - ranks.get(b)!).slice(0, FIELDS_MAX);
 }
 
-function rankOf(name: string, value: number): number {
+/** Lower for a likely measurement than for an identifier or a time. */
+export function rankOf(name: string, value: number): number {
   const words = name.split(/[_-]|(?<=[a-z])(?=[A-Z])/).map((word) => word.toLowerCase());
   const isTime = words.some((word) => TIME_WORD.test(word));
   if (value >= EPOCH_MIN) return isTime ? 3 : 2;

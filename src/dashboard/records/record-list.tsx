@@ -8,7 +8,7 @@ import { Checkbox, Segmented } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
 import { Badge, Card, ProtocolBadge } from '../ui/layout.tsx';
 import { Table } from '../ui/table.tsx';
-import { downloadRecords } from './download.ts';
+import { downloadCsv, downloadNdjson } from './download.ts';
 import { keyText } from './measurements.ts';
 import { recordId } from './query.ts';
 import { RecordPlot } from './record-plot.tsx';
@@ -44,7 +44,10 @@ export function RecordList({
             onChange={(value) => setParams({ view: value })}
           />
           {records.length > 0 && (
-            <Form inline kind="quiet" submit="Download NDJSON" onSubmit={() => downloadRecords(records)} />
+            <>
+              <Form inline kind="quiet" submit="Download CSV" onSubmit={() => downloadCsv(records)} />
+              <Form inline kind="quiet" submit="Download NDJSON" onSubmit={() => downloadNdjson(records)} />
+            </>
           )}
         </div>
       </header>

@@ -1,6 +1,6 @@
 import { useMemo } from 'preact/hooks';
 import type { LogRecord } from '../api/types.ts';
-import { formatCount, shorten } from '../format/numbers.ts';
+import { formatCount, formatReading, shorten } from '../format/numbers.ts';
 import { numberAt, type View } from '../format/payload.ts';
 import { linkWith, navigate, useParams } from '../state/route.ts';
 import { Chart, type Series } from '../ui/chart.tsx';
@@ -59,7 +59,7 @@ export function RecordPlot({ records, view }: { records: readonly LogRecord[]; v
           label="Values over time"
           timesMs={points.map(({ atMs }) => atMs)}
           series={series}
-          format={formatNumber}
+          format={formatReading}
         />
       )}
       {otherKeys.size > 0 && (
@@ -67,11 +67,6 @@ export function RecordPlot({ records, view }: { records: readonly LogRecord[]; v
       )}
     </>
   );
-}
-
-/** Hides binary rounding, but keeps close ticks of large numbers apart. */
-function formatNumber(value: number): string {
-  return String(Number(value.toPrecision(15)));
 }
 
 function pointsOf(records: readonly LogRecord[], field: string, view: View): Point[] {

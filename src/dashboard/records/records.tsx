@@ -29,6 +29,11 @@ export function Records() {
             Topic details
           </a>
         )}
+        {topic && (
+          <a class="button" href={link('plots', { filter: query.mqttFilter || '#', kafkaTopic: topic })}>
+            Plot history
+          </a>
+        )}
         <Segmented
           label="Mode"
           options={{ browse: 'Browse', live: 'Live tail' }}

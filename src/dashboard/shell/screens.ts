@@ -5,6 +5,7 @@ import { Delayed } from '../delayed/delayed.tsx';
 import { Devices } from '../devices/devices.tsx';
 import { Mqtt } from '../mqtt/mqtt.tsx';
 import { Overview } from '../overview/overview.tsx';
+import { Plots } from '../plots/plots.tsx';
 import { Publish } from '../publish/publish.tsx';
 import { Queues } from '../queues/queues.tsx';
 import { Records } from '../records/records.tsx';
@@ -23,6 +24,7 @@ const SCREENS = [
     role: 'none',
     icon: 'M4 6h1m4 0h11M4 12h1m4 0h11M4 18h1m4 0h11',
   },
+  { id: 'plots', title: 'Plots', Screen: Plots, role: 'none', icon: 'M4 4v16h16M7 15l4-5 3 3 5-7' },
   {
     id: 'topics',
     title: 'Topics',

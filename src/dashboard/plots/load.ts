@@ -1,0 +1,90 @@
+// Loads a plot from GET /api/v1/series in consecutive parts, which gives progress and keeps each request short.
+import { get } from '../api/client.ts';
+import { type Query, withQuery } from '../state/route.ts';
+import { parseTime, partsOf, type Range, stepOf } from './range.ts';
+
+export type Point = Readonly<Record<'timeMs' | 'count' | 'min' | 'max' | 'avg' | 'first' | 'last', number>>;
+
+export interface Series {
+  readonly topic: string;
+  /** Null for the payload itself. */
+  readonly field: string | null;
+  readonly points: readonly Point[];
+}
+
+interface SeriesResponse extends Range {
+  readonly series: readonly Series[];
+  readonly notNumbers: number;
+  readonly isPartial: boolean;
+  readonly partialMessage?: string;
+}
+
+export interface PlotQuery {
+  readonly filters: readonly string[];
+  /** Empty for every numeric field. */
+  readonly field: string;
+  readonly from: string;
+  readonly to: string;
+  readonly kafkaTopic: string | undefined;
+}
+
+export interface Plot extends Range {
+  readonly stepMs: number;
+  readonly series: readonly Series[];
+  readonly notNumbers: number;
+  /** The reasons why parts are incomplete. */
+  readonly partialMessages: readonly string[];
+  readonly parts: number;
+  readonly loadedParts: number;
+}
+
+/** Yields the empty plot, and then the plot so far after each part. */
+export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGenerator<Plot> {
+  const filters = new URLSearchParams(query.filters.map((filter) => ['filter', filter]));
+  const { field, kafkaTopic } = query;
+  const request = (range: Query) =>
+    get<SeriesResponse>(
+      withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, ...range }),
+      signal,
+    );
+  // The hub's clock defines "now", because the browser's may differ.
+  const stored = await request({ from: 'earliest', rangeOnly: true });
+  const toMs = parseTime(query.to, stored.toMs);
+  const fromMs =
+    query.from === 'earliest' ? Math.min(stored.fromMs, toMs - 1) : parseTime(query.from, stored.toMs);
+  if (fromMs >= toMs) throw new Error('The start of the range must be before its end.');
+  const stepMs = stepOf({ fromMs, toMs });
+  const parts = partsOf({ fromMs, toMs }, stepMs);
+  let plot: Plot = {
+    fromMs,
+    toMs,
+    stepMs,
+    series: [],
+    notNumbers: 0,
+    partialMessages: [],
+    parts: parts.length,
+    loadedParts: 0,
+  };
+  yield plot;
+  for (const part of parts) {
+    plot = withOlderPart(plot, await request({ from: part.fromMs, to: part.toMs, step: stepMs }));
+    yield plot;
+  }
+}
+
+function withOlderPart(plot: Plot, part: SeriesResponse): Plot {
+  const keyOf = ({ topic, field }: Series) => JSON.stringify([topic, field]);
+  const merged = new Map(plot.series.map((series) => [keyOf(series), series]));
+  for (const series of part.series) {
+    const newer = merged.get(keyOf(series))?.points ?? [];
+    merged.set(keyOf(series), { ...series, points: [...series.points, ...newer] });
+  }
+  const messages = part.isPartial ? [part.partialMessage ?? 'The hub reached a limit.'] : [];
+  return {
+    ...plot,
+    series: [...merged.values()].sort((a, b) => a.topic.localeCompare(b.topic, 'en', { numeric: true })),
+    notNumbers: plot.notNumbers + part.notNumbers,
+    partialMessages: [...new Set([...plot.partialMessages, ...messages])],
+    loadedParts: plot.loadedParts + 1,
+  };
+}

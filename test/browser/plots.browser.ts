@@ -1,0 +1,136 @@
+// The Plots screen, on a week of readings.
+import { beforeAll, expect, it } from 'vitest';
+import { Dashboard, HTML } from './dashboard.ts';
+import { Site } from './site.ts';
+
+const site = new Site(false);
+const ui = new Dashboard(site);
+
+const MINUTE_MS = 60_000;
+const READINGS = 7 * 24 * 60 - 10;
+const START_MS = Math.floor(Date.now() / MINUTE_MS - READINGS) * MINUTE_MS;
+const SPIKE = 3333;
+const SPIKE_MS = START_MS + SPIKE * MINUTE_MS;
+const WEEK = { filter: 'plant/+/temp', from: '-7d' };
+const OTHER = `plant/${HTML}/temp`;
+
+const params = () => new URLSearchParams(ui.page.url().split('?')[1]);
+const seesColumn = (column, cells) => ui.seesColumn(column, cells, ui.page.locator('.table'));
+const loaded = () => ui.page.getByRole('button', { name: 'Download CSV', disabled: false }).waitFor();
+
+beforeAll(async () => {
+  const producer = await site.producer();
+  for (const key of ['plant/7/temp', OTHER]) {
+    const messages = Array.from({ length: READINGS }, (_, index) => {
+      const celsius = key === OTHER ? '10' : index === SPIKE ? 95 : 20 + (index % 3);
+      const timestamp = String(START_MS + index * MINUTE_MS);
+      return { key, timestamp, value: JSON.stringify({ seq: index, celsius }) };
+    });
+    for (let start = 0; start < READINGS; start += 2500)
+      await producer.send({ topic: 'plant', messages: messages.slice(start, start + 2500) });
+  }
+});
+
+/** The time of the highest pixel in the colour of a series. Text and grid lines are nearly grey. */
+async function peakOnChart() {
+  const box = await ui.page.locator('.u-over').boundingBox();
+  const x = await ui.page.locator('canvas').evaluate((canvas) => {
+    const { data, width } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
+    let at = 0;
+    while (data[at + 3] < 40 || Math.abs(data[at] - data[at + 2]) < 70) at += 4;
+    const { left, width: shownWidth } = canvas.getBoundingClientRect();
+    return left + (((at / 4) % width) * shownWidth) / width;
+  });
+  return { x, y: box.y + box.height / 2 };
+}
+
+it('finds a spike of one reading in a week by zooming in on the chart', async () => {
+  await ui.open('plots', WEEK);
+  await loaded();
+  await ui.sees('in steps of 15 min');
+  await seesColumn(2, ['10,070', '10,070']);
+  await seesColumn(5, ['10', '95']);
+  for (const step of ['1 min', '2 s']) {
+    const { x, y } = await peakOnChart();
+    await ui.page.mouse.move(x - 20, y);
+    await ui.page.mouse.down();
+    await ui.page.mouse.move(x + 20, y, { steps: 4 });
+    await ui.page.mouse.up();
+    await ui.sees(`in steps of ${step}`);
+    await loaded();
+  }
+  expect(Number(params().get('from'))).toBeLessThan(SPIKE_MS);
+  expect(Number(params().get('to'))).toBeGreaterThan(SPIKE_MS);
+  const csv = String(await ui.download('Download CSV'));
+  expect(csv).toMatch(/^\uFEFFtopic,field,/);
+  expect(csv).toContain(`,${SPIKE_MS},1,95,95,95,95,95\r\n`);
+});
+
+it('restores a zoomed plot from its link, and zooms out', async () => {
+  const status = await ui.page.getByText('in steps of').textContent();
+  await ui.page.reload();
+  await ui.sees(status);
+  await seesColumn(5, ['10', '95']);
+  const fromMs = Number(params().get('from'));
+  await ui.click('Zoom out');
+  expect(Number(params().get('from'))).toBeLessThan(fromMs);
+});
+
+it('plots the whole retention, another field, and the time of a maximum', async () => {
+  await ui.click('All');
+  await seesColumn(2, ['10,070', '10,070']);
+  await ui.click('seq');
+  await seesColumn(5, ['10069', '10069']);
+  await ui.click('celsius');
+  await ui.click('95');
+  await ui.sees('in steps of 30 s');
+  await seesColumn(5, ['10', '95']);
+});
+
+it('shows progress, and the reason for a partial result', async () => {
+  let parts = 0;
+  await ui.page.route(/series\?.*step=/, async (route) => {
+    if (++parts > 1) return;
+    const json = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...json, isPartial: true, partialMessage: `Too slow ${HTML}.` } });
+  });
+  await ui.open('plots', { ...WEEK, field: 'celsius' });
+  await ui.sees(`The plot is incomplete. Too slow ${HTML}.`);
+  expect(await ui.page.getByLabel('Plot progress').evaluate((bar) => [bar.value, bar.max])).toEqual([1, 13]);
+  await ui.click('Stop');
+  await ui.sees('Loading stopped before the start of the range.');
+  await ui.page.unrouteAll();
+  await ui.click('Retry');
+  await seesColumn(2, ['10,070', '10,070']);
+  expect(await ui.page.getByRole('alert').count()).toBe(0);
+});
+
+it('explains a bad time, a bad filter and a field without numbers', async () => {
+  for (const [fields, message] of [
+    [{ From: 'noon' }, 'Invalid time "noon"'],
+    [{ From: '-1h', Field: 'absent' }, 'without a number'],
+    [{ 'MQTT topic or filter': 'a/#/b' }, 'ilter: '],
+  ]) {
+    await ui.fill(fields);
+    await ui.click('Plot');
+    await ui.sees(message);
+  }
+});
+
+it('leads from a device to its plot, adds a topic, and exports records', async () => {
+  const device = await site.mqtt('pump');
+  for (const topic of ['pump/1', 'pump/1', 'fan/1']) await device.publishAsync(topic, 'ON', { qos: 1 });
+  await (await site.mqtt('other')).publishAsync('pump/2', '=1+1', { qos: 1 });
+  await ui.open('devices', { id: 'pump' });
+  await ui.click('Plot history');
+  await ui.sees('fan/1 1 1 1 1 1 pump/1 2 1 1 1 1');
+  await ui.click('Add topic');
+  await ui.fill({ 'Topic 3': 'pump/2' });
+  await ui.click('Plot');
+  await ui.sees('Left out: 1 message without a number.');
+  await ui.open('records', { topic: 'pump' });
+  await ui.sees('3 records');
+  expect(String(await ui.download('Download CSV'))).toMatch(
+    /^\uFEFFtimeUtc,.*,pump\/2,'=1\+1,utf8,utf8,\r\n$/s,
+  );
+});
