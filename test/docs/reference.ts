@@ -9,12 +9,14 @@ import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from '../../
 import { renderApiTable } from '../protocols/kafka/api-table.ts';
 import { differences, packetTable, propertyTable, reasonTable } from '../protocols/mqtt/coverage-tables.ts';
 import { CONFIG_SECTIONS } from './config-sections.ts';
+import { problemRows } from './problems.ts';
 
 const IGNORED_TOPIC_CONFIGS = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name);
 
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
   'docs/admin-api.md': { errors: errorTable },
   'docs/configuration.md': { keys: keySections, 'ignored topic configs': ignoredTopicConfigs },
+  'docs/dashboard.md': { problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()) },
   'docs/kafka.md': { apis: () => renderApiTable(APIS) },
   'docs/mqtt.md': { reasons: reasonTable },
   'protocols/mqtt/EDGE-CASES.md': { packets: packetTable, properties: propertyTable, differences },

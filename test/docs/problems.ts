@@ -1,0 +1,62 @@
+// The rows of the manual's table of problems. The kinds and their severities are read from the checks' source.
+import { readdirSync, readFileSync } from 'node:fs';
+
+const FOLDER = 'src/admin/monitoring';
+
+const CONDITIONS: Record<string, string> = {
+  'bridge-down': 'A bridge has lost its connection or cannot connect',
+  'bridge-filter-refused': 'The remote broker refuses a subscription',
+  'client-events-delayed': '[Client events](devices.md#client-events) cannot be written now',
+  'clock-not-trusted':
+    'The [system clock](clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
+  'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
+  'delayed-overdue': 'Due messages cannot be appended to their topic',
+  'disk-low': 'Less than 10% of the disk is free',
+  'group-idle':
+    'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
+  'login-service-failing':
+    'A request to the [login service](security.md#login-service) failed in the last minute',
+  'logins-failing':
+    'A node rejected three or more logins in the last minute. The message names the last source',
+  'messages-dropped':
+    'MQTT messages were dropped in the last minute, other than expired ones and QoS 0 messages for offline clients',
+  'node-down': 'A cluster node is down',
+  'not-ready': 'A readiness check fails',
+  'partitions-offline': 'Partitions have no leader',
+  'partitions-under-replicated': 'Replicas are out of sync',
+  'queue-failing':
+    'A queue cannot read its records, store its state or write dead letters, fills with records that fail or that no member can receive, or has a stalled MQTT member',
+  'queue-records-given-up':
+    'A queue remembers [given-up records](queues.md#given-up-records). Send them back or dismiss them',
+  'records-unreadable':
+    'Readers [skip damaged offsets](durability.md#damaged-records) of a partition that has no other replica',
+  'schema-mismatch':
+    'A topic refused a value that does not match its [schema](schemas.md#validation), in the last 15 minutes',
+  'schema-registry-failing': 'A node could not read or change the [registry](schemas.md) in the last minute',
+  'schema-registry-full': 'The registry refused a change at a shared [limit](limits.md) in the last minute',
+  'segments-damaged': 'Segments have corrupt records',
+  'sink-down': 'A sink is retrying, or no node runs it',
+  'sink-dropping': "A sink's record was rejected or lost to retention in the last 15 minutes",
+  'transactions-stalled': 'Transactions have been open for over a minute',
+  'volume-low': 'Less than 10% of a [volume](volumes.md) is free',
+  'volume-move-failing': 'A partition cannot move to another [volume](volumes.md)',
+  'volume-offline': 'A [volume](volumes.md) without partitions is offline',
+};
+
+/** Errors come first, and then the kinds in alphabetical order. */
+export function problemRows(): string[][] {
+  const source = readdirSync(FOLDER)
+    .filter((file) => file.includes('problems'))
+    .map((file) => readFileSync(`${FOLDER}/${file}`, 'utf8'))
+    .join('\n');
+  const found = [...source.matchAll(/\b(error|warning)\(\s*'([a-z-]+)'/g)];
+  const rows = [...new Set(found.map(([, severity, kind]) => `${severity} ${kind}`))].sort().map((entry) => {
+    const [severity, kind] = entry.split(' ');
+    if (CONDITIONS[kind] === undefined)
+      throw new Error(`Describe the problem ${kind} in test/docs/problems.ts`);
+    return [severity === 'error' ? 'Error' : 'Warning', `\`${kind}\``, CONDITIONS[kind]];
+  });
+  const unused = Object.keys(CONDITIONS).filter((kind) => !found.some((match) => match[2] === kind));
+  if (unused.length > 0) throw new Error(`No check in ${FOLDER} reports ${unused.join(', ')}`);
+  return rows;
+}
