@@ -17,6 +17,8 @@ export function newCounters() {
     retainedRefused: 0,
     /** PUBLISH packets sent, one per receiving client. */
     messagesDelivered: 0,
+    /** Payload bytes of those packets. */
+    publishBytesSent: 0,
     /** Packets sent other than PUBLISH, indexed by packet type. */
     sent: new Float64Array(PACKET_TYPES),
     /** QoS 0 messages dropped because the client read too slowly. */

@@ -440,6 +440,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         counters,
         tree,
         connected: () => clients.size,
+        clients: () => clients.values(),
         sessions: () => sessions.count,
         retained: () => retained.count,
         bytesSent: () => this.#bytesSent(),

@@ -310,6 +310,7 @@ export class Session {
     if (!this.#mayHold(pendingBytes + length)) return this.#dropUnlessStored(qos, origin);
     if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
+    this.#counters.publishBytesSent += message.payloadEnd - message.payloadStart;
     this.delivered++;
     const { durable } = this;
     if (perClient.length > 0) {
@@ -458,6 +459,7 @@ export class Session {
     }
     if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
+    this.#counters.publishBytesSent += message.payloadEnd - message.payloadStart;
     if (perClient.length > 0) this.perClient.noteSent(message, perClient);
     const firstByte = publishFirstByte(qos, retain) | DUP;
     this.send(

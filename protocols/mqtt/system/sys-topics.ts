@@ -8,6 +8,7 @@ import type { RetainedRequest, Session, SessionSubscription } from '../session/s
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
+import { isShared } from '../topic-filter.ts';
 import { LoadAverages } from './sys-load.ts';
 
 const TOPIC_PREFIX = '$SYS/broker/';
@@ -17,6 +18,7 @@ interface SysSources {
   readonly counters: MqttCounters;
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly connected: () => number;
+  readonly clients: () => Iterable<{ readonly session?: Session | undefined }>;
   /** The number of persistent sessions, connected or offline. */
   readonly sessions: () => number;
   readonly retained: () => number;
@@ -80,11 +82,15 @@ export class SysTopics {
     this.#noteConnected();
     this.#loads.update(this.#sources.clock.monotonic());
     for (const [topic, read] of this.#values) {
+      // Some values visit every client, so a topic without subscribers is not read.
+      const deliveries = mergeSubscriptions<Session>(this.#sources.tree.match(topic));
+      if (deliveries.length === 0) {
+        this.#lastValues.delete(topic);
+        continue;
+      }
       const value = String(read());
       if (this.#lastValues.get(topic) === value) continue;
       this.#lastValues.set(topic, value);
-      const deliveries = mergeSubscriptions<Session>(this.#sources.tree.match(topic));
-      if (deliveries.length === 0) continue;
       this.#prepareMessage(topic, value, true);
       // A slow client may miss an update at QoS 0. Later updates supersede it.
       for (const delivery of deliveries) {
@@ -137,7 +143,10 @@ export class SysTopics {
       'publish/messages/received': () => counters.publishesReceived,
       'publish/messages/sent': () => counters.messagesDelivered,
       'publish/messages/dropped': () => messagesDropped(counters),
+      'publish/bytes/received': () => counters.publishBytesReceived,
+      'publish/bytes/sent': () => counters.publishBytesSent,
       'subscriptions/count': () => tree.size,
+      'shared_subscriptions/count': () => countSharedSubscriptions(this.#sources.clients()),
       'retained messages/count': retained,
     };
     const readers = [...Object.entries(values), ...this.#loads.values()];
@@ -158,4 +167,11 @@ export class SysTopics {
       'load/publish/dropped': () => messagesDropped(counters),
     };
   }
+}
+
+function countSharedSubscriptions(clients: ReturnType<SysSources['clients']>): number {
+  let count = 0;
+  for (const { session } of clients)
+    for (const filter of session?.subscriptions.keys() ?? []) if (isShared(filter)) count++;
+  return count;
 }

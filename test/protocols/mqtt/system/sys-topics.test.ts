@@ -44,11 +44,11 @@ it.each([3, 4, 5] as const)(
 
 /** The same topic names as Mosquitto. */
 const NAMES = [
-  ...['version', 'uptime', 'subscriptions/count', 'retained messages/count'],
+  ...['version', 'uptime', 'subscriptions/count', 'shared_subscriptions/count', 'retained messages/count'],
   ...['connected', 'active', 'disconnected', 'inactive', 'expired', 'total', 'maximum'].map(
     (name) => `clients/${name}`,
   ),
-  ...['messages', 'bytes'].flatMap((name) => [`${name}/received`, `${name}/sent`]),
+  ...['messages', 'bytes', 'publish/bytes'].flatMap((name) => [`${name}/received`, `${name}/sent`]),
   ...['received', 'sent', 'dropped'].map((name) => `publish/messages/${name}`),
   ...[
     ...['connections', 'sockets', 'messages/received', 'messages/sent', 'bytes/received', 'bytes/sent'],
@@ -106,6 +106,36 @@ it('counts sent packets and bytes', async () => {
   const bytes = Number((await device.expect('publish')).payload);
   expect(bytes).toBeGreaterThanOrEqual(40);
   expect(bytes).toBeLessThanOrEqual(device.socket.bytesRead);
+});
+
+it('counts payload bytes and the members of shared subscriptions', async () => {
+  const { client } = await serve({ sysIntervalMs: 1000 });
+  const [device, plain, member, watcher] = [
+    await client(5),
+    await client(5),
+    await client(5),
+    await client(5),
+  ];
+  const read = async (name: string) => {
+    await subscribe(watcher, { topic: `$SYS/broker/${name}`, qos: 0 });
+    return Number((await watcher.expect('publish')).payload);
+  };
+  await subscribe(plain, { topic: 'a', qos: 0 });
+  for (const topic of ['$share/g/a', '$share/g/b']) await subscribe(member, { topic, qos: 0 });
+  await subscribe(plain, { topic: '$share/g/b', qos: 0 });
+  device.send({
+    cmd: 'publish',
+    topic: 'a',
+    payload: '21.5',
+    qos: 1,
+    messageId: 2,
+    dup: false,
+    retain: false,
+  });
+  for (const subscriber of [plain, member]) await subscriber.expect('publish');
+  expect(await read('publish/bytes/sent')).toBe(8);
+  expect(await read('publish/bytes/received')).toBe(4);
+  expect(await read('shared_subscriptions/count')).toBe(3);
 });
 
 it('includes every drop reason in the dropped total', () => {
