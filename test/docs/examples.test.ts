@@ -14,7 +14,7 @@ it('the examples compile with strict TypeScript', { timeout: 120_000 }, () => {
   const modules = join(project.path, 'node_modules');
   mkdirSync(modules);
   symlinkSync(root, join(modules, 'polylog'));
-  for (const name of ['@types', 'aedes', 'mqtt'])
+  for (const name of ['@types', 'aedes', 'kafkajs', 'mqtt'])
     symlinkSync(join(root, 'node_modules', name), join(modules, name));
 
   const pages = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));

@@ -46,6 +46,7 @@ export const pythonWithKafka = (script: string, args: readonly string[]): Promis
   run(interpreterOf(kafka.directory), [script, ...args]);
 export const pythonWithSerializers = (script: string, args: readonly string[]): Promise<Buffer> =>
   run(interpreterOf(serializers.directory), [script, ...args]);
+export const mqttPythonInterpreter = (): string => interpreterOf(mqtt.directory);
 export const kafkaPythonInterpreter = (): string => interpreterOf(kafka.directory);
 
 export const startPythonWithMqtt = (script: string, args: readonly string[], timeoutMs: number): Child =>

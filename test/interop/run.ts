@@ -22,6 +22,7 @@ import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { kafkaWriterCase } from './kafka-writer.ts';
 import { logDirs } from './log-dirs.ts';
 import { logFiles } from './log-files.ts';
+import { manualCases } from './manual.ts';
 import { mqttClients } from './mqtt-clients.ts';
 import { mqttDelivery } from './mqtt-differential/delivery.ts';
 import { fleetPatterns } from './mqtt-differential/fleet-patterns.ts';
@@ -52,6 +53,7 @@ import { validatedJson } from './validation.ts';
 /** The README case runs first because it needs an empty hub. */
 const cases: readonly InteropCase[] = [
   readmeTryIt,
+  ...manualCases,
   ...kafkaToMqtt,
   ...mqttToKafka,
   ...mqttClients,
@@ -101,6 +103,7 @@ const cases: readonly InteropCase[] = [
 const ALONE = new Set([readmeTryIt, ...mqttDifferential, ...mqttDelivery, ...fleetPatterns, ...bridgeLimits]);
 /** These mostly wait, so a second process runs them beside the rest. It has its own hub and its own children. */
 const BESIDE = new Set([
+  ...manualCases,
   ...packageCases,
   ...imageCases,
   ...supervisionCases,

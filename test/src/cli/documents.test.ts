@@ -8,6 +8,7 @@ import { connectAsync, type MqttClient } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { BROKER_CONFIG_BY_TOPIC_CONFIG } from '../../../protocols/kafka/configs/broker-configs.ts';
 import { runCommandLine } from '../../../src/cli/program.ts';
+import { withoutExamples } from '../../docs/worked-examples.ts';
 import { type AdminFixture, openAdmin } from '../admin/admin-fixture.ts';
 import { MOSQUITTO_OPTIONS } from './mosquitto-options.ts';
 
@@ -25,9 +26,10 @@ interface Command {
   readonly prints: string[];
 }
 
+/** Omits the worked examples, which `npm run test:interop` runs. */
 function commandsOf(file: string): Command[] {
   const commands: Command[] = [];
-  for (const [, block] of read(file).matchAll(/^ *```sh\n([\s\S]*?)^ *```$/gm)) {
+  for (const [, block] of withoutExamples(read(file)).matchAll(/^ *```sh\n([\s\S]*?)^ *```$/gm)) {
     for (const rawLine of block!.replace(/\\\n\s*/g, '').split('\n')) {
       const line = rawLine.trim();
       const printed = /^# → (.*)$/.exec(line)?.[1];

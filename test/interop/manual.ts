@@ -1,0 +1,187 @@
+// Runs the manual's worked examples as a reader would, and compares the output that the pages show.
+import { ok } from 'node:assert/strict';
+import { appendFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { examplesOf, firstMissing, type Step } from '../docs/worked-examples.ts';
+import { Child } from '../helpers/child.ts';
+import { OWN_PROGRAM, temporaryDirectory } from '../helpers/hub-process.ts';
+import { freePort } from '../helpers/ports.ts';
+import type { InteropCase, ProgramName } from './case.ts';
+import { startPostgres } from './postgres-server.ts';
+import { kafkaPythonInterpreter, mqttPythonInterpreter } from './python.ts';
+
+const root = join(import.meta.dirname, '../..');
+const DEFAULT_PORTS = [9092, 1883, 8083, 9640, 9093, 8883, 8084, 9643];
+const EXAMPLE_MS = 180_000;
+const WAIT_MS = 45_000;
+const POLL_MS = 100;
+const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
+  [/\bkcat\b/, 'kcat'],
+  [/\bmosquitto_[ps]ub\b/, 'mosquitto_pub', 'mosquitto_sub'],
+  [/\bcurl\b/, 'curl'],
+  [/\bpromtool\b/, 'promtool'],
+  [/\bpsql\b/, 'postgres'],
+  [/\bpython3\b/, 'python-kafka', 'python-mqtt'],
+];
+
+export const manualCases: readonly InteropCase[] = readdirSync(join(root, 'docs'))
+  .filter((file) => file.endsWith('.md'))
+  .flatMap((file) =>
+    [...examplesOf(readFileSync(join(root, 'docs', file), 'utf8'))].map(([name, steps]) => {
+      const commands = steps.map((step) => ('command' in step ? step.command : '')).join('\n');
+      const needs = NEEDS.flatMap(([pattern, ...programs]) => (pattern.test(commands) ? programs : []));
+      const hubSteps = /^polylog start/m.test(commands)
+        ? []
+        : ['polylog init', 'polylog start'].map(commandStep);
+      return {
+        name: `manual: ${basename(file, '.md')}, ${name}`,
+        needs,
+        timeoutMs: EXAMPLE_MS,
+        run: () => runExample([...hubSteps, ...steps], needs.includes('postgres')),
+      };
+    }),
+  );
+
+function commandStep(command: string): Step {
+  return { kind: 'command', command, mode: 'succeeds', prints: [] };
+}
+
+async function runExample(steps: readonly Step[], needsPostgres: boolean): Promise<void> {
+  const directory = temporaryDirectory();
+  const ports = new Map<number, number>();
+  for (const port of DEFAULT_PORTS) ports.set(port, await freePort());
+  const postgres = needsPostgres ? await startPostgres() : undefined;
+  ports.set(5432, postgres?.port ?? (await freePort()));
+  const terminal = new Terminal(directory.path, ports);
+  try {
+    await postgres?.query("ALTER USER hub PASSWORD 'secret'");
+    for (const step of steps) await terminal.perform(step);
+  } finally {
+    await terminal.close();
+    await postgres?.stop();
+    directory.remove();
+  }
+}
+
+/** A reader's shell and working directory. */
+class Terminal {
+  readonly #directory: string;
+  readonly #ports: ReadonlyMap<number, number>;
+  readonly #environment: Record<string, string>;
+  readonly #exports: string[] = [];
+  readonly #background: { readonly child: Child; readonly prints: readonly string[] }[] = [];
+  #hub: Child | undefined;
+
+  constructor(parent: string, ports: ReadonlyMap<number, number>) {
+    this.#directory = join(parent, 'work');
+    this.#ports = ports;
+    const bin = join(parent, 'bin');
+    for (const path of [bin, this.#directory]) mkdirSync(path);
+    symlinkSync(join(root, 'node_modules'), join(parent, 'node_modules'));
+    const mqttPackages = `$("${mqttPythonInterpreter()}" -c 'import site; print(site.getsitepackages()[0])')`;
+    const onPath = (program: string): string =>
+      `PATH=\${PATH#*:} exec stdbuf -oL ${program} -p ${ports.get(1883)} "$@"`;
+    const programs = {
+      polylog: `exec "${process.execPath}" "${OWN_PROGRAM}" "$@"`,
+      python3: `PYTHONPATH=${mqttPackages} exec "${kafkaPythonInterpreter()}" -u "$@"`,
+      mosquitto_pub: onPath('mosquitto_pub'),
+      mosquitto_sub: onPath('mosquitto_sub'),
+    };
+    for (const [name, script] of Object.entries(programs))
+      writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    this.#environment = {
+      PATH: `${bin}:${process.env['PATH']}`,
+      POLYLOG_ADMIN: `http://127.0.0.1:${ports.get(9640)}`,
+      POLYLOG_MQTT: `127.0.0.1:${ports.get(1883)}`,
+      PGPORT: `${ports.get(5432)}`,
+      TZ: 'UTC',
+    };
+  }
+
+  async perform(step: Step): Promise<void> {
+    switch (step.kind) {
+      case 'command':
+        return this.#command(step);
+      case 'file':
+        return writeFileSync(join(this.#directory, step.name), this.#onFreePorts(step.text));
+      case 'append':
+        return appendFileSync(join(this.#directory, step.name), `\n${this.#onFreePorts(step.text)}`);
+      case 'until':
+        return this.#until(async () => {
+          const child = this.#start(step.command);
+          return (await child.finished).code === 0 ? undefined : `${step.command}\n${child.output}`;
+        });
+      case 'output':
+        return this.#until(() => {
+          const output = this.#background.map(({ child }) => child.output).join('\n');
+          return step.prints.map((line) => this.#mismatch([line], output)).find(Boolean);
+        });
+      case 'end-of-part':
+        for (const { child, prints } of this.#background)
+          await this.#until(() => this.#mismatch(prints, child.output));
+    }
+  }
+
+  async close(): Promise<void> {
+    for (const child of [...this.#background.map(({ child }) => child), this.#hub]) {
+      child?.kill('SIGKILL');
+      await child?.finished;
+    }
+  }
+
+  async #command({ command, mode, prints }: Extract<Step, { kind: 'command' }>): Promise<void> {
+    if (/^(npm|pip) install /.test(command)) return;
+    if (command.startsWith('export ')) return void this.#exports.push(command);
+    if (command.startsWith('polylog start')) return this.#startHub(command, prints);
+    if (mode === 'keeps running')
+      return void this.#background.push({ child: this.#start(`exec ${command}`), prints });
+    const child = this.#start(command);
+    const { code } = await child.finished;
+    ok((code === 0) === (mode === 'succeeds'), `${command}: exit ${code}\n${child.output}`);
+    const mismatch = this.#mismatch(prints, child.output);
+    ok(mismatch === undefined, `${command}: ${mismatch}`);
+  }
+
+  /** First stops the previous hub, as the reader does with Ctrl-C. */
+  async #startHub(command: string, prints: readonly string[]): Promise<void> {
+    this.#hub?.kill('SIGINT');
+    await this.#hub?.finished;
+    const config = join(this.#directory, 'polylog.toml');
+    writeFileSync(config, this.#onFreePorts(readFileSync(config, 'utf8')));
+    const hub = this.#start(`exec ${command}`);
+    this.#hub = hub;
+    await hub.waitFor(/\bready\b/i);
+    await this.#until(() => this.#mismatch(prints, hub.output));
+  }
+
+  #start(command: string): Child {
+    const script = this.#onFreePorts([...this.#exports, command].join('\n'));
+    const options = {
+      workingDirectory: this.#directory,
+      environment: this.#environment,
+      timeoutMs: EXAMPLE_MS,
+    };
+    return new Child('bash', ['-o', 'pipefail', '-c', script], options);
+  }
+
+  async #until(problemOf: () => Promise<string | undefined> | string | undefined): Promise<void> {
+    const deadlineMs = performance.now() + WAIT_MS;
+    for (let problem = await problemOf(); problem !== undefined; problem = await problemOf()) {
+      ok(performance.now() < deadlineMs, problem);
+      await delay(POLL_MS);
+    }
+  }
+
+  #mismatch(prints: readonly string[], output: string): string | undefined {
+    const missing = firstMissing(
+      prints.map((line) => this.#onFreePorts(line)),
+      output,
+    );
+    return missing === undefined ? undefined : `the line "${missing}" is missing from:\n${output}`;
+  }
+
+  #onFreePorts(text: string): string {
+    return text.replace(/\b\d{4}\b/g, (port) => `${this.#ports.get(Number(port)) ?? port}`);
+  }
+}
