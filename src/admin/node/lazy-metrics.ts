@@ -56,6 +56,7 @@ export class LazyMetrics {
           target.collect(sink);
           counters.collect(sink);
           series.collect(sink);
+          this.#eventLoopDelay.onScrape();
           sink.addHistogram('event_loop_delay_seconds', this.#eventLoopDelay.seconds);
           sink.add('log_flushed_bytes_per_day', history.flushedBytesPerDay());
           const reloads = operations?.configuration?.reloads;
