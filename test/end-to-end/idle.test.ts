@@ -1,0 +1,126 @@
+// A hub with a shipped configuration and no traffic writes nothing and seldom wakes up. Its time is virtual.
+import { createHook } from 'node:async_hooks';
+import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, it, onTestFinished } from 'vitest';
+import { startAdmin } from '../../src/admin/start-admin.ts';
+import { startBroker } from '../../src/broker.ts';
+import { packageFile } from '../../src/package-files.ts';
+import { TestClock } from '../helpers/clocks.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { rawMqtt } from '../helpers/raw-mqtt.ts';
+import { TestLogger } from '../helpers/store-fixture.ts';
+import { validConfig } from '../src/config/fixtures.ts';
+
+const MINUTE_MS = 60_000;
+/** Covers the work that follows traffic, such as checkpoints and the release of preallocated space. */
+const SETTLING_MINUTES = 20;
+const IDLE_MINUTES = 60;
+/** The hub has about 156, each of which costs about 0.15 ms of CPU time. Arm a new timer only while it has work. */
+const WAKE_UPS_PER_MINUTE_MAX = 170;
+
+class CountingClock extends TestClock {
+  /** The number of timers that have fired, by their delay. */
+  readonly fired = new Map<number, number>();
+
+  override setTimer(delayMs: number, callback: () => void) {
+    return super.setTimer(delayMs, () => {
+      this.fired.set(delayMs, (this.fired.get(delayMs) ?? 0) + 1);
+      callback();
+    });
+  }
+
+  /** Lets the file operations of each timer finish before the next one fires. */
+  async elapse(minutes: number) {
+    const endMs = this.monotonic() + minutes * MINUTE_MS;
+    while (this.fireNext(endMs)) {
+      do await nextTurn();
+      while (process.getActiveResourcesInfo().some((type) => type.startsWith('FSReq')));
+    }
+    this.advance(endMs - this.monotonic());
+  }
+}
+
+/** Observes the file operations, and the timers that bypass the hub's clock. */
+function observeProcess() {
+  const timers = [];
+  const observed = {
+    fileOperations: 0,
+    realTimerDelaysMs: () => timers.filter((timer) => !timer._destroyed).map((timer) => timer._idleTimeout),
+  };
+  const hook = createHook({
+    init(_id, type, _trigger, resource) {
+      if (type === 'Timeout') timers.push(resource);
+      else if (type.startsWith('FSREQ')) observed.fileOperations++;
+    },
+  }).enable();
+  onTestFinished(() => void hook.disable());
+  return observed;
+}
+
+function describeFiles(directory: string) {
+  return ['.', ...readdirSync(directory, { recursive: true })].sort().map((name) => {
+    const { size, ctimeNs } = statSync(join(directory, name), { bigint: true });
+    return `${name}: ${size} bytes, changed at ${ctimeNs}`;
+  });
+}
+
+it.each(['polylog.toml', 'examples/edge.toml'])(
+  'writes nothing and seldom wakes up with %s',
+  async (file) => {
+    const directory = temporaryDirectory();
+    onTestFinished(directory.remove);
+    const toml = readFileSync(packageFile('config', file), 'utf8').replace(
+      /127\.0\.0\.1:\d+/g,
+      '127.0.0.1:0',
+    );
+    const config = validConfig(toml, { settings: [`server.data_dir=${directory.path}`] });
+    const [clock, log, observed] = [new CountingClock(Date.now()), new TestLogger(), observeProcess()];
+    const broker = await startBroker(config.broker, log, {
+      clock,
+      startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
+    });
+    onTestFinished(() => broker.stop());
+
+    // The hub has records, a retained message and a connected client with a persistent session.
+    const device = await rawMqtt(broker.listeners().find(({ name }) => name === 'mqtt').port, 4);
+    device.send({ cmd: 'connect', clientId: 'sensor', clean: false, keepalive: 0 });
+    await device.expect('connack');
+    device.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'commands/#', qos: 1 }] });
+    await device.expect('suback');
+    for (const retain of [true, false]) {
+      device.send({
+        cmd: 'publish',
+        topic: 'site/power',
+        payload: '{"watts":1}',
+        qos: 1,
+        messageId: 2,
+        retain,
+      });
+      await device.expect('puback');
+    }
+    await clock.elapse(SETTLING_MINUTES);
+
+    const written = () => ({
+      files: describeFiles(directory.path),
+      flushedBytes: broker.storeCounters.flushedBytes,
+      logEvents: log.events.filter(({ level }) => level !== 'debug'),
+    });
+    const before = written();
+    clock.fired.clear();
+    observed.fileOperations = 0;
+    await clock.elapse(IDLE_MINUTES);
+
+    expect(written()).toEqual(before);
+    const rates = [
+      ...Array.from(clock.fired, ([delayMs, count]) => [delayMs, count / IDLE_MINUTES]),
+      ...observed.realTimerDelaysMs().map((delayMs) => [delayMs, MINUTE_MS / delayMs]),
+    ];
+    expect(
+      rates.reduce((sum, [, perMinute]) => sum + perMinute, 0),
+      `wake-ups per minute, by timer delay: ${rates.map(([delayMs, perMinute]) => `${delayMs} ms: ${perMinute}`).join(', ')}`,
+    ).toBeLessThanOrEqual(WAKE_UPS_PER_MINUTE_MAX);
+    expect(observed.fileOperations).toBe(0);
+  },
+);
