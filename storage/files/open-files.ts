@@ -17,6 +17,8 @@ export class OpenFiles {
   readonly #descriptorsMax: number;
   /** Least recently used first. */
   readonly #entries = new Map<string, Entry>();
+  /** Needs no move to the end of `#entries`, which would make the map rebuild its table every few uses. */
+  #newestEntry: Entry | undefined;
   readonly #pendingCloses = new Set<Promise<void>>();
   /** Number of descriptors held, including those of files being opened or closed. */
   #descriptorCount = 0;
@@ -37,18 +39,27 @@ export class OpenFiles {
     synchronous?: boolean,
     role: DescriptorRole = 'shared',
   ): Promise<Result> {
-    const key = path + KEY_SUFFIXES[role];
-    const entry = this.#getOrOpen(key, path, synchronous);
-    entry.leaseCount++;
+    const lease = this.lease(path, synchronous, role);
     try {
-      return await use(await entry.file);
+      return await use(await lease.file);
     } finally {
-      entry.leaseCount--;
-      if (entry.leaseCount === 0) {
-        if (entry.closing) this.#closeFile(entry);
-        else if (this.#waiters.length > 0) this.#drop(key, entry);
-      }
+      this.release(lease);
     }
+  }
+
+  /** Like {@link with}, for the write path, which saves its promises. Call `release` once, even if the open fails. */
+  lease(path: string, synchronous: boolean | undefined, role: DescriptorRole): FileLease {
+    const entry = this.#getOrOpen(path + KEY_SUFFIXES[role], path, synchronous);
+    entry.leaseCount++;
+    return entry;
+  }
+
+  release(lease: FileLease): void {
+    const entry = lease as Entry; // created by `lease`
+    entry.leaseCount--;
+    if (entry.leaseCount > 0) return;
+    if (entry.closing) this.#closeFile(entry);
+    else if (this.#waiters.length > 0) this.#drop(entry.key, entry);
   }
 
   /** Creates a file, which must not exist, and caches its descriptor. */
@@ -88,18 +99,27 @@ export class OpenFiles {
       const isSynchronous = synchronous === true;
       return this.#add(key, this.#open(path, 'write', isSynchronous), isSynchronous);
     }
-    this.#entries.delete(key);
-    this.#entries.set(key, cached);
+    if (cached !== this.#newestEntry) {
+      this.#entries.delete(key);
+      this.#entries.set(key, cached);
+      this.#newestEntry = cached;
+    }
     return cached;
   }
 
   #add(key: string, file: Promise<OpenFile>, synchronous: boolean): Entry {
-    const entry: Entry = { file, synchronous, leaseCount: 0, closing: false };
+    const entry: Entry = { key, file, openFile: undefined, synchronous, leaseCount: 0, closing: false };
     this.#entries.set(key, entry);
-    file.catch(() => {
-      // Current users receive the error, and the next lease retries.
-      if (this.#entries.get(key) === entry) this.#entries.delete(key);
-    });
+    this.#newestEntry = entry;
+    file.then(
+      (openFile) => {
+        entry.openFile = openFile;
+      },
+      () => {
+        // Current users receive the error, and the next lease retries.
+        if (this.#entries.get(key) === entry) this.#entries.delete(key);
+      },
+    );
     return entry;
   }
 
@@ -152,8 +172,15 @@ export class OpenFiles {
   }
 }
 
-interface Entry {
+export interface FileLease {
   readonly file: Promise<OpenFile>;
+  /** The result of `file`, once it has resolved. */
+  readonly openFile: OpenFile | undefined;
+}
+
+interface Entry extends FileLease {
+  readonly key: string;
+  openFile: OpenFile | undefined;
   readonly synchronous: boolean;
   leaseCount: number;
   closing: boolean;

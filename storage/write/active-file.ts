@@ -1,7 +1,6 @@
 // The segment file being written. Tracks its written, flushed and acknowledged sizes, and rolls back failed writes.
 
 import { errorCodeOf } from '../errors.ts';
-import type { OpenFile } from '../files/file-system.ts';
 import { UNFLUSHED_LOG_BYTES_MAX } from '../limits.ts';
 import { type PreallocationContext, Preallocator } from '../segments/preallocation.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -71,32 +70,34 @@ export class ActiveFile {
   }
 
   /** Writes a range and returns whether it is already durable. Call `onWritten` afterwards, in range order. */
-  write(
+  async write(
     part: SegmentWrite,
     synchronous: boolean | undefined,
     usesSecondDescriptor: boolean,
   ): Promise<boolean> {
     const { ranges, position, byteLength } = part;
     const { chunk, start } = ranges[0]!;
-    const write = async (file: OpenFile): Promise<boolean> => {
-      const isSynchronous = file.isSynchronous === true;
-      try {
-        if (ranges.length === 1) await file.write(chunk.bytes, start, byteLength, position);
-        else await this.#store.gatheredWrites.write(file, part);
-      } catch (error) {
-        // With O_DSYNC, a failed write is indistinguishable from a failed flush.
-        if (isSynchronous) this.#datasyncFailed = true;
-        throw error;
-      }
-      return isSynchronous;
-    };
+    const { files, gatheredWrites } = this.#store;
     // `begin` has set `#segment`.
-    return this.#store.files.with(
+    const lease = files.lease(
       this.#segment!.path,
-      write,
       synchronous,
       usesSecondDescriptor ? 'concurrent' : 'shared',
     );
+    let isSynchronous = false;
+    try {
+      const file = lease.openFile ?? (await lease.file);
+      isSynchronous = file.isSynchronous === true;
+      if (ranges.length === 1) await file.write(chunk.bytes, start, byteLength, position);
+      else await gatheredWrites.write(file, part);
+      return isSynchronous;
+    } catch (error) {
+      // With O_DSYNC, a failed write is indistinguishable from a failed flush.
+      if (isSynchronous) this.#datasyncFailed = true;
+      throw error;
+    } finally {
+      files.release(lease);
+    }
   }
 
   onWritten({ segment, position, byteLength }: SegmentWrite, isOnDisk: boolean): void {
