@@ -9,6 +9,7 @@ import { delayedScenarios } from './delayed-scenarios.ts';
 import { forwardingScenarios } from './forwarding-scenarios.ts';
 import { journalScenarios } from './journal-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
+import { lowRateScenarios } from './low-rate-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
 import { catchUpScenarios } from './mqtt-catch-up.ts';
 import { mqttScenarios } from './mqtt-scenarios.ts';
@@ -30,6 +31,7 @@ export interface Suite {
 
 export const SUITES = {
   production: { scenarios: productionScenarios, hasBrokers: false },
+  'low-rate': { scenarios: lowRateScenarios, hasBrokers: false },
   storage: { scenarios: [...storageScenarios, ...journalScenarios], hasBrokers: false },
   compression: { scenarios: compressionScenarios, hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
