@@ -10,7 +10,7 @@ import type { SecurityContext } from '../service.ts';
 import { type Put, StoredMap } from '../stored-map.ts';
 
 const GENERATIONS_PREFIX = 'security/generation/';
-const DECLARED_PREFIX = 'security/declared/';
+export const DECLARED_PREFIX = 'security/declared/';
 /** Above this many, only the newest USERS_MAX are kept. The state of the others has long been deleted. */
 const GENERATIONS_MAX = 1.1 * USERS_MAX;
 /** Keeps an entry below etcd's request limit. */

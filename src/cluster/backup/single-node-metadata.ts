@@ -1,0 +1,52 @@
+// Converts a cluster's metadata into that of a single node. This is the reverse of offline/migration.ts.
+import { counterKeyOf, type MetaEntry } from '../../../storage/index.ts';
+import {
+  type Leadership,
+  leadersKeyOf,
+  readTopicEntry,
+  TOPIC_PREFIX,
+} from '../../hub/topics/meta-records.ts';
+import { DECLARED_PREFIX } from '../../security/users/generations.ts';
+import { CATALOG_KEY } from '../metadata/cluster-records.ts';
+import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
+
+/** The keys that describe nodes, replicas and volumes, or repeat the configuration file. Any other key is kept. */
+const CLUSTER_ONLY =
+  /^(?:cluster|settings|controller|operation|catalog|migration|volume|move-rate|backup)$|^(?:node|live|mark|partition|deleted|pool-volume|survey)\//;
+
+interface Entry {
+  readonly key: string;
+  readonly value: unknown;
+}
+
+/** @param nodeId the ID of the restored node */
+export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number): Entry[] {
+  const values = new Map(entries.map(({ key, value }) => [key, value]));
+  return entries.flatMap((entry): Entry[] => {
+    const { key, value } = entry;
+    if (CLUSTER_ONLY.test(key)) return [];
+    // The list of another node would keep its users from ever counting as deleted.
+    if (key.startsWith(DECLARED_PREFIX) && !key.startsWith(`${DECLARED_PREFIX}${nodeId}-`)) return [];
+    if (!key.startsWith(TOPIC_PREFIX)) return [{ key, value }];
+    const { replication: _, ...record } = readTopicEntry(entry).record;
+    const leaders = record.logIds.map((_, partition): Leadership => {
+      const { leaderEpoch } = values.get(partitionKey(record.topicId, partition)) as PartitionRecord;
+      return { nodeId, leaderEpoch };
+    });
+    return [
+      { key, value: record },
+      { key: leadersKeyOf(record.topicId), value: leaders },
+    ];
+  });
+}
+
+/**
+ * Equal for two states of the metadata only if topics, users, rules and quotas were constant between them. Counters
+ * are left out: a later value only skips IDs.
+ */
+export function contentVersion(entries: readonly MetaEntry[]): string {
+  const content = entries.filter(
+    ({ key }) => key === CATALOG_KEY || !(CLUSTER_ONLY.test(key) || key.startsWith(counterKeyOf(''))),
+  );
+  return `${content.length} ${content.reduce((latest, { revision }) => Math.max(latest, revision), 0)}`;
+}
