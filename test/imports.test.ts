@@ -22,7 +22,7 @@ const LAYERS = {
   'src/admin/':
     'dashboard cluster monitoring openapi node series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
-    'offline operations topics forwarding volume replication controller membership metadata peers etcd',
+    'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'demo backup bench log messages admin init server credentials terminal',
 };
 

@@ -1,8 +1,18 @@
-// Takes backups of a running single node, one at a time.
+// Takes backups of a running hub, one at a time.
+import type { SnapshotFile } from '../../storage/backup/index.ts';
 import type { LogStore, MetaStore } from '../../storage/index.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import { BACKUP_VERSION, type BackupDescription, BackupError } from './format.ts';
 import { currentLogs, describeHub } from './local-hub.ts';
+
+/** A whole cluster at one instant, in the form of a single node. */
+export interface Snapshot {
+  readonly description: BackupDescription;
+  files(): AsyncIterable<SnapshotFile>;
+  release(): Promise<void>;
+}
+
+type TakeSnapshot = (signal: AbortSignal) => Promise<Snapshot>;
 
 /** Consumes an archive. It must settle soon after `stopping` is aborted. */
 type SendArchive = (archive: AsyncIterable<Buffer>, stopping: AbortSignal) => Promise<void>;
@@ -11,10 +21,12 @@ export class Backups {
   readonly #hub: LocalHub;
   readonly #store: LogStore;
   readonly #metaStore: MetaStore;
+  readonly #takeCluster: TakeSnapshot | undefined;
   readonly #stopping = new AbortController();
   #running: Promise<void> | undefined;
 
-  constructor(hub: LocalHub, store: LogStore, metaStore: MetaStore) {
+  constructor(hub: LocalHub, store: LogStore, metaStore: MetaStore, takeCluster?: TakeSnapshot) {
+    this.#takeCluster = takeCluster;
     this.#hub = hub;
     this.#store = store;
     this.#metaStore = metaStore;
@@ -39,6 +51,10 @@ export class Backups {
     const { StoreSnapshot } = await import('../../storage/backup/index.ts');
     const { writeArchive } = await import('./archive.ts');
     const { signal } = this.#stopping;
+    if (this.#takeCluster !== undefined) {
+      const { description, files, release } = await this.#takeCluster(signal);
+      return send(writeArchive(description, files()), signal).finally(release);
+    }
     const snapshot = new StoreSnapshot(this.#store, this.#hub.random.uuid());
     try {
       const description = await snapshot.take(

@@ -5,6 +5,7 @@ import { withDeadline } from '../../storage/base/timeout.ts';
 import type { LogStore } from '../../storage/index.ts';
 import { createTopics, LocalHub } from '../hub/hub.ts';
 import { SECURITY_DISABLED } from '../hub/security-disabled.ts';
+import { LeaderCaptures, type NodeParts } from './backup/leader-captures.ts';
 import { Controller } from './controller/controller.ts';
 import type { ClusterStore } from './etcd/cluster-store.ts';
 import { ClusterDataPlane } from './forwarding/data-plane.ts';
@@ -92,6 +93,7 @@ class ClusterNode {
   #health!: NodeHealth;
   #controller!: Controller;
   #dataPlane: ClusterDataPlane | undefined;
+  #captures: LeaderCaptures | undefined;
   #onRegistrationOutcome = (): void => {};
   #hasCaughtUp = false;
   #closing = Promise.resolve();
@@ -113,6 +115,10 @@ class ClusterNode {
   /** Undefined while the node is not registered. */
   get brokerEpoch(): number | undefined {
     return this.#registration.current?.brokerEpoch;
+  }
+
+  get backupParts(): NodeParts {
+    return { context: this.context, hub: this.hub, store: this.#parts.store, peers: this.#network };
   }
 
   async start(): Promise<void> {
@@ -161,6 +167,7 @@ class ClusterNode {
     sink.add('cluster_evictions_total', this.#heartbeats.evictions);
     this.replicas.collect(sink);
     this.#dataPlane?.collect(sink);
+    if (this.#captures) sink.addHistogram('cluster_backup_pause_seconds', this.#captures.pauseSeconds);
   }
 
   /**
@@ -284,6 +291,9 @@ class ClusterNode {
       log,
     });
     this.#closeSteps.push(() => this.hub.close());
+    const captures = new LeaderCaptures(this.backupParts);
+    this.#captures = captures;
+    this.#closeSteps.push(() => captures.close());
     // A replica that may have lost data must leave the ISR and ELR before registration makes it electable.
     await mirror.recovered();
     this.hub.logDirs.start(this.replicas.startPlacements());

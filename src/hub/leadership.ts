@@ -4,7 +4,7 @@ import type { AppendRejected, Published } from '../../protocols/port/index.ts';
 /** Records from `endOffset` on are stored and replicated, but neither committed nor acknowledged until `ended`. */
 export interface AppendPause {
   readonly endOffset: number;
-  readonly ended: Promise<void>;
+  readonly ended: Promise<unknown>;
 }
 
 /** This node's leadership of a replicated partition, for one leader epoch. No promise rejects. */

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Clock, Logger } from '../../protocols/port/index.ts';
 import { openLogStore } from '../../storage/index.ts';
 import { SharedVolume } from '../../storage/volume/index.ts';
+import { Backups } from '../backup/backups.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
@@ -90,7 +91,14 @@ export async function openClusterMember(
     },
   });
   onClose('cluster node', () => node.close());
+  const backups = new Backups(node.hub, store, metadata, async (signal) =>
+    (await import('../cluster/backup/cluster-snapshot.ts')).takeClusterSnapshot(node.backupParts, signal),
+  );
+  onClose('backup', () => backups.close());
   return {
+    backups,
+    openPointSource: async () =>
+      (await import('../cluster/backup/cluster-source.ts')).clusterSource(node.backupParts),
     store,
     hub: node.hub,
     security,

@@ -2,6 +2,7 @@
 import type { Clock, ListenerView, Logger, MetricSink, Random } from '../../protocols/port/index.ts';
 import type { FileSystem, LogStore } from '../../storage/index.ts';
 import type { Backups } from '../backup/backups.ts';
+import type { PointSource } from '../backup/point-source.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import type { RunningSecurity } from '../security/security.ts';
@@ -22,6 +23,8 @@ export interface OpenNode {
   readonly security: RunningSecurity;
   /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
+  /** Called once, when continuous backup is first switched on. */
+  openPointSource?(): Promise<PointSource>;
   /** The configuration in effect, if it can differ from the file. */
   readonly config?: BrokerConfig;
   /** Called once the listeners are open, and after each reload. */

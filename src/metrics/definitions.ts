@@ -242,6 +242,7 @@ export const METRICS = {
   cluster_diverged_partitions: gauge(
     'Partitions of the cluster with a replica that holds committed records which a leader lacked',
   ),
+  cluster_backup_pause_seconds: histogram('Time for which a backup paused the appends of this node'),
   cluster_elections_total: counter('Partition leaders that this node elected as the controller'),
   cluster_evictions_total: counter('Unreachable nodes that this node evicted'),
   cluster_forward_queued_bytes: gauge('MQTT, HTTP and embedded writes that wait for their leaders'),

@@ -40,6 +40,8 @@ export class StoreSnapshot {
   readonly #damagedSizes = new Map<Segment, number | undefined>();
   /** One per log directory, since hard links cannot cross file systems. */
   readonly #linkDirectories = new Set<string>();
+  /** A shared volume keeps its links in the leader's memory. */
+  readonly #volumeLinks: string[] = [];
   /** The logs that have not been read completely. */
   readonly #cuts = new Set<LogCut>();
   /** By topic. The archive has the layout of a data directory without a pool. */
@@ -54,17 +56,21 @@ export class StoreSnapshot {
    * Takes the snapshot and returns the result of `atCut`, which runs at the instant of the cut. Call {@link release}
    * afterwards, even on failure.
    * @param currentLogs lists all logs that can receive appends
+   * @param beforeCut awaited once the logs are locked, so that the cut can follow a signal without delay
    * @throws StorageError
    */
   async take<Result>(
     currentLogs: () => readonly PartitionLog[],
     atCut: () => Promise<Result>,
     signal: AbortSignal,
+    beforeCut?: () => Promise<void>,
   ): Promise<Result> {
     const unlocks = new Map<PartitionLog, () => void>();
     try {
       // Read first, because a compaction checkpoint may be older than its segments but never newer.
       const checkpoints = await this.#readCompactionCheckpoints(currentLogs());
+      for (const log of currentLogs()) unlocks.set(log, await lockSegments(log));
+      await beforeCut?.();
       let logs = currentLogs();
       // Topics can be created while a lock is awaited.
       for (; logs.some((log) => !unlocks.has(log)); logs = currentLogs()) {
@@ -124,6 +130,8 @@ export class StoreSnapshot {
   }
 
   async release(): Promise<void> {
+    // A link is gone if it was read, or if its leader epoch has ended.
+    for (const path of this.#volumeLinks) await this.#store.context.fileSystem.unlink(path).catch(() => {});
     for (const directory of this.#linkDirectories) await this.#store.context.fileSystem.removeTree(directory);
   }
 
@@ -141,9 +149,12 @@ export class StoreSnapshot {
   async #linkSegments({ log, segments }: LogCut): Promise<void> {
     await log.flushSegments();
     if (log.failed !== undefined) throw log.failed;
+    const { volume, fileSystem } = this.#store.context;
     const directory = this.#linkDirectory(log);
-    if (!this.#linkDirectories.has(directory)) await this.#store.context.fileSystem.mkdir(directory);
-    this.#linkDirectories.add(directory);
+    if (volume === undefined && !this.#linkDirectories.has(directory)) {
+      await fileSystem.mkdir(directory);
+      this.#linkDirectories.add(directory);
+    }
     for (const { segment, byteSize } of segments) {
       assert(segment.flushedBytes >= byteSize, `${segment.path} is flushed up to the cut`);
       if (segment.damage !== undefined) {
@@ -159,17 +170,23 @@ export class StoreSnapshot {
           'corrupt',
           `${segment.path} does not have the ${byteSize} bytes that its header states`,
         );
-      await link(segment.path, this.#linkPath(log, segment.baseOffset));
+      const linkPath = this.#linkPath(log, segment.baseOffset);
+      if (volume === undefined) await link(segment.path, linkPath);
+      else {
+        volume.link(segment.path, linkPath);
+        this.#volumeLinks.push(linkPath);
+      }
     }
   }
 
   /** Under `deleted/`, so that the next start removes the links after a crash. */
   #linkDirectory({ directory }: PartitionLog): string {
+    if (this.#store.context.volume !== undefined) return directory;
     return join(directory, '..', '..', '..', DELETED_DIRECTORY, `backup-${this.#uuid}`);
   }
 
   #linkPath(log: PartitionLog, baseOffset: number): string {
-    return join(this.#linkDirectory(log), `${log.topicId}-${log.partition}-${baseOffset}`);
+    return join(this.#linkDirectory(log), `${this.#uuid}-${log.topicId}-${log.partition}-${baseOffset}`);
   }
 
   async *#read(path: string, byteSize: number): AsyncGenerator<Buffer> {

@@ -30,6 +30,8 @@ export class EpochDirectory {
   readonly #files: Map<string, StoredFile>;
   /** Dropped from `#files`, but the manifest that a successor reads may still list them. */
   readonly #obsoleteFiles: Set<string>;
+  /** Further names of files, which exist only in memory. They postpone a file's deletion, as hard links do. */
+  readonly #links = new Map<string, StoredFile>();
   readonly #fenceChecks = new CoalescedWork(() => this.#readFence());
   readonly #commits = new CoalescedWork(() => this.#writeManifest());
   readonly #cleanups = new CoalescedWork(() => this.#deleteObsoleteFiles());
@@ -137,8 +139,18 @@ export class EpochDirectory {
     this.#changeCount++;
   }
 
+  /** Keeps a file readable as `to` until that name is unlinked or the epoch ends. */
+  link(from: string, to: string): void {
+    this.#throwIfFenced();
+    this.#links.set(to, this.#find(from));
+  }
+
   unlink(name: string): void {
     this.#throwIfFenced();
+    if (this.#links.delete(name)) {
+      this.#startCleanup();
+      return;
+    }
     this.#obsoleteFiles.add(this.#find(name).file);
     this.#files.delete(name);
     this.#changeCount++;
@@ -219,7 +231,8 @@ export class EpochDirectory {
   /** Never rejects. The next cleanup or takeover retries a failure. */
   async #deleteObsoleteFiles(): Promise<void> {
     const { fileSystem, guard, directory, log } = this.#options;
-    const names = [...this.#obsoleteFiles];
+    const linked = new Set(Array.from(this.#links.values(), ({ file }) => file));
+    const names = [...this.#obsoleteFiles].filter((name) => !linked.has(name));
     if (names.length === 0) return;
     try {
       await this.sync(); // before any deletion
@@ -257,7 +270,7 @@ export class EpochDirectory {
   }
 
   #find(name: string): StoredFile {
-    const stored = this.#files.get(name);
+    const stored = this.#files.get(name) ?? this.#links.get(name);
     if (stored === undefined) throw notListed(join(this.path, name));
     return stored;
   }

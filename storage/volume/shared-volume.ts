@@ -199,6 +199,11 @@ export class SharedVolume {
     return directory.close().finally(() => this.#epochs.delete(directory.path));
   }
 
+  /** See {@link EpochDirectory.link}. Both paths are in the directory of an open log. */
+  link(from: string, to: string): void {
+    this.#epochAt(dirname(from)).link(basename(from), basename(to));
+  }
+
   /** Every node calls this after closing the topic's logs, which also removes whatever a delayed leader created. */
   async deleteTopic(topicId: string): Promise<void> {
     await this.#removeTree(this.#topicDirectory(topicId));

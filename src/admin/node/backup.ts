@@ -23,7 +23,7 @@ export function backupRoute(server: HttpServer, target: AdminTarget, auth: HttpA
     config: { role: 'admin', errorCodes: ['conflict', 'storage'] },
     schema: {
       operationId: 'createBackup',
-      summary: 'Download a consistent backup of a single node.',
+      summary: 'Download a consistent backup of the node, or of its whole cluster.',
       tags: ['hub'],
       response: {
         200: {

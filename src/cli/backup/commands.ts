@@ -21,7 +21,7 @@ function parseVolume(text: string, previous: RestoreFlags['volume'] = []): Resto
 
 export function addBackupCommands(cli: CommandLine): void {
   const { program, io, finish } = cli;
-  addAdminCommand(program, 'backup', 'save a consistent copy of a running single node', [
+  addAdminCommand(program, 'backup', 'save a consistent copy of a running node or cluster', [
     'backup hub.tar',
     'backup - | gzip > hub.tar.gz',
   ])

@@ -24,6 +24,9 @@ export const poolVolumeKey = (name: string): string => `pool-volume/${name}`;
 /** Holds the rate limit of reassignments, in bytes per second. */
 export const MOVE_RATE_KEY = 'move-rate';
 
+/** Holds the generation and newest point of continuous backup, for the next controller. */
+export const BACKUP_KEY = 'backup';
+
 export const cachedMoveRate = (metadata: ClusterStore): number =>
   Number(metadata.cached(MOVE_RATE_KEY)?.value ?? 0);
 
