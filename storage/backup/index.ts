@@ -1,5 +1,7 @@
 // Snapshots of a running store, and directories restored from them.
 
+export { topicOfDirectoryName } from '../files/file-names.ts';
+export { TopicLayout } from '../files/topic-layout.ts';
 export { readCursorFile, writeCursorFile } from './cursor-file.ts';
 export { type LogPosition, type LogSlice, LogSlices } from './log-slices.ts';
 export { isLogFilePath, RestoreTarget } from './restore-target.ts';

@@ -1,8 +1,6 @@
 // Presents one instant of a cluster as the snapshot of a single node.
 import { basename } from 'node:path';
-import type { SnapshotFile } from '../../../storage/backup/index.ts';
-import { topicOfDirectoryName } from '../../../storage/files/file-names.ts';
-import { TopicLayout } from '../../../storage/files/topic-layout.ts';
+import { type SnapshotFile, TopicLayout, topicOfDirectoryName } from '../../../storage/backup/index.ts';
 import { DEFAULT_LOG_DIR } from '../../../storage/index.ts';
 import type { Snapshot } from '../../backup/backups.ts';
 import { BACKUP_VERSION } from '../../backup/format.ts';

@@ -2,8 +2,7 @@
 import type { Peers, Timer } from '../../../protocols/port/index.ts';
 import type { LogPosition, LogSlices, SnapshotFile, StoreSnapshot } from '../../../storage/backup/index.ts';
 import { Histogram } from '../../../storage/base/histogram.ts';
-import { toStorageError } from '../../../storage/errors.ts';
-import { type LogStore, type PartitionLog, StorageError } from '../../../storage/index.ts';
+import { type LogStore, type PartitionLog, StorageError, toStorageError } from '../../../storage/index.ts';
 import type { LocalHub } from '../../hub/hub.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { NodeContext } from '../metadata/context.ts';

@@ -1,0 +1,221 @@
+// Backups of a running cluster. test/cluster/backup-faults.cluster.ts adds processes, faults and a full load.
+import fs from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { SESSIONS_TOPIC } from '../../../protocols/mqtt/state-records/session-records.ts';
+import { migrateToCluster } from '../../../src/cluster/offline/migration.ts';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
+import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';
+import { nodeFileSystem } from '../../../storage/index.ts';
+import { readTopic } from '../../cluster/backups/instant.ts';
+import { callApi } from '../../cluster/backups/workload.ts';
+import { SHARED_VOLUME_SETTINGS, startCluster, TestCluster } from '../../helpers/cluster.ts';
+import { recordingLogger, startHub } from '../../helpers/hub.ts';
+import { connect, publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
+import { RawKafka, recordBatch } from '../../helpers/raw-kafka.ts';
+import { avro, registryAt } from '../../helpers/schema-registry.ts';
+import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
+import { captureCommand } from '../cli/run-command.ts';
+
+const MQTT_LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
+
+async function open(settings: readonly string[], toml = '') {
+  const cluster = await startCluster({ settings, toml: MQTT_LISTENER + toml });
+  onTestFinished(() => cluster.stop());
+  await callApi(cluster.node(1), 'POST /topics', { topic: 'orders', partitions: 3 });
+  await cluster.settled();
+  await cluster.electPreferred();
+  return cluster;
+}
+
+async function polylog({ directory }: TestCluster, command: string): Promise<string> {
+  const { exitCode, out, err } = await captureCommand(command, '', { workingDirectory: directory });
+  expect(exitCode, err).toBe(0);
+  return out;
+}
+
+async function restore(cluster: TestCluster, toml = '') {
+  await polylog(cluster, 'restore hub.tar data');
+  const hub = await startHub(cluster.directory, toml);
+  onTestFinished(() => hub.stop());
+  return hub;
+}
+
+const peersOf = (node) => node.broker.hub.cluster.multiNode.peers;
+const append = (node, partition: number, value: number, topic = 'orders') =>
+  callApi(node, `POST /topics/${topic}/records`, { partition, value: `${value}` });
+const valuesOf = async (hub, topic = 'orders') => [...(await readTopic(hub, topic)).values()].sort();
+
+/** Runs `action` once, before the coordinator's first request of this step goes to `nodeId`. */
+function intercept(coordinator, step: string, nodeId: number, action: () => Promise<unknown>): void {
+  const peers = peersOf(coordinator);
+  const request = peers.request.bind(peers);
+  const spy = vi.spyOn(peers, 'request').mockImplementation(async (...args) => {
+    if (args[0] === nodeId && args[1] === `backup/${step}`) {
+      spy.mockRestore();
+      await action();
+    }
+    return request(...args);
+  });
+}
+
+describe.for([
+  ['replicated', []],
+  ['shared-volume', SHARED_VOLUME_SETTINGS],
+] as const)('a %s cluster', ([, settings]) => {
+  it('restores into one node with its state, which becomes a cluster again', async () => {
+    const endpoint = await SinkEndpoint.start();
+    onTestFinished(() => endpoint.close());
+    const toml = `[[sink]]\nname = "out"\ntopics = ["orders"]\nurl = "${endpoint.url}"\n`;
+    const cluster = await open(settings, toml);
+    const node = cluster.node(2);
+    for (const topic of ['Orders', 'gone']) await callApi(node, 'POST /topics', { topic, partitions: 3 });
+    await callApi(node, 'DELETE /topics/gone');
+    for (const value of [0, 1, 2]) {
+      await append(node, value, value);
+      await append(node, value, value + 3, 'Orders');
+    }
+    const schema = await registryAt(node.adminUrl)('POST /subjects/a/versions', avro('A', 'x'));
+    expect(schema.status).toBe(200);
+    // A connected session, with a QoS 2 publish that only the log knows.
+    const session = { clientId: 'pump', clean: false };
+    const client = await connect(node.mqttPort, session, 4);
+    await publish(client, 'plant/level', { payload: '1', retain: true });
+    const unreleased = publishPacket('plant/flow', { payload: '2', qos: 2, messageId: 7 });
+    client.send(unreleased);
+    await client.expect('pubrec');
+    await expect.poll(async () => JSON.parse(await callApi(node, 'GET /sinks')).items[0].lag).toBe(0);
+    await polylog(cluster, `backup hub.tar --admin ${node.adminUrl}`);
+    const original = await readTopic(node, 'orders');
+    await Promise.all(cluster.nodes.map((running) => running.stop()));
+
+    const hub = await restore(cluster, toml);
+    expect(await readTopic(hub, 'orders')).toEqual(original);
+    expect(await valuesOf(hub, 'Orders')).toEqual([3, 4, 5]);
+    expect(hub.broker.hub.topics.get('gone')).toBeUndefined();
+    expect((await registryAt(hub.adminUrl)('GET /subjects')).body).toEqual(['a']);
+    const resumed = await connect(hub.mqttPort, session, 4);
+    expect(resumed.connack.sessionPresent).toBe(true);
+    resumed.send({ ...unreleased, dup: true });
+    await resumed.expect('pubrec');
+    expect(await valuesOf(hub, 'plant')).toEqual([1, 2]);
+    await subscribe(resumed, { topic: 'plant/level', qos: 0 });
+    expect(await resumed.expect('publish')).toMatchObject({ retain: true, payload: Buffer.from('1') });
+    await append(hub, 0, 9);
+    await expect.poll(() => endpoint.values.toSorted()).toEqual(['0', '1', '2', '9']);
+    expect(hub.logged.filter((line) => line.startsWith('error'))).toEqual([]);
+    await hub.stop();
+
+    const next = new TestCluster(fs.mkdtempSync(join(cluster.directory, 'next-')), { toml: MQTT_LISTENER });
+    onTestFinished(() => next.stop());
+    const config = next.configOf(1);
+    fs.renameSync(join(cluster.directory, 'data'), config.dataDirectory);
+    const environment = { clock: SYSTEM_CLOCK, random: SYSTEM_RANDOM, log: recordingLogger([]) };
+    const metadata = await connectMetadata(config.cluster, environment, next.etcd.connect());
+    await migrateToCluster({ ...environment, config, metadata, fileSystem: nodeFileSystem });
+    await metadata.close();
+    await Promise.all([1, 2, 3].map((nodeId) => next.start(nodeId)));
+    await next.settled();
+    expect(await valuesOf(next.node(3))).toEqual([0, 1, 2, 9]);
+    expect(next.node(1).broker.hub.topics.get(SESSIONS_TOPIC)).toBeDefined();
+    expect((await connect(next.node(3).mqttPort, session, 4)).connack.sessionPresent).toBe(true);
+  });
+
+  it.for([1, -1])('acknowledges nothing with acks=%d between the first and the last note', async (acks) => {
+    const cluster = await open(settings);
+    const [early, late] = [0, 1].map((partition) => cluster.leaderOf('orders', partition));
+    const [producer, handle] = [
+      await RawKafka.connect(early.kafkaPort),
+      early.broker.hub.topics.partition('orders', 0),
+    ];
+    onTestFinished(() => producer.close());
+    await append(early, 0, 0);
+    let chain: Promise<unknown> | undefined;
+    const observed = vi.fn();
+    intercept(cluster.node(1), 'pause', late.nodeId, async () => {
+      await expect.poll(() => handle.leadership.pause, { interval: 1 }).toBeDefined();
+      const { ended } = handle.leadership.pause;
+      const hasEnded = vi.fn();
+      void ended.then(hasEnded);
+      chain = producer
+        .produce('orders', 0, recordBatch([{ key: null, value: Buffer.from('1'), headers: [] }]), acks)
+        .then(() => {
+          observed(hasEnded.mock.calls.length);
+          return append(late, 1, 2);
+        });
+      await expect.poll(() => handle.log.flushedOffset, { interval: 1 }).toBe(2);
+      await handle.confirmLeadership();
+    });
+    await polylog(cluster, `backup hub.tar --admin ${cluster.node(1).adminUrl}`);
+    await chain;
+    expect(observed.mock.calls).toEqual([[1]]);
+    // On a very slow machine the pause expires, and the second attempt has a longer prefix.
+    const values = await valuesOf(await restore(cluster));
+    expect(values).toEqual([0, 1, 2].slice(0, Math.max(1, values.length)));
+  });
+
+  it('ends the pause by itself when the coordinator goes silent', async () => {
+    const cluster = await open(settings);
+    const leader = cluster.leaderOf('orders', 0);
+    const ask = (step) =>
+      peersOf(leader).request(leader.nodeId, `backup/${step}`, { id: 'x', kind: 'point' }, 10_000);
+    await ask('prepare');
+    await ask('pause');
+    await append(leader, 0, 1);
+    expect((await ask('resume')).reply.refusal).toMatch(/ended before all nodes had paused/);
+    expect(await (await fetch(`${leader.adminUrl}/metrics`)).text()).toMatch(
+      /^polylog_cluster_backup_pause_seconds_count 1$/m,
+    );
+  });
+
+  it.for([
+    ['a failover', (cluster, nodeId) => cluster.evict(nodeId), 'orders'],
+    ['a new topic', (cluster) => callApi(cluster.node(1), 'POST /topics', { topic: 'late' }), 'late'],
+  ])('takes another instant after %s during the first', async ([, interrupt, topic]) => {
+    const cluster = await open(settings);
+    let interrupted: Promise<unknown> | undefined;
+    const run = async () => {
+      await interrupt(cluster, 3);
+      await cluster.settled();
+      await append(cluster.node(1), 0, 1, topic);
+    };
+    intercept(cluster.node(1), 'pause', 3, () => {
+      interrupted = run();
+      return interrupted;
+    });
+    await polylog(cluster, `backup hub.tar --admin ${cluster.node(1).adminUrl}`);
+    await interrupted;
+    const values = await valuesOf(await restore(cluster), topic);
+    // An eviction ends the first attempt at once, so the second may precede the append.
+    expect(values).toEqual(topic === 'orders' ? [1].slice(0, values.length) : [1]);
+    const metrics = await (await fetch(`${cluster.node(1).adminUrl}/metrics`)).text();
+    expect(Number(/backup_pause_seconds_count (\d+)/.exec(metrics)![1])).toBeGreaterThan(1);
+  });
+
+  it('keeps segments that are deleted while they wait to be read, and then frees them', async () => {
+    const cluster = await open(settings);
+    const leader = cluster.leaderOf('orders', 0);
+    await append(leader, 0, 1);
+    intercept(cluster.node(1), 'read', leader.nodeId, async () => {
+      expect(await leader.broker.hub.topics.partition('orders', 0).deleteRecords(1)).toEqual({
+        logStartOffset: 1,
+      });
+    });
+    await polylog(cluster, `backup hub.tar --admin ${cluster.node(1).adminUrl}`);
+    const { topicId } = leader.broker.hub.topics.get('orders');
+    const leftover = new RegExp(`backup-|${topicId}/0/.*\\.log$`);
+    await expect
+      .poll(() =>
+        fs.readdirSync(cluster.directory, { recursive: true }).filter((path) => leftover.test(path)),
+      )
+      .toEqual([]);
+    expect(await valuesOf(await restore(cluster))).toEqual([1]);
+  });
+});
+
+it('refuses while a partition has no leader, and names it', async () => {
+  const cluster = await open([]);
+  await callApi(cluster.node(1), 'POST /topics', { topic: 'single', partitions: 3, replicationFactor: 1 });
+  await cluster.node(3).stop();
+  await expect(callApi(cluster.node(1), 'POST /backup')).rejects.toThrow(/partition single-\d has no leader/);
+});
