@@ -1,0 +1,65 @@
+// Measures a site. Each figure is broken down into parts, such as directories or key prefixes.
+import { readdirSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { heapByField } from './heap.ts';
+import type { Figures, Parts } from './level.ts';
+import type { SoakNode } from './node.ts';
+import type { Site } from './site.ts';
+
+function add(parts: Parts, name: string, amount: number): void {
+  parts[name] = (parts[name] ?? 0) + amount;
+}
+
+/** The figures that are cheap enough to take every day. Those of a cluster are sums over its nodes. */
+export async function measure(site: Site): Promise<Figures> {
+  const figures = { files: {}, bytes: {}, descriptors: {}, 'metric series': {} };
+  for (const node of site.nodes) {
+    for (const [path, size] of filesUnder(node.dataDirectory)) {
+      add(figures.files, partOfFile(path), 1);
+      add(figures.bytes, partOfFile(path), size);
+    }
+    add(figures.descriptors, `node ${node.nodeId}`, await node.call('descriptors'));
+    for (const [name] of (await node.request('GET /metrics')).matchAll(/^\w+/gm))
+      add(figures['metric series'], name, 1);
+  }
+  return { ...figures, ...(site.etcd && (await measureEtcd(site))) };
+}
+
+export async function measureMemory(node: SoakNode): Promise<Figures> {
+  const path = join(node.directory, 'heap.json');
+  await node.call('writeHeap', path);
+  const memory = heapByField(path);
+  rmSync(path);
+  return { memory };
+}
+
+async function measureEtcd({ etcd }: Site): Promise<Figures> {
+  const { kvs } = JSON.parse(await etcd!.members[0]!.control('get', '--prefix', '/', '--write-out=json'));
+  const figures = { 'etcd keys': {}, 'etcd bytes': {} };
+  for (const { key, value = '' } of kvs) {
+    const prefix = /^\/polylog\/soak\/((?:security\/)?[^/]*)/.exec(atob(key))![1]!;
+    add(figures['etcd keys'], prefix, 1);
+    add(figures['etcd bytes'], prefix, atob(key).length + atob(value).length);
+  }
+  return figures;
+}
+
+/** The hub is running, so a file can disappear during the walk. */
+function* filesUnder(root: string, path = ''): Generator<[path: string, size: number]> {
+  try {
+    const status = statSync(join(root, path));
+    if (!status.isDirectory()) return yield [path, status.size];
+    yield [`${path}/`, 0];
+    for (const name of readdirSync(join(root, path))) yield* filesUnder(root, join(path, name));
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+  }
+}
+
+/** Turns `topics/batch-00007/1/00000002-00000000000000000009.log` into `topics/batch/*.log`. */
+function partOfFile(path: string): string {
+  const levels = path.split('/');
+  const name = levels.pop()!;
+  const directory = levels.slice(0, levels[0] === 'topics' ? 2 : 1).map((level) => level.replace(/-\d+$/, ''));
+  return [...directory, name.replace(/^\d.*(?=\.\w+$)|\d+$/, '*')].join('/');
+}

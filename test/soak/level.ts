@@ -1,0 +1,62 @@
+// Decides whether a figure is level between two days, and describes the parts that grew.
+
+export type Parts = Record<string, number>;
+export type Figures = Record<string, Parts>;
+
+/** Growth that counts as noise in any one part, in the figure's unit. */
+const SLACK: Record<string, number> = {
+  files: 6,
+  bytes: 4096,
+  descriptors: 6,
+  'metric series': 20,
+  'etcd keys': 2,
+  'etcd bytes': 256,
+  memory: 32_768,
+  'start file calls': 20,
+  'start time (ms)': 100,
+};
+/** Segments roll and are compacted at different times, so a part varies more than the total. */
+const PART_RATIO_MAX = 1.5;
+const TOTAL_RATIO_MAX = 1.15;
+const PARTS_SHOWN = 4;
+
+export interface Verdict {
+  readonly isLevel: boolean;
+  readonly lines: readonly string[];
+}
+
+/** Combines the figures of several days, part by part. */
+export function combine(days: readonly Figures[], pick: (values: number[]) => number): Figures {
+  const combined: Figures = {};
+  for (const [figure, parts] of days.flatMap((day) => Object.entries(day))) {
+    const measured = days.flatMap((day) => day[figure] ?? []);
+    combined[figure] ??= {};
+    for (const part of Object.keys(parts)) combined[figure][part] ??= pick(measured.map((one) => one[part] ?? 0));
+  }
+  return combined;
+}
+
+export function compare(figure: string, before: Parts, after: Parts, showsAll = false): Verdict {
+  const slack = SLACK[figure]!;
+  const sum = (parts: Parts) => Object.values(parts).reduce((total, value) => total + value, 0);
+  const changes = Object.entries(after)
+    .map(([part, to]) => {
+      const from = before[part] ?? 0;
+      return { part, from, to, grew: to > from * PART_RATIO_MAX + slack };
+    })
+    .sort((a, b) => b.to - b.from - (a.to - a.from));
+  const isLevel = sum(after) <= sum(before) * TOTAL_RATIO_MAX + slack && !changes.some(({ grew }) => grew);
+  const shown = changes.filter(
+    ({ from, to, grew }, rank) => grew || (to > from && rank < (showsAll ? Infinity : PARTS_SHOWN)),
+  );
+  const lines = [
+    row(figure, sum(before), sum(after), isLevel ? 'level' : 'GREW'),
+    ...shown.map(({ part, from, to, grew }) => row(`  ${part}`, from, to, grew ? 'GREW' : '')),
+  ];
+  return { isLevel, lines };
+}
+
+function row(name: string, from: number, to: number, verdict: string): string {
+  const cell = (value: number) => Math.round(value).toLocaleString('en-US').padStart(13);
+  return `${name.padEnd(60)}${cell(from)}${cell(to)}  ${verdict}`.trimEnd();
+}
