@@ -1,4 +1,4 @@
-// A LevelDB database that is reopened after a write error.
+// A LevelDB database that is reopened after a write error, and compacted when it is mostly garbage.
 //
 // After a failed append LevelDB keeps writing after the partial record, and its next recovery drops those
 // acknowledged writes. After a failed sync or compaction it rejects every write. Reopening fixes both.
@@ -8,10 +8,15 @@ import { StorageError } from '../errors.ts';
 import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
 import { removeIfExists, writeWholeFile } from '../files/metadata-file.ts';
 import { fromLevelError } from './errors.ts';
+import { planCleanup } from './garbage.ts';
 import { loadClassicLevel } from './library.ts';
 
 /** Free space a reopen needs besides the rewritten logs and manifest. */
 const REOPEN_MARGIN_BYTES = 64 * 1024;
+
+const WRITES_PER_CLEANUP_CHECK = 32;
+/** Every key sorts between these two. */
+const ALL_KEYS = [Buffer.of(0), Buffer.of(0xff, 0xff)] as const;
 
 type Operation<K, V, T> = (level: ClassicLevel<K, V>) => Promise<T>;
 
@@ -24,6 +29,7 @@ export class LevelHandle<K, V> {
   #queue: Promise<unknown> = Promise.resolve();
   /** `read-only`: a write failed. `unavailable`: a reopen is running or has failed. */
   #state: 'writable' | 'read-only' | 'unavailable' | 'closed' = 'writable';
+  #writeCount = 0;
 
   private constructor(level: ClassicLevel<K, V>, fileSystem: FileSystem) {
     this.#level = level;
@@ -55,7 +61,7 @@ export class LevelHandle<K, V> {
 
   /** A rejected write may still take effect when the database is next opened. */
   write(operation: Operation<K, V, void>): Promise<void> {
-    return this.#enqueue(async (level) => {
+    const written = this.#enqueue(async (level) => {
       if (this.#state === 'read-only') await this.#checkDisk();
       if (this.#state !== 'writable') await this.#reopen();
       try {
@@ -65,6 +71,11 @@ export class LevelHandle<K, V> {
         throw error;
       }
     });
+    // The first write counts too, because a hub may be restarted before it has made many. After a failure, the next
+    // operation reopens the database if necessary, and a later check tries again.
+    if (this.#writeCount++ % WRITES_PER_CLEANUP_CHECK === 0)
+      this.#enqueue(() => this.#cleanUp()).catch(() => undefined);
+    return written;
   }
 
   async close(): Promise<void> {
@@ -90,13 +101,29 @@ export class LevelHandle<K, V> {
     }
   }
 
+  async #cleanUp(): Promise<void> {
+    if (this.#state !== 'writable') return;
+    const level = this.#level;
+    const cleanup = await planCleanup(
+      this.#fileSystem,
+      level.location,
+      level.getProperty('leveldb.sstables'),
+    );
+    if (cleanup === undefined) return;
+    await this.#checkDisk(cleanup.compactedBytes);
+    if (cleanup.compactedBytes > 0) await level.compactRange(...ALL_KEYS, { keyEncoding: 'buffer' });
+    await this.#reopen();
+    // LevelDB does not sync its rename of CURRENT.
+    await this.#fileSystem.syncDirectory(level.location);
+  }
+
   /**
    * Throws if the disk would reject the files that a reopen writes, so that the database stays open and serves reads.
    */
-  async #checkDisk(): Promise<void> {
+  async #checkDisk(extraBytes = 0): Promise<void> {
     const fileSystem = this.#fileSystem;
     const directory = this.#level.location;
-    let neededBytes = REOPEN_MARGIN_BYTES;
+    let neededBytes = REOPEN_MARGIN_BYTES + extraBytes;
     for (const name of await fileSystem.readdir(directory)) {
       if (/\.log$|^MANIFEST-/.test(name)) neededBytes += (await fileSystem.stat(join(directory, name))).size;
     }
