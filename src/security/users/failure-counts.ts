@@ -7,6 +7,10 @@ const KEYS_MAX = 50_000;
 export class FailureCounts {
   readonly #records = new Map<string, { readonly count: number; readonly atMs: number }>();
 
+  get size(): number {
+    return this.#records.size;
+  }
+
   get(key: string, nowMs: number): number {
     const record = this.#records.get(key);
     return record !== undefined && nowMs - record.atMs < MEMORY_MS ? record.count : 0;
@@ -16,7 +20,10 @@ export class FailureCounts {
   add(key: string, atMs: number): number {
     const count = this.get(key, atMs) + 1;
     this.#records.delete(key);
-    if (this.#records.size >= KEYS_MAX) this.#records.delete(this.#records.keys().next().value!);
+    for (const [oldestKey, oldest] of this.#records) {
+      if (this.#records.size < KEYS_MAX && atMs - oldest.atMs < MEMORY_MS) break;
+      this.#records.delete(oldestKey);
+    }
     this.#records.set(key, { count, atMs });
     return count;
   }
