@@ -157,7 +157,10 @@ export class Day {
     const producer = this.#kafka().producer({ idempotent: true, ...PRODUCER });
     try {
       await producer.connect();
-      const states = [this.#record(this.#name('key')), { ...this.#record(this.#oldName('key')), value: null }];
+      const states = [
+        this.#record(this.#name('key')),
+        { ...this.#record(this.#oldName('key')), value: null },
+      ];
       await producer.sendBatch({
         topicMessages: [
           { topic: 'states', messages: [...states, this.#record('fixed')] },
@@ -202,7 +205,11 @@ export class Day {
   async #monitoring(): Promise<void> {
     for (const path of ['/metrics', '/api/v1/overview', '/api/v1/consumers', '/api/v1/mqtt/devices'])
       await this.#request(`GET ${path}`);
-    const stranger = { clientId: this.#name('stranger'), username: this.#name('stranger'), password: 'wrong' };
+    const stranger = {
+      clientId: this.#name('stranger'),
+      username: this.#name('stranger'),
+      password: 'wrong',
+    };
     const error = await this.#withMqtt(0, stranger, async () => {}).catch((refusal) => refusal);
     ok(error?.code === BAD_CREDENTIALS, error);
   }

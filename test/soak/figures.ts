@@ -60,6 +60,8 @@ function* filesUnder(root: string, path = ''): Generator<[path: string, size: nu
 function partOfFile(path: string): string {
   const levels = path.split('/');
   const name = levels.pop()!;
-  const directory = levels.slice(0, levels[0] === 'topics' ? 2 : 1).map((level) => level.replace(/-\d+$/, ''));
+  const directory = levels
+    .slice(0, levels[0] === 'topics' ? 2 : 1)
+    .map((level) => level.replace(/-\d+$/, ''));
   return [...directory, name.replace(/^\d.*(?=\.\w+$)|\d+$/, '*')].join('/');
 }

@@ -13,7 +13,8 @@ interface Snapshot {
 const EDGE_FIELDS = 3;
 /** Compiled code and its feedback grow while the process warms up, and hold no data. */
 const CODE_TYPES = new Set(['code', 'object shape']);
-const CONTAINERS = /^(?:Object|Array|Map|Set|WeakMap|WeakSet|Promise|Buffer|\w+Array|ArrayBuffer|system \/ .*)$/;
+const CONTAINERS =
+  /^(?:Object|Array|Map|Set|WeakMap|WeakSet|Promise|Buffer|\w+Array|ArrayBuffer|system \/ .*)$/;
 
 /** Returns bytes, including those of buffers, by the last `Class.field` on each object's shortest path from a root. */
 export function heapByField(path: string): Record<string, number> {
@@ -40,7 +41,10 @@ export function heapByField(path: string): Record<string, number> {
       const edgeType = edge_types[0][edges[edge]!];
       const child = edges[edge + 2]! / fields.length;
       if (edgeType === 'weak' || labels.has(child)) continue;
-      labels.set(child, isInstance && edgeType === 'property' ? `${name}.${strings[edges[edge + 1]!]}` : label);
+      labels.set(
+        child,
+        isInstance && edgeType === 'property' ? `${name}.${strings[edges[edge + 1]!]}` : label,
+      );
     }
   }
   return bytes;

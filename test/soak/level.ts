@@ -31,7 +31,8 @@ export function combine(days: readonly Figures[], pick: (values: number[]) => nu
   for (const [figure, parts] of days.flatMap((day) => Object.entries(day))) {
     const measured = days.flatMap((day) => day[figure] ?? []);
     combined[figure] ??= {};
-    for (const part of Object.keys(parts)) combined[figure][part] ??= pick(measured.map((one) => one[part] ?? 0));
+    for (const part of Object.keys(parts))
+      combined[figure][part] ??= pick(measured.map((one) => one[part] ?? 0));
   }
   return combined;
 }

@@ -75,7 +75,8 @@ async function soak({ nodes, restarted }: Mode, directory: string): Promise<Figu
             ...(!options.untimed && { 'start time (ms)': { 'until listening': durationMs } }),
           });
       }
-      if (options.verbose || day % (4 * WEEK) === 0) print(`day ${day} after ${process.uptime().toFixed(1)} s`);
+      if (options.verbose || day % (4 * WEEK) === 0)
+        print(`day ${day} after ${process.uptime().toFixed(1)} s`);
     }
     ok(endpoint.accepted.length > 0, 'The sinks have sent nothing.');
     return results;
