@@ -83,6 +83,8 @@ const services = ({
     // After MQTT, for its filters, and before any listener, so that a new sink gets the first record.
     name: 'sinks',
     isNeeded: ({ sinks = [] }) => sinks.length > 0,
+    // Also without a sink, so that the cursors of the last one can be deleted.
+    topic: '__sink_cursors',
     tlsClients: ({ sinks = [] }) =>
       sinks.map(({ name, target }) => ({ subject: `sink "${name}"`, tls: target.tls })),
     create: async ({ hub, config, messaging }) => {

@@ -179,4 +179,6 @@ export interface SinkAdmin {
    * @returns the reason if it failed
    */
   reset(name: string, positions: readonly SinkPosition[]): Promise<string | undefined>;
+  /** Durably deletes the cursors of a sink that is no longer configured. Only its owner can. */
+  delete(name: string): Promise<'deleted' | 'declared' | 'unknown' | { readonly problem: string }>;
 }

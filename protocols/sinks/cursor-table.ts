@@ -97,6 +97,20 @@ export class CursorTable {
   async write(sink: string, changes: readonly CursorChange[], patterns?: readonly string[]): Promise<void> {
     const records = changes.map(([partition, cursor]) => stateRecord(cursorKey(sink, partition), cursor));
     if (patterns !== undefined) records.push(stateRecord(sink, { topics: patterns }));
+    await this.#write(sink, records);
+  }
+
+  /** Deletes the patterns and all cursors of a sink. Returns false if it has none. Throws if a write fails. */
+  async delete(sink: string): Promise<boolean> {
+    const changes = this.partitionsOf(sink).map((partition): CursorChange => [partition, null]);
+    if (changes.length === 0 && !this.#entriesOf(sink)?.has(sink)) return false;
+    // The patterns go first: with them, a missing cursor would mean offset 0, whatever `from` says.
+    await this.#write(sink, [stateRecord(sink, null)]);
+    await this.write(sink, changes);
+    return true;
+  }
+
+  async #write(sink: string, records: readonly StateRecord[]): Promise<void> {
     const epoch = this.epochOf(sink);
     for (let start = 0; start < records.length; start += RECORDS_PER_WRITE) {
       const batch = records.slice(start, start + RECORDS_PER_WRITE);

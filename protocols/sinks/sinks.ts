@@ -184,6 +184,19 @@ export class Sinks implements SinkAdmin {
     });
   }
 
+  delete(name: string): ReturnType<SinkAdmin['delete']> {
+    return this.#changes.run(name, async () => {
+      if (this.#configured.has(name)) return 'declared';
+      const table = this.#table;
+      if (table?.epochOf(name) === undefined)
+        return { problem: 'The cursors are loading, or have no leader.' };
+      return table.delete(name).then(
+        (wasStored) => (wasStored ? 'deleted' : 'unknown'),
+        (error: Error) => ({ problem: error.message }),
+      );
+    });
+  }
+
   collect(metrics: MetricSink): void {
     for (const view of this.list()) {
       const sink = view.name;

@@ -156,4 +156,5 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   }),
   resetSink: SINK,
   releaseSink: SINK,
+  deleteSink: SINK,
 };

@@ -1,4 +1,4 @@
-// Routes that list, test, reset and release sinks.
+// Routes that list, test, reset, release and delete sinks.
 import * as z from 'zod';
 import { allowsFeature } from '../../../protocols/feature-level.ts';
 import type { SinkPosition } from '../../../protocols/port/index.ts';
@@ -290,6 +290,31 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
         ...hold,
       }));
       return { name, dryRun, partitions };
+    },
+  });
+
+  server.delete('/api/v1/sinks/:sink', {
+    config: { role: 'operator', errorCodes: ['not_found', 'declared', 'not_ready'] },
+    schema: {
+      operationId: 'deleteSink',
+      summary: 'Delete the cursors of a sink that has been removed from the configuration.',
+      tags: ['sinks'],
+      params: sinkParams,
+      response: { 204: z.null().meta({ description: 'The cursors were deleted.' }), ...errorResponses },
+    },
+    handler: async ({ principal, params: { sink: name } }, reply) => {
+      requireAccess(hub.access, principal, 'alter-configs', 'cluster', hub.cluster.clusterId);
+      // A key with a slash is one cursor of another sink.
+      const result = name.includes('/') ? 'unknown' : ((await target.sinks?.delete(name)) ?? 'unknown');
+      if (result === 'unknown')
+        throw new AdminError('not_found', `sink "${name}" has no cursors`, { field: 'sink' });
+      if (result === 'declared')
+        throw new AdminError('declared', `sink "${name}" is declared in the configuration`, {
+          hint: 'remove its [[sink]] table and reload first',
+        });
+      if (result !== 'deleted') throw new AdminError('not_ready', result.problem, { hint: 'retry' });
+      reply.code(204);
+      return null;
     },
   });
 }

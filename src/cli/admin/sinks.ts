@@ -6,6 +6,7 @@ import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
   addCommandGroup,
+  addDeleteCommand,
   addListCommand,
   adminAction,
   type CommandLine,
@@ -51,7 +52,7 @@ const sinkPath = (sink: string): string => `/api/v1/sinks/${encodeURIComponent(s
 
 export function addSinkCommands(cli: CommandLine): void {
   const { io } = cli;
-  const sinks = addCommandGroup(cli, 'sinks', 'show, test, reset and release sinks', EXAMPLES);
+  const sinks = addCommandGroup(cli, 'sinks', 'show, test, reset, release and delete sinks', EXAMPLES);
 
   addListCommand<SinkView>(cli, sinks, {
     description: 'list sinks with their state and lag',
@@ -140,6 +141,16 @@ export function addSinkCommands(cli: CommandLine): void {
         },
       ),
     );
+
+  addDeleteCommand(cli, sinks, {
+    verb: 'delete',
+    description: 'delete the cursors of a sink that is no longer configured',
+    argument: '<sink>',
+    example: 'warehouse',
+    resultKey: 'deleted',
+    resourcePath: sinkPath,
+    format: () => "Deleted the sink's cursors.",
+  });
 }
 
 function triedRecordsText(records: readonly SinkTestRecord[], columns: Parameters<typeof table>[2]): string {

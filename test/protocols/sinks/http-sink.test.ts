@@ -509,3 +509,23 @@ it('lists, tests and resets a sink from the command line without showing secrets
   expect(await command('sinks reset cli --to earliest')).toMatchObject({ exitCode: 0 });
   await untilValues('a');
 });
+
+it('deletes the cursors of a removed sink, also after a restart without sinks', async () => {
+  await write('retired', 'a');
+  await run('retired');
+  await until('retired', { written: 1, lag: 0 });
+  expect(await command('sinks delete retired')).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining('is declared'),
+  });
+  await node.stop();
+  node = await startHub(directory.path, STATE_TOML);
+  const { topicId } = node.broker.hub.topics.get('retired')!;
+  expect(await command(`sinks delete retired/${topicId}/0`)).toMatchObject({ exitCode: 1 });
+  expect(await command('sinks delete retired')).toMatchObject({ exitCode: 0 });
+  expect((await command('sinks delete retired')).err).toContain('has no cursors');
+  await write('retired', 'b');
+  await run('retired', 'from = "latest"');
+  await write('retired', 'c');
+  await untilValues('a', 'c');
+});
