@@ -61,7 +61,7 @@ export class SkippingClock {
       this.#remove(timer);
       timer.callback();
     };
-    timer.handle = setTimeout(fire, Math.min(Math.ceil(delayMs), DELAY_MAX_MS)).unref();
+    timer.handle = setTimeout(fire, Math.min(Math.ceil(delayMs), DELAY_MAX_MS));
   }
 
   #remove(timer) {

@@ -19,6 +19,17 @@ const SLACK: Record<string, number> = {
 const PART_RATIO_MAX = 1.5;
 const TOTAL_RATIO_MAX = 1.15;
 const PARTS_SHOWN = 4;
+const KIB = 1024;
+/** Parts that fill up to a limit, or are emptied at one. Together they must stay below it, and they count in no total. */
+const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, limit: number])[] = [
+  ['bytes', /^(?:index|meta)\//, 'LevelDB', 1024 * KIB],
+  ['bytes', /^journal\//, 'journal', 2048 * KIB],
+  ['bytes', /\.cut$/, 'truncated tails', 256 * KIB],
+  ['files', /\.cut$/, 'truncated tails', 60],
+  ['memory', /^Device(?:History|Record)\./, 'device history', 4096 * KIB],
+  ['memory', /^History\./, "the dashboard's history", 2048 * KIB],
+  ['memory', /^BufferPool\.|^(?:Chunk|FileBlock|\w+Writer|\w+Cursor|MessageView)\./, 'buffers', 32_768 * KIB],
+];
 
 export interface Verdict {
   readonly isLevel: boolean;
@@ -37,9 +48,25 @@ export function combine(days: readonly Figures[], pick: (values: number[]) => nu
   return combined;
 }
 
+const sum = (parts: Parts): number => Object.values(parts).reduce((total, value) => total + value, 0);
+const select = (parts: Parts, isSelected: (part: string) => boolean): Parts =>
+  Object.fromEntries(Object.entries(parts).filter(([part]) => isSelected(part)));
+
 export function compare(figure: string, before: Parts, after: Parts, showsAll = false): Verdict {
+  const bounds = BOUNDED.filter(([boundedFigure]) => boundedFigure === figure);
+  const isFree = (part: string) => !bounds.some(([, pattern]) => pattern.test(part));
+  const verdicts = [compareFree(figure, select(before, isFree), select(after, isFree), showsAll)];
+  for (const [, pattern, name, limit] of bounds) {
+    const totalOf = (parts: Parts) => sum(select(parts, (part) => pattern.test(part)));
+    const isLevel = totalOf(after) <= limit;
+    const line = row(`  besides: ${name}`, totalOf(before), totalOf(after), isLevel ? 'bounded' : 'GREW');
+    verdicts.push({ isLevel, lines: [line] });
+  }
+  return { isLevel: verdicts.every(({ isLevel }) => isLevel), lines: verdicts.flatMap(({ lines }) => lines) };
+}
+
+function compareFree(figure: string, before: Parts, after: Parts, showsAll: boolean): Verdict {
   const slack = SLACK[figure]!;
-  const sum = (parts: Parts) => Object.values(parts).reduce((total, value) => total + value, 0);
   const changes = Object.entries(after)
     .map(([part, to]) => {
       const from = before[part] ?? 0;
