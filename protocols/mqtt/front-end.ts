@@ -14,6 +14,7 @@ import type {
   MessagingDirectory,
   MetricSink,
   Principal,
+  Timer,
 } from '../port/index.ts';
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
@@ -98,6 +99,12 @@ export function createMqttFrontEnd(
 /** How many connections over the per-address limit get an error CONNACK. Further ones are closed unread. */
 const REJECTING_PER_ADDRESS_MAX = 8;
 
+/**
+ * The caches by topic name evict only when they are full. Until then they would keep every name that was ever used, and
+ * through outdated matches the sessions, sockets and partitions of that time.
+ */
+const CACHE_LIFETIME_MS = 3_600_000;
+
 const ROUTING_OPTIONS = [
   'mappings',
   'copiedHeaders',
@@ -129,6 +136,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #wills: Wills | undefined;
   #indexer: BacklogIndexer | undefined;
   #stopListening: (() => void)[] | undefined;
+  #cacheTimer: Timer | undefined;
 
   constructor(hub: Hub, options: MqttOptions, hooks: Hooks, source: SocketSource | undefined) {
     this.#source = source;
@@ -291,6 +299,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     for (const stop of this.#stopListening ?? []) stop();
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
+    this.#cacheTimer?.cancel();
     await this.#bridges?.close();
     context?.sys.close();
     context?.directory.close();
@@ -327,6 +336,15 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const topics = new RecordTopics(matches, topicLevelsMax, mappings, hub.log);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
     const routes = new Routes(hub, options, mappings);
+    const clearCachesLater = () => {
+      this.#cacheTimer = hub.clock.setTimer(CACHE_LIFETIME_MS, () => {
+        routes.clear();
+        matches.clear();
+        mappings.clearCachedKeys();
+        clearCachesLater();
+      });
+    };
+    clearCachesLater();
     hub.queues.serveFilters(createQueueFilters(mappings, topics, topicLevelsMax));
     mappings.onReplaced(() => {
       for (const connection of this.#connections) reroute(connection, routes);

@@ -84,7 +84,8 @@ export interface MetaStore {
 /** The key of the entry that holds a counter's next value. */
 export const counterKeyOf = (counter: string): string => COUNTER_PREFIX + counter;
 
-const HISTORY_TRANSACTIONS_MAX = 1024;
+/** The history only has to bridge the time between a list and its watch. */
+const HISTORY_TRANSACTIONS_MAX = 64;
 const KEY_LENGTH_MAX = 512;
 const ENTRY_PREFIX = 'e/';
 const COUNTER_PREFIX = 'counter/';

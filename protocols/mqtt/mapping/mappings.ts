@@ -124,6 +124,10 @@ export class Mappings {
     return topic;
   }
 
+  clearCachedKeys(): void {
+    this.#keyCache.clear();
+  }
+
   createTopicName(kafkaTopic: string): KafkaTopicName {
     return new MappedTopicName(kafkaTopic, this);
   }

@@ -154,15 +154,17 @@ export class Routes {
     this.#hub = hub;
     this.#limits = limits;
     this.#mappings = mappings;
-    mappings.onReplaced(() => {
-      this.#cache.clear();
-      this.#lastRoute = undefined;
-    });
+    mappings.onReplaced(() => this.clear());
     hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
       this.#lastRoute = undefined;
       for (const route of this.#cache.values()) route.target.invalidate(topic.topicId);
     });
+  }
+
+  clear(): void {
+    this.#cache.clear();
+    this.#lastRoute = undefined;
   }
 
   /** @throws MqttError if the bytes are not a valid topic name. */

@@ -382,6 +382,8 @@ export class RetainedMessages {
   #scheduleSweep(): void {
     if (this.#closed) return;
     this.#sweepTimer = this.#hub.clock.setTimer(SWEEP_INTERVAL_MS, () => {
+      this.#pendingByTopic.dropIdle();
+      this.#table.dropIdleCounts();
       void this.#removeExpired().then(() => this.#scheduleSweep()); // never rejects
     });
   }

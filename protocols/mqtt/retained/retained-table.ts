@@ -159,6 +159,10 @@ export class RetainedTable {
     return this.#writesInFlight.has(topic);
   }
 
+  dropIdleCounts(): void {
+    this.#writesInFlight.dropIdle();
+  }
+
   /** Resolves when the changes are stored and indexed, or with the first failure. Never rejects. */
   write(changes: readonly RetainedChange[], forward?: TableWriter): Promise<undefined | AppendRejected> {
     const defersFlush = changes.every((change) => change.defersFlush);

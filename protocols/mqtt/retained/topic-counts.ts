@@ -33,6 +33,11 @@ export class TopicCounts {
     return counter;
   }
 
+  /** Forgets the topics without an operation in flight. */
+  dropIdle(): void {
+    for (const { topic, count } of this.#counts.values()) if (count === 0) this.#counts.delete(topic);
+  }
+
   /** Reverses one {@link add} for each element. */
   remove(counters: readonly TopicCount[]): void {
     for (const counter of counters) {

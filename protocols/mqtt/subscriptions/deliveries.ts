@@ -71,7 +71,7 @@ export class MatchCache<Subscriber> {
     this.#cachedSubscriptionsMax = cachedSubscriptionsMax;
     this.#tree = tree;
     this.#mappings = mappings;
-    mappings.onReplaced(() => this.#clearCache());
+    mappings.onReplaced(() => this.clear());
   }
 
   /** Returns the cached match, or undefined if the caller must use {@link find}. */
@@ -129,11 +129,11 @@ export class MatchCache<Subscriber> {
   #addToCache(match: Match<Subscriber>, subscriptionCount: number): void {
     this.#cachedSubscriptions += subscriptionCount;
     const isStale = match.version - this.#clearedAtVersion > CHANGES_PER_CLEAR;
-    if (isStale || this.#cachedSubscriptions > this.#cachedSubscriptionsMax) this.#clearCache();
+    if (isStale || this.#cachedSubscriptions > this.#cachedSubscriptionsMax) this.clear();
     this.#cache.set(match);
   }
 
-  #clearCache(): void {
+  clear(): void {
     this.#cache.clear();
     this.#cachedSubscriptions = 0;
     this.#clearedAtVersion = this.#tree.version;

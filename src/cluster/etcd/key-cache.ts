@@ -2,7 +2,8 @@
 import { assert } from '../../../storage/base/assert.ts';
 import type { MetaChange, MetaEntry } from '../../../storage/index.ts';
 
-const HISTORY_CHANGES_MAX = 4096;
+/** The history only has to bridge the time between a list and its watch. */
+const HISTORY_CHANGES_MAX = 512;
 
 interface Update {
   readonly revision: number;

@@ -13,3 +13,12 @@ test.each([3, 5000])('each of %i topics counts until its last operation ends', (
     expect(state()).toEqual([0, 0]);
   }
 });
+
+test('drops idle topics, and keeps those in flight', () => {
+  const counts = new TopicCounts();
+  const [idle, busy] = [counts.add('idle'), counts.add('busy')];
+  counts.remove([idle]);
+  counts.dropIdle();
+  expect(counts.add('idle')).not.toBe(idle);
+  expect(counts.add('busy')).toBe(busy);
+});
