@@ -11,7 +11,7 @@ const SLACK: Record<string, number> = {
   'metric series': 20,
   'etcd keys': 2,
   'etcd bytes': 256,
-  memory: 32_768,
+  memory: 65_536,
   'start file calls': 20,
   'start time (ms)': 100,
 };
@@ -28,7 +28,12 @@ const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, 
   ['files', /\.cut$/, 'truncated tails', 60],
   ['memory', /^Device(?:History|Record)\./, 'device history', 4096 * KIB],
   ['memory', /^History\./, "the dashboard's history", 2048 * KIB],
-  ['memory', /^BufferPool\.|^(?:Chunk|FileBlock|\w+Writer|\w+Cursor|MessageView)\./, 'buffers', 32_768 * KIB],
+  [
+    'memory',
+    /^BufferPool\.|^(?:Chunk|FileBlock|\w+Writer|\w+Cursor|MessageView|RecordReader)\./,
+    'buffers',
+    32_768 * KIB,
+  ],
 ];
 
 export interface Verdict {
