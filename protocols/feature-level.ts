@@ -15,6 +15,8 @@ export const FEATURE_LEVELS = {
   /** Compressed segments and the volume pool in a node's data directory. */
   'format-features': 3,
   'login-service': 3,
+  /** Segments that hold several leader epochs, in a node's data directory or on a shared volume. */
+  'merged-epochs': 4,
   queues: 3,
   'queue-dismissal': 4,
   /** Schemas that an older node cannot parse, so that it would refuse the records of their topics. */

@@ -39,6 +39,7 @@ export {
   openLogStore,
   type PartitionOptions,
 } from './log-store.ts';
+export type { MergeFailure } from './merging/merging.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
 export { sequenceAfter } from './producers/producer-state.ts';
 export type { ScrubStatus } from './repair/scrubber.ts';

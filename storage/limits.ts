@@ -239,6 +239,21 @@ export const URGENT_COMPRESSIONS_MAX = 2;
 /** Compression lets compaction run after this long. */
 export const COMPRESSION_ROUND_MS = 60_000;
 
+/** A log with fewer segments is not merged. */
+export const MERGE_SEGMENTS_MIN = 8;
+/** Size limit of a merged segment. Beyond it, a file's fixed costs no longer matter. */
+export const MERGED_BYTES_MAX = 4 * 1024 * 1024;
+/** Up to this total size, segments merge whatever their proportions. Above it, a merge must double the largest. */
+export const MERGE_EAGER_BYTES_MAX = 16 * 1024;
+/** Segments per merge, which bounds the time that closing the log waits for their deletion. */
+export const MERGE_SOURCES_MAX = 64;
+/** Merging lets compaction and compression run after this long. */
+export const MERGE_ROUND_MS = 60_000;
+/** A merged segment spans at most one of this many parts of its log's retention time and size. */
+export const RETENTION_STEPS = 20;
+/** No larger segment has several leader epochs, so recovery need not search one. A repair can enlarge a merged segment. */
+export const MULTI_EPOCH_BYTES_MAX = 4 * MERGED_BYTES_MAX;
+
 /** Segments of one log whose headers recovery reads concurrently. */
 export const SEGMENT_PROBES_MAX = 4;
 

@@ -1,4 +1,5 @@
 // Opens the data directory, manages the partition logs in it and owns their shared resources.
+
 import { basename, dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
@@ -55,6 +56,7 @@ import { PartitionMover } from './log-dirs/partition-mover.ts';
 import { keyOf, type PartitionName } from './log-dirs/placement-file.ts';
 import { loadOrRebuildPlacement } from './log-dirs/placement-rebuild.ts';
 import { Maintenance } from './maintenance.ts';
+import { type MergeFailure, Merging } from './merging/merging.ts';
 import { type OpenPartition, OpenPartitions } from './open-partitions.ts';
 import { PartitionLog } from './partition/partition-log.ts';
 import { RemovalGuards } from './partition/removal-guards.ts';
@@ -316,6 +318,7 @@ export class LogStore {
   readonly #failures = new Map<string, LogFailure & { readonly topicId: string }>();
   /** The partitions that could not be opened since a crash. A stop is not clean while there are any. */
   readonly #unrecovered = new Set<string>();
+  readonly #merging: Merging;
   readonly #scrubber: Scrubber;
   readonly #scans: DirectoryScans;
   #closing: Promise<void> | undefined;
@@ -356,6 +359,9 @@ export class LogStore {
     this.compression = compression;
     store.logDirs.onSpaceScarce = () => void compression.freeSpace(() => this.#partitions.opened());
     const compaction = new Compaction(store, maintenance, (...job) => compression.compressNow(...job));
+    this.#merging = new Merging(store, maintenance.bytesPerSecond, (...job) =>
+      compression.compressNow(...job),
+    );
     this.#maintenance = new Maintenance({
       clock: store.clock,
       log: store.log,
@@ -364,6 +370,7 @@ export class LogStore {
       maintainShared: () => store.producers.expire(store.clock.now()),
       limitSize: (logs, stopped) => this.#limitSizes(logs, stopped),
       compact: (logs, stopped) => compaction.run(logs, stopped),
+      merge: (logs, stopped) => this.#merging.run(logs, stopped),
       compress: (logs, stopped) => compression.run(logs, stopped),
     });
     this.#maintenance.start();
@@ -406,6 +413,11 @@ export class LogStore {
 
   get scrubStatus(): ScrubStatus {
     return this.#scrubber.status;
+  }
+
+  /** The logs whose last merge of segments failed. */
+  get mergeFailures(): readonly MergeFailure[] {
+    return this.#merging.failures(this.#partitions.opened());
   }
 
   get buffers(): readonly BufferUse[] {

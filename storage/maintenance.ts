@@ -1,5 +1,5 @@
 // Periodic maintenance of open logs. Each cycle rolls segments and applies retention one log at a time, to limit its
-// impact on appends and reads. Compaction and then compression follow, and the next cycle does not wait for them.
+// impact on appends and reads. Compaction, merging and compression follow, and the next cycle does not wait for them.
 import type { Clock, Logger, Timer } from './base/environment.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { MAINTENANCE_SLICE_MS } from './limits.ts';
@@ -24,6 +24,8 @@ interface MaintenanceOptions<T extends MaintainableLog> {
   limitSize?(logs: readonly T[], stopped: () => boolean): Promise<void>;
   /** Compacts eligible logs, dirtiest first, until `stopped` returns true. */
   compact(logs: readonly T[], stopped: () => boolean): Promise<void>;
+  /** Merges small segments for a limited time, and returns whether more are waiting. Never overlaps `compact`. */
+  merge?(logs: readonly T[], stopped: () => boolean): Promise<boolean>;
   /** Compresses closed segments for a limited time, and returns whether more are waiting. Never overlaps `compact`. */
   compress?(logs: readonly T[], stopped: () => boolean): Promise<boolean>;
 }
@@ -101,10 +103,13 @@ export class Maintenance<T extends MaintainableLog> {
   }
 
   async #rewriteSegments(): Promise<void> {
-    const { log, logs, compress } = this.#options;
+    const { log, logs, merge, compress } = this.#options;
     try {
-      do await this.#compactLogs();
-      while (await compress?.(logs(), () => this.#stopped));
+      for (let hasWork = true; hasWork; ) {
+        await this.#compactLogs();
+        const isMerging = await merge?.(logs(), () => this.#stopped);
+        hasWork = (await compress?.(logs(), () => this.#stopped)) === true || isMerging === true;
+      }
     } catch (error) {
       log.error('maintenance.failed', { error });
     }

@@ -30,6 +30,10 @@ export interface StoreCounters {
   compactedBytes: number;
   /** Attempts to compress a segment, by outcome. */
   readonly compressions: Record<'compressed' | 'unsuitable' | 'no-space' | 'failed', number>;
+  /** Attempts to merge segments by outcome, the segments that they replaced, and the bytes that they wrote. */
+  readonly merges: Record<'merged' | 'failed', number>;
+  mergedSegments: number;
+  mergedBytes: number;
   /** Bytes that scrubbing and repairs have verified, and segments repaired from other replicas. */
   verifiedBytes: number;
   repairedSegments: number;
@@ -63,6 +67,9 @@ export function newCounters(): StoreCounters {
     compactedRecords: 0,
     compactedBytes: 0,
     compressions: { compressed: 0, unsuitable: 0, 'no-space': 0, failed: 0 },
+    merges: { merged: 0, failed: 0 },
+    mergedSegments: 0,
+    mergedBytes: 0,
     verifiedBytes: 0,
     repairedSegments: 0,
     cutBytes: 0,

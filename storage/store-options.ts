@@ -1,6 +1,8 @@
 // Store options and their defaults.
+
 import type { Clock, Logger, Random } from './base/environment.ts';
 import type { FileSystem } from './files/file-system.ts';
+import type { FormatFeature } from './files/format-features.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { LogDirConfig } from './log-dirs/log-dir.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
@@ -11,8 +13,8 @@ export interface LogStoreOptions {
   readonly nodeId: number;
   /** The cluster that the directory belongs to, or joins if it is empty. Absent for a single node. */
   readonly clusterId?: string;
-  /** Whether the features of format version 5 may be taken into use. Default: only on a single node. */
-  readonly allowsFormatFeatures?: () => boolean;
+  /** Whether a feature of format version 5 may be taken into use. Default: only on a single node. */
+  readonly allowsFormatFeatures?: (feature: FormatFeature) => boolean;
   /** Holds the logs in place of the data directory. Disables the journal, preallocation and relaxed flushing. */
   readonly volume?: SharedVolume | undefined;
   /** The volume pool. */

@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
-    'backup inspect replica repair volume log-dirs state compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb clock files format base',
+    'backup inspect replica repair volume log-dirs state merging compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb clock files format base',
   'protocols/': 'delayed sinks kafka mqtt queues schemas writes net port',
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',

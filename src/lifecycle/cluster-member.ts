@@ -58,7 +58,8 @@ export async function openClusterMember(
     nodeId,
     clusterId,
     volume,
-    allowsFormatFeatures: () => metadataAllows(metadata, 'format-features'),
+    allowsFormatFeatures: (feature) =>
+      metadataAllows(metadata, feature === 'merged-epochs' ? feature : 'format-features'),
     ...environment,
     ...storage,
     logDirs: config.logDirs,

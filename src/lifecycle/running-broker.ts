@@ -17,6 +17,7 @@ import type {
   TransactionAdmin,
 } from '../../protocols/port/index.ts';
 import { settledWithin } from '../../storage/base/timeout.ts';
+import type { MergeFailure } from '../../storage/index.ts';
 import {
   type FileSystem,
   loadGuardedClock,
@@ -47,6 +48,7 @@ export interface Broker extends ServiceAdmins {
   readonly recovery: Recovery;
   readonly storeCounters: Readonly<StoreCounters>;
   scrubStatus(): ScrubStatus;
+  mergeFailures(): readonly MergeFailure[];
   /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
   readonly groups: GroupAdmin;
@@ -231,6 +233,10 @@ class RunningBroker implements Broker {
 
   scrubStatus(): ScrubStatus {
     return this.#components.node.store.scrubStatus;
+  }
+
+  mergeFailures(): readonly MergeFailure[] {
+    return this.#components.node.store.mergeFailures;
   }
 
   get storeCounters(): StoreCounters {

@@ -272,6 +272,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'compaction.failed': 'Compaction failed and will be retried.',
     'compaction.file-not-removed': 'A file made obsolete by compaction could not be removed.',
     'compaction.pass': 'A compaction pass finished.',
+    'merge.done': 'Small segments were merged into one.',
+    'merge.failed':
+      'Small segments could not be merged. Their records are unchanged, and the merge is retried.',
     'compression.done': 'A segment was compressed, or skipped for the reason in `outcome`.',
     'compression.failed': 'A segment could not be compressed. It is unchanged, and is retried.',
     'disk-space-back': 'Free disk space is above the reserve again. Appends are accepted.',

@@ -188,6 +188,9 @@ export const METRICS = {
   log_room_bytes: gauge('Unused preallocated space in active segments'),
   log_room_made_bytes_total: counter('Bytes written to preallocate segments'),
   log_compactions_total: counter('Completed log compactions'),
+  log_merges_total: counter('Attempts to merge small segments: merged or failed', 'outcome'),
+  log_merged_segments_total: counter('Segments that merging has replaced'),
+  log_merged_bytes_total: counter('Bytes that merging has written'),
   log_compressions_total: counter(
     'Attempts to compress a segment: compressed, unsuitable, no-space or failed',
     'outcome',

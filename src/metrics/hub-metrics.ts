@@ -110,6 +110,10 @@ function collectStore(target: MetricsTarget, sink: MetricSink): void {
   sink.add('log_compactions_total', counters.compactions);
   for (const [outcome, count] of Object.entries(counters.compressions))
     sink.add('log_compressions_total', count, { outcome });
+  for (const [outcome, count] of Object.entries(counters.merges))
+    sink.add('log_merges_total', count, { outcome });
+  sink.add('log_merged_segments_total', counters.mergedSegments);
+  sink.add('log_merged_bytes_total', counters.mergedBytes);
   sink.add('log_verified_bytes_total', counters.verifiedBytes);
   sink.add('log_damaged_segments', scrub.damaged.length);
   collectGaps(scrub, sink);

@@ -10,7 +10,7 @@ import { encodeJsonFile } from '../files/metadata-file.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { encodeProducerSnapshot } from '../producers/snapshot.ts';
-import { epochStarts } from '../segments/leader-epochs.ts';
+import { epochStarts, hasMergedEpochs, leaderEpochsContent } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 
 export interface LogCut {
@@ -46,7 +46,8 @@ export function cutLog(log: PartitionLog): LogCut {
       ...(snapshot && { stableOffset: snapshot.stableOffset }),
     };
     metadataFiles.set(CHECKPOINT_FILE, encodeJsonFile(checkpoint));
-    metadataFiles.set(LEADER_EPOCHS_FILE, encodeJsonFile(epochStarts(segments)));
+    const epochs = { starts: epochStarts(segments), isMerged: hasMergedEpochs(segments) };
+    metadataFiles.set(LEADER_EPOCHS_FILE, encodeJsonFile(leaderEpochsContent(epochs)));
   }
   return {
     log,

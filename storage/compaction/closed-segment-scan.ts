@@ -3,8 +3,9 @@
 import type { RecordRange } from '../base/log-types.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
-import { BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt, batchLastOffsetAt } from '../format/frame.ts';
+import { batchBaseOffsetAt, batchLastOffsetAt } from '../format/frame.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
+import { hasEpochIn } from '../segments/extents.ts';
 import {
   type DamageListener,
   reportCorruptBatch,
@@ -48,7 +49,7 @@ export class ClosedSegmentScan {
     const { view, at, position } = scan;
     // Ignore batches at or after the next segment's base offset.
     if (step === 'good' && batchBaseOffsetAt(view, at) >= this.#segment.endOffset) return 'end';
-    if (step !== 'good' || view.getUint32(at + BATCH_LEADER_EPOCH_AT) !== this.#segment.leaderEpoch) {
+    if (step !== 'good' || !hasEpochIn(view, at, this.#segment)) {
       throw reportCorruptBatch(this.#log, this.#segment, position);
     }
     this.#endOffset = batchLastOffsetAt(view, at) + 1;

@@ -1,11 +1,14 @@
 // The temporary file that will replace one or more adjacent segments. It is complete and durable when `finish`
 // resolves, and can be discarded at any time before that.
+
 import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
 import { cleanedFileName, segmentFileName } from '../files/file-names.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
-import { BATCH_FRAME_BYTES, batchBaseOffsetAt, viewOf } from '../format/frame.ts';
+import { BATCH_FRAME_BYTES, BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt, viewOf } from '../format/frame.ts';
 import { COMPACTION_BUFFER_BYTES, COMPACTION_FLUSH_BYTES } from '../limits.ts';
+import type { LogContext } from '../partition/log-context.ts';
+import { epochAt, epochStarts, laterEpochsOf } from '../segments/leader-epochs.ts';
 import { Segment } from '../segments/segment.ts';
 import { SegmentIndex } from '../segments/segment-index.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -28,9 +31,19 @@ export class CompactedFile {
   /** The frame of the most recently dropped batch. The final batch is always kept, even if it is empty. */
   readonly #lastFrame = Buffer.alloc(BATCH_FRAME_BYTES);
   #lastWasDropped = false;
+  /** Whether each leader epoch keeps its last batch, so that the epoch ends at the same offset on every replica. */
+  readonly #keepsEpochs: boolean;
+  /** The leader epochs that have a batch in the file. */
+  readonly #keptEpochs = new Set<number>();
 
   /** @param first the oldest replaced segment, whose name the file will take */
-  constructor(context: StoreContext, throttle: Throttle, directory: string, first: Segment) {
+  constructor(
+    context: StoreContext,
+    throttle: Throttle,
+    { directory, partition }: LogContext,
+    first: Segment,
+  ) {
+    this.#keepsEpochs = partition.replica !== undefined;
     this.#context = context;
     this.#throttle = throttle;
     this.#directory = directory;
@@ -52,20 +65,31 @@ export class CompactedFile {
 
   /** If the cursor's batch does not fit, call `ensureCapacity` before `begin`. */
   fits(cursor: BatchCursor): boolean {
-    return this.#compactor.fits(cursor.batchByteLength);
+    return this.#compactor.fits(cursor.batchByteLength + BATCH_FRAME_BYTES);
   }
 
   async ensureCapacity(cursor: BatchCursor): Promise<void> {
     await this.#write();
     const { pool } = this.#context;
     const { bytes } = this.#compactor;
-    if (cursor.batchByteLength <= bytes.length) return;
+    const neededBytes = cursor.batchByteLength + BATCH_FRAME_BYTES;
+    if (neededBytes <= bytes.length) return;
     pool.release(bytes);
-    this.#compactor.reset(pool.take(cursor.batchByteLength));
+    this.#compactor.reset(pool.take(neededBytes));
   }
 
   begin(cursor: BatchCursor): void {
+    const followsDropped = this.#lastWasDropped && this.#keepsEpochs;
+    if (followsDropped && cursor.batchLeaderEpoch !== this.#lastFrame.readUInt32BE(BATCH_LEADER_EPOCH_AT))
+      this.#addLastFrame();
     this.#compactor.begin(cursor);
+  }
+
+  /** Whether the batch ends a leader epoch inside a merged segment, and therefore stays even if it is empty. */
+  endsKeptEpoch({ batchBaseOffset, batchLastOffset }: BatchCursor): boolean {
+    const first = this.#firstSegment;
+    if (!this.#keepsEpochs || first.laterEpochs === undefined) return false;
+    return epochAt(first, batchBaseOffset).endOffset === batchLastOffset + 1;
   }
 
   keep(cursor: BatchCursor): void {
@@ -83,6 +107,7 @@ export class CompactedFile {
     const byteLength = compactor.end(cursor, keepIfEmpty);
     this.#lastWasDropped = byteLength === 0;
     if (byteLength > 0) {
+      this.#keptEpochs.add(cursor.batchLeaderEpoch);
       this.#index.addBatch(
         cursor.batchBaseOffset,
         position,
@@ -105,13 +130,23 @@ export class CompactedFile {
    * @param appendedAtMs the wall-clock time of their last append
    */
   async finish(replaced: readonly Segment[], appendedAtMs: number): Promise<Segment> {
-    if (this.#lastWasDropped) await this.#addLastFrame();
+    if (!this.#compactor.fits(BATCH_FRAME_BYTES)) await this.#write();
+    if (this.#lastWasDropped) this.#addLastFrame();
     await this.#write();
     await this.#flush();
     const { leaderEpoch, baseOffset, firstAppendMonotonicMs } = this.#firstSegment;
     const { endOffset, appendedAtMonotonicMs } = replaced.at(-1) ?? this.#firstSegment;
     const byteSize = this.#position;
-    const segment = new Segment(this.#directory, leaderEpoch, baseOffset, { byteSize, endOffset });
+    // The offsets of an epoch without batches join the epoch before it, so that no consumer infers a truncation.
+    const starts = epochStarts(replaced).filter(
+      ([epoch]) => this.#keepsEpochs || this.#keptEpochs.has(epoch),
+    );
+    const laterEpochs = laterEpochsOf(starts, this.#firstSegment, endOffset);
+    const segment = new Segment(this.#directory, leaderEpoch, baseOffset, {
+      byteSize,
+      endOffset,
+      laterEpochs,
+    });
     segment.path = this.path;
     segment.index = this.#index;
     segment.firstAppendMonotonicMs = firstAppendMonotonicMs;
@@ -135,8 +170,8 @@ export class CompactedFile {
   }
 
   /** The empty final batch preserves the segment's end offset and leader epoch. */
-  async #addLastFrame(): Promise<void> {
-    if (!this.#compactor.fits(BATCH_FRAME_BYTES)) await this.#write();
+  #addLastFrame(): void {
+    this.#keptEpochs.add(this.#lastFrame.readUInt32BE(BATCH_LEADER_EPOCH_AT));
     const position = this.byteSize;
     this.#compactor.addEmpty(this.#lastFrame);
     this.#index.addBatch(

@@ -6,6 +6,7 @@ import { toStorageError } from '../errors.ts';
 import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
+import { epochStarts } from '../segments/leader-epochs.ts';
 import { readClocks } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -34,8 +35,6 @@ export interface CompactionOptions {
 type Recompress = (log: PartitionLog, segment: Segment, stopped: () => boolean) => Promise<void>;
 
 interface LogState {
-  /** Replaced segment files that have not been deleted yet. */
-  readonly obsoleteFiles: string[];
   /** Whether the checkpoint in memory covers a damaged segment, and is therefore not stored. */
   isCheckpointProvisional: boolean;
   failures: number;
@@ -121,8 +120,7 @@ export class Compaction {
     const log = partition.compacted;
     const { fileSystem, clock, removalGuards } = this.#context;
     const state = this.#getOrCreateState(log);
-    const { obsoleteFiles } = state;
-    await deleteObsoleteFiles(this.#context, log.directory, obsoleteFiles);
+    await deleteObsoleteFiles(this.#context, log.directory, log.obsoleteFiles);
     const startedAtMs = clock.monotonic();
     let passes = 0;
     let map: KeyOffsetMap | undefined;
@@ -159,7 +157,6 @@ export class Compaction {
         throttle: this.#throttle,
         tombstonesExpireBelow: tombstoneExpiryOffset,
         tombstonesTrackedBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
-        obsoleteFiles,
         segmentBytes: partition.segmentBytes(),
         recompress: (segment) => this.#recompress(partition, segment, stopped),
         stopped,
@@ -202,9 +199,7 @@ export class Compaction {
     if (log.checkpoint === undefined) {
       const stored = await readCompactionCheckpoint(this.#context.fileSystem, log.directory);
       // A checkpoint past the offset at which the log was opened is stale: the log has been truncated.
-      const offsetAtOpen = log.segments.all.find(
-        ({ leaderEpoch }) => leaderEpoch === log.state.leaderEpoch,
-      )?.baseOffset;
+      const offsetAtOpen = epochStarts(log.segments).find(([epoch]) => epoch === log.state.leaderEpoch)?.[1];
       // A replica changes epochs while it is open, and its truncation removes a stale checkpoint.
       const { replica, flushedOffset } = log.partition;
       const validOffset = replica === undefined ? (offsetAtOpen ?? log.stableOffset()) : flushedOffset;
@@ -217,7 +212,6 @@ export class Compaction {
     let state = this.#states.get(log);
     if (state === undefined) {
       state = {
-        obsoleteFiles: [],
         isCheckpointProvisional: false,
         failures: 0,
         retryAtMonotonicMs: Number.NEGATIVE_INFINITY,

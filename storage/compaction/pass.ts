@@ -4,19 +4,18 @@
 // The checkpoint may advance only after every replaced file is durably deleted. A later pass drops tombstones on the
 // strength of the checkpoint, so a file that reappeared after a crash would resurrect deleted keys.
 
-import { ageMs } from '../base/wall-time.ts';
 import { StorageError } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { AbortedBatches } from '../format/aborted-batches.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
-import { modifiedAtMs, type Segment } from '../segments/segment.ts';
+import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
 import { ClosedSegmentScan } from './closed-segment-scan.ts';
 import { CompactedFile } from './compacted-file.ts';
 import type { KeyOffsetMap } from './key-offset-map.ts';
-import { replaceSegments } from './segment-swap.ts';
+import { lastAppendedAtMs, replaceSegments } from './segment-swap.ts';
 
 const RECORDS_PER_YIELD_CHECK = 32;
 
@@ -32,8 +31,6 @@ interface PassOptions {
   readonly tombstonesExpireBelow: number;
   /** Tombstones below this offset are already tracked by the checkpoint. */
   readonly tombstonesTrackedBelow: number;
-  /** Collects replaced files that could not be deleted. */
-  readonly obsoleteFiles: string[];
   /** Limit on the uncompressed size of the segments that are merged into one. */
   readonly segmentBytes: number;
   /** Compresses the replacement of compressed segments. Never rejects. */
@@ -186,18 +183,19 @@ export class CompactionPass {
 
   /** Rewrites as many leading segments as fit in one file. */
   async #compactGroup(segments: readonly Segment[]): Promise<CompactedGroup> {
-    const { log, throttle, obsoleteFiles, segmentBytes } = this.#options;
+    const { log, throttle, segmentBytes } = this.#options;
     const { counters } = this.#context;
     const first = segments[0]!;
     await this.#requireFreeSpace(segments);
-    const file = new CompactedFile(this.#context, throttle, log.directory, first);
+    const file = new CompactedFile(this.#context, throttle, log, first);
     try {
       await file.create();
       const group: Segment[] = [];
       const changes = { records: 0, batches: 0 };
       for (const segment of segments) {
         const fits = file.byteSize + segment.byteSize <= segmentBytes;
-        const canMerge = fits && segment.leaderEpoch === first.leaderEpoch && segment.damage === undefined;
+        const isSameEpoch = segment.lastEpoch === first.leaderEpoch;
+        const canMerge = fits && isSameEpoch && segment.damage === undefined;
         if (group.length > 0 && !canMerge) break;
         const { records, batches } = await this.#compactSegment(segment, file);
         changes.records += records;
@@ -206,9 +204,9 @@ export class CompactionPass {
       }
       const isUnchanged = group.length === 1 && changes.records + changes.batches === 0;
       if (!isUnchanged) {
-        const replacement = await file.finish(group, await this.#appendedAtMs(group));
-        if (!(await replaceSegments(this.#context, log, group, replacement, obsoleteFiles)))
-          throw this.#cancelledError();
+        const replacement = await file.finish(group, await lastAppendedAtMs(this.#context, log, group));
+        if (!(await replaceSegments(this.#context, log, group, replacement))) throw this.#cancelledError();
+        if (replacement.laterEpochs?.length !== first.laterEpochs?.length) await log.persistMergedEpochs();
         counters.compactedRecords += changes.records;
         return { group, replacement };
       }
@@ -261,7 +259,8 @@ export class CompactionPass {
       const isKept = output.end(cursor, isLatestProducerBatch);
       // `CompactedFile.finish` restores the final batch.
       const isLast = cursor.batchLastOffset + 1 >= segment.endOffset;
-      if (!isKept && cursor.batchRecordCount === 0 && !isLast) changes.batches++;
+      if (!isKept && cursor.batchRecordCount === 0 && !isLast && !output.endsKeptEpoch(cursor))
+        changes.batches++;
       return true;
     });
     return changes;
@@ -300,19 +299,6 @@ export class CompactionPass {
     if (batchBaseOffset < tombstonesExpireBelow && !this.#hasSkippedDamage) return false;
     if (batchBaseOffset >= tombstonesTrackedBelow) this.#keptTombstones = true;
     return true;
-  }
-
-  /** Returns the wall-clock time of the last append to any of the segments. */
-  async #appendedAtMs(segments: readonly Segment[]): Promise<number> {
-    const { indexBuilder } = this.#options.log;
-    const { clock } = this.#context;
-    let latestMs: number | undefined;
-    for (const segment of segments) {
-      const times = await indexBuilder.indexedTimes(segment);
-      const atMs = times?.appendedAtMs ?? (await modifiedAtMs(this.#context, segment));
-      if (latestMs === undefined || ageMs(clock, atMs) < ageMs(clock, latestMs)) latestMs = atMs;
-    }
-    return latestMs ?? 0;
   }
 
   get #shouldYield(): boolean {

@@ -1,32 +1,33 @@
-// Replaces adjacent segments with their compacted version. A crash between any two steps leaves a readable log, because
+// Replaces adjacent segments with their compacted or merged version. A crash between any two steps leaves a readable log, because
 // a segment always ends at the base offset in the next file's name.
 //
 // 1. `<first>.log.cleaned` is complete and durable. After a crash, recovery deletes it.
 // 2. Journal entries and checkpoints that hold byte positions in the old segments are durably removed.
-// 3. The new segment enters the segment list. Readers of the old ones retry. The index rows of the first old segment are
-//    durably removed, because their keys would also match the new file.
+// 3. The new segment enters the segment list. Readers of the old ones retry. The index rows of the old segments are
+//    durably removed, because the keys of the first would also match the new file.
 // 4. The file is durably renamed over the first old segment. After a crash, it is read up to the second one.
 // 5. The other old segments are deleted oldest first, each durably before the next. If the third were deleted while the
 //    second remained, the third's records would be hidden past the end of the first.
+
 import { join } from 'node:path';
+import { ageMs } from '../base/wall-time.ts';
 import { errorCodeOf } from '../errors.ts';
 import { segmentFileName } from '../files/file-names.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
-import type { Segment } from '../segments/segment.ts';
+import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
 /**
  * Returns false, without changes, if the log was closed or one of the segments was removed in the meantime.
  * @param replacement has the name of `replaced[0]` and the path of the `.cleaned` file
- * @param obsoleteFiles collects files that could not be deleted; they must be deleted before the next compaction
  */
 export async function replaceSegments(
   context: StoreContext,
   log: CompactedLog,
   replaced: readonly Segment[],
   replacement: Segment,
-  obsoleteFiles: string[],
 ): Promise<boolean> {
+  const { obsoleteFiles } = log;
   await context.journal.releaseBelow(log.partition, replaced.at(-1)!.baseOffset + 1);
   const isReplaced = await log.exclusively(async () => {
     if (!log.isWritable() || replaced.some((segment) => segment.isRemoved)) return false;
@@ -38,7 +39,7 @@ export async function replaceSegments(
   const obsoletePaths = replaced.slice(1).map(({ path }) => path);
   for (const path of obsoletePaths) obsoleteFiles.push(path);
   for (const path of obsoletePaths) context.files.drop(path);
-  log.background.add('indexing', moveIndex(log, replaced, replacement));
+  if (!replacement.isRemoved) log.background.add('indexing', log.indexBuilder.closeSegment(replacement));
   await context.fileSystem.syncDirectory(log.directory);
   await deleteObsoleteFiles(context, log.directory, obsoleteFiles);
   return true;
@@ -82,7 +83,7 @@ async function renameOverFirst(
   await files.with(cleanedPath, async () => {
     log.segments.replace(replaced, [replacement]);
     try {
-      await log.indexBuilder.drop(replaced[0]!);
+      await log.indexBuilder.drop(replaced);
       await index.sync?.();
       await fileSystem.rename(cleanedPath, path);
     } catch (error) {
@@ -97,12 +98,18 @@ async function renameOverFirst(
   log.tail.evictRemoved();
 }
 
-/** Replaces the old segments' index entries with those built during the rewrite. */
-async function moveIndex(
-  log: CompactedLog,
-  replaced: readonly Segment[],
-  replacement: Segment,
-): Promise<void> {
-  for (const segment of replaced.slice(1)) await log.indexBuilder.drop(segment);
-  if (!replacement.isRemoved) await log.indexBuilder.closeSegment(replacement);
+/** Returns the wall-clock time of the last append to any of the segments, which their replacement inherits. */
+export async function lastAppendedAtMs(
+  context: StoreContext,
+  { indexBuilder }: CompactedLog,
+  segments: readonly Segment[],
+): Promise<number> {
+  const { clock } = context;
+  let latestMs: number | undefined;
+  for (const segment of segments) {
+    const times = await indexBuilder.indexedTimes(segment);
+    const atMs = times?.appendedAtMs ?? (await modifiedAtMs(context, segment));
+    if (latestMs === undefined || ageMs(clock, atMs) <= ageMs(clock, latestMs)) latestMs = atMs;
+  }
+  return latestMs ?? 0;
 }

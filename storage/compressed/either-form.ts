@@ -24,11 +24,18 @@ export async function openSegment(fileSystem: FileSystem, path: string): Promise
   }
 }
 
-/** @throws as {@link openSegment} */
-export async function statSegment(fileSystem: FileSystem, path: string): Promise<SegmentStatus> {
+/**
+ * @param byteSize the uncompressed size, if known. A compressed file is smaller, so a file of this size is not opened.
+ * @throws as {@link openSegment}
+ */
+export async function statSegment(
+  fileSystem: FileSystem,
+  path: string,
+  byteSize?: number,
+): Promise<SegmentStatus> {
   // The status comes first, because a header replaces it if the file is compressed in between.
   const status = await fileSystem.stat(path);
-  if (status.isDirectory || status.size === 0) return status;
+  if (status.isDirectory || status.size === 0 || status.size === byteSize) return status;
   const file = await fileSystem.open(path, 'read');
   try {
     const compressed = await readCompressedHeader(file, path, () => status.size);

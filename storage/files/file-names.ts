@@ -73,7 +73,24 @@ export function convertedFileName(segmentName: string): string {
   return `${segmentName}${CONVERTED_SUFFIX}`;
 }
 
-/** Whether this is the temporary output of a compaction, repair, compression or decompression. */
+interface MergeMarker {
+  readonly segmentName: string;
+  readonly byteSize: number;
+  readonly endOffset: number;
+}
+
+/** The empty file that describes the result of a merge until its sources are deleted. It counts as temporary output. */
+export function mergeMarkerName({ segmentName, byteSize, endOffset }: MergeMarker): string {
+  return cleanedFileName(`merge.${byteSize}.${endOffset}.${segmentName}`);
+}
+
+export function parseMergeMarkerName(name: string): MergeMarker | undefined {
+  const match = /^merge\.([0-9]{1,16})\.([0-9]{1,16})\.([0-9a-f]{8}-[0-9]{20}\.log)\.cleaned$/.exec(name);
+  if (match === null) return undefined;
+  return { segmentName: match[3]!, byteSize: Number(match[1]), endOffset: Number(match[2]) };
+}
+
+/** Whether this is the temporary output of a compaction, merge, repair, compression or decompression. */
 export function isCleanedFileName(name: string): boolean {
   return name.endsWith(`.log${CLEANED_SUFFIX}`) || name.endsWith(`.log${CONVERTED_SUFFIX}`);
 }

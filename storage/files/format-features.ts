@@ -1,12 +1,12 @@
 // The features of format version 5 that a data directory uses. `node.json` lists them, so that older releases refuse it.
 import { assert } from '../base/assert.ts';
 
-export const FORMAT_FEATURES = ['compression', 'volumes'] as const;
+export const FORMAT_FEATURES = ['compression', 'volumes', 'merged-epochs'] as const;
 
 export type FormatFeature = (typeof FORMAT_FEATURES)[number];
 
 export class FormatFeatures {
-  readonly #isAllowed: () => boolean;
+  readonly #isAllowed: (feature: FormatFeature) => boolean;
   readonly #writeNodeFile: () => Promise<void>;
   readonly #listed: Set<FormatFeature>;
   /** The writes that made each feature durable, or are about to. */
@@ -15,7 +15,7 @@ export class FormatFeatures {
   /** @param writeNodeFile durably records {@link listed} */
   constructor(
     stored: readonly FormatFeature[],
-    isAllowed: () => boolean,
+    isAllowed: (feature: FormatFeature) => boolean,
     writeNodeFile: () => Promise<void>,
   ) {
     this.#listed = new Set(stored);
@@ -23,9 +23,14 @@ export class FormatFeatures {
     this.#writeNodeFile = writeNodeFile;
   }
 
-  /** False in a cluster until `polylog cluster upgrade`. */
+  /** Whether compression and volumes are allowed. */
   get isAllowed(): boolean {
-    return this.#isAllowed();
+    return this.allows('compression');
+  }
+
+  /** False in a cluster until `polylog cluster upgrade`. */
+  allows(feature: FormatFeature): boolean {
+    return this.#isAllowed(feature);
   }
 
   get listed(): readonly FormatFeature[] {
@@ -34,7 +39,10 @@ export class FormatFeatures {
 
   /** Resolves once `node.json` durably lists the feature. Await it before creating any file that needs the feature. */
   require(feature: FormatFeature): Promise<void> {
-    assert(this.isAllowed || this.#listed.has(feature), `the cluster's feature level allows ${feature}`);
+    assert(
+      this.allows(feature) || this.#listed.has(feature),
+      `the cluster's feature level allows ${feature}`,
+    );
     let write = this.#writes.get(feature);
     if (write === undefined) {
       this.#listed.add(feature);

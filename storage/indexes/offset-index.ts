@@ -158,6 +158,22 @@ export class OffsetIndex {
     return times;
   }
 
+  /** Given the base offsets of a log's segments, returns the uncompressed sizes of all but the last, where indexed. */
+  async closedSizes(baseOffsets: readonly number[]): Promise<(number | undefined)[]> {
+    const keys = baseOffsets.slice(0, -1).map((base) => indexKey(SPACE_SUMMARIES, this.#logId, base, 0, 0));
+    const sizes: (number | undefined)[] = [];
+    while (sizes.length < keys.length) {
+      for (const row of await this.#database.getMany(
+        keys.slice(sizes.length, sizes.length + SUMMARIES_PER_READ),
+      )) {
+        const view = row !== undefined && row.length >= SUMMARY_BYTES ? viewOf(row) : undefined;
+        const isCurrent = view !== undefined && readInt64(view, 8) + 1 === baseOffsets[sizes.length + 1];
+        sizes.push(isCurrent ? readInt64(view, 0) : undefined);
+      }
+    }
+    return sizes;
+  }
+
   /** Writes the summary row, which marks a closed segment as fully indexed. */
   async storeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
     const { transactions } = times;
@@ -222,25 +238,26 @@ export class OffsetIndex {
     return new SegmentTransactions(runs, lastMarker);
   }
 
-  async dropSegment(segment: Segment): Promise<void> {
-    this.#cache.drop(segment);
-    for (const space of KEY_SPACES) {
-      await this.#database.clear(
-        indexKey(space, this.#logId, segment.baseOffset, 0, 0),
-        indexKey(space, this.#logId, segment.baseOffset, 0xffffffff, 0xffffffff),
-      );
-    }
-    this.#cache.drop(segment);
+  dropSegment(segment: Segment): Promise<void> {
+    return this.dropSegments([segment]);
+  }
+
+  /** Drops the entries of one or more adjacent segments. */
+  dropSegments(segments: readonly Segment[]): Promise<void> {
+    return this.#dropRange(segments, segments[0]!.baseOffset, segments.at(-1)!.baseOffset);
   }
 
   /** Drops the entries of these segments and any others below `baseOffset`. */
   async dropBelow(segments: readonly Segment[], baseOffset: number): Promise<void> {
-    if (baseOffset === 0) return;
+    if (baseOffset > 0) await this.#dropRange(segments, 0, baseOffset - 1);
+  }
+
+  async #dropRange(segments: readonly Segment[], firstBase: number, lastBase: number): Promise<void> {
     for (const segment of segments) this.#cache.drop(segment);
     for (const space of KEY_SPACES) {
       await this.#database.clear(
-        indexKey(space, this.#logId, 0, 0, 0),
-        indexKey(space, this.#logId, baseOffset - 1, 0xffffffff, 0xffffffff),
+        indexKey(space, this.#logId, firstBase, 0, 0),
+        indexKey(space, this.#logId, lastBase, 0xffffffff, 0xffffffff),
       );
     }
     for (const segment of segments) this.#cache.drop(segment);

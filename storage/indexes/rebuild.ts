@@ -79,9 +79,10 @@ export class IndexBuilder {
     await this.#index.dropBelow(segments, baseOffset);
   }
 
-  async drop(segment: Segment): Promise<void> {
-    await this.#inFlight?.get(segment)?.catch(() => {});
-    await this.#index.dropSegment(segment);
+  /** Drops the entries of adjacent segments. */
+  async drop(segments: readonly Segment[]): Promise<void> {
+    for (const segment of segments) await this.#inFlight?.get(segment)?.catch(() => {});
+    await this.#index.dropSegments(segments);
   }
 
   /**
@@ -196,7 +197,7 @@ export class IndexBuilder {
     index: SegmentIndex,
     firstTimestampOnly: boolean,
   ): Promise<void> {
-    const { leaderEpoch, endOffset } = segment;
+    const { leaderEpoch, lastEpoch, endOffset } = segment;
     let scan = new BatchScan(start, endPosition);
     let offset = segment.baseOffset;
     let persistedPosition = scan.position;
@@ -216,7 +217,7 @@ export class IndexBuilder {
         if (step === 'newer' || !this.#log.isSoleCopy) throw error;
         const next = await findNextBatch(
           file,
-          { leaderEpoch, endOffset, endPosition },
+          { leaderEpoch, lastEpoch, endOffset, endPosition },
           scan.position,
           offset,
         );

@@ -23,7 +23,7 @@ import type { IndexDatabase } from '../indexes/database.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import { readProducerSnapshot } from '../producers/snapshot.ts';
 import { backUpRange } from '../recovery/tail-recovery.ts';
-import { epochStarts, writeLeaderEpochs } from '../segments/leader-epochs.ts';
+import { epochStarts, readLeaderEpochs, writeLeaderEpochs } from '../segments/leader-epochs.ts';
 import { Segment, SegmentList } from '../segments/segment.ts';
 import { inspectBatches, sizeWithoutPreallocation } from './batches.ts';
 import type { CheckedSegment } from './verify-segment.ts';
@@ -109,7 +109,13 @@ export async function truncateLog(
       await fileSystem.syncDirectory(directory);
     }
     if (shortened !== undefined) await truncateSegment(fileSystem, directory, shortened);
-    await writeLeaderEpochs(fileSystem, directory, epochStarts(remainingSegments(plan)));
+    // Without the file, the next start searches the segments for merged epochs.
+    const epochs = await readLeaderEpochs(fileSystem, directory);
+    if (epochs === undefined) return;
+    const starts = epochs.isMerged
+      ? epochs.starts.filter(([, offset]) => offset < plan.endOffset)
+      : epochStarts(remainingSegments(plan));
+    await writeLeaderEpochs(fileSystem, directory, starts, epochs.isMerged);
   } catch (error) {
     throw toStorageError(error, `truncating ${directory}`);
   }

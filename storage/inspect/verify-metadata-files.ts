@@ -19,10 +19,9 @@ import {
   readCheckpoint,
   readManifest,
 } from '../files/manifest.ts';
-import { asFields, isOffset, readJsonFile } from '../files/metadata-file.ts';
+import { asFields, readJsonFile } from '../files/metadata-file.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
-import { type EpochStart, epochStarts } from '../segments/leader-epochs.ts';
-import { Segment, SegmentList } from '../segments/segment.ts';
+import { epochStarts, readLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { Findings } from './findings.ts';
 import type { CheckedSegment } from './verify-segment.ts';
 
@@ -143,16 +142,16 @@ export async function checkLeaderEpochs(
 ): Promise<void> {
   if (!names.includes(LEADER_EPOCHS_FILE)) return;
   const path = join(directory, LEADER_EPOCHS_FILE);
-  const storedEpochs = await readJsonFile(fileSystem, path);
-  if (!isEpochStarts(storedEpochs)) {
+  const stored = await readLeaderEpochs(fileSystem, directory);
+  if (stored === undefined) {
     findings.error('small-file', { path }, 'expected an ascending list of epochs and start offsets');
     return;
   }
   const first = segments[0];
-  if (first === undefined) return;
-  const list = segments.map(({ leaderEpoch, baseOffset }) => new Segment(directory, leaderEpoch, baseOffset));
-  const startOffsetByEpoch = new Map(epochStarts(new SegmentList(list)));
-  for (const [epoch, offset] of storedEpochs) {
+  // The epochs of merged segments are compared with their batches instead.
+  if (first === undefined || stored.isMerged) return;
+  const startOffsetByEpoch = new Map(epochStarts(segments));
+  for (const [epoch, offset] of stored.starts) {
     const start = startOffsetByEpoch.get(epoch);
     const isValid =
       start === offset ||
@@ -161,7 +160,7 @@ export async function checkLeaderEpochs(
       (start === undefined && offset >= (endOffset ?? first.baseOffset));
     if (isValid) continue;
     const detail = start === undefined ? 'no segment has that epoch' : `its first segment starts at ${start}`;
-    // Only a warning: the hub writes this file in the background and never reads it.
+    // Only a warning: the hub writes this file in the background and takes no epochs from it.
     findings.warning('small-file', { path, offset }, `epoch ${epoch} starts at ${offset}, but ${detail}`);
   }
 }
@@ -236,16 +235,4 @@ async function readOrReport<Content>(
     findings.error('format', { path }, error.message);
     return undefined;
   }
-}
-
-function isEpochStarts(value: unknown): value is readonly EpochStart[] {
-  if (!Array.isArray(value)) return false;
-  let previous: EpochStart = [-1, -1];
-  for (const entry of value as unknown[]) {
-    if (!Array.isArray(entry) || entry.length !== 2 || !isOffset(entry[0]) || !isOffset(entry[1]))
-      return false;
-    if (entry[0] <= previous[0] || entry[1] < previous[1]) return false;
-    previous = [entry[0], entry[1]];
-  }
-  return true;
 }

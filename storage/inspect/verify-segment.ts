@@ -21,6 +21,7 @@ import {
   batchMaxTimestampAt,
   readInt64,
 } from '../format/frame.ts';
+import { hasEpochIn } from '../segments/extents.ts';
 import { type InspectedBatch, type InvalidRange, inspectBatches } from './batches.ts';
 import { INVALID_REASONS } from './dump.ts';
 import type { FindingLocation, Findings, InspectionTotals } from './findings.ts';
@@ -29,6 +30,8 @@ import { batchFrameProblem, RecordFrame } from './frames.ts';
 export interface CheckedSegment {
   readonly path: string;
   readonly leaderEpoch: number;
+  /** The highest epoch that a batch may have, if the segment may be merged. */
+  readonly lastEpoch?: number | undefined;
   readonly baseOffset: number;
   readonly byteSize: number;
 }
@@ -244,7 +247,7 @@ class SegmentCheck {
     const problem = batchFrameProblem(view, at);
     if (problem !== undefined) this.#findings.error('frame', location, problem);
     const leaderEpoch = view.getUint32(at + BATCH_LEADER_EPOCH_AT);
-    if (leaderEpoch !== this.#segment.leaderEpoch) {
+    if (!hasEpochIn(view, at, this.#segment)) {
       const epochs = `the batch has leader epoch ${leaderEpoch}, expected ${this.#segment.leaderEpoch}`;
       this.#findings.error('leader-epoch', location, epochs);
     }

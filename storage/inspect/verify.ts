@@ -3,9 +3,15 @@
 import { basename, join } from 'node:path';
 import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
-import { COMPACTION_CHECKPOINT_FILE, isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
+import {
+  COMPACTION_CHECKPOINT_FILE,
+  isCleanedFileName,
+  parseMergeMarkerName,
+  parseSegmentFileName,
+} from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { recordedStartOffset } from '../recovery/lost-segments.ts';
+import { laterEpochsOf, readLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { Findings, InspectionTotals } from './findings.ts';
 import { checkOrphanedRows, type InspectedIndex, SegmentIndexCheck } from './verify-index.ts';
 import {
@@ -66,6 +72,7 @@ class LogCheck {
   #compacts = false;
   #snapshot: ProducerSnapshotCheck | undefined;
   #wasCompacted = false;
+  #isMerging = false;
 
   constructor(options: VerifyLogOptions, findings: Findings, totals: InspectionTotals) {
     this.#options = options;
@@ -80,7 +87,8 @@ class LogCheck {
     const names = await fileSystem.readdir(directory);
     const recoveryFiles = await readRecoveryFiles(fileSystem, directory, names, findings);
     const { manifest, checkpoint } = recoveryFiles;
-    const files = await this.#listSegments(names);
+    this.#isMerging = names.some((name) => parseMergeMarkerName(name) !== undefined);
+    const files = await this.#withEpochs(await this.#listSegments(names), manifest?.leaderEpoch);
     const segments = this.#skipBelowLogStart(files, manifest?.logStartOffset ?? 0);
     const cleanedOffset = await readCleanedOffset(fileSystem, directory, names, findings);
     // A replica copies batches that its leader has compacted, but not the leader's compaction checkpoint.
@@ -116,7 +124,7 @@ class LogCheck {
       const path = join(directory, name);
       if (isCleanedFileName(name)) {
         const message =
-          'temporary file of an interrupted compaction or compression; the next start removes it';
+          'temporary file of an interrupted compaction, merge or compression; the next start removes it';
         this.#findings.warning('left-over', { path }, message);
       }
       const parsed = parseSegmentFileName(name);
@@ -131,6 +139,23 @@ class LogCheck {
         );
     }
     return segments.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
+  }
+
+  /** Without a valid leader-epochs.json, any epoch up to the next segment's may have been merged into a segment. */
+  async #withEpochs(
+    segments: readonly CheckedSegment[],
+    logEpoch: number | undefined,
+  ): Promise<CheckedSegment[]> {
+    const stored = await readLeaderEpochs(this.#options.fileSystem, this.#options.directory);
+    return segments.map((segment, index) => {
+      const next = segments[index + 1];
+      if (stored !== undefined && !stored.isMerged) return segment;
+      const nextEpoch = Math.max(segment.leaderEpoch, next?.leaderEpoch ?? logEpoch ?? 0);
+      // After an interrupted merge, the file overlaps its successors.
+      const endOffset = (this.#isMerging ? undefined : next?.baseOffset) ?? Number.POSITIVE_INFINITY;
+      const lastEpoch = stored ? laterEpochsOf(stored.starts, segment, endOffset)?.at(-2) : nextEpoch;
+      return { ...segment, lastEpoch };
+    });
   }
 
   /** Skips segments before the log start offset. A crash can undo any subset of their deletions. */
@@ -189,8 +214,11 @@ class LogCheck {
       endOffset: next?.baseOffset ?? flushedOffset,
       onBatch: (batch: CheckedBatch) => {
         indexCheck?.onBatch(batch);
-        this.#snapshot?.onBatch(batch);
-        this.#transactions.onBatch(segment.path, batch);
+        // The next file has the same batch.
+        if (!this.#isMerging || batch.endOffset <= (next?.baseOffset ?? Number.POSITIVE_INFINITY)) {
+          this.#snapshot?.onBatch(batch);
+          this.#transactions.onBatch(segment.path, batch);
+        }
         onBatch(batch);
         onRead?.(totals.bytes + batch.endPosition);
       },
@@ -234,8 +262,8 @@ class LogCheck {
       return;
     }
     const overlap = `the segment ends at offset ${endOffset} and overlaps ${basename(next.path)}`;
-    // A compaction interrupted between its rename and its deletions leaves an overlap, which the next one resolves.
-    if (this.#wasCompacted) this.#findings.warning('left-over', location, overlap);
+    // A compaction or merge that is interrupted between its rename and its deletions leaves an overlap.
+    if (this.#wasCompacted || this.#isMerging) this.#findings.warning('left-over', location, overlap);
     else this.#findings.error('order', location, overlap);
   }
 }

@@ -1,4 +1,4 @@
-// The log operations that compaction needs.
+// The log operations that compaction and merging need.
 
 import type { LogConfig } from '../log-config.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -23,6 +23,10 @@ export interface CompactedLog extends LogContext {
   checkpoint: CompactionCheckpoint | undefined;
   /** The furthest end and tombstone expiry offset of the passes that have begun since the log was opened. */
   reach: { readonly endOffset: number; readonly purgedOffset: number } | undefined;
+  /** Replaced segment files that could not be deleted yet. They must be deleted before the next compaction or merge. */
+  readonly obsoleteFiles: string[];
+  /** Durably stores the leader epochs for recovery. It must precede a swap that hides an epoch from the file names. */
+  persistMergedEpochs(): Promise<void>;
   /** Whether the log is open, has not failed and awaits no repair. */
   isWritable(): boolean;
   /** Records below this offset are flushed, visible and outside any open transaction. */

@@ -67,7 +67,7 @@ export class LogReplica {
 
   /** The epoch of the last batch, or -1 if there is none. */
   get lastEpoch(): number {
-    return this.#log.segments.newest?.leaderEpoch ?? -1;
+    return this.#log.segments.newest?.lastEpoch ?? -1;
   }
 
   get segments(): readonly Segment[] {

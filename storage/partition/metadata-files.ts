@@ -14,7 +14,7 @@ import type { Durability } from '../files/metadata-file.ts';
 import { MANIFEST_REFRESH_MS, UNFLUSHED_RECORDS_BOUND_MIN } from '../limits.ts';
 import { type EncodedSnapshot, writeProducerSnapshot } from '../producers/snapshot.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
-import { epochStarts, writeLeaderEpochs } from '../segments/leader-epochs.ts';
+import { epochStarts, hasMergedEpochs, writeLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { SegmentList } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { BackgroundWork } from './background-work.ts';
@@ -22,6 +22,7 @@ import type { BackgroundWork } from './background-work.ts';
 /** Supplies the log's current state. */
 interface MetadataSource {
   manifest(): Manifest;
+  readonly segments: SegmentList;
   /** Undefined when there are no producers. */
   producers(): EncodedSnapshot | undefined;
   flush(): Promise<StorageError | undefined>;
@@ -62,6 +63,10 @@ export class LogMetadataFiles {
   #unflushedMax: number | undefined;
   /** Monotonic time of the opening or the last {@link rewriteManifest}. */
   #rewrittenAtMs: number;
+  /** Whether recovery depends on leader-epochs.json. */
+  #hasMergedEpochs: boolean;
+  readonly #areEpochsRebuilt: boolean;
+  #epochsWrite: Promise<unknown> | undefined;
   #isClosing = false;
 
   constructor(
@@ -76,6 +81,8 @@ export class LogMetadataFiles {
     this.#background = background;
     this.#source = source;
     this.#manifest = recovered.manifest;
+    this.#hasMergedEpochs = hasMergedEpochs(recovered.segments);
+    this.#areEpochsRebuilt = recovered.epochsRebuilt === true;
     this.#isCheckpointAtEnd = recovered.checkpointAtEnd && !recovered.producersRebuilt;
     this.#isCheckpointDue = recovered.producersRebuilt;
     this.#flushedOffset = recovered.logEndOffset;
@@ -87,6 +94,7 @@ export class LogMetadataFiles {
     // Track the write only once it starts, so that close and delete do not wait for the queue.
     void this.#store.metadataWrites.run(async () => {
       if (this.#isClosing) return;
+      if (this.#areEpochsRebuilt) this.#background.add('writing leader epochs', this.#writeEpochs());
       const writing = this.#writeManifest('durable');
       this.#background.add('writing the manifest', writing);
       await writing.catch(() => undefined); // logged by BackgroundWork
@@ -164,18 +172,40 @@ export class LogMetadataFiles {
   }
 
   /** May be called after the log was released, if file creation was slow. */
-  onSegmentCreated(segments: SegmentList): void {
+  onSegmentCreated(): void {
     if (this.#isClosing) return;
+    const { segments } = this.#source;
     // A failover starts an epoch in many replicas at once, so that alone writes no metadata files.
-    const continuesEpoch = segments.at(segments.length - 2)?.leaderEpoch === segments.newest?.leaderEpoch;
+    const continuesEpoch = segments.at(segments.length - 2)?.lastEpoch === segments.newest?.leaderEpoch;
     const isReplica = this.#source.replica !== undefined;
     if (this.#hasSegment && (continuesEpoch || !isReplica)) this.#isCheckpointDue = true;
     this.#hasSegment = true;
-    if (isReplica) return;
-    const starts = epochStarts(segments);
-    if (starts.at(-1)?.[1] !== segments.newest?.baseOffset) return;
-    const writing = writeLeaderEpochs(this.#store.fileSystem, this.#directory, starts);
-    this.#background.add('writing leader epochs', writing);
+    if (!isReplica && !continuesEpoch) this.#background.add('writing leader epochs', this.#writeEpochs());
+  }
+
+  persistMergedEpochs(): Promise<void> {
+    this.#hasMergedEpochs = true;
+    return this.#writeEpochs();
+  }
+
+  /** Waits for any earlier write, then writes the epochs at that time. */
+  async #writeEpochs(): Promise<void> {
+    while (this.#epochsWrite !== undefined) await this.#epochsWrite;
+    const { replica, segments } = this.#source;
+    // A replica can lose an uncommitted epoch in a crash, and then receive other batches for its offsets.
+    const endOffset =
+      replica === undefined ? Number.POSITIVE_INFINITY : this.#source.manifest().highWatermark;
+    const mergedEndOffset = segments.all.findLast(({ laterEpochs }) => laterEpochs)?.endOffset ?? 0;
+    const starts = epochStarts(segments).filter(
+      ([, offset]) => offset < Math.max(endOffset, mergedEndOffset),
+    );
+    const writing = writeLeaderEpochs(this.#store.fileSystem, this.#directory, starts, this.#hasMergedEpochs);
+    this.#epochsWrite = writing
+      .catch(() => {})
+      .finally(() => {
+        this.#epochsWrite = undefined;
+      });
+    await writing;
   }
 
   onFlushed(bytes: number, checkpoint: RecoveryCheckpoint): void {

@@ -112,6 +112,7 @@ export class PartitionLog implements FlusherHost {
     if (this.replica !== undefined) this.replica.isSoleCopy = options.replica?.isSoleCopy === true;
     this.#metadata = new LogMetadataFiles(store, options.directory, this.#context.background, recovered, {
       replica: this.replica,
+      segments,
       manifest: () => this.#manifest,
       producers: () => this.#appender.producerSnapshot,
       flush: () => this.#flusher.flush(),
@@ -206,7 +207,7 @@ export class PartitionLog implements FlusherHost {
     return this.#appender.isClosed(segment);
   }
 
-  /** Increases whenever compaction replaces segments. Starts at 0 when the log is opened. */
+  /** Increases whenever compaction or merging replaces segments. Starts at 0 when the log is opened. */
   get compactionCount(): number {
     return this.#context.segments.rewriteCount;
   }
@@ -472,6 +473,8 @@ export class PartitionLog implements FlusherHost {
       config: () => this.config,
       checkpoint: undefined,
       reach: undefined,
+      obsoleteFiles: [],
+      persistMergedEpochs: () => this.#metadata.persistMergedEpochs(),
       isWritable: () => this.#state.isWritable && (this.isSoleCopy || this.damagedSegments.length === 0),
       stableOffset: () => Math.min(this.#highWatermark, this.flushedOffset, this.firstUnstableOffset),
       isClosed: (segment) => this.#appender.isClosed(segment),
@@ -532,7 +535,7 @@ export class PartitionLog implements FlusherHost {
     const { files, fileSystem } = this.#store;
     await files.create(segment.path, synchronous);
     await fileSystem.syncDirectory(this.#context.directory);
-    this.#metadata.onSegmentCreated(this.#context.segments);
+    this.#metadata.onSegmentCreated();
   }
 
   segmentClosed(segment: Segment): void {

@@ -9,6 +9,7 @@ import { MANIFEST_FILE } from '../files/file-names.ts';
 import { emptyBatch } from '../format/empty-batch.ts';
 import { READ_ERROR_CONFIRM_MS } from '../limits.ts';
 import { UnexpectedEofError } from '../segments/batch-scan.ts';
+import { epochAt } from '../segments/leader-epochs.ts';
 import type { DamageListener, Segment, SegmentRange } from '../segments/segment.ts';
 import { SegmentCheck } from '../segments/segment-check.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -142,7 +143,7 @@ export function gapAt(segment: Segment, offset: number, upToOffset: number): Rec
   );
   if (range === undefined) return undefined;
   const nextOffset = Math.min(range.endOffset, upToOffset);
-  const bytes = emptyBatch(nextOffset - 1, segment.leaderEpoch);
+  const bytes = emptyBatch(nextOffset - 1, epochAt(segment, nextOffset - 1).leaderEpoch);
   return { bytes, start: 0, end: bytes.length, nextOffset };
 }
 

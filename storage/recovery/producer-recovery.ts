@@ -25,6 +25,7 @@ import { isControlAt, producerBatchAt } from '../producers/batch-header.ts';
 import { ProducerStates } from '../producers/producer-states.ts';
 import { type ProducerSnapshot, readProducerSnapshot } from '../producers/snapshot.ts';
 import { readFileExtents } from '../segments/extents.ts';
+import { epochStarts } from '../segments/leader-epochs.ts';
 import type { StoreContext } from '../store-context.ts';
 
 export interface SegmentFile {
@@ -34,6 +35,9 @@ export interface SegmentFile {
   readonly byteSize: number;
   readonly mtimeMs: number;
   readonly compressed?: CompressedHeader | undefined;
+  /** Set for a merged segment; see `Segment.laterEpochs`. */
+  readonly laterEpochs?: readonly number[] | undefined;
+  readonly lastEpoch?: number | undefined;
 }
 
 interface ProducerRecoveryOptions {
@@ -152,8 +156,8 @@ export class ProducerRecovery {
   }
 
   #matchesHistory({ leaderEpoch, logEndOffset }: ProducerSnapshot): boolean {
-    return this.#options.files.every(
-      (file) => file.baseOffset >= logEndOffset || file.leaderEpoch <= leaderEpoch,
+    return epochStarts(this.#options.files).every(
+      ([epoch, offset]) => offset >= logEndOffset || epoch <= leaderEpoch,
     );
   }
 
@@ -169,9 +173,10 @@ export class ProducerRecovery {
       this.#isRebuilt = true;
       await this.#store.scans.run(async () => {
         const start = this.#replayStartPosition(file);
-        const position = this.#options.isReplica ? start : await this.#replayHeaders(file, endOffset, start);
-        if (position !== undefined)
-          await this.#replayVerified(file, Math.min(fileEndOffset, endOffset), position);
+        // After an interrupted merge, the file overlaps its successors.
+        const upTo = Math.min(fileEndOffset, endOffset);
+        const position = this.#options.isReplica ? start : await this.#replayHeaders(file, upTo, start);
+        if (position !== undefined) await this.#replayVerified(file, upTo, position);
       });
       if (isPastExpiry) this.#states.evictExpired(this.#newestUsedAtMs);
     }
@@ -179,9 +184,10 @@ export class ProducerRecovery {
   }
 
   async #replayVerified(file: SegmentFile, endOffset: number, position: number): Promise<void> {
-    const { leaderEpoch, baseOffset: offset, byteSize: endPosition } = file;
+    const { leaderEpoch, lastEpoch, baseOffset: offset, byteSize: endPosition } = file;
     const part = {
       leaderEpoch,
+      lastEpoch,
       offset,
       endOffset,
       position,

@@ -13,11 +13,14 @@ import {
   parseSegmentFileName,
 } from '../files/file-names.ts';
 import { type Manifest, type RecoveryCheckpoint, readCheckpoint, readManifest } from '../files/manifest.ts';
+import { OffsetIndex } from '../indexes/offset-index.ts';
 import { SEGMENT_PROBES_MAX } from '../limits.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
+import { epochStarts, laterEpochsOf } from '../segments/leader-epochs.ts';
 import { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { createEmptySegment, isIncomplete, recordedStartOffset, restoreLostFiles } from './lost-segments.ts';
+import { finishMerges, recoverMergedEpochs } from './merged-segments.ts';
 import {
   removeBelowStart,
   removeCleanedFiles,
@@ -47,6 +50,8 @@ export interface RecoveredLog {
   readonly producers: ProducerStates | undefined;
   /** Whether producer state was replayed from segments, which makes an early checkpoint worthwhile. */
   readonly producersRebuilt: boolean;
+  /** Whether the segments were searched for leader epochs, which leader-epochs.json then spares the next start. */
+  readonly epochsRebuilt?: boolean;
 }
 
 /** Describes an earlier instance of the log, in this process, whose write or flush failed. */
@@ -100,12 +105,13 @@ export async function recoverLog(
   store: StoreContext,
   directory: string,
   logId: number,
-  { names, manifest }: DirectoryScan,
+  { names: listedNames, manifest }: DirectoryScan,
   leaderEpoch: number,
   failure: LogFailure | undefined,
   replica?: ReplicaOptions,
 ): Promise<RecoveredLog> {
   const { fileSystem, log } = store;
+  const names = await finishMerges(store, directory, listedNames);
   if (manifest === undefined && names.includes(MANIFEST_FILE)) {
     log.warn('log.manifest-damaged', { directory, lost: 'the log start offset, if it was advanced' });
   }
@@ -113,7 +119,14 @@ export async function recoverLog(
     ? await readCheckpoint(fileSystem, directory)
     : undefined;
   await removeCleanedFiles(store, directory, names);
-  const { files: found, empty, conflicting } = await classifySegmentFiles(store, directory, names);
+  const { files: named, empty, conflicting } = await classifySegmentFiles(store, directory, logId, names);
+  const { files: found, isRebuilt: epochsRebuilt } = await recoverMergedEpochs(store, {
+    directory,
+    names,
+    files: named,
+    leaderEpoch,
+    isReplica: replica !== undefined,
+  });
   const newest = found.at(-1);
   const diskLeaderEpoch = [...found, ...empty, ...conflicting].reduce(
     (highest, file) => Math.max(highest, file.leaderEpoch),
@@ -185,13 +198,16 @@ export async function recoverLog(
         throw error;
       });
   }
-  const segments = files.map(({ leaderEpoch, baseOffset, byteSize, compressed }, index) => {
+  const segments = files.map((file, index) => {
+    const { leaderEpoch, baseOffset, byteSize, compressed, laterEpochs } = file;
     const next = files[index + 1];
     const end = tailResult !== undefined && next === undefined ? tailResult : undefined;
     return new Segment(directory, leaderEpoch, baseOffset, {
       byteSize: end?.byteSize ?? byteSize,
       endOffset: end?.endOffset ?? next?.baseOffset ?? baseOffset,
       compressed,
+      // The file's tail may have been lost, or a successor torn before its first flush.
+      laterEpochs: end ? laterEpochsOf(epochStarts([file]), file, end.endOffset) : laterEpochs,
     });
   });
   if (tailResult !== undefined && tailResult.byteSize === 0 && tailResult.corrupt === undefined) {
@@ -248,6 +264,7 @@ export async function recoverLog(
     damaged: segments.filter(({ baseOffset }) => producers.damagedBases.has(baseOffset)),
     incomplete: segments.filter((segment) => segment === extended || isIncomplete(segment)),
     producersRebuilt: producers.isRebuilt,
+    epochsRebuilt,
   };
 }
 
@@ -296,6 +313,7 @@ async function recoverUpToConflict(
         byteSize: file.byteSize,
         endOffset: files[index + 1]?.baseOffset ?? baseOffset,
         compressed: file.compressed,
+        laterEpochs: file.laterEpochs,
       }),
   );
   const logStartOffset = Math.max(manifest?.logStartOffset ?? 0, files[0]?.baseOffset ?? baseOffset);
@@ -318,17 +336,20 @@ async function recoverUpToConflict(
 async function classifySegmentFiles(
   store: StoreContext,
   directory: string,
+  logId: number,
   names: readonly string[],
 ): Promise<SegmentFiles> {
   const segmentNames = names.filter(parseSegmentFileName);
   // Tail recovery must know the form of its file, and the last file may be empty.
   const newestNames = segmentNames.toSorted().slice(-2);
+  const indexedSizes = await indexedSizesOf(store, logId, segmentNames);
   const files = await mapConcurrently(
     segmentNames,
     SEGMENT_PROBES_MAX,
     async (name): Promise<SegmentFile> => {
       const path = join(directory, name);
-      const status: SegmentStatus = await statSegment(store.fileSystem, path).catch((error: unknown) => {
+      const probing = statSegment(store.fileSystem, path, indexedSizes.get(name));
+      const status: SegmentStatus = await probing.catch((error: unknown) => {
         // An unreadable older segment must not keep the log closed. Reads and the scrubber report it.
         if (errorCodeOf(error) !== 'EIO' || newestNames.includes(name)) throw error;
         return store.fileSystem.stat(path);
@@ -351,4 +372,17 @@ async function classifySegmentFiles(
   const endOffset = nonEmpty[conflictIndex]!.baseOffset; // found above
   const validCount = nonEmpty.findIndex(({ baseOffset }) => baseOffset >= endOffset);
   return { files: nonEmpty.slice(0, validCount), empty, conflicting: nonEmpty.slice(validCount) };
+}
+
+/** The uncompressed sizes that the index has for the segments before the newest, by name. */
+async function indexedSizesOf(
+  { index }: StoreContext,
+  logId: number,
+  segmentNames: readonly string[],
+): Promise<Map<string, number | undefined>> {
+  const names = segmentNames.toSorted();
+  const baseOffsets = names.map((name) => parseSegmentFileName(name)!.baseOffset);
+  // Without the index, the files are opened instead.
+  const sizes = await new OffsetIndex(index, logId).closedSizes(baseOffsets).catch(() => []);
+  return new Map(sizes.map((size, at) => [names[at]!, size]));
 }

@@ -6,13 +6,7 @@ import { errorCodeOf, StorageError } from '../errors.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
-import {
-  BATCH_LEADER_EPOCH_AT,
-  batchBaseOffsetAt,
-  batchLastOffsetAt,
-  verifyBatch,
-  viewOf,
-} from '../format/frame.ts';
+import { batchBaseOffsetAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
 import {
   CORRUPTION_SEARCH_BYTES_MAX,
@@ -21,7 +15,7 @@ import {
   UNFLUSHED_LOG_BYTES_MAX,
 } from '../limits.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
-import { findNextBatch, readExtents } from '../segments/extents.ts';
+import { findNextBatch, hasEpochIn, readExtents } from '../segments/extents.ts';
 import { Segment } from '../segments/segment.ts';
 import { endOfNonZeroBytes } from '../segments/zero-tail.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -88,6 +82,7 @@ export async function recoverNewestSegment(
     while (offset < newest.repairableOffset && scan.position + scan.byteLength < end) {
       const part = {
         leaderEpoch: file.leaderEpoch,
+        lastEpoch: file.lastEpoch,
         endOffset: newest.repairableOffset + 1,
         endPosition: end,
       };
@@ -197,9 +192,7 @@ async function scanBatches(
     }
     if (step !== 'good') return offset;
     const { view, at } = scan;
-    const continuesLog =
-      batchBaseOffsetAt(view, at) >= offset &&
-      view.getUint32(at + BATCH_LEADER_EPOCH_AT) === file.leaderEpoch;
+    const continuesLog = batchBaseOffsetAt(view, at) >= offset && hasEpochIn(view, at, file);
     if (!continuesLog) {
       scan.byteLength = 0;
       return offset;
@@ -211,13 +204,14 @@ async function scanBatches(
 
 async function endOfIntactBatches(
   handle: OpenFile,
-  { leaderEpoch }: SegmentFile,
+  { leaderEpoch, lastEpoch }: SegmentFile,
   { position, offset }: BatchBoundary,
   endPosition: number,
 ): Promise<number> {
   // A record's value can imitate a batch, but no real tail has more offsets than bytes.
   const part = {
     leaderEpoch,
+    lastEpoch,
     offset,
     endOffset: offset + endPosition - position,
     position,

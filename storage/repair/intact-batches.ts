@@ -9,6 +9,7 @@ import { parseSegmentFileName } from '../files/file-names.ts';
 import { batchBaseOffsetAt, batchByteLengthAt, batchLastOffsetAt, viewOf } from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { type FilePart, flushedPartOf, readFileExtents } from '../segments/extents.ts';
+import { epochAt } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
@@ -53,13 +54,21 @@ export async function readIntactBatches(
   return found && { ...found, cleanedOffset: stored === undefined ? 0 : cleanedOffset, purgedOffset };
 }
 
+/** The segment that holds the start of the range in the wanted epoch, if there is one. */
+export function segmentWith(log: PartitionLog, { offset, leaderEpoch }: WantedRange): Segment | undefined {
+  const segment = log.segments.findLast(({ baseOffset }) => baseOffset <= offset);
+  if (segment === undefined || offset >= segment.endOffset) return undefined;
+  return epochAt(segment, offset).leaderEpoch === leaderEpoch ? segment : undefined;
+}
+
 async function readFromSegment(
   store: StoreContext,
   log: PartitionLog,
-  wanted: WantedRange,
+  range: WantedRange,
 ): Promise<Batches | undefined> {
-  const segment = log.segments.findLast(({ baseOffset }) => baseOffset <= wanted.offset);
-  if (segment?.leaderEpoch !== wanted.leaderEpoch || wanted.offset >= segment.endOffset) return undefined;
+  const segment = segmentWith(log, range);
+  if (segment === undefined) return undefined;
+  const wanted = { ...range, endOffset: Math.min(range.endOffset, epochAt(segment, range.offset).endOffset) };
   if (segment.flushedBytes < segment.byteSize) await log.flushSegments();
   const part = flushedPartOf(segment);
   const entry = await indexEntryBelow(log, segment, wanted.offset);

@@ -13,12 +13,15 @@ import {
   verifyBatch,
   viewOf,
 } from '../format/frame.ts';
+import { MULTI_EPOCH_BYTES_MAX } from '../limits.ts';
+import { epochAt } from '../segments/leader-epochs.ts';
+import type { Segment } from '../segments/segment.ts';
 import type { CompactionState, IntactBatches, WantedRange } from './intact-batches.ts';
 
 export interface RepairSource {
   /** Resolves to undefined if the replica is unreachable or lacks the range. */
   fetch(wanted: WantedRange): Promise<IntactBatches | undefined>;
-  /** Called if the source has the range, but one side has purged tombstones that the other has yet to apply. */
+  /** Called if the range cannot be used, mainly if one side has purged tombstones that the other has yet to apply. */
   onPurged(): void;
 }
 
@@ -26,11 +29,12 @@ export class RangeCopier {
   /** The state of the log together with the batches fetched so far. */
   state: CompactionState;
   readonly #sources: readonly RepairSource[];
-  readonly #leaderEpoch: number;
+  readonly #segment: Segment;
+  #fetchedBytes = 0;
 
-  constructor(sources: readonly RepairSource[], leaderEpoch: number, state: CompactionState) {
+  constructor(sources: readonly RepairSource[], segment: Segment, state: CompactionState) {
     this.#sources = sources;
-    this.#leaderEpoch = leaderEpoch;
+    this.#segment = segment;
     this.state = state;
   }
 
@@ -50,11 +54,26 @@ export class RangeCopier {
       offset < range.endOffset;
       offset = baseOffsetMin
     ) {
-      const wanted = { leaderEpoch: this.#leaderEpoch, offset, endOffset: range.endOffset };
+      const epoch = epochAt(this.#segment, offset);
+      const wanted = {
+        leaderEpoch: epoch.leaderEpoch,
+        offset,
+        endOffset: Math.min(range.endOffset, epoch.endOffset),
+      };
       const { batches, endOffset } = await this.#fetch(wanted, baseOffsetMin);
+      this.#checkSize(batches.length);
       await onBatches(batches);
       baseOffsetMin = endOffset;
     }
+  }
+
+  /** Recovery could not find the epochs of a larger segment, so the log must then be copied as a whole. */
+  #checkSize(fetchedBytes: number): void {
+    this.#fetchedBytes += fetchedBytes;
+    const { laterEpochs, byteSize, path } = this.#segment;
+    if (laterEpochs === undefined || byteSize + this.#fetchedBytes <= MULTI_EPOCH_BYTES_MAX) return;
+    for (const source of this.#sources) source.onPurged();
+    throw new StorageError('corrupt', `${path} would be too large for a segment with several leader epochs`);
   }
 
   async #fetch(wanted: WantedRange, baseOffsetMin: number): Promise<IntactBatches> {

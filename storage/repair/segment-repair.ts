@@ -43,12 +43,12 @@ export async function repairSegment(repair: Repair): Promise<readonly OffsetRang
   await background.settled();
   const state = await compactionStateOf(store, log);
   // A trial spares the disk a copy of the segment on every attempt while a range is unavailable.
-  const trial = new RangeCopier(sources, segment.leaderEpoch, state);
+  const trial = new RangeCopier(sources, segment, state);
   for (const range of ranges) await trial.copy(range, log.logStartOffset, () => ensureCurrent(repair));
   if (!(await log.compacted.disk.hasSpaceFor(segment.byteSize)))
     throw new StorageError('disk-full', `the repair needs ${segment.byteSize} bytes of temporary disk space`);
   ensureCurrent(repair);
-  const rewriting = rewrite(repair, new RangeCopier(sources, segment.leaderEpoch, state));
+  const rewriting = rewrite(repair, new RangeCopier(sources, segment, state));
   // Closing the log cancels the rewrite and waits for it.
   background.add(
     'repairing',
@@ -74,7 +74,7 @@ function recreateIfMissing({ store: { fileSystem }, log, segment }: Repair): Pro
 async function rewrite(repair: Repair, copier: RangeCopier): Promise<void> {
   const { store, log, segment, throttle } = repair;
   const { compacted } = log;
-  const file = new CompactedFile(store, throttle, log.directory, segment);
+  const file = new CompactedFile(store, throttle, compacted, segment);
   const cursor = new BatchCursor();
   let endOffset = segment.baseOffset;
   const append = async (bytes: Buffer): Promise<void> => {
@@ -94,14 +94,14 @@ async function rewrite(repair: Repair, copier: RangeCopier): Promise<void> {
       else await append(extent.batches);
     }
     // The source's compaction may have removed the batch that marks the segment's end.
-    if (endOffset < segment.endOffset) await append(emptyBatch(segment.endOffset - 1, segment.leaderEpoch));
+    if (endOffset < segment.endOffset) await append(emptyBatch(segment.endOffset - 1, segment.lastEpoch));
     const times = await compacted.indexBuilder.indexedTimes(segment);
     const appendedAtMs = times?.appendedAtMs ?? (await modifiedAtMs(store, segment));
     const replacement = await file.finish([segment], appendedAtMs);
     ensureCurrent(repair);
     await recordCompactionState(repair, copier.state);
     const repairable = { ...compacted, isWritable: () => log.isRepairable };
-    if (!(await replaceSegments(store, repairable, [segment], replacement, []))) throw cancelled(repair);
+    if (!(await replaceSegments(store, repairable, [segment], replacement))) throw cancelled(repair);
   } catch (error) {
     await file.discard();
     throw error;

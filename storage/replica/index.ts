@@ -4,7 +4,12 @@ export { markAsMember, readNodeIdentity } from '../files/data-directory.ts';
 export { type LayoutCopy, MetadataRevisionFile, type SeenRevisions } from '../files/metadata-revision.ts';
 export { readJournal } from '../journal/replay.ts';
 export type { LogReplica } from '../partition/log-replica.ts';
-export { type IntactBatches, readIntactBatches, type WantedRange } from '../repair/intact-batches.ts';
+export {
+  type IntactBatches,
+  readIntactBatches,
+  segmentWith,
+  type WantedRange,
+} from '../repair/intact-batches.ts';
 export type { RepairSource } from '../repair/range-copier.ts';
 export { repairSegment } from '../repair/segment-repair.ts';
 export { verifySegment } from '../repair/verification.ts';

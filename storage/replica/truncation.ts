@@ -1,5 +1,6 @@
 // Truncates, empties or deletes a replica. Everything that refers to the removed records is durably dropped first, then
 // the segments, newest first. A crash at any step therefore leaves a valid prefix of the log.
+
 import { dirname, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { openSegment } from '../compressed/either-form.ts';
@@ -31,6 +32,7 @@ import { readProducerSnapshot } from '../producers/snapshot.ts';
 import { backUpRange } from '../recovery/tail-recovery.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
 import { findNextBatch } from '../segments/extents.ts';
+import { epochAt } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
@@ -81,7 +83,10 @@ export async function truncateReplica(
     const manifest = { leaderEpoch, highWatermark: offset, logStartOffset: offset, purgedOffset };
     await writeManifest(fileSystem, directory, manifest, 'durable');
   } else if (end.bytePosition < last.byteSize) {
-    const cutName = replicaCutFileName(segmentFileName(last.leaderEpoch, endOffset), nowMs);
+    const cutName = replicaCutFileName(
+      segmentFileName(epochAt(last, endOffset).leaderEpoch, endOffset),
+      nowMs,
+    );
     await withFile(fileSystem.open(last.path, 'write'), async (file) => {
       const { bytePosition } = end;
       await backUpRange(context, join(directory, cutName), file, bytePosition, last.byteSize - bytePosition);
@@ -179,7 +184,8 @@ async function scanTo(
     if (step !== 'good') {
       if (scan.position === start?.position || step === 'newer') return undefined;
       // The damage is left for a repair, unless nothing intact follows it below `offset`.
-      const part = { leaderEpoch: segment.leaderEpoch, endOffset: offset, endPosition: segment.byteSize };
+      const { leaderEpoch, lastEpoch, byteSize: endPosition } = segment;
+      const part = { leaderEpoch, lastEpoch, endOffset: offset, endPosition };
       const next = await findNextBatch(file, part, scan.position, end.logEndOffset);
       if (next === undefined) break;
       scan = new BatchScan(next.position, segment.byteSize);

@@ -29,21 +29,35 @@ export interface Extent extends SegmentRange {
   readonly batches: Buffer | undefined;
 }
 
-/** A part of a file, and the offsets that it should hold. */
-export interface FilePart extends OffsetRange {
+/** The leader epochs of a file's batches. */
+export interface EpochRange {
   readonly leaderEpoch: number;
+  /** Default: `leaderEpoch`. */
+  readonly lastEpoch?: number | undefined;
+}
+
+/** A part of a file, and the offsets that it should hold. */
+export interface FilePart extends OffsetRange, EpochRange {
   readonly position: number;
   readonly endPosition: number;
   /** Whether the last offsets may lie beyond `endPosition`, because they are not flushed yet. */
   readonly isPartial: boolean;
 }
 
-type PartEnd = Pick<FilePart, 'leaderEpoch' | 'endOffset' | 'endPosition'>;
+type PartEnd = Pick<FilePart, 'leaderEpoch' | 'lastEpoch' | 'endOffset' | 'endPosition'>;
 
 export function flushedPartOf(segment: Segment): FilePart {
-  const { leaderEpoch, baseOffset, endOffset, flushedBytes, byteSize } = segment;
+  const { leaderEpoch, lastEpoch, baseOffset, endOffset, flushedBytes, byteSize } = segment;
   const isPartial = flushedBytes < byteSize;
-  return { leaderEpoch, offset: baseOffset, endOffset, position: 0, endPosition: flushedBytes, isPartial };
+  return {
+    leaderEpoch,
+    lastEpoch,
+    offset: baseOffset,
+    endOffset,
+    position: 0,
+    endPosition: flushedBytes,
+    isPartial,
+  };
 }
 
 /** Yields extents without gaps between their offsets. @throws StorageError format; file system errors except EIO */
@@ -113,13 +127,14 @@ export async function* readFileExtents(
   }
 }
 
+export function hasEpochIn(view: DataView, at: number, { leaderEpoch, lastEpoch }: EpochRange): boolean {
+  const epoch = view.getUint32(at + BATCH_LEADER_EPOCH_AT);
+  return epoch >= leaderEpoch && epoch <= (lastEpoch ?? leaderEpoch);
+}
+
 function isExpected(view: DataView, at: number, part: PartEnd, offset: number): boolean {
   const baseOffset = batchBaseOffsetAt(view, at);
-  return (
-    view.getUint32(at + BATCH_LEADER_EPOCH_AT) === part.leaderEpoch &&
-    baseOffset >= offset &&
-    baseOffset < part.endOffset
-  );
+  return hasEpochIn(view, at, part) && baseOffset >= offset && baseOffset < part.endOffset;
 }
 
 /** Finds the first intact batch after the one at `damagedPosition`. */

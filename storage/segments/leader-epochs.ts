@@ -1,20 +1,53 @@
-// Leader epoch boundaries, derived from segment names. leader-epochs.json is informational, for operators and tools.
+// Leader epoch boundaries. A segment's name gives its first epoch. leader-epochs.json is an informational array until the
+// log merges segments of different epochs. From then on it is an object with a checksum, which recovery reads.
 
 import { join } from 'node:path';
 import type { EpochEnd } from '../base/log-types.ts';
 import { LEADER_EPOCHS_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
-import { writeJsonFile } from '../files/metadata-file.ts';
-import type { SegmentList } from './segment.ts';
+import { asFields, isOffset, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
+import type { Segment, SegmentList } from './segment.ts';
 
 export type EpochStart = readonly [epoch: number, startOffset: number];
 
-export function epochStarts(segments: SegmentList): EpochStart[] {
+type SegmentEpochs = Pick<Segment, 'leaderEpoch' | 'baseOffset'> & Partial<Pick<Segment, 'laterEpochs'>>;
+
+export interface StoredEpochs {
+  readonly starts: readonly EpochStart[];
+  /** Whether epochs may start inside a segment. */
+  readonly isMerged: boolean;
+}
+
+export function epochStarts(segments: Iterable<SegmentEpochs>): EpochStart[] {
   const starts: EpochStart[] = [];
-  for (const { leaderEpoch, baseOffset } of segments) {
+  for (const { leaderEpoch, baseOffset, laterEpochs = [] } of segments) {
     if (starts.at(-1)?.[0] !== leaderEpoch) starts.push([leaderEpoch, baseOffset]);
+    for (let at = 0; at < laterEpochs.length; at += 2) starts.push([laterEpochs[at]!, laterEpochs[at + 1]!]);
   }
   return starts;
+}
+
+/** Selects the starts that lie inside a segment, in the form of {@link Segment.laterEpochs}. */
+export function laterEpochsOf(
+  starts: readonly EpochStart[],
+  { leaderEpoch, baseOffset }: SegmentEpochs,
+  endOffset: number,
+): readonly number[] | undefined {
+  const later = starts.filter(
+    ([epoch, offset]) => epoch > leaderEpoch && offset > baseOffset && offset < endOffset,
+  );
+  // A copy has no spare capacity.
+  return later.length === 0 ? undefined : later.flat().slice();
+}
+
+/** The epoch at an offset of the segment, and where that epoch ends within the segment. */
+export function epochAt(segment: Segment, offset: number): EpochEnd {
+  const starts = epochStarts([segment]);
+  const index = Math.max(
+    0,
+    starts.findLastIndex(([, startOffset]) => startOffset <= offset),
+  );
+  return { leaderEpoch: starts[index]![0], endOffset: starts[index + 1]?.[1] ?? segment.endOffset };
 }
 
 /**
@@ -38,13 +71,49 @@ export function endOfEpoch(
   }
   const last = all[low - 1];
   if (last === undefined) return undefined;
-  return { leaderEpoch: last.leaderEpoch, endOffset: all[low]?.baseOffset ?? last.endOffset };
+  if (last.lastEpoch <= leaderEpoch)
+    return { leaderEpoch: last.lastEpoch, endOffset: all[low]?.baseOffset ?? last.endOffset };
+  return epochAt(last, epochStarts([last]).findLast(([epoch]) => epoch <= leaderEpoch)![1]);
+}
+
+export function hasMergedEpochs(segments: Iterable<SegmentEpochs>): boolean {
+  for (const { laterEpochs } of segments) if (laterEpochs !== undefined) return true;
+  return false;
+}
+
+export function leaderEpochsContent({ starts, isMerged }: StoredEpochs): object {
+  return isMerged ? { starts } : starts;
 }
 
 export function writeLeaderEpochs(
   fileSystem: FileSystem,
   directory: string,
   starts: readonly EpochStart[],
+  isMerged = false,
 ): Promise<void> {
-  return writeJsonFile(fileSystem, join(directory, LEADER_EPOCHS_FILE), starts);
+  const content = leaderEpochsContent({ starts, isMerged });
+  return writeJsonFile(fileSystem, join(directory, LEADER_EPOCHS_FILE), content);
+}
+
+/** Returns undefined if the file is missing or invalid. */
+export async function readLeaderEpochs(
+  fileSystem: FileSystem,
+  directory: string,
+): Promise<StoredEpochs | undefined> {
+  const content = await readJsonFile(fileSystem, join(directory, LEADER_EPOCHS_FILE));
+  const isMerged = !Array.isArray(content);
+  const starts = isMerged ? asFields(content)?.['starts'] : content;
+  return isEpochStarts(starts) ? { starts, isMerged } : undefined;
+}
+
+function isEpochStarts(value: unknown): value is readonly EpochStart[] {
+  if (!Array.isArray(value)) return false;
+  let previous: EpochStart = [-1, -1];
+  for (const entry of value as unknown[]) {
+    if (!Array.isArray(entry) || entry.length !== 2 || !isOffset(entry[0]) || !isOffset(entry[1]))
+      return false;
+    if (entry[0] <= previous[0] || entry[1] < previous[1]) return false;
+    previous = [entry[0], entry[1]];
+  }
+  return true;
 }

@@ -1,5 +1,5 @@
-// Segment files and their list. A segment holds one leader epoch, and only the log instance that created it appends to
-// it.
+// Segment files and their list. Only the log instance that created a segment appends to it. It holds one leader epoch,
+// unless it is the result of a merge.
 
 import { join } from 'node:path';
 import { assert } from '../base/assert.ts';
@@ -19,8 +19,11 @@ export interface SegmentRange extends OffsetRange {
 }
 
 export class Segment {
+  /** The epoch at the base offset. */
   readonly leaderEpoch: number;
   readonly baseOffset: number;
+  /** The epochs that start inside a merged segment: epoch, start offset, epoch, … Pairs would need five times the memory. */
+  readonly laterEpochs: readonly number[] | undefined;
   path: string;
   /** Uncompressed size of the segment, including unflushed batches. */
   byteSize: number;
@@ -57,6 +60,7 @@ export class Segment {
       readonly byteSize: number;
       readonly endOffset: number;
       readonly compressed?: CompressedHeader | undefined;
+      readonly laterEpochs?: readonly number[] | undefined;
     },
   ) {
     this.leaderEpoch = leaderEpoch;
@@ -66,6 +70,11 @@ export class Segment {
     this.flushedBytes = this.byteSize;
     this.endOffset = existing?.endOffset ?? baseOffset;
     this.compressed = existing?.compressed;
+    this.laterEpochs = existing?.laterEpochs;
+  }
+
+  get lastEpoch(): number {
+    return this.laterEpochs?.at(-2) ?? this.leaderEpoch;
   }
 
   get diskBytes(): number {

@@ -1,4 +1,5 @@
 // The admin API's view of a running broker.
+
 import type {
   GroupAdmin,
   Hub,
@@ -8,7 +9,7 @@ import type {
   SinkAdmin,
   TransactionAdmin,
 } from '../../../protocols/port/index.ts';
-import type { ScrubStatus, StoreCounters } from '../../../storage/index.ts';
+import type { MergeFailure, ScrubStatus, StoreCounters } from '../../../storage/index.ts';
 import type { Backups } from '../../backup/backups.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
@@ -32,6 +33,7 @@ export interface AdminTarget {
   /** Lists all listeners, including those of the admin API. */
   listeners(): readonly ListenerView[];
   scrubStatus(): ScrubStatus;
+  mergeFailures(): readonly MergeFailure[];
   /** Returns the reasons why the hub is not ready, if any. */
   ready(): readonly string[];
 }

@@ -46,6 +46,7 @@ const NODE_CHECKS: readonly Check[] = [
   readiness,
   storage,
   unreadableRecords,
+  segmentMerges,
   volumes,
   systemClock,
   bridges,
@@ -121,6 +122,14 @@ function* unreadableRecords({ target, principal }: CheckContext): Generator<Prob
       'Stop the hub and restore the segment file, wait for retention, ' +
       `or delete all records before offset ${endOffset}, including the intact ones`;
     yield error('records-unreadable', message, pageLink('overview'));
+  }
+}
+
+function* segmentMerges({ target, principal }: CheckContext): Generator<Problem> {
+  for (const { topic, partition, reason } of target.mergeFailures()) {
+    if (!target.hub.access.allows(principal, 'describe', 'topic', topic)) continue;
+    const message = `partition ${topic}-${partition}: small segments cannot be merged: ${reason}`;
+    yield warning('merge-failing', message, pageLink('topics', { topic }));
   }
 }
 

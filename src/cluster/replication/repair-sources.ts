@@ -4,6 +4,7 @@ import {
   type IntactBatches,
   type RepairSource,
   readIntactBatches,
+  segmentWith,
   type WantedRange,
 } from '../../../storage/replica/index.ts';
 import { type PartitionRecord, partitionKey, unverifiedLogOf } from '../metadata/records.ts';
@@ -34,8 +35,7 @@ export function serveRepairs(
   return host.network.handle(READ_METHOD, async ({ key, ...wanted }: ReadRequest): Promise<ReadReply> => {
     const log = logOf(key);
     if (log === undefined) return 'unknown';
-    const segment = log.segments.findLast(({ baseOffset }) => baseOffset <= wanted.offset);
-    const hasOffset = segment?.leaderEpoch === wanted.leaderEpoch && wanted.offset < segment.endOffset;
+    const hasOffset = segmentWith(log, wanted) !== undefined;
     const isAbsent = !hasOffset && wanted.offset >= log.logStartOffset && log.isRepairable;
     try {
       return (await readIntactBatches(host.store.context, log, wanted)) ?? (isAbsent ? 'absent' : 'lost');

@@ -130,6 +130,7 @@ export async function openFakeAdmin(fake: FakeHub): Promise<FakeAdmin> {
       damaged: [],
       gaps: [],
     }),
+    mergeFailures: () => [],
     collect: () => undefined,
     listeners: () => listeners,
     ready: () => fake.failing ?? [],

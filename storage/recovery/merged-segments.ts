@@ -1,0 +1,124 @@
+// Recovers what merging adds to a log: an interrupted merge, and the leader epochs that start inside a segment.
+import { join } from 'node:path';
+import { LEADER_EPOCHS_FILE, parseMergeMarkerName, parseSegmentFileName } from '../files/file-names.ts';
+import {
+  BATCH_LEADER_EPOCH_AT,
+  batchBaseOffsetAt,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  viewOf,
+} from '../format/frame.ts';
+import { MULTI_EPOCH_BYTES_MAX } from '../limits.ts';
+import { type FilePart, readFileExtents } from '../segments/extents.ts';
+import {
+  type EpochStart,
+  hasMergedEpochs,
+  laterEpochsOf,
+  readLeaderEpochs,
+} from '../segments/leader-epochs.ts';
+import type { StoreContext } from '../store-context.ts';
+import type { SegmentFile } from './producer-recovery.ts';
+
+/**
+ * Deletes the sources of a merge whose result is in place, and returns the remaining names. The log would be readable with
+ * them, but size limits would count their records twice.
+ */
+export async function finishMerges(
+  { fileSystem }: StoreContext,
+  directory: string,
+  names: readonly string[],
+): Promise<readonly string[]> {
+  const remaining = new Set(names);
+  const baseOf = (name: string): number => parseSegmentFileName(name)?.baseOffset ?? -1;
+  for (const { segmentName, byteSize, endOffset } of names.flatMap(
+    (name) => parseMergeMarkerName(name) ?? [],
+  )) {
+    // A merge never includes the newest segment, so the log was truncated if the successor is gone.
+    if (!remaining.has(segmentName) || !names.some((name) => baseOf(name) === endOffset)) continue;
+    if ((await fileSystem.stat(join(directory, segmentName))).size !== byteSize) continue;
+    // A killed process may not have flushed the rename, or its last deletion.
+    await fileSystem.syncDirectory(directory);
+    for (const name of [...remaining].sort()) {
+      if (baseOf(name) <= baseOf(segmentName) || baseOf(name) >= endOffset) continue;
+      await fileSystem.unlink(join(directory, name));
+      await fileSystem.syncDirectory(directory);
+      remaining.delete(name);
+    }
+  }
+  return [...remaining];
+}
+
+interface EpochRecovery {
+  readonly directory: string;
+  readonly names: readonly string[];
+  /** In offset order. */
+  readonly files: readonly SegmentFile[];
+  /** No batch has a higher epoch. */
+  readonly leaderEpoch: number;
+  readonly isReplica: boolean;
+}
+
+/** Adds the later epochs to the merged files. `isRebuilt` is set if leader-epochs.json must be written again. */
+export async function recoverMergedEpochs(
+  store: StoreContext,
+  recovery: EpochRecovery,
+): Promise<{ readonly files: readonly SegmentFile[]; readonly isRebuilt: boolean }> {
+  const { features, fileSystem, volume } = store;
+  const { directory, names } = recovery;
+  const isListed = features.listed.includes('merged-epochs');
+  // On a shared volume, another node may have merged the log.
+  const mayBeMerged = isListed || (volume !== undefined && features.allows('merged-epochs'));
+  const isRead = names.includes(LEADER_EPOCHS_FILE) && recovery.files.length > 0;
+  const stored = isRead ? await readLeaderEpochs(fileSystem, directory) : undefined;
+  const isRebuilt = stored === undefined && mayBeMerged && recovery.files.length > 0;
+  if (!isRebuilt && !stored?.isMerged) return { files: recovery.files, isRebuilt };
+  const files: SegmentFile[] = [];
+  for (const [index, file] of recovery.files.entries()) {
+    const next = recovery.files[index + 1];
+    const endOffset = next?.baseOffset ?? Number.MAX_SAFE_INTEGER;
+    const lastEpoch = next?.leaderEpoch ?? recovery.leaderEpoch;
+    const part = {
+      leaderEpoch: file.leaderEpoch,
+      lastEpoch,
+      offset: file.baseOffset,
+      endOffset,
+      position: 0,
+      endPosition: file.byteSize,
+      isPartial: true,
+    };
+    const starts = stored?.starts ?? (await scanEpochs(store, recovery, file.name, part));
+    const laterEpochs = laterEpochsOf(starts, file, endOffset);
+    const isMerged = laterEpochs !== undefined && laterEpochs.at(-2)! <= lastEpoch;
+    files.push(isMerged ? { ...file, laterEpochs, lastEpoch: laterEpochs.at(-2)! } : file);
+  }
+  // The partition may have been restored or copied from another directory, or `node.json` recreated.
+  if (!isListed && features.allows('merged-epochs') && hasMergedEpochs(files))
+    await features.require('merged-epochs');
+  return { files, isRebuilt };
+}
+
+async function scanEpochs(
+  store: StoreContext,
+  { directory, isReplica }: EpochRecovery,
+  name: string,
+  part: FilePart,
+): Promise<EpochStart[]> {
+  const starts: EpochStart[] = [];
+  if (part.lastEpoch === part.leaderEpoch || part.endPosition > MULTI_EPOCH_BYTES_MAX) return starts;
+  await store.scans.run(async () => {
+    for await (const { batches, offset } of readFileExtents(store, join(directory, name), part)) {
+      if (batches === undefined) continue;
+      const view = viewOf(batches);
+      let previousEnd = offset;
+      for (let at = 0; at < batches.length; at += batchByteLengthAt(view, at)) {
+        const epoch = view.getUint32(at + BATCH_LEADER_EPOCH_AT);
+        // Only a replica's compaction keeps the last batch of every epoch. Elsewhere, a late end is the safe guess.
+        const startOffset = isReplica ? previousEnd : batchBaseOffsetAt(view, at);
+        if (epoch > (starts.at(-1)?.[0] ?? part.leaderEpoch))
+          starts.push([epoch, Math.max(startOffset, part.offset + 1)]);
+        previousEnd = batchLastOffsetAt(view, at) + 1;
+      }
+    }
+  });
+  return starts;
+}
