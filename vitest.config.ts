@@ -12,7 +12,7 @@ const SLOW = [
   'test/protocols/schemas/retained-memory.test.ts',
   'test/release/data.test.ts',
   'test/src/{admin/contract,admin/cluster/routes,cli/demo,cli/server/start,lifecycle/reloadable-keys,security/http-logins/rule-memory}.test.ts',
-  'test/storage/{compaction/crash,inspect/inspection}.test.ts',
+  'test/storage/{compaction/crash,inspect/inspection,merging/merging}.test.ts',
 ];
 const part = process.env['POLYLOG_TESTS'];
 

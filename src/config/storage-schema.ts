@@ -59,7 +59,7 @@ export const storageSchema = z
       .prefault('5m')
       .meta({
         restart: true,
-        description: 'Interval between retention, compaction and compression checks.',
+        description: 'Interval between retention, compaction, merging and compression checks.',
       }),
     compression: z.enum(['zstd', 'none']).prefault('zstd').meta({
       restart: true,

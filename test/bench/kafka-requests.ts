@@ -14,6 +14,7 @@ export async function createTopic(
   name: string,
   numPartitions: number,
   replicationFactor = 1,
+  configs: { name: string; value: string }[] = [],
 ): Promise<void> {
   const client = await RequestClient.open(kafkaPort);
   const { key, version } = CREATE_TOPICS;
@@ -22,7 +23,7 @@ export async function createTopic(
     version,
     [createTopics.CreateTopicsRequest, createTopics.CreateTopicsResponse],
     {
-      topics: [{ name, numPartitions, replicationFactor, assignments: [], configs: [] }],
+      topics: [{ name, numPartitions, replicationFactor, assignments: [], configs }],
       timeoutMs: 60_000,
     },
   );

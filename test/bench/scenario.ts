@@ -19,6 +19,7 @@ export const METRICS = {
   readKiB: 'KiB read',
   writtenKiB: 'KiB written',
   bytesPerRecord: 'B/record',
+  diskPercent: '% of the records on disk',
   indexPercent: '% of the log',
   brokerResidentMiB: 'MiB',
   peakResidentMiB: 'MiB peak',

@@ -1,5 +1,6 @@
 // The suites of `npm run bench`, in the order in which they are run.
 
+import { agingScenarios } from './aging-scenarios.ts';
 import { bridgeScenarios } from './bridge-scenarios.ts';
 import { clusterScenarios } from './cluster-scenarios.ts';
 import { compressionScenarios } from './compression-scenarios.ts';
@@ -47,6 +48,7 @@ export const SUITES = {
   'dead-sink': { scenarios: deadSinkScenarios, hasBrokers: false },
   memory: { scenarios: memoryScenarios, hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },
+  aging: { scenarios: agingScenarios, hasBrokers: false },
   dashboard: { scenarios: dashboardScenarios, hasBrokers: false },
   roaming: { scenarios: roamingScenarios, hasBrokers: false },
 } as const satisfies Readonly<Record<string, Suite>>;

@@ -34,6 +34,7 @@ const CONDITIONS: Record<string, string> = {
     'A topic refused a value that does not match its [schema](schemas.md#validation), in the last 15 minutes',
   'schema-registry-failing': 'A node could not read or change the [registry](schemas.md) in the last minute',
   'schema-registry-full': 'The registry refused a change at a shared [limit](limits.md) in the last minute',
+  'merge-failing': "A partition's small segments cannot be [merged](storage-format.md#merged-segments)",
   'segments-damaged': 'Segments have corrupt records',
   'sink-down': 'A sink is retrying, or no node runs it',
   'sink-dropping': "A sink's record was rejected or lost to retention in the last 15 minutes",
