@@ -42,7 +42,7 @@ it('fills every screen, ignores the real configuration and cleans up', { timeout
   expect(series.map(({ points }) => points.length >= 24)).toEqual(Array(6).fill(true));
   await items('mqtt/devices?state=flapping').toEqual([having({ clientId: 'yard-sensor' })]);
   await items('groups').toContainEqual(having({ groupId: 'analytics', state: 'stable' }));
-  await items('queues').toEqual([having({ queue: 'reports' })]);
+  await items('queues').toEqual([having({ name: 'reports' })]);
   await items('sinks').toEqual([having({ name: 'warehouse', state: 'running' })]);
   await items('delayed/messages').toHaveLength(3);
   expect(await get('subjects/boiler-reading/versions')).toEqual([1, 2]);
