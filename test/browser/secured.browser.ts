@@ -49,7 +49,7 @@ it('signs in with a new token, limited by the rules of its user', async () => {
   await ui.click('Token');
   await ui.fill({ 'API token or JWT': token });
   await ui.click('Sign in');
-  await ui.sees('Records Schemas Publish API', navigation());
+  await ui.sees('Records Plots Schemas Publish API', navigation());
   await ui.seesColumn(1, ['plant']);
   await ui.open('records', { topic: 'states' });
   await ui.sees('not authorized to read topic states');
