@@ -396,7 +396,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.queueAgeMaxMs;
       },
     });
-    const devices = new Devices(hub, order, options.deviceHistoryBytesMax);
+    const devices = new Devices(hub, order, options);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -425,7 +425,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (sessions instanceof LocalSessions) {
       this.#wills = sessions.wills;
       await order.continueFrom(sessions.store.stampCeiling);
-      devices.load(0, sessions.store.presence, [], 'hub-restarted').start();
+      devices.load(0, sessions.store, [], 'hub-restarted').start();
       await sessions.wills.recover();
     }
     const directory = await openDirectory(hub, sessions, devices);

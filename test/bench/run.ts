@@ -26,10 +26,11 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
   --json FILE      write the results to FILE instead of stdout
   --compare FILE   compare with the results of an earlier run
 
-usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N]
+usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
   loads both at once on one shared core. It prints this / other for throughput and for the hub's CPU time
-  per operation, with 95% confidence intervals over the pairs. TMPDIR=/dev/shm excludes the disk and its noise.`;
+  per operation, with 95% confidence intervals over the pairs. TMPDIR=/dev/shm excludes the disk and its noise.
+  --set changes a setting of this build only, so "compare . --set …" measures the cost of the setting.`;
 
 const EXIT_EVENT_DELAY_MS = 200;
 
@@ -38,6 +39,7 @@ const { values: options, positionals } = parseArgs({
   options: {
     rounds: { type: 'string', default: '5' },
     pairs: { type: 'string', default: '12' },
+    set: { type: 'string', multiple: true, default: [] },
     only: { type: 'string', default: '' },
     peers: { type: 'string', default: '' },
     scale: { type: 'string', default: '1' },
@@ -61,7 +63,7 @@ async function main(): Promise<void> {
   const [command, checkout] = positionals;
   const pairs = Number(options.pairs);
   if (command === 'compare' && checkout !== undefined && Number.isInteger(pairs) && pairs >= 2)
-    return compareCheckouts({ checkout, only: new RegExp(options.only), pairs });
+    return compareCheckouts({ checkout, only: new RegExp(options.only), pairs, settings: options.set });
   const suites = positionals.length > 0 ? positionals : Object.keys(SUITES);
   if (options.help || !suites.every(isSuite) || !(rounds >= 1) || !(scale > 0) || !(gib > 0)) {
     printLine(USAGE);

@@ -10,6 +10,7 @@ import { delayedScenarios } from './delayed-scenarios.ts';
 import { forwardingScenarios } from './forwarding-scenarios.ts';
 import { journalScenarios } from './journal-scenarios.ts';
 import { kafkaScenarios } from './kafka-scenarios.ts';
+import { lastValueScenarios } from './last-value-scenarios.ts';
 import { lowRateScenarios } from './low-rate-scenarios.ts';
 import { memoryScenarios } from './memory-scenarios.ts';
 import { catchUpScenarios } from './mqtt-catch-up.ts';
@@ -46,7 +47,7 @@ export const SUITES = {
   schemas: { scenarios: schemaScenarios, hasBrokers: false },
   security: { scenarios: securityScenarios, hasBrokers: false },
   'dead-sink': { scenarios: deadSinkScenarios, hasBrokers: false },
-  memory: { scenarios: memoryScenarios, hasBrokers: false },
+  memory: { scenarios: [...memoryScenarios, ...lastValueScenarios], hasBrokers: false },
   'start-up': { scenarios: startUpScenarios, hasBrokers: false },
   aging: { scenarios: agingScenarios, hasBrokers: false },
   dashboard: { scenarios: dashboardScenarios, hasBrokers: false },

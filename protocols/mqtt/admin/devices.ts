@@ -82,6 +82,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
 
   async function list(query: DeviceQuery): Promise<DevicePage> {
     await sizes.refresh();
+    devices.history.expire();
     const { selected, totals } = await select(query);
     const { ranked, isPartial } = await rank(selected, query);
     ranked.sort((left, right) => right.value - left.value || byCodeUnits(left.clientId, right.clientId));
@@ -101,6 +102,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
 
   async function readCoordinated(clientId: string): Promise<DeviceDetail | undefined> {
     await sizes.refresh();
+    devices.history.expireDevice(clientId);
     const isConnected = records.get(clientId)?.isConnected;
     const [live] = isConnected ? await directory.live({ clientIds: [clientId], withDetail: true }) : [];
     const device = find(clientId);

@@ -6,7 +6,7 @@
 import type { DisconnectReason, Hub, Timer } from '../../port/index.ts';
 import { decodePresence, encodePresence, type PresenceRecords } from '../state-records/presence-record.ts';
 import { toConnection } from './device-record.ts';
-import { type ClientEvent, isConnectedEvent } from './event-record.ts';
+import { type ClientEvent, isConnectedEvent, isSameConnection } from './event-record.ts';
 import type { EventTopic } from './event-topic.ts';
 
 const WRITERS_MAX = 1024;
@@ -63,8 +63,7 @@ export class ClientEvents {
         if (!isPublished) this.add(clientId, event);
         if (!isConnectedEvent(event)) continue;
         const current = connected.get(clientId);
-        if (current?.connectedAtMs === event.connectedAtMs && current?.nodeId === event.nodeId)
-          unannounced.delete(clientId);
+        if (current !== undefined && isSameConnection(current, event)) unannounced.delete(clientId);
         else this.add(clientId, toConnection(event, this.#hub.clock.now(), { reason }));
       } catch (error) {
         this.#hub.log.error('mqtt-session-unreadable', { clientId, error });

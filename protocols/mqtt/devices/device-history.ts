@@ -1,16 +1,26 @@
 // The records of connected and recently seen devices. In a cluster, a node has those of the client IDs that it
 // coordinates. Offline devices share a memory limit; when it is full, the users above an equal share lose their oldest.
+import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Clock, DeviceRefusal } from '../../port/index.ts';
+import type { DeviceState } from '../state-records/device-state.ts';
 import type { Arrival, Departure } from './departure.ts';
 import { DeviceRecord } from './device-record.ts';
 
 /** Evicting down to this part of the limit amortises the scan. */
 const EVICTION_TARGET = 0.9;
+/** A stored device leaves the history when it has been offline for this long. */
+const OFFLINE_AGE_MAX_MS = 90 * 86_400_000;
+const EXPIRY_INTERVAL_MS = 3_600_000;
 
 export class DeviceHistory {
   /** Estimated memory of the offline devices' records. */
   offlineBytes = 0;
   evictions = 0;
+  /** Whether the devices' states are stored, and so expire. */
+  keepsStates = false;
+  /** Called when a device has been evicted or has expired. */
+  onRemoved: ((clientId: string, partition: number) => void) | undefined;
+  #nextExpiryMs = 0;
   readonly #clock: Clock;
   readonly #bytesMax: number;
   /** In order of their last change. */
@@ -38,6 +48,23 @@ export class DeviceHistory {
     this.#change(clientId, partition, (record) => record.refuse(refusal));
   }
 
+  restore(clientId: string, state: DeviceState, partition: number): void {
+    this.#change(clientId, partition, (record) => record.restore(state));
+  }
+
+  /** Removes the devices that have been offline for too long. No timer calls it, so an idle hub stays idle. */
+  expire(): void {
+    this.#nextExpiryMs = this.#clock.monotonic() + EXPIRY_INTERVAL_MS;
+    if (this.keepsStates) for (const clientId of this.#records.keys()) this.expireDevice(clientId);
+  }
+
+  expireDevice(clientId: string): void {
+    const record = this.#records.get(clientId);
+    if (record === undefined || record.isConnected || !this.keepsStates) return;
+    const changedAtMs = Math.max(record.connections[0]?.disconnectedAtMs ?? 0, record.refusals[0]?.atMs ?? 0);
+    if (ageMs(this.#clock, changedAtMs) > OFFLINE_AGE_MAX_MS) this.#remove(clientId, record);
+  }
+
   /** Drops the devices of a state partition that another node now coordinates. */
   forget(partition: number): void {
     for (const [clientId, record] of this.#records)
@@ -50,6 +77,12 @@ export class DeviceHistory {
     this.#records.set(clientId, record);
     this.offlineBytes += offlineBytesOf(clientId, record);
     if (this.offlineBytes > this.#bytesMax) this.#evict();
+    if (this.#clock.monotonic() >= this.#nextExpiryMs) this.expire();
+  }
+
+  #remove(clientId: string, { partition }: DeviceRecord): void {
+    this.#delete(clientId);
+    this.onRemoved?.(clientId, partition);
   }
 
   #delete(clientId: string): DeviceRecord | undefined {
@@ -72,7 +105,7 @@ export class DeviceHistory {
       const usedBytes = usage.get(ownerOf(record)) ?? 0;
       if (record.isConnected || usedBytes <= targetBytes / usage.size) continue;
       usage.set(ownerOf(record), usedBytes - offlineBytesOf(clientId, record));
-      this.#delete(clientId);
+      this.#remove(clientId, record);
       this.evictions++;
     }
   }

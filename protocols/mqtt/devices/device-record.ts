@@ -1,5 +1,7 @@
 // One device's recent connections, refusals and counters.
+
 import type { DeviceConnection, DeviceRefusal, DeviceWarning, LastPublished } from '../../port/index.ts';
+import type { DeviceState } from '../state-records/device-state.ts';
 import type { Arrival, Departure } from './departure.ts';
 
 const CONNECTIONS_MAX = 5;
@@ -40,6 +42,34 @@ export class DeviceRecord {
   get isConnected(): boolean {
     const [last] = this.connections;
     return last !== undefined && last.disconnectReason === undefined;
+  }
+
+  /** The part that is stored. Undefined if the device was only refused, which anyone can cause. */
+  get state(): DeviceState | undefined {
+    const {
+      connections: [connection],
+      connectCount: connects,
+      published,
+      delivered,
+      dropped,
+      lastSeenMs,
+      lastPublished,
+    } = this;
+    return connection && { connection, connects, published, delivered, dropped, lastSeenMs, lastPublished };
+  }
+
+  restore({
+    connection,
+    connects,
+    published,
+    delivered,
+    dropped,
+    lastSeenMs,
+    lastPublished,
+  }: DeviceState): void {
+    const { disconnectedAtMs, disconnectReason: reason, disconnectDetail: detail } = connection;
+    this.connections = [toConnection(connection, disconnectedAtMs, reason && { reason, detail })];
+    Object.assign(this, { connectCount: connects, published, delivered, dropped, lastSeenMs, lastPublished });
   }
 
   /** Estimated memory, without the client ID. */

@@ -1,14 +1,24 @@
 // Records the connections of devices, in the history and as client events. The sessions report them: on a single node
 // directly, and in a cluster on the client ID's coordinator, which sees them in order whichever node has the socket.
+
 import type { DisconnectReason, Hub, MetricSink } from '../../port/index.ts';
+import type { MqttOptions } from '../options.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
+import {
+  type DeviceState,
+  type DeviceStateRecords,
+  decodeDeviceState,
+} from '../state-records/device-state.ts';
 import type { PresenceRecords } from '../state-records/presence-record.ts';
 import { ClientEvents } from './client-events.ts';
 import type { Arrival, Departure } from './departure.ts';
 import { DeviceHistory } from './device-history.ts';
 import { toConnection } from './device-record.ts';
-import type { ClientEvent } from './event-record.ts';
+import { DeviceStore } from './device-store.ts';
+import { type ClientEvent, isConnectedEvent, isSameConnection } from './event-record.ts';
 import { EventTopic } from './event-topic.ts';
+
+type DeviceOptions = Pick<MqttOptions, 'deviceHistoryBytesMax' | 'lastValues'>;
 
 export class Devices {
   readonly history: DeviceHistory;
@@ -16,11 +26,16 @@ export class Devices {
   readonly #topic: EventTopic;
   /** By state partition; a single node has one. */
   readonly #events = new Map<number, ClientEvents>();
+  readonly #stores = new Map<number, DeviceStore>();
+  readonly #options: DeviceOptions;
   #topicName: string | undefined;
 
-  constructor(hub: Hub, order: PublishOrder, historyBytesMax: number) {
+  constructor(hub: Hub, order: PublishOrder, options: DeviceOptions) {
+    this.#options = options;
     this.#hub = hub;
-    this.history = new DeviceHistory(hub.clock, historyBytesMax);
+    this.history = new DeviceHistory(hub.clock, options.deviceHistoryBytesMax);
+    this.history.keepsStates = options.lastValues;
+    this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
     this.#topic = new EventTopic(hub, order);
     this.#topicName = this.#topic.name;
   }
@@ -36,31 +51,78 @@ export class Devices {
    */
   load(
     partition: number,
-    records: PresenceRecords,
+    {
+      presence: records,
+      devices,
+    }: { readonly presence: PresenceRecords; readonly devices: DeviceStateRecords },
     connected: Iterable<readonly [string, Arrival]>,
     reason: DisconnectReason,
   ): ClientEvents {
     const events = new ClientEvents(this.#hub, this.#topic, records);
     this.#events.set(partition, events);
     const connections = new Map<string, ClientEvent>();
-    for (const [clientId, arrival] of connected) {
-      this.history.connected(clientId, arrival, partition);
-      connections.set(clientId, toConnection(arrival));
-    }
+    for (const [clientId, arrival] of connected) connections.set(clientId, toConnection(arrival));
+    this.#restore(partition, devices, connections, reason);
     if (this.#topicName === undefined) records.take();
     else events.recover(connections, reason);
     return events;
   }
 
+  /** Fills the history from the stored states, and corrects those that the open connections contradict. */
+  #restore(
+    partition: number,
+    records: DeviceStateRecords,
+    open: ReadonlyMap<string, ClientEvent>,
+    reason: DisconnectReason,
+  ): void {
+    const { history } = this;
+    const store = new DeviceStore(this.#hub, history, records);
+    this.#stores.set(partition, store);
+    const unstored = new Map(open);
+    for (const [clientId, state] of this.#decodeStates(records, store)) {
+      const current = open.get(clientId);
+      history.restore(clientId, state, partition);
+      if (!isConnectedEvent(state.connection)) continue;
+      if (current !== undefined && isSameConnection(current, state.connection)) unstored.delete(clientId);
+      else {
+        const lastSeenMs = state.connection.connectedAtMs ?? this.#hub.clock.now();
+        const activity = { lastSeenMs, published: 0, delivered: 0, dropped: 0, lastPublished: undefined };
+        history.disconnected(clientId, { reason, activity });
+        store.noteChanged(clientId);
+      }
+    }
+    for (const [clientId, arrival] of unstored) {
+      history.connected(clientId, arrival, partition);
+      store.noteChanged(clientId);
+    }
+    history.expire();
+  }
+
+  /** In the order of their last write, so that the history evicts the oldest first. */
+  *#decodeStates(records: DeviceStateRecords, store: DeviceStore): Iterable<readonly [string, DeviceState]> {
+    for (const [clientId, value] of records.take()) {
+      store.noteLoaded(clientId);
+      try {
+        yield [clientId, decodeDeviceState(value)];
+      } catch (error) {
+        this.#hub.log.error('mqtt-session-unreadable', { clientId, error });
+        store.noteChanged(clientId);
+      }
+    }
+  }
+
   unload(partition: number): void {
     this.#events.get(partition)?.close();
     this.#events.delete(partition);
+    this.#stores.get(partition)?.close();
+    this.#stores.delete(partition);
     this.history.forget(partition);
   }
 
   connected(clientId: string, arrival: Arrival, partition = 0): void {
     this.history.connected(clientId, arrival, partition);
     this.#announce(clientId);
+    this.#stores.get(partition)?.noteChanged(clientId);
   }
 
   disconnected(clientId: string, departure: Departure): void {
@@ -69,22 +131,29 @@ export class Devices {
     this.history.disconnected(clientId, departure);
     // The history may have evicted the record already.
     this.#announce(clientId, record);
+    this.#stores.get(record.partition)?.noteChanged(clientId);
   }
 
-  /** Announces the connected devices if a reload has set or renamed the topic. */
+  /** Stores all devices if a reload has asked for that, and announces the connected ones if it has changed the topic. */
   reconfigure(): void {
+    const { history } = this;
+    const startsStoring = this.#options.lastValues && !history.keepsStates;
+    history.keepsStates = this.#options.lastValues;
+    if (startsStoring)
+      for (const [clientId, { partition }] of history.records)
+        this.#stores.get(partition)?.noteChanged(clientId);
     if (this.#topic.name === this.#topicName) return;
     this.#topicName = this.#topic.name;
     for (const [clientId, record] of this.history.records) if (record.isConnected) this.#announce(clientId);
   }
 
-  /** Resolves when every client event has been written or has failed once. */
+  /** Resolves when every client event and state has been written or has failed once. */
   async settled(): Promise<void> {
-    await Promise.all([...this.#events.values()].map((events) => events.settled()));
+    await Promise.all([...this.#events.values(), ...this.#stores.values()].map((writer) => writer.settled()));
   }
 
   close(): void {
-    for (const events of this.#events.values()) events.close();
+    for (const writer of [...this.#events.values(), ...this.#stores.values()]) writer.close();
   }
 
   collect(sink: MetricSink): void {

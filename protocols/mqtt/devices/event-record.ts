@@ -15,6 +15,10 @@ export function isConnectedEvent({ disconnectReason }: ClientEvent): boolean {
   return disconnectReason === undefined;
 }
 
+export function isSameConnection(left: ClientEvent, right: ClientEvent): boolean {
+  return left.connectedAtMs === right.connectedAtMs && left.nodeId === right.nodeId;
+}
+
 /** MQTT subscribers receive the record on `TOPIC/CLIENT`, with the client ID escaped to form one level. */
 export function appendEvent(
   hub: Hub,

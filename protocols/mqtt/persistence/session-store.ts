@@ -1,9 +1,11 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
+
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
 import { isDeleted } from '../../principals.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { StoredCursors, StoredDelivery } from '../state-records/delivery-record.ts';
 import { decodeCursors, decodeDelivery, encodeDelivery } from '../state-records/delivery-record.ts';
+import type { DeviceStateRecords } from '../state-records/device-state.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
 import type { PositionSnapshot } from '../state-records/position-snapshot.ts';
@@ -88,7 +90,7 @@ export const EMPTY_RECORDS: Omit<StoredRecords, 'session'> = {
   received: NO_RECEIVED,
 };
 
-export type SessionTable = Pick<StateTable, 'partitionOf' | 'stateOf' | 'read' | 'write'>;
+export type SessionTable = Pick<StateTable, 'partitionOf' | 'stateOf' | 'read' | 'write' | 'writeDeferred'>;
 
 export class SessionStore {
   readonly index: SessionIndex;
@@ -105,6 +107,8 @@ export class SessionStore {
   readonly clusterHolders = new Set<string>();
   /** The client IDs whose stored QoS 2 state names a scan that a cluster member left unfinished. */
   readonly unscanned = new Set<string>();
+  /** Device states by client ID in the order of their last write, kept until they are taken. */
+  #loadedDevices: Map<string, Buffer> | undefined = new Map();
   #table: SessionTable | undefined;
   readonly #indexer: BacklogIndexer | undefined;
   #backlogIndexOffset = -1;
@@ -141,6 +145,25 @@ export class SessionStore {
       this.#openTable.write(this.#openTable.partitionOf(clientId), [
         { key: recordKey(RECORD_KIND.PRESENCE, clientId), value },
       ]),
+  };
+
+  readonly devices: DeviceStateRecords = {
+    take: () => {
+      const records = this.#loadedDevices ?? [];
+      this.#loadedDevices = undefined;
+      return records;
+    },
+    write: async (values) => {
+      const table = this.#openTable;
+      const batches = new Map<number, StateRecord[]>();
+      for (const [clientId, value] of values) {
+        const partition = table.partitionOf(clientId);
+        if (!batches.has(partition)) batches.set(partition, []);
+        batches.get(partition)!.push({ key: recordKey(RECORD_KIND.DEVICE, clientId), value });
+      }
+      const writes = [...batches].map((batch) => table.writeDeferred?.(...batch) ?? table.write(...batch));
+      return (await Promise.all(writes)).find(Boolean);
+    },
   };
 
   readonly groups: GroupRecords = {
@@ -376,6 +399,10 @@ export class SessionStore {
       case RECORD_KIND.PRESENCE:
         if (value === null) this.#loadedPresence?.delete(id);
         else this.#loadedPresence?.set(id, value);
+        return;
+      case RECORD_KIND.DEVICE:
+        this.#loadedDevices?.delete(id);
+        if (value !== null) this.#loadedDevices?.set(id, value);
         return;
       case RECORD_KIND.SHARED:
         this.#applyGroup(id, { group: value ?? undefined });

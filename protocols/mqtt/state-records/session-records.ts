@@ -9,6 +9,7 @@
 //   w  the will of a connection without a persistent session (will-record.ts)
 //   o  in a cluster, the connection that holds the client ID (holder-record.ts)
 //   p  the last client event of a client ID (presence-record.ts)
+//   d  the last state of a device (device-state.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
 //   x  the backlog index, with an empty ID (backlog/index-snapshot.ts)
@@ -36,6 +37,7 @@ export const RECORD_KIND = {
   WILL: 0x77,
   HOLDER: 0x6f,
   PRESENCE: 0x70,
+  DEVICE: 0x64,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
   BACKLOG_INDEX: 0x78,

@@ -18,6 +18,8 @@ export const IDLE_GROUP_MS = 15_000;
 const FAILED_LOGINS_MIN = 3;
 /** How long a record that a sink or the delay queue has dropped is reported. */
 const RECENT_DROP_MS = 15 * 60_000;
+/** Indexing fewer records ends too soon to be worth a warning. */
+const BACKFILL_RECORDS_MIN = 1_000_000;
 /** Further problems of a check are only counted. */
 const PROBLEMS_PER_CHECK_MAX = 10;
 
@@ -60,6 +62,7 @@ const NODE_CHECKS: readonly Check[] = [
   loginService,
   droppedMessages,
   clientEvents,
+  lastValues,
   stalledTransactions,
 ];
 
@@ -162,6 +165,23 @@ function* clientEvents({ target: { messaging } }: CheckContext): Generator<Probl
   const reason = messaging?.devices.eventProblem();
   if (reason !== undefined)
     yield warning('client-events-delayed', `client events cannot be written: ${reason}`, pageLink('devices'));
+}
+
+function* lastValues({ target: { messaging } }: CheckContext): Generator<Problem> {
+  const { gap, topics, unindexedRecords } = messaging?.lastValues.status() ?? {};
+  const link = pageLink('mqtt');
+  if (gap === 'memory-limit')
+    yield warning(
+      'last-values-full',
+      `the last-value index is full at ${topics} topics, and omits some new ones`,
+      link,
+    );
+  else if (gap === 'indexing' && unindexedRecords! > BACKFILL_RECORDS_MIN)
+    yield warning(
+      'last-values-indexing',
+      `last values are incomplete; records left to index: ${unindexedRecords}`,
+      link,
+    );
 }
 
 async function* bridges({ target: { hub, messaging } }: CheckContext): AsyncGenerator<Problem> {

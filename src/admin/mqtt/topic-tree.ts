@@ -1,16 +1,19 @@
 // The route that lists one level of the MQTT topic tree.
+
 import * as z from 'zod';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { textEncoding } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { pageQuery, paginate } from '../http/paging.ts';
+import { nameQuery, pageQuery, paginate } from '../http/paging.ts';
+import { admitRead } from '../http/read-quota.ts';
 import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts';
 import { count, errorResponses, milliseconds } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { RecordReader } from '../records/reader.ts';
+import { partialReasonSchema } from './last-values.ts';
 import { findRetained, requireMqttAdmin } from './mqtt-admin.ts';
-import { previewOf, readTopicLevel } from './topic-level.ts';
+import { previewOf, readTopicLevel, recordPreview } from './topic-level.ts';
 
 const SCANS_MAX = 16;
 const READ_CONCURRENCY = 8;
@@ -28,6 +31,7 @@ const levelSchema = z
         topic: z.string(),
         hasChildren: z.boolean(),
         topics: count.meta({ description: 'The topics found at or below this one.' }),
+        hasMoreTopics: z.boolean().meta({ description: 'Whether the count in `topics` stopped at a limit.' }),
         recentMessages: count.meta({
           description: 'Their messages among the recent records that were searched.',
         }),
@@ -45,7 +49,8 @@ const levelSchema = z
           })
           .nullable()
           .meta({
-            description: 'The newest record found among recent records. Its `topic` is the Kafka topic.',
+            description:
+              'The last value, or without `mqtt.last_values` the newest of the recent records. Its `topic` is the Kafka topic.',
           }),
         retained: z.strictObject(preview).nullable(),
       }),
@@ -54,16 +59,20 @@ const levelSchema = z
     partial: z
       .boolean()
       .meta({ description: 'Whether some partitions or retained messages were not searched.' }),
+    partialReason: partialReasonSchema,
   })
   .meta({ id: 'MqttTopicLevel', description: 'A page of child topics, by name.' });
 
 export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const scans = new ConcurrencyLimit(target.hub, 'topic tree requests', SCANS_MAX);
   server.get('/api/v1/mqtt/topics', {
-    config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
+    config: {
+      role: 'viewer',
+      errorCodes: ['not_found', 'quota_exceeded', 'too_many_requests', 'storage', 'not_ready'],
+    },
     schema: {
       operationId: 'listMqttTopics',
-      summary: 'List one level of the tree of retained and recently published MQTT topics.',
+      summary: 'List one level of the MQTT topic tree.',
       tags: ['mqtt'],
       querystring: z.strictObject({
         ...pageQuery.shape,
@@ -85,29 +94,51 @@ export function topicTreeRoute(server: HttpServer, target: AdminTarget, limits: 
       const messaging = requireMqttAdmin(target, principal, 'describe');
       const problem = query.parent && messaging.retained.illegalFilter(query.parent);
       if (problem) throw new AdminError('invalid_request', `parent: ${problem}`, { field: 'parent' });
+      const quota = admitRead(target.hub, principal);
       const reader = new RecordReader(target.hub, limits, request, reply.raw);
       const release = scans.acquire(principal);
-      const { nodes, partial } = await readTopicLevel(
+      const { nodes, partial, gap } = await readTopicLevel(
         target.hub,
         reader,
         messaging,
         principal,
         query,
+        nameQuery(query),
       ).finally(release);
       const page = paginate(nodes, ({ topic }) => topic, query);
-      const items = await mapConcurrently(page.items, READ_CONCURRENCY, async ({ isRetained, ...node }) => {
-        const retainedPage = isRetained
-          ? await reader.withReservation((reserve) =>
-              findRetained(messaging, { filter: node.topic, limit: 1, bytesMax: 1, principal, reserve }),
-            )
-          : undefined;
-        const message = retainedPage?.items[0];
-        const mapping = isRetained ? messaging.mappings.ofTopic(node.topic, '') : '';
-        const kafkaTopic =
-          node.latest?.topic ?? (typeof mapping === 'string' ? null : (mapping.topic ?? null));
-        return { ...node, kafkaTopic, retained: message === undefined ? null : previewOf(message.payload) };
-      });
-      return { items, next: page.next, partial };
+      const isRead = await messaging.lastValues.read(
+        page.items.flatMap(({ lastValue }) => lastValue ?? []),
+        (value, record) => {
+          page.items.find(({ lastValue }) => lastValue === value)!.latest = recordPreview(
+            record,
+            value.partition,
+          );
+        },
+        (partition, options) => reader.read(partition, options),
+      );
+      const items = await mapConcurrently(
+        page.items,
+        READ_CONCURRENCY,
+        async ({ isRetained, lastValue: _, ...node }) => {
+          const retainedPage = isRetained
+            ? await reader.withReservation((reserve) =>
+                findRetained(messaging, { filter: node.topic, limit: 1, bytesMax: 1, principal, reserve }),
+              )
+            : undefined;
+          const message = retainedPage?.items[0];
+          const mapping = isRetained ? messaging.mappings.ofTopic(node.topic, '') : '';
+          const kafkaTopic =
+            node.latest?.topic ?? (typeof mapping === 'string' ? null : (mapping.topic ?? null));
+          return { ...node, kafkaTopic, retained: message === undefined ? null : previewOf(message.payload) };
+        },
+      );
+      const sizes = items.map(
+        ({ topic, latest, retained }) =>
+          topic.length + (latest?.value.length ?? 0) + (retained?.value.length ?? 0),
+      );
+      quota.charge(sizes.reduce((sum, size) => sum + size, 0));
+      const partialReason = isRead ? (gap ?? null) : 'unavailable';
+      return { items, next: page.next, partial: partial || !isRead, partialReason };
     },
   });
 }

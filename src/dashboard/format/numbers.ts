@@ -40,6 +40,20 @@ export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's'): 
     .slice(0, precision === 's' ? -5 : -1);
 }
 
+const AGE_UNITS = [
+  ['d', 86_400],
+  ['h', 3600],
+  ['min', 60],
+] as const;
+
+/** Formats a past time as `5 min ago`, and any other like {@link formatTime}. */
+export function formatAge(timeMs: number, nowMs = Date.now()): string {
+  const seconds = (nowMs - timeMs) / 1000;
+  if (timeMs < 0 || seconds < -60) return formatTime(timeMs);
+  const [unit, unitSeconds] = AGE_UNITS.find(([, size]) => seconds >= 2 * size) ?? ['s', 1];
+  return `${Math.max(0, Math.floor(seconds / unitSeconds))} ${unit} ago`;
+}
+
 /** A note for a size on disk. Empty if nothing is compressed. */
 export function formatUncompressed(diskBytes: number, uncompressedBytes: number): string {
   return uncompressedBytes > diskBytes ? `${formatBytes(uncompressedBytes)} uncompressed` : '';

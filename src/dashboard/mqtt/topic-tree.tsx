@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { useApi, useDebounced } from '../api/hooks.ts';
 import type { EncodedValue, Page, Position } from '../api/types.ts';
-import { formatTime, plural } from '../format/numbers.ts';
+import { formatAge, formatTime, plural } from '../format/numbers.ts';
 import { previewValue } from '../format/payload.ts';
 import { recordLink } from '../records/query.ts';
 import { ValueViewer } from '../records/value-viewer.tsx';
@@ -22,6 +22,7 @@ interface TreeNode {
   topic: string;
   hasChildren: boolean;
   topics: number;
+  hasMoreTopics: boolean;
   recentMessages: number;
   kafkaTopic: string | null;
   latest: (Position & Preview & { timestampMs: number }) | null;
@@ -31,6 +32,12 @@ interface TreeNode {
 const POLL_MS = 5000;
 /** Each expanded level is polled, so expanding another one folds the oldest. */
 const OPEN_LEVELS_MAX = 30;
+
+const PARTIAL_NOTICES: Record<string, string> = {
+  indexing: 'The hub is still indexing older records, so quiet topics may be missing.',
+  unavailable: 'A partition cannot be read, so values may be missing or outdated.',
+  'memory-limit': 'The index of last values is full, so some topics are missing.',
+};
 
 /** With the `open` parameter, these restore the tree when the user comes back from another screen. */
 const cursorsByUrl = new Map<string, string[]>();
@@ -42,7 +49,7 @@ export function TopicTree() {
   const [draft, setDraft] = useState(root ?? '');
   const url = withQuery('mqtt/topics', { parent: root, find });
   return (
-    <Card title="Retained and recently published topics" actions={<SearchBox />}>
+    <Card title="Topics and their last values" actions={<SearchBox />}>
       <Form inline submit="Go" onSubmit={() => setParams({ root: draft })}>
         <Input label="Start at" placeholder="The root, or plant/7" value={draft} onChange={setDraft} />
       </Form>
@@ -75,13 +82,13 @@ function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
     cursorsByUrl.set(url, changed);
     setCursors(changed);
   }
-  const page = useApi<Page<TreeNode> & { partial: boolean }>(
+  const page = useApi<Page<TreeNode> & { partial: boolean; partialReason: string | null }>(
     withQuery(url, { cursor: cursors.at(-1) }),
     POLL_MS,
   );
   return (
     <Loaded resource={page}>
-      {({ items, next, partial }) => (
+      {({ items, next, partial, partialReason }) => (
         <>
           {items.length === 0 && (
             <Empty title={isSearch ? 'No matching topics' : 'No topics here'}>
@@ -95,7 +102,8 @@ function Level({ url, isSearch = false }: { url: string; isSearch?: boolean }) {
           </ul>
           {partial && (
             <p class="notice">
-              This level is too large to search completely. Start at a deeper topic to see the rest.
+              {PARTIAL_NOTICES[partialReason ?? ''] ??
+                'This level is too large to search completely. Start at a deeper topic to see the rest.'}
             </p>
           )}
           <Pager cursors={cursors} onChange={turnPage} next={next} />
@@ -149,9 +157,18 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
             <Badge tone="mqtt">retained</Badge> {retained.value !== latest?.value && previewText(retained)}
           </a>
         )}
-        {hasChildren && <small>{plural(topics, 'topic')}</small>}
+        {hasChildren && (
+          <small>
+            {node.hasMoreTopics && 'over '}
+            {plural(topics, 'topic')}
+          </small>
+        )}
         <small class="optional">{plural(recentMessages, 'recent message')}</small>
-        {latest && <small class="optional">{formatTime(latest.timestampMs)}</small>}
+        {latest && (
+          <small class="age" title={formatTime(latest.timestampMs)}>
+            {formatAge(latest.timestampMs)}
+          </small>
+        )}
       </div>
       {isOpen && hasChildren && (
         <div class="children">

@@ -39,6 +39,13 @@ interface Comparison {
   readonly checkout: string;
   readonly only: RegExp;
   readonly pairs: number;
+  /** `KEY=VALUE` lines of TOML for this build's hubs only. */
+  readonly settings: readonly string[];
+}
+
+interface Build {
+  readonly program: string;
+  readonly settings: readonly string[];
 }
 
 interface Sample {
@@ -46,7 +53,7 @@ interface Sample {
   readonly cpuMicroseconds: number;
 }
 
-export async function compareCheckouts({ checkout, only, pairs }: Comparison): Promise<void> {
+export async function compareCheckouts({ checkout, only, pairs, settings }: Comparison): Promise<void> {
   const other = programOf(resolve(checkout));
   if (!existsSync(other)) throw new Error(`${other} does not exist. Run "npm run build" in ${checkout}.`);
   const rows = PAIRED_ROWS.filter(({ name }) => only.test(name));
@@ -58,7 +65,16 @@ export async function compareCheckouts({ checkout, only, pairs }: Comparison): P
   const directory = temporaryDirectory();
   try {
     const generators = await Generators.withoutJava(directory.path);
-    for (const row of rows) await compareRow(row, other, pairs, generators);
+    for (const row of rows)
+      await compareRow(
+        row,
+        [
+          { program: OWN_PROGRAM, settings },
+          { program: other, settings: [] },
+        ],
+        pairs,
+        generators,
+      );
   } finally {
     directory.remove();
   }
@@ -66,7 +82,7 @@ export async function compareCheckouts({ checkout, only, pairs }: Comparison): P
 
 async function compareRow(
   row: PairedRow,
-  other: string,
+  builds: readonly [own: Build, other: Build],
   pairs: number,
   generators: Generators,
 ): Promise<void> {
@@ -74,8 +90,7 @@ async function compareRow(
   const others: Sample[] = [];
   for (let pair = 0; pair < pairs; pair++) {
     const isOwnFirst = pair % 2 === 0;
-    const programs = isOwnFirst ? [OWN_PROGRAM, other] : [other, OWN_PROGRAM];
-    const [first, second] = await measurePair(row, programs, generators);
+    const [first, second] = await measurePair(row, isOwnFirst ? builds : builds.toReversed(), generators);
     own.push(isOwnFirst ? first! : second!);
     others.push(isOwnFirst ? second! : first!);
   }
@@ -86,10 +101,10 @@ async function compareRow(
 
 async function measurePair(
   row: PairedRow,
-  programs: readonly string[],
+  builds: readonly Build[],
   generators: Generators,
 ): Promise<Sample[]> {
-  const starts = await Promise.allSettled(programs.map(startBuild));
+  const starts = await Promise.allSettled(builds.map(startBuild));
   const hubs = starts.flatMap((start) => (start.status === 'fulfilled' ? [start.value] : []));
   try {
     for (const start of starts) if (start.status === 'rejected') throw start.reason;
@@ -130,10 +145,11 @@ function lastCore(): string {
   return /^Cpus_allowed_list:.*?(\d+)$/m.exec(readFileSync('/proc/self/status', 'latin1'))![1]!;
 }
 
-async function startBuild(program: string): Promise<Broker> {
+async function startBuild({ program, settings }: Build): Promise<Broker> {
   const directory = temporaryDirectory();
   const config = join(directory.path, 'polylog.toml');
-  writeFileSync(config, hubConfigText(join(directory.path, 'data'), MQTT_LISTENER, ['kafka', 'http']));
+  const text = hubConfigText(join(directory.path, 'data'), MQTT_LISTENER, ['kafka', 'http']);
+  writeFileSync(config, [...settings, text].join('\n'));
   const { kafkaPort, mqttPort, pid, kill } = await startConfiguredHub(directory.path, config, [], program);
   return { name: program, kafkaPort, mqttPort, pid, stop: () => kill().then(directory.remove) };
 }

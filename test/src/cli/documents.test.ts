@@ -50,7 +50,7 @@ let boiler: MqttClient;
 beforeAll(async () => {
   const rules = /```toml\n([\s\S]*?)```/.exec(read('docs/mapping.md'))![1]!;
   const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
-  admin = await openAdmin({ toml: `${listener}${rules}` });
+  admin = await openAdmin({ toml: `${listener}[mqtt]\nlast_values = true\n${rules}` });
   const mqtt = admin.broker.listeners().find(({ protocol }) => protocol === 'mqtt')!;
   mqttUrl = `mqtt://127.0.0.1:${mqtt.port}`;
   // docs/troubleshooting.md expects a record, a lagging group and a connected client.

@@ -105,7 +105,7 @@ export class Coordinators {
     const connected = [...holders].flatMap(([clientId, holder]) =>
       holder.user.inProcess ? [] : [[clientId, arrivalOf(holder)] as const],
     );
-    void this.#handover.begin(partition, devices.load(partition, store.presence, connected, 'unknown'));
+    void this.#handover.begin(partition, devices.load(partition, store, connected, 'unknown'));
     state.onHolderChange = (clientId, ended, started) => {
       if (ended !== undefined) devices.disconnected(clientId, ended.departure ?? { reason: 'unknown' });
       if (started?.user.inProcess === false) devices.connected(clientId, arrivalOf(started), partition);

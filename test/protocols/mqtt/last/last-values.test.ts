@@ -23,6 +23,7 @@ test('a quiet topic keeps its value beside a busy one, whichever protocol wrote 
     keyed(1000, () => 'garden/meter').map(({ key, value }) => ({
       key: Buffer.from(key),
       value: Buffer.from(value),
+      headers: [],
     })),
   );
   for (let count = 0; count < 30; count++) await kafka.produce('garden', 0, batch);

@@ -8,6 +8,8 @@ export const MQTT_TOML = `
 name = "mqtt"
 protocol = "mqtt"
 bind = "127.0.0.1:0"
+[mqtt]
+last_values = true
 [[mapping]]
 match = "plant/{site}/#"
 topic = "plant-{site}"
@@ -96,6 +98,13 @@ export const mqttArea: Area = {
       ],
     },
     [`GET ${PATH}/bridges`]: { valid: [`${PATH}/bridges`], invalid: invalidPaging(`${PATH}/bridges`) },
+    [`GET ${PATH}/last-values`]: {
+      valid: [`${PATH}/last-values`, `${PATH}/last-values?filter=r/%2B&limit=1&valueEncoding=base64`],
+      invalid: [
+        ...invalidPaging(`${PATH}/last-values`),
+        rejected(`${PATH}/last-values?filter=a/%23/b`, 400, 'invalid_request', 'filter'),
+      ],
+    },
     [`GET ${PATH}/retained`]: {
       valid: [`${PATH}/retained`, `${PATH}/retained?filter=r/%2B&limit=1&valueEncoding=base64`],
       invalid: [
