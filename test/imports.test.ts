@@ -20,7 +20,7 @@ const LAYERS = {
   'src/':
     'dashboard aedes cli embedded admin series lifecycle cluster backup security hub metrics logging config',
   'src/admin/':
-    'dashboard cluster monitoring openapi node series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
+    'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
   'src/cli/': 'demo backup bench log messages admin init server credentials terminal',

@@ -61,6 +61,7 @@ import { replicaRoutes } from './node/replicas.ts';
 import { scrubRoutes } from './node/scrub.ts';
 import { volumeRoutes } from './node/volumes.ts';
 import { openApiRoute } from './openapi/routes.ts';
+import { prometheusErrorBody, prometheusRoutes } from './prometheus/routes.ts';
 import { queueRoutes } from './queues/routes.ts';
 import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
@@ -146,6 +147,7 @@ export async function buildHttpServer(options: HttpServerOptions): Promise<HttpS
   addRoutes(server, options, auth);
   dashboardRoutes(server);
   schemaRegistryRoutes(server, options.target);
+  prometheusRoutes(server, options);
   server.setNotFoundHandler({ preHandler: [] }, (request) => {
     const hint = 'see /api/v1/openapi.json for the available routes';
     throw new AdminError('not_found', `no route matches ${displayPath(request)}`, { hint });
@@ -338,7 +340,11 @@ function sendError(log: Logger, error: unknown, request: FastifyRequest, reply: 
     .code(adminError.status)
     .type('application/json; charset=utf-8')
     .serializer(JSON.stringify)
-    .send(registryErrorBody(request.url, adminError) ?? bodyOf(adminError));
+    .send(
+      registryErrorBody(request.url, adminError) ??
+        prometheusErrorBody(request.url, adminError) ??
+        bodyOf(adminError),
+    );
 }
 
 function displayPath(request: { readonly url: string }): string {

@@ -21,6 +21,7 @@ import { addReloadCommand } from './admin/reload.ts';
 import { addRetainedCommands } from './admin/retained.ts';
 import { addSchemaCommands } from './admin/schemas.ts';
 import { addScrubCommand } from './admin/scrub.ts';
+import { addSeriesCommand } from './admin/series.ts';
 import { addSessionCommands } from './admin/sessions.ts';
 import { addSinkCommands } from './admin/sinks.ts';
 import { addStatusCommand } from './admin/status.ts';
@@ -175,6 +176,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addDelayedCommands(cli);
   addRetainedCommands(cli);
   addLastCommand(cli);
+  addSeriesCommand(cli);
   addMappingCommands(cli);
   addMqttClientCommands(cli);
   addUserCommands(cli);

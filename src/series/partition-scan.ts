@@ -63,10 +63,8 @@ export class PartitionScan {
       gaps = subtract(offsets, [...blocks, ...skipped, ...(await this.#olderSegments())]);
     const edges: Piece[] = [];
     for (const block of blocks) {
-      const turn = this.#query.waitForTurn();
-      if (turn !== undefined) await turn;
       if (this.#query.isStopped()) return [];
-      edges.push(...this.#use(block));
+      edges.push(...(await this.#use(block)));
     }
     return [...edges, ...gaps];
   }
@@ -164,13 +162,14 @@ export class PartitionScan {
       if (decoded.outage !== undefined) query.result.markPartial('unavailable', decoded.outage);
       else if (!isClipped) this.#keep(this.#decodedKey, block, decoded.isFinal ? undefined : PROVISIONAL_MS);
     } else if (!isClipped) this.#keep(this.#sharedKey, block);
-    for (const edge of this.#use(block)) await this.scan(edge);
+    for (const edge of await this.#use(block)) await this.scan(edge);
   }
 
   /** Adds a block to the result. If the range ends within one of its buckets, returns the piece to scan instead. */
-  #use(block: Block): Piece[] {
+  async #use(block: Block): Promise<Piece[]> {
     const query = this.#query;
-    if (isOutside(block, query.options.range) || query.add(block.buckets!, this.partition.topic)) return [];
+    if (isOutside(block, query.options.range) || (await query.add(block.buckets!, this.partition.topic)))
+      return [];
     return [{ start: Math.max(block.start, this.#start), end: block.end, isClipped: true }];
   }
 

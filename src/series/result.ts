@@ -73,10 +73,10 @@ export class SeriesResult {
   /**
    * Adds the buckets within the range. Returns false, and adds nothing, if a bucket has readings on both sides of one of
    * the range's ends.
+   * @param visible whether to add each column
    */
-  add({ columns, rows }: PackedBuckets, isVisible: (topic: string, field: string) => boolean): boolean {
+  add({ columns, rows }: PackedBuckets, visible: readonly boolean[]): boolean {
     const { fromMs, toMs } = this.#range;
-    const visible = columns.map(({ topic, field }) => isVisible(topic, field));
     const inRange: number[] = [];
     for (let at = 0; at < rows.length; at += ROW_LENGTH) {
       const firstMs = rows[at + FIRST_MS]!;

@@ -78,12 +78,18 @@ export class RunningQuery {
     return !access.enforced || access.allowsMqtt(this.options.principal, 'read', mqttTopic, kafkaTopic);
   }
 
-  /** See {@link SeriesResult.add}. */
-  add(buckets: PackedBuckets, kafkaTopic: string): boolean {
-    const isAdded = this.result.add(
-      buckets,
-      (topic, field) => this.mayRead(topic, kafkaTopic) && (this.options.accepts?.(topic, field) ?? true),
-    );
+  /** See {@link SeriesResult.add}. Access rules and patterns can be slow, so it takes turns between series. */
+  async add(buckets: PackedBuckets, kafkaTopic: string): Promise<boolean> {
+    const visible: boolean[] = [];
+    for (const { topic, field } of buckets.columns) {
+      const turn = this.waitForTurn();
+      if (turn !== undefined) {
+        await turn;
+        if (this.isStopped()) return true;
+      }
+      visible.push(this.mayRead(topic, kafkaTopic) && (this.options.accepts?.(topic, field) ?? true));
+    }
+    const isAdded = this.result.add(buckets, visible);
     this.#reportMemory();
     return isAdded;
   }

@@ -20,6 +20,7 @@ import { productionScenarios } from './production-scenarios.ts';
 import { roamingScenarios } from './roaming-scenarios.ts';
 import { schemaScenarios } from './schema-scenarios.ts';
 import { securityScenarios } from './security-scenarios.ts';
+import { seriesScenarios } from './series-scenarios.ts';
 import { shareScenarios } from './share-scenarios.ts';
 import { sinkScenarios } from './sink-scenarios.ts';
 import { startUpScenarios } from './start-up-scenarios.ts';
@@ -45,6 +46,7 @@ export const SUITES = {
   delayed: { scenarios: delayedScenarios, hasBrokers: false },
   sinks: { scenarios: sinkScenarios, hasBrokers: false },
   schemas: { scenarios: schemaScenarios, hasBrokers: false },
+  series: { scenarios: seriesScenarios, hasBrokers: false },
   security: { scenarios: securityScenarios, hasBrokers: false },
   'dead-sink': { scenarios: deadSinkScenarios, hasBrokers: false },
   memory: { scenarios: [...memoryScenarios, ...lastValueScenarios], hasBrokers: false },

@@ -37,6 +37,7 @@ import { postgresConnectionCases } from './postgres-connections.ts';
 import { postgresSinkCases } from './postgres-sink.ts';
 import { postgresWriterCases } from './postgres-writer.ts';
 import { missingPrograms } from './programs.ts';
+import { promtoolQueries } from './prometheus.ts';
 import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
@@ -74,6 +75,7 @@ const cases: readonly InteropCase[] = [
   ...pythonClients,
   ...serializerCases,
   validatedJson,
+  promtoolQueries,
   ...goClients,
   ...javaClients,
   avroCompatibility,

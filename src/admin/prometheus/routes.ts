@@ -1,0 +1,53 @@
+// Serves Prometheus's query API under /prometheus, so that Grafana needs no plug-in. It has its own error bodies.
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { JSON_CONTENT_TYPE, type SeriesContext, SeriesRequest } from '../series/request.ts';
+
+const ROOT = '/prometheus/';
+const ERROR_TYPES: Readonly<Record<number, string>> = {
+  404: 'not_found',
+  429: 'unavailable',
+  500: 'internal',
+  503: 'unavailable',
+};
+
+export function prometheusRoutes(server: HttpServer, context: SeriesContext): void {
+  async function handler(request: FastifyRequest, reply: FastifyReply): Promise<FastifyReply> {
+    const call = new SeriesRequest(context, request, reply);
+    const { PrometheusCall } = await import('./api.ts');
+    const { '*': path } = request.params as { '*': string };
+    // The form's parameters come first, and so take precedence.
+    const parameters = new URLSearchParams(`${request.body ?? ''}&${request.url.replace(/^[^?]*\??/, '')}`);
+    const body = await new PrometheusCall(call, parameters, context.target.hub.clock.now()).answer(path);
+    return call.send(JSON_CONTENT_TYPE, body);
+  }
+
+  server.register(async (scope) => {
+    scope.removeAllContentTypeParsers();
+    scope.addContentTypeParser(
+      'application/x-www-form-urlencoded',
+      { parseAs: 'string' },
+      (_request, body, done) => done(null, body),
+    );
+    // A POST only reads, so there is nothing to audit.
+    scope.route({
+      method: ['GET', 'POST'],
+      url: `${ROOT}api/v1/*`,
+      config: { role: 'user', isSelfAudited: true },
+      handler,
+    });
+  });
+}
+
+/** Converts an error to Prometheus's form, if the path is under its root. */
+export function prometheusErrorBody(
+  url: string,
+  { code, status, message, hint }: AdminError,
+): object | undefined {
+  if (!url.startsWith(ROOT)) return undefined;
+  const text = hint === undefined ? message : `${message}; ${hint}`;
+  const error =
+    code === 'unsupported_media_type' ? 'the body must be application/x-www-form-urlencoded' : text;
+  return { status: 'error', errorType: ERROR_TYPES[status] ?? 'bad_data', error };
+}

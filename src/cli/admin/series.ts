@@ -1,0 +1,121 @@
+// `polylog series`: the readings of MQTT topics over time.
+import { Option } from 'commander';
+import { formatDuration } from '../../../protocols/time-spec.ts';
+import { csvTime } from '../../admin/csv.ts';
+import { seriesCsv } from '../../admin/series/csv.ts';
+import type { SeriesResponse } from '../../admin/series/schemas.ts';
+import { escapeControlCharacters } from '../../control-characters.ts';
+import type { AdminOptions } from '../admin-client.ts';
+import { collect } from '../arguments.ts';
+import { CommandError } from '../command-error.ts';
+import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
+import { chart, formatReading } from '../terminal/chart.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { csvOutput } from '../terminal/csv-output.ts';
+import { table } from '../terminal/table.ts';
+
+const FORMATS = ['table', 'chart', 'csv', 'json'] as const;
+const DEFAULT_COLUMNS = 80;
+/** The automatic step gives at most this many buckets. */
+const POINTS = { table: 30, chart: 500, csv: 2000, json: 500 };
+
+type Format = (typeof FORMATS)[number];
+
+interface SeriesOptions extends AdminOptions {
+  readonly field?: readonly string[];
+  readonly from: string;
+  readonly to?: string;
+  readonly step?: string;
+  readonly kafkaTopic?: string;
+  readonly format?: Format;
+  readonly chart?: boolean;
+}
+
+export function addSeriesCommand(cli: CommandLine): void {
+  const command = addAdminCommand(cli.program, 'series', 'show the readings of MQTT topics over time', [
+    "series 'plant/+/temp' --field celsius --from -24h",
+    'series plant/7/temp --field celsius --from -7d --chart',
+    "series 'plant/#' --field '*' --from 2026-09-01 --to 2026-09-02 --step 1m --format csv > plant.csv",
+  ]);
+  command.options.find(({ long }) => long === '--output')?.choices(FORMATS);
+  command
+    .argument('<filter...>', 'MQTT topics or topic filters')
+    .option(
+      '--field <path>',
+      "a field such as air.celsius, or '*' for all; repeatable (default: the payload)",
+      collect,
+    )
+    .option('--from <time>', 'the start: -24h, 2026-09-01, 2026-09-01T08:00:00Z or earliest', '-1h')
+    .option('--to <time>', 'the end, which is excluded (default: now)')
+    .option('--step <duration>', 'the width of a bucket, such as 5m (default: chosen from the range)')
+    .option('--kafka-topic <topic>', 'search this Kafka topic instead of those that the filters map to')
+    .addOption(new Option('--format <format>', 'the same as --output').choices(FORMATS))
+    .option('--chart', 'the same as --output chart')
+    .action(
+      adminAction(cli, async (admin, options: SeriesOptions, filters: string[]) => {
+        const format = options.chart ? 'chart' : (options.format ?? (options.output as Format));
+        const { from, to, step, kafkaTopic } = options;
+        const query = new URLSearchParams({ points: String(POINTS[format]) });
+        for (const [name, values] of Object.entries({
+          filter: filters,
+          field: options.field,
+          from,
+          to,
+          step,
+          kafkaTopic,
+        }))
+          for (const value of [values ?? []].flat()) query.append(name, value);
+        const response = await admin.request<SeriesResponse>('GET', `/api/v1/series?${query}`);
+        await cli.io.write(render(response, format, cli.io));
+        report(response, options, cli.io);
+      }),
+    );
+}
+
+function render(response: SeriesResponse, format: Format, io: CliIo): string {
+  const { series, stepMs } = response;
+  if (format === 'json') return `${JSON.stringify(response)}\n`;
+  if (format === 'csv') return csvOutput([...seriesCsv(series)].join(''), io);
+  if (series.length === 0) return '';
+  if (format === 'table') {
+    const rows = series.flatMap(({ topic, field, points }) =>
+      points.map(({ timeMs, count, min, avg, max, last }) => [
+        topic,
+        field,
+        csvTime(timeMs),
+        count,
+        ...[min, avg, max, last].map(formatReading),
+      ]),
+    );
+    return table(['TOPIC', 'FIELD', 'TIME (UTC)', 'COUNT', 'MIN', 'AVG', 'MAX', 'LAST'], rows, io.columns);
+  }
+  const area = { ...response, columns: io.columns ?? DEFAULT_COLUMNS, formatTime };
+  return series
+    .map(({ topic, field, points }) => {
+      const title = escapeControlCharacters(field === null ? topic : `${topic} ${field}`);
+      return `${title}, minimum to maximum per ${formatDuration(stepMs)}\n${chart(points, area)}`;
+    })
+    .join('\n');
+}
+
+function formatTime(timeMs: number): string {
+  return `${csvTime(timeMs).slice(0, 19)} UTC`;
+}
+
+/** A partial result fails the command, so that a script does not mistake it for a complete export. */
+function report(
+  { series, notNumbers, partialMessage }: SeriesResponse,
+  { field }: SeriesOptions,
+  io: CliIo,
+): void {
+  const hint =
+    series.length === 0 && field?.[0] !== '*' ? " To find the numeric fields, use --field '*'." : '';
+  if (notNumbers > 0)
+    io.err(
+      `${notNumbers === 1 ? '1 value was' : `${notNumbers} values were`} missing or not a number.${hint}\n`,
+    );
+  else if (series.length === 0)
+    io.err('No messages in this range. To search all of the log, use --from earliest.\n');
+  if (partialMessage !== undefined)
+    throw new CommandError(`The result is partial: ${partialMessage}.`, EXIT.failed);
+}

@@ -1,0 +1,236 @@
+// History queries over a day of 1,000 devices that report every 10 s, beside PostgreSQL with the sink's default table.
+// `--scale` shortens the day. Both sides are loaded directly, since publishing the readings would take the whole day.
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connectAsync } from 'mqtt';
+import { encodeAttributes } from '../../protocols/mqtt/records/record-mapping.ts';
+import { DEFAULT_COLUMNS } from '../../protocols/sinks/writers/postgres-rows.ts';
+import type { SeriesResponse } from '../../src/admin/series/schemas.ts';
+import { startHub } from '../helpers/hub.ts';
+import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
+import { preparePostgres, startPostgres } from '../interop/postgres-server.ts';
+import type { Bench, Probe, Runner } from './probe.ts';
+import { peakResidentMiB, processCpuSeconds } from './process-usage.ts';
+import { printLine } from './report.ts';
+import type { Result } from './scenario.ts';
+import { percentile } from './statistics.ts';
+
+const DEVICES = 1000;
+const INTERVAL_MS = 10_000;
+const DAY_MS = 86_400_000;
+const DEVICE = 'plant/7/temp';
+const FIRST_QUERY = 'Series, first query of one device';
+const END_MS = Math.floor(Date.now() / INTERVAL_MS) * INTERVAL_MS;
+
+const spanOf = (scale: number): number => Math.ceil((DAY_MS * scale) / INTERVAL_MS) * INTERVAL_MS;
+const readingsOf = (scale: number): number => (spanOf(scale) / INTERVAL_MS) * DEVICES;
+/** A temperature from 20 to 29.9 that changes irregularly. PostgreSQL's rows use the same formula. */
+const tenthsOf = (index: number): number => 200 + (((index * 7919) % 10_007) % 100);
+
+let loaded: Promise<string> | undefined;
+
+/** Resolves with the hub's directory, which all rows share. */
+function loadHub({ suiteDirectory, scale }: Bench): Promise<string> {
+  loaded ??= fill(join(suiteDirectory, 'day'), scale);
+  return loaded;
+}
+
+/** Stores what MQTT publishes store. At 100 messages per second each gets a batch of its own, which is the slowest to scan. */
+async function fill(directory: string, scale: number): Promise<string> {
+  mkdirSync(directory, { recursive: true });
+  const { broker, stop } = await startHub(directory, '[storage]\ncheck_interval = "1s"\n');
+  await broker.hub.topics.create({ name: 'plant', partitions: 1, replicationFactor: 1, config: {} });
+  const partition = broker.hub.topics.partition('plant', 0)!;
+  const devices = Array.from({ length: DEVICES }, (_, device) => {
+    const topic = Buffer.from(`plant/${device}/temp`);
+    const clientId = Buffer.from(`sensor-${device}`);
+    return { topic, attributes: encodeAttributes({ topic, clientId, qos: 1, retain: false, packetId: 0 }) };
+  });
+  const values = Array.from({ length: 300 }, (_, tenths) =>
+    Buffer.from(`{"celsius":${tenths / 10},"battery":87}`),
+  );
+  const startMs = END_MS - spanOf(scale);
+  for (let index = 0; index < readingsOf(scale); index++) {
+    const { topic, attributes } = devices[index % DEVICES]!;
+    const value = values[tenthsOf(index)]!;
+    const appended = partition.append({ acks: 'flushed' }, (writer) => {
+      writer.startRecord(startMs + (index * INTERVAL_MS) / DEVICES, topic, 0, topic.length, 0);
+      writer.endRecord(value, 0, value.length, attributes);
+    });
+    if (appended.refused !== undefined) throw new Error(appended.message);
+    if (index % 50_000 === 0) await appended.acknowledged;
+  }
+  // Closed segments are compressed, as they would be after a day.
+  const isRaw = ({ active, diskBytes, byteSize }) => !active && diskBytes >= byteSize;
+  while ((await partition.segments()).some(isRaw)) await sleep(200);
+  const mebibytes = (bytes: number): number => Math.round(bytes / 2 ** 20);
+  printLine(
+    `series: ${readingsOf(scale)} readings, ${mebibytes(partition.byteSize)} MiB, ${mebibytes(partition.diskBytes)} MiB on disk`,
+  );
+  await stop();
+  return directory;
+}
+
+/** The table is unlogged to load faster, which does not change its reads. Its `headers` are empty, which favours it. */
+async function openPostgres(scale: number): Promise<{ query: Runner; close(): Promise<void> }> {
+  const server = await startPostgres();
+  const client = await server.connect();
+  const columns = Object.entries(DEFAULT_COLUMNS).map(([name, type]) => `"${name}" ${type}`);
+  const startSeconds = (END_MS - spanOf(scale)) / 1000;
+  await client.query(`CREATE UNLOGGED TABLE readings (${columns.join(', ')})`);
+  await client.query(`INSERT INTO readings (topic, partition, "offset", time, key, mqtt_topic, headers, value)
+    SELECT 'plant', 0, n, to_timestamp(${startSeconds} + n * ${INTERVAL_MS / DEVICES / 1000}::float8), name, name, '{}',
+      ('{"celsius":' || (200 + n * 7919 % 10007 % 100) / 10::float8 || ',"battery":87}')::jsonb
+    FROM (SELECT n, 'plant/' || n % ${DEVICES} || '/temp' AS name
+      FROM (SELECT generate_series(0::bigint, ${readingsOf(scale) - 1}) AS n) AS numbers) AS source`);
+  await client.query('VACUUM ANALYZE readings');
+  const text = `SELECT date_bin('5 minutes', time, 'epoch') AS bucket, count(*), min(c), max(c), avg(c),
+      (array_agg(c ORDER BY time))[1] AS first, (array_agg(c ORDER BY time DESC))[1] AS last
+    FROM (SELECT time, (value->>'celsius')::float8 AS c FROM readings
+      WHERE mqtt_topic = '${DEVICE}' AND time >= to_timestamp(${startSeconds})) AS device
+    GROUP BY bucket ORDER BY bucket`;
+  return {
+    async query() {
+      const startedAtMs = performance.now();
+      const { rows } = await client.query(text);
+      const ms = performance.now() - startedAtMs;
+      requireCount(rows, readingsOf(scale) / DEVICES);
+      return { ms };
+    },
+    close: () => client.end().then(server.stop),
+  };
+}
+
+function requireCount(points: readonly { count: number | string }[], expected: number): void {
+  const count = points.reduce((sum, point) => sum + Number(point.count), 0);
+  if (count !== expected) throw new Error(`the query found ${count} of ${expected} readings`);
+}
+
+/** Queries the last `spanMs`, a multiple of the interval. Repeats a query that reaches its time limit. */
+async function query({ adminPort, pid }: HubProcess, filter: string, spanMs: number): Promise<Result> {
+  const parameters = new URLSearchParams({
+    filter,
+    field: 'celsius',
+    from: `${END_MS - spanMs}`,
+    step: '5m',
+  });
+  const [startedAtMs, cpuSeconds] = [performance.now(), processCpuSeconds(pid)];
+  for (;;) {
+    const response = await fetch(`http://127.0.0.1:${adminPort}/api/v1/series?${parameters}`);
+    const text = await response.text();
+    const result = {
+      ms: performance.now() - startedAtMs,
+      cpuMs: 1000 * (processCpuSeconds(pid) - cpuSeconds),
+    };
+    if (!response.ok) throw new Error(text);
+    if (response.headers.get('polylog-partial') === 'time') continue;
+    // Parsing a large response here would delay the client whose latency is being measured.
+    bodies.push({ text, expected: (spanMs / INTERVAL_MS) * (filter === DEVICE ? 1 : DEVICES) });
+    return result;
+  }
+}
+
+/** The responses that have yet to be checked. */
+const bodies: { text: string; expected: number }[] = [];
+
+/** Runs `measure` on a hub that has just started, so that nothing is cached but the files. Then checks its responses. */
+async function onNewHub(bench: Bench, measure: (hub: HubProcess) => Promise<Result>): Promise<Result> {
+  const hub = await startHubProcess(await loadHub(bench));
+  try {
+    const result = await measure(hub);
+    for (const { text, expected } of bodies.splice(0))
+      requireCount(
+        (JSON.parse(text) as SeriesResponse).series.flatMap(({ points }) => points),
+        expected,
+      );
+    return result;
+  } finally {
+    await hub.stop();
+  }
+}
+
+const first: Probe = {
+  name: FIRST_QUERY,
+  metric: 'ms',
+  targets: [{ against: 'PostgreSQL', metric: 'ms', atMost: 1 }],
+  async open(bench) {
+    const problem = await preparePostgres();
+    if (problem !== undefined) printLine(`bench: ${problem}`);
+    const [postgres] = await Promise.all([
+      problem === undefined ? openPostgres(bench.scale) : undefined,
+      loadHub(bench),
+    ]);
+    const hub = () => onNewHub(bench, (process) => query(process, DEVICE, spanOf(bench.scale)));
+    return {
+      runners: { ...(postgres && { PostgreSQL: postgres.query }), hub },
+      close: async () => postgres?.close(),
+    };
+  },
+};
+
+const refresh: Probe = {
+  name: 'Series, refresh with a later start and new readings',
+  metric: 'ms',
+  targets: [{ againstRow: FIRST_QUERY, metric: 'ms', atMost: 1 / 20 }],
+  async open(bench) {
+    const process = await startHubProcess(await loadHub(bench));
+    const client = await connectAsync(`mqtt://127.0.0.1:${process.mqttPort}`);
+    let spanMs = spanOf(bench.scale);
+    await query(process, DEVICE, spanMs);
+    const hub = async (): Promise<Result> => {
+      // One interval's readings, under other names so that the expected counts stay the same.
+      const topics = Array.from({ length: DEVICES }, (_, device) => `plant/${device}/later`);
+      await Promise.all(topics.map((topic) => client.publishAsync(topic, '{"celsius":21}', { qos: 1 })));
+      spanMs -= INTERVAL_MS;
+      return query(process, DEVICE, spanMs);
+    };
+    return { runners: { hub }, close: () => client.endAsync().then(async () => void (await process.stop())) };
+  },
+};
+
+const others: Probe = {
+  name: 'Series of all devices, latency of another client',
+  metric: 'p99Ms',
+  targets: [{ metric: 'p99Ms', atMost: 250 }],
+  isOnce: true,
+  async open(bench) {
+    const measure = async (process: HubProcess): Promise<Result> => {
+      const client = await connectAsync(`mqtt://127.0.0.1:${process.mqttPort}`);
+      const publishes: Promise<number>[] = [];
+      const publish = (): Promise<number> => {
+        const startedAtMs = performance.now();
+        return client.publishAsync('other/a', '1', { qos: 1 }).then(() => performance.now() - startedAtMs);
+      };
+      await publish();
+      const timer = setInterval(() => publishes.push(publish()), 5);
+      const result = await query(process, 'plant/+/temp', spanOf(bench.scale)).finally(() =>
+        clearInterval(timer),
+      );
+      const latencies = (await Promise.all(publishes)).sort((a, b) => a - b);
+      await client.endAsync();
+      return { ...result, p50Ms: percentile(latencies, 0.5), p99Ms: percentile(latencies, 0.99) };
+    };
+    return { runners: { hub: () => onNewHub(bench, measure) }, close: async () => {} };
+  },
+};
+
+const memory: Probe = {
+  name: 'Series, memory for the whole range',
+  metric: 'peakResidentMiB',
+  targets: [{ against: 'a quarter of it', metric: 'peakResidentMiB', atMost: 1.2 }],
+  isOnce: true,
+  async open(bench) {
+    const peakFor = (scale: number) => () =>
+      onNewHub(bench, async (process) => {
+        await query(process, DEVICE, spanOf(scale));
+        return { peakResidentMiB: peakResidentMiB(process.pid) };
+      });
+    return {
+      runners: { 'a quarter of it': peakFor(bench.scale / 4), hub: peakFor(bench.scale) },
+      close: async () => {},
+    };
+  },
+};
+
+export const seriesScenarios: readonly Probe[] = [first, refresh, others, memory];

@@ -1,0 +1,62 @@
+// Series through every node of a cluster.
+import { expect, test } from 'vitest';
+import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+
+test('every node gives the same series, whether it leads, follows or has no replica, also after a failover', async (context) => {
+  const cluster = await ProcessCluster.start({ etcdMembers: 1, cluster: NO_FALSE_EVICTIONS });
+  context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
+  const first = cluster.hubs[0]!;
+  const config = { 'min.insync.replicas': '1' };
+  await first.request('POST', '/api/v1/topics', {
+    topic: 'plant',
+    partitions: 3,
+    replicationFactor: 2,
+    config,
+  });
+  await cluster.recover();
+  const startMs = Math.floor(Date.now() / 60_000) * 60_000 - 600_000;
+  const produce = async (from: number): Promise<void> => {
+    for (let number = from; number < from + 6; number++) {
+      const record = {
+        key: 'plant/7',
+        value: `${number}`,
+        partition: number % 3,
+        timestampMs: startMs + number,
+      };
+      await first.request('POST', '/api/v1/topics/plant/records', record);
+    }
+  };
+  const expectEverywhere = async (hubs, min: number, max: number): Promise<void> => {
+    const point = {
+      timeMs: startMs,
+      count: max - min + 1,
+      min,
+      max,
+      avg: (min + max) / 2,
+      first: min,
+      last: max,
+    };
+    for (const hub of hubs) {
+      expect(await hub.request('GET', '/api/v1/series?filter=plant/%2B&step=1m')).toMatchObject({
+        series: [{ topic: 'plant/7', points: [point] }],
+        isPartial: false,
+      });
+      const { data } = await hub.request(
+        'GET',
+        '/prometheus/api/v1/query?query=sum_over_time(mqtt_value[1h])',
+      );
+      expect(data.result[0].value[1]).toBe(`${point.count * point.avg}`);
+    }
+  };
+
+  await produce(0);
+  await expectEverywhere(cluster.hubs, 0, 5);
+  await produce(6);
+  await expectEverywhere(cluster.hubs, 0, 11);
+  for (const partition of [0, 1, 2])
+    await first.request('DELETE', `/api/v1/topics/plant/partitions/${partition}/records?before=1`);
+  await expectEverywhere(cluster.hubs, 3, 11);
+  await cluster.hubs[2]!.stop('SIGTERM');
+  await produce(12);
+  await expectEverywhere(cluster.hubs.slice(0, 2), 3, 17);
+});

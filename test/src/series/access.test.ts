@@ -1,0 +1,88 @@
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { registryAt } from '../../helpers/schema-registry.ts';
+import { basic, PASSWORD } from '../admin/secured-fixture.ts';
+import { appendReadings, hubToml, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
+
+const user = (name, extra = '') => `[[user]]\nname = "${name}"\npassword = "${PASSWORD}"\n${extra}\n`;
+const mayRead = (name, resource) => `[[access]]\nuser = "${name}"\nallow = ["read"]\n${resource}\n`;
+const toml = (extra = '') =>
+  hubToml(
+    `[security]\nconsumer_quota_scope = "all"\n[[quota]]\nuser = "slow"\nconsumer_byte_rate = "1KiB"\n` +
+      `${user('admin', 'role = "admin"')}${user('ann')}${user('slow')}${user('nobody')}` +
+      `${mayRead('slow', 'mqtt = "#"')}${mayRead('ann', 'mqtt = "plant/ann/#"')}${extra}`,
+    'auth = ["plain"]',
+  );
+const query = { filter: 'plant/#', from: T0, step: '1s', to: T0 + 1_000_000 };
+
+let hub: SeriesHub;
+beforeAll(async () => {
+  hub = await openSeriesHub(toml());
+  const [partition] = await hub.createTopic('plant');
+  await appendReadings(partition, [
+    { topic: 'plant/ann/t', timeMs: T0, value: '1' },
+    { topic: 'plant/bob/t', timeMs: T0, value: 'text' },
+    ...Array.from({ length: 500 }, (_, at) => ({ topic: 'plant/bob/t', timeMs: T0 + at * 1000, value: '2' })),
+  ]);
+});
+afterAll(() => hub.stop());
+
+async function seenBy(name, parameters = query) {
+  const { body } = await hub.series(parameters, basic(name));
+  return [body.series.map(({ topic }) => topic), body.notNumbers];
+}
+
+it("shows each user only readable topics, also from another user's cached buckets", async () => {
+  const everything = [['plant/ann/t', 'plant/bob/t'], 1];
+  expect(await seenBy('ann')).toEqual([['plant/ann/t'], 0]);
+  const scannedBytes = await hub.metric('series_scanned_bytes_total', basic('admin'));
+  expect(await seenBy('admin')).toEqual(everything);
+  expect(await seenBy('ann')).toEqual([['plant/ann/t'], 0]);
+  expect(await hub.metric('series_scanned_bytes_total', basic('admin'))).toBe(scannedBytes);
+  expect((await hub.series(query, basic('nobody'))).status).toBe(403);
+  await hub.reload(toml(mayRead('ann', 'mqtt = "plant/bob/#"')));
+  expect(await seenBy('ann')).toEqual(everything);
+  await hub.reload(toml());
+  expect(await seenBy('ann')).toEqual([['plant/ann/t'], 0]);
+});
+
+it('does not share decoded values with a user who may not read their schema', async () => {
+  const register = registryAt(hub.url, basic('admin').authorization);
+  const { id } = (await register('POST /subjects/secret-value/versions', { schema: '"long"' })).body;
+  const value = Buffer.from([0, 0, 0, 0, id, 2]);
+  await appendReadings(hub.hub.topics.partition('plant', 0), [
+    { topic: 'plant/ann/avro', timeMs: T0, value },
+  ]);
+  const avro = { ...query, filter: 'plant/ann/avro' };
+  for (let round = 0; round < 2; round++) {
+    expect(await seenBy('admin', avro)).toEqual([['plant/ann/avro'], 0]);
+    expect(await seenBy('ann', avro)).toEqual([[], 1]);
+  }
+});
+
+it('lets Grafana post forms with a password or a token', async () => {
+  const created = await hub.call('/api/v1/users/ann/tokens', {
+    method: 'POST',
+    headers: { ...basic('admin'), 'content-type': 'application/json' },
+    body: '{}',
+  });
+  const ask = (headers) =>
+    hub.call('/prometheus/api/v1/query', {
+      method: 'POST',
+      headers,
+      body: new URLSearchParams({ query: 'mqtt_value', time: `${T0 / 1000}` }),
+    });
+  for (const headers of [basic('ann'), { authorization: `Bearer ${created.body.token}` }])
+    expect((await ask(headers)).body.data.result.map(({ metric }) => metric.topic)).toEqual(['plant/ann/t']);
+  expect(await ask({})).toMatchObject({ status: 401, body: { status: 'error' } });
+});
+
+it('charges responses to the read quota', async () => {
+  expect((await hub.series(query, basic('slow'))).status).toBe(200);
+  expect(await hub.series(query, basic('slow'))).toMatchObject({
+    status: 429,
+    body: { error: { code: 'quota_exceeded' } },
+  });
+  expect(
+    (await hub.call('/prometheus/api/v1/query?query=mqtt_value', { headers: basic('slow') })).status,
+  ).toBe(429);
+});

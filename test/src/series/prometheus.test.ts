@@ -1,0 +1,187 @@
+import fc from 'fast-check';
+import { RE2JS } from 're2js';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { matchesFilter } from '../../../protocols/mqtt/subscriptions/session-subscription.ts';
+import { Selector } from '../../../src/admin/prometheus/selector.ts';
+import { appendReadings, HOUR, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
+
+let hub: SeriesHub;
+/** Irregular, with a gap of 20 minutes, and with many readings exactly on the edge of a window. */
+const readings = Array.from({ length: 400 }, (_, at) => ({
+  timeMs: T0 + at * 5000 + (at % 3) * 1700 + (at >= 200 ? 20 * MINUTE : 0),
+  number: (at * 37) % 101,
+}));
+
+beforeAll(async () => {
+  hub = await openSeriesHub();
+  const [partition] = await hub.createTopic('plant');
+  await appendReadings(partition, [
+    ...readings.map(({ timeMs, number }) => ({
+      topic: 'plant/7/temp',
+      timeMs,
+      value: `{"celsius":${number}}`,
+    })),
+    { topic: 'plant/8/temp', timeMs: T0, value: '{"celsius":1,"air":{"rh":2},"name":"x"}' },
+    { topic: 'plant/8/"pump"', timeMs: T0, value: 'ON' },
+  ]);
+});
+afterAll(() => hub.stop());
+
+const post = (path, parameters = {}) =>
+  hub.call(`/prometheus/api/v1/${path}`, { method: 'POST', body: new URLSearchParams(parameters) });
+const get = (path, parameters = {}) =>
+  hub.call(`/prometheus/api/v1/${path}?${new URLSearchParams(parameters)}`);
+const instant = async (query) => (await post('query', { query, time: T0 / 1000 + 1 })).body.data.result;
+
+it("answers Grafana's health check", async () => {
+  expect((await get('query', { query: '1+1', time: '4' })).body).toEqual({
+    status: 'success',
+    data: { resultType: 'scalar', result: [4, '2'] },
+  });
+  expect(await get('status/buildinfo')).toMatchObject({ status: 404, body: { status: 'error' } });
+});
+
+it('equals a direct evaluation for any start, step and window', async () => {
+  const functions = {
+    avg: (numbers) => functions.sum(numbers) / numbers.length,
+    min: (numbers) => Math.min(...numbers),
+    max: (numbers) => Math.max(...numbers),
+    sum: (numbers) => numbers.reduce((sum, number) => sum + number),
+    count: (numbers) => numbers.length,
+    last: (numbers) => numbers.at(-1),
+  };
+  const duration = fc.oneof(
+    fc.constantFrom(5000, 15_000, MINUTE, HOUR),
+    fc.integer({ min: 1000, max: 10 * MINUTE }),
+  );
+  const query = fc.record({
+    name: fc.constantFrom('selector', ...Object.keys(functions)),
+    startMs: fc.oneof(fc.constant(T0), fc.integer({ min: T0 - MINUTE, max: T0 + HOUR })),
+    steps: fc.nat(60),
+    stepMs: duration,
+    windowMs: duration,
+  });
+  const selector = 'mqtt_value{topic="plant/7/temp",field="celsius"}';
+  await fc.assert(
+    fc.asyncProperty(query, async ({ name, startMs, steps, stepMs, windowMs }) => {
+      const rangeMs = name === 'selector' ? 5 * MINUTE : windowMs;
+      const expected = Array.from({ length: steps + 1 }, (_, at) => startMs + at * stepMs).flatMap(
+        (endMs) => {
+          const numbers = readings
+            .filter(({ timeMs }) => timeMs > endMs - rangeMs && timeMs <= endMs)
+            .map(({ number }) => number);
+          return numbers.length === 0
+            ? []
+            : [[endMs / 1000, expect.closeTo((functions[name] ?? functions.last)(numbers), 9)]];
+        },
+      );
+      const { body } = await post('query_range', {
+        query: name === 'selector' ? selector : `${name}_over_time(${selector}[${rangeMs}ms])`,
+        start: startMs / 1000,
+        end: (startMs + steps * stepMs + 999) / 1000,
+        step: stepMs / 1000,
+      });
+      expect(
+        body.data.result.map(({ values }) => values.map(([time, value]) => [time, Number(value)])),
+      ).toEqual(expected.length === 0 ? [] : [expected]);
+    }),
+    { numRuns: 60 },
+  );
+});
+
+it.each([
+  ['mqtt_value{topic="plant/8/temp"}', ['plant/8/temp air.rh', 'plant/8/temp celsius']],
+  ['mqtt_value{field=""}', ['plant/8/"pump" undefined']],
+  [String.raw`{__name__="mqtt_value", topic='plant/8/\"pump\"',} # a comment`, ['plant/8/"pump" undefined']],
+  [String.raw`mqtt_value{topic=~"(plant\\/7\\/temp|plant/9)"}`, ['plant/7/temp celsius']],
+  ['mqtt_value{topic=~`plant/\\d/temp`, field!~"air.*", topic!="plant/7/temp"}', ['plant/8/temp celsius']],
+  ['mqtt_value{topic=~"7"}', []],
+  ['mqtt_value{job="x"}', []],
+  ['up', []],
+])('selects %s', async (query, expected) => {
+  expect((await instant(query)).map(({ metric }) => `${metric.topic} ${metric.field}`)).toEqual(expected);
+});
+
+it('never scans fewer topics than a pattern matches', () => {
+  const part = fc.constantFrom(
+    'a',
+    'b',
+    '/',
+    '|',
+    '(',
+    ')',
+    '?',
+    '*',
+    '+',
+    '.',
+    '[/|]',
+    '\\/',
+    '(?i)',
+    '(?:',
+    '{0,2}',
+    '^',
+    '$',
+  );
+  const topics = ['a', 'b', 'A', 'ab', 'a/', '/a', 'a/b', 'a/a', 'b/a', 'aa/b', 'a//b', 'a/b/a', '|'];
+  let matches = 0;
+  for (const parts of fc.sample(fc.array(part, { minLength: 1, maxLength: 6 }), 3000)) {
+    const value = parts.join('');
+    let expected: string[];
+    try {
+      const pattern = RE2JS.compile(value);
+      expected = topics.filter((topic) => pattern.matches(topic));
+    } catch {
+      continue;
+    }
+    const selector = new Selector([{ label: 'topic', operator: '=~', value }]);
+    const found = topics.filter(
+      (topic) =>
+        selector.accepts(topic, '') && selector.filters.some((filter) => matchesFilter(filter, topic)),
+    );
+    expect(found, value).toEqual(expected);
+    matches += found.length;
+  }
+  expect(matches).toBeGreaterThan(300);
+});
+
+it('lists labels, their values and series', async () => {
+  const range = { start: new Date(T0).toISOString(), end: T0 / 1000 + 60 };
+  const data = async (path, parameters = {}) => (await get(path, { ...range, ...parameters })).body.data;
+  expect(await data('labels')).toEqual(['__name__', 'field', 'topic']);
+  expect(await data('label/__name__/values')).toEqual(['mqtt_value']);
+  expect(await data('label/topic/values')).toEqual(['plant/7/temp', 'plant/8/"pump"', 'plant/8/temp']);
+  expect(await data('label/topic/values', { limit: 1 })).toEqual(['plant/7/temp']);
+  expect(await data('label/field/values', { 'match[]': '{topic="plant/8/temp"}' })).toEqual([
+    'air.rh',
+    'celsius',
+  ]);
+  expect(await data('series', { 'match[]': 'mqtt_value{field="air.rh"}' })).toEqual([
+    { __name__: 'mqtt_value', field: 'air.rh', topic: 'plant/8/temp' },
+  ]);
+});
+
+it.each([
+  ['rate(mqtt_value[5m])', 'function "rate" is not supported'],
+  ['sum by (topic) (mqtt_value)', 'function "sum" is not supported'],
+  ['max_over_time(abs(mqtt_value)[5m])', 'function "abs" is not supported'],
+  ['mqtt_value * 2', 'operator "*" is not supported'],
+  ['mqtt_value offset 5m', 'modifier "offset" is not supported'],
+  ['max_over_time(mqtt_value[5m:1m])', 'a subquery is not supported'],
+  ['mqtt_value[5m]', 'a range selector'],
+  ['mqtt_value{topic="plant/+/temp"}', 'MQTT wildcards are not supported'],
+  ['mqtt_value{topic=~"(a"}', 'is invalid'],
+  [`mqtt_value{topic=~"${'.{1000}'.repeat(100)}"}`, 'too long or too complex'],
+  ['mqtt_value{topic="a', 'must be in quotes'],
+  ['mqtt_value{', 'expected a label name'],
+  ['', 'is required'],
+])('refuses %s by name', async (query, message) => {
+  expect(await post('query', { query })).toMatchObject({
+    status: 400,
+    body: { status: 'error', errorType: 'bad_data', error: expect.stringContaining(message) },
+  });
+});
+
+it('refuses more steps than Prometheus does', async () => {
+  const { body } = await post('query_range', { query: 'mqtt_value', start: 0, end: 11_001, step: 1 });
+  expect(body.error).toContain('more than 11000 steps');
+});

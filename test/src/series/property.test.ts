@@ -1,0 +1,206 @@
+// Compares series with a direct computation, while the log changes under the cache.
+import fc from 'fast-check';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { matchesFilter } from '../../../protocols/mqtt/subscriptions/session-subscription.ts';
+import { LogStore } from '../../../storage/log-store.ts';
+import { appendReadings, MINUTE, openSeriesHub, T0 } from './fixture.ts';
+
+const DEVICES = ['a/t', 'a/h', 'b/t'];
+/** Large values make blocks end, and segments roll, after few records. */
+const PADDING = 'x'.repeat(40_000);
+const FORMS = [
+  (number) => [`{"v":${number}}`, number],
+  (number) => [`{"pad":"${PADDING}","v":"${number}"}`, number],
+  () => ['{"v":"ON"}', 1],
+  () => ['{"v":"n/a"}', undefined],
+];
+
+const reading = fc.record({
+  device: fc.constantFrom(...DEVICES),
+  by: fc.constantFrom('attribute', 'key', 'header'),
+  form: fc.constantFrom(...FORMS),
+  number: fc.integer({ min: -50, max: 50 }),
+  lateMs: fc.oneof(
+    { weight: 8, arbitrary: fc.constant(0) },
+    fc.integer({ min: -30 * MINUTE, max: 30 * MINUTE }),
+  ),
+});
+const partition = fc.nat(2);
+const query = fc.record({
+  kind: fc.constant('query'),
+  filter: fc.constantFrom('#', 'a/t'),
+  stepMs: fc.constantFrom(MINUTE, 7 * MINUTE),
+  from: fc.nat(100),
+  to: fc.oneof(fc.constant(200), fc.nat(100)),
+});
+const append = fc.record({
+  kind: fc.constant('append'),
+  partition,
+  producerId: fc.constantFrom(undefined, undefined, 1, 2),
+  readings: fc.array(reading, { minLength: 1, maxLength: 40, size: 'max' }),
+});
+const operation = fc.oneof(
+  { weight: 8, arbitrary: query },
+  { weight: 8, arbitrary: append },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      kind: fc.constant('end'),
+      partition,
+      outcome: fc.constantFrom('commit', 'abort'),
+    }),
+  },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('maintain') }) },
+  fc.record({ kind: fc.constant('delete'), partition, percent: fc.nat(60) }),
+  fc.record({ kind: fc.constantFrom('add-partition', 'recreate') }),
+);
+const CONFIGS = [
+  {},
+  { 'retention.bytes': '1500000' },
+  { 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': '0' },
+];
+
+/** The committed records that a partition still has, according to an ordinary read. */
+async function storedOffsets(hub, handle) {
+  const offsets = new Set();
+  const cursor = hub.cursor();
+  for (let offset = handle.logStartOffset; offset < handle.lastStableOffset; ) {
+    const range = await handle.read({ offset, maxBytes: 1 << 20, upTo: 'lastStable' });
+    for (cursor.reset(range); cursor.nextBatch(); )
+      while (cursor.nextRecord()) if (cursor.offset >= handle.logStartOffset) offsets.add(cursor.offset);
+    offset = range.nextOffset;
+    range.release?.();
+  }
+  return offsets;
+}
+
+function compute(records, { filter, fromMs, toMs, stepMs }) {
+  const selected = records
+    .filter(({ topic, timeMs }) => matchesFilter(filter, topic) && timeMs >= fromMs && timeMs < toMs)
+    .sort(
+      (left, right) => left.timeMs - right.timeMs || left.offset - right.offset || left.number - right.number,
+    );
+  const numeric = selected.filter(({ number }) => number !== undefined);
+  const series = [...new Set(numeric.map(({ topic }) => topic))].sort().map((topic) => {
+    const own = numeric.filter((record) => record.topic === topic);
+    const startOf = ({ timeMs }) => timeMs - (timeMs % stepMs);
+    const points = [...new Set(own.map(startOf))].map((timeMs) => {
+      const numbers = own.filter((record) => startOf(record) === timeMs).map(({ number }) => number);
+      const avg = expect.closeTo(numbers.reduce((sum, number) => sum + number) / numbers.length, 9);
+      const [min, max] = [Math.min(...numbers), Math.max(...numbers)];
+      return { timeMs, count: numbers.length, min, max, avg, first: numbers[0], last: numbers.at(-1) };
+    });
+    return {
+      topic,
+      field: 'v',
+      notNumbers: selected.filter((record) => record.topic === topic).length - own.length,
+      points,
+    };
+  });
+  return { series, notNumbers: selected.length - numeric.length, isPartial: false, fromMs, toMs, stepMs };
+}
+
+it('equals a direct computation through transactions, retention, compaction, compression and new topics', async () => {
+  const opens = vi.spyOn(LogStore.prototype, 'openPartition');
+  const { hub, series, createTopic, stop } = await openSeriesHub();
+  onTestFinished(async () => {
+    opens.mockRestore();
+    await stop();
+  });
+  const seen = { points: 0, compactions: 0, compressed: 0, aborts: 0 };
+  let runs = 0;
+
+  async function run(config, operations) {
+    const name = `run${runs++}`;
+    const create = () =>
+      createTopic(name, 1, { 'segment.bytes': '1048576', 'retention.ms': '-1', ...config });
+    const partitions = () => hub.topics.get(name).partitions;
+    let records = [];
+    let sequences = new Map();
+    let clockMs = T0;
+    await create();
+    for (const step of operations) {
+      const handle = partitions()[(step.partition ?? 0) % partitions().length];
+      if (step.kind === 'append') {
+        const { producerId } = step;
+        const batch = step.readings.map(({ device, by, form, number, lateMs }) => {
+          const [value, expected] = form(number);
+          clockMs += 10_000 * (number & 1);
+          // Compaction needs keys.
+          return {
+            topic: `${name}/${device}`,
+            by: config['cleanup.policy'] ? 'attribute' : by,
+            value,
+            number: expected,
+            timeMs: clockMs + lateMs,
+          };
+        });
+        const baseSequence = sequences.get(`${handle.partition}/${producerId}`) ?? 0;
+        sequences.set(`${handle.partition}/${producerId}`, baseSequence + batch.length);
+        const base = await appendReadings(
+          handle,
+          batch,
+          producerId && { producerId, producerEpoch: 0, baseSequence, transactional: true },
+        );
+        records.push(
+          ...batch.map((record, at) => ({
+            ...record,
+            handle,
+            offset: base + at,
+            producerId,
+            state: producerId ? 'open' : 'commit',
+          })),
+        );
+      } else if (step.kind === 'end') {
+        const open = records.filter((record) => record.handle === handle && record.state === 'open');
+        const producerId = open[0]?.producerId;
+        if (producerId === undefined) continue;
+        await handle.endTransaction({
+          producerId,
+          producerEpoch: 0,
+          outcome: step.outcome,
+          coordinatorEpoch: 0,
+        });
+        for (const record of open) if (record.producerId === producerId) record.state = step.outcome;
+        seen.aborts += Number(step.outcome === 'abort');
+      } else if (step.kind === 'maintain') {
+        await opens.mock.contexts.at(-1).maintain();
+        seen.compactions += handle.compactionCount;
+        seen.compressed += Number(handle.diskBytes < handle.byteSize);
+      } else if (step.kind === 'delete') {
+        await handle.deleteRecords(Math.floor((handle.highWatermark * step.percent) / 100));
+      } else if (step.kind === 'add-partition') {
+        await hub.topics.addPartitions(name, partitions().length + 1);
+      } else if (step.kind === 'recreate') {
+        await hub.topics.delete(name);
+        await create();
+        records = [];
+        sequences = new Map();
+      } else {
+        const timeAt = (percent) => T0 - MINUTE + Math.floor(((clockMs - T0 + 2 * MINUTE) * percent) / 100);
+        const [fromMs, toMs] = [
+          timeAt(Math.min(step.from, step.to)),
+          timeAt(Math.max(step.from, step.to)) + 1,
+        ];
+        const filter = `${name}/${step.filter}`;
+        const stored = new Map(
+          await Promise.all(partitions().map(async (each) => [each, await storedOffsets(hub, each)])),
+        );
+        const visible = records.filter(
+          (record) => record.state === 'commit' && stored.get(record.handle).has(record.offset),
+        );
+        const { body } = await series({ filter, field: 'v', from: fromMs, to: toMs, step: step.stepMs });
+        expect(body).toEqual(compute(visible, { filter, fromMs, toMs, stepMs: step.stepMs }));
+        seen.points += body.series.flatMap(({ points }) => points).length;
+      }
+    }
+    await hub.topics.delete(name);
+  }
+
+  const operations = fc.array(operation, { minLength: 60, maxLength: 90 });
+  await fc.assert(fc.asyncProperty(fc.constantFrom(...CONFIGS), operations, run), {
+    numRuns: 20,
+    endOnFailure: true,
+  });
+  for (const [name, count] of Object.entries(seen)) expect(count, name).toBeGreaterThan(0);
+}, 120_000);
