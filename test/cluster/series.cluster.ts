@@ -53,8 +53,8 @@ test('every node gives the same series, whether it leads, follows or has no repl
   await expectEverywhere(cluster.hubs, 0, 5);
   await produce(6);
   await expectEverywhere(cluster.hubs, 0, 11);
-  for (const partition of [0, 1, 2])
-    await first.request('DELETE', `/api/v1/topics/plant/partitions/${partition}/records?before=1`);
+  const partitions = [0, 1, 2].map((partition) => ({ partition, offset: 1 }));
+  await first.request('POST', '/api/v1/topics/plant/records:delete-before', { partitions });
   await expectEverywhere(cluster.hubs, 3, 11);
   await cluster.hubs[2]!.stop('SIGTERM');
   await produce(12);

@@ -86,9 +86,32 @@ export class PrometheusCall {
     const selectors = this.#selectors();
     if (label === '__name__') return selectors.some(({ isEmpty }) => !isEmpty) ? [METRIC] : [];
     if (label !== 'topic' && label !== 'field') return [];
-    const values = new Set((await this.#list(selectors)).map((series) => series[label]));
+    const indexed = label === 'topic' ? await this.#indexedTopics(selectors) : undefined;
+    const values = new Set(indexed ?? (await this.#list(selectors)).map((series) => series[label]));
     values.delete('');
     return [...values].sort();
+  }
+
+  /** Topics from the index of last values, whatever their age and payload. Undefined if the index cannot answer. */
+  async #indexedTopics(selectors: readonly Selector[]): Promise<string[] | undefined> {
+    const { messaging, principal } = this.#request;
+    const { lastValues } = messaging;
+    const [selector] = selectors;
+    const isSimple = selectors.length === 1 && selector?.filters.length === 1 && !selector.restrictsFields;
+    if (!isSimple || selector.isEmpty || !lastValues.isEnabled || (await lastValues.refresh()) !== undefined)
+      return undefined;
+    const values = await lastValues.find({
+      filter: selector.filters[0]!,
+      principal,
+      limit: LISTING.seriesMax + 1,
+    });
+    if (values.length > LISTING.seriesMax) return undefined;
+    const topics: string[] = [];
+    for (const { topic } of values) {
+      await this.#request.waitForTurn();
+      if (selector.accepts(topic, '')) topics.push(topic);
+    }
+    return selector.hasSkipped ? undefined : topics;
   }
 
   /** The series with a reading between `start` and `end`. */

@@ -3,7 +3,7 @@ import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ReadQuota } from '../../../protocols/net/read-quota.ts';
 import { resourceOwner } from '../../../protocols/owners.ts';
-import type { MessagingDirectory, Partition } from '../../../protocols/port/index.ts';
+import type { MessagingDirectory, Partition, Principal } from '../../../protocols/port/index.ts';
 import type { SeriesEngine } from '../../series/engine.ts';
 import type { SeriesResult } from '../../series/result.ts';
 import { runQuery } from '../../series/run-query.ts';
@@ -40,6 +40,7 @@ export type RequestQuery = Pick<QueryOptions, 'selection' | 'range' | 'partition
 
 export class SeriesRequest {
   readonly messaging: MessagingDirectory;
+  readonly principal: Principal;
   readonly #context: SeriesContext;
   readonly #request: FastifyRequest;
   readonly #reply: FastifyReply;
@@ -47,6 +48,7 @@ export class SeriesRequest {
 
   /** @throws AdminError not_found, quota_exceeded, too_many_requests */
   constructor(context: SeriesContext, request: FastifyRequest, reply: FastifyReply) {
+    this.principal = request.principal;
     this.#context = context;
     this.#request = request;
     this.#reply = reply;
@@ -62,7 +64,7 @@ export class SeriesRequest {
    */
   async partitionsOf(filters: readonly string[], kafkaTopic?: string): Promise<Partition[]> {
     const { hub } = this.#context.target;
-    const { principal } = this.#request;
+    const { principal } = this;
     await refreshView(hub);
     const names = new Set<string>();
     for (const filter of filters) {
@@ -112,14 +114,19 @@ export class SeriesRequest {
     return sendStream(this.#reply, contentType, Readable.from(chunks, { objectMode: false }));
   }
 
-  async *#chunksOf(parts: Iterable<string>): AsyncGenerator<string> {
+  /** Returns undefined while the caller's share of the event loop lasts. */
+  waitForTurn(): Promise<void> | undefined {
     const { target, series } = this.#context;
-    const owner = resourceOwner(target.hub.access, this.#request.principal);
+    return series.turns.wait(resourceOwner(target.hub.access, this.principal));
+  }
+
+  async *#chunksOf(parts: Iterable<string>): AsyncGenerator<string> {
     let chunk = '';
     for (const part of parts) {
       chunk += part;
-      const turn = series.turns.wait(owner);
+      const turn = this.waitForTurn();
       if (turn !== undefined) await turn;
+      if (this.#request.socket.destroyed) return;
       if (chunk.length < CHUNK_LENGTH) continue;
       yield chunk;
       chunk = '';
