@@ -59,8 +59,8 @@ it.each(pages.filter(isShipped))('%s links only to files in the package', (page)
   expect(linksOf(page).filter(({ target }) => !isShipped(target))).toEqual([]);
 });
 
-it('README.md links to every page of the manual', () => {
-  const linked = linksOf('README.md').map(({ target }) => target);
+it('README.md or the table of contents links to every page of the manual', () => {
+  const linked = ['README.md', 'docs/README.md'].flatMap(linksOf).map(({ target }) => target);
   expect(pages.filter((page) => page.startsWith('docs/') && !linked.includes(page))).toEqual([]);
 });
 

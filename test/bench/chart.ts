@@ -3,7 +3,6 @@
 export interface Bar {
   readonly name: string;
   readonly ratio: number;
-  readonly target: number | undefined;
 }
 
 const WIDTH = 820;
@@ -13,17 +12,14 @@ const TOP = 56;
 const ROW = 26;
 
 export function drawRatios(bars: readonly Bar[]): string {
-  const ratioMax = Math.max(1, ...bars.flatMap(({ ratio, target }) => [ratio, target ?? 0]));
+  const ratioMax = Math.max(1, ...bars.map(({ ratio }) => ratio));
   const x = (ratio: number): number => Math.round(LEFT + (ratio / ratioMax) * (RIGHT - LEFT));
   const bottom = TOP + bars.length * ROW;
-  const marks = bars.flatMap(({ name, ratio, target }, index) => {
+  const marks = bars.flatMap(({ name, ratio }, index) => {
     const y = TOP + index * ROW;
     return [
       `<text x="${LEFT - 10}" y="${y + 16}" text-anchor="end">${name.replaceAll('&', '&amp;').replaceAll('<', '&lt;')}</text>`,
       `<rect x="${LEFT}" y="${y + 4}" width="${x(ratio) - LEFT}" height="16" fill="#4c8ed9"/>`,
-      target === undefined
-        ? ''
-        : `<rect x="${x(target) - 1}" y="${y + 1}" width="3" height="22" fill="#c2410c"/>`,
       `<text x="${WIDTH - 12}" y="${y + 16}" text-anchor="end">${ratio.toFixed(2)}</text>`,
     ];
   });
@@ -32,10 +28,10 @@ export function drawRatios(bars: readonly Bar[]): string {
     '<title>Throughput relative to Kafka and Mosquitto</title>',
     '<rect width="100%" height="100%" fill="#fff"/>',
     '<text x="12" y="24" font-size="15" font-weight="bold">Throughput relative to Kafka and Mosquitto</text>',
-    '<text x="12" y="43">The hub flushes before each acknowledgement; its peers do not. Orange marks are the targets.</text>',
+    '<text x="12" y="43">The hub flushes before each acknowledgement; its peers do not.</text>',
     `<path d="M${x(1)} ${TOP}V${bottom + 4}" stroke="#777" stroke-dasharray="3 3"/>`,
     `<text x="${x(1)}" y="${bottom + 19}" text-anchor="middle">peer = 1</text>`,
-    ...marks.filter((mark) => mark !== ''),
+    ...marks,
     '</svg>\n',
   ].join('\n');
 }

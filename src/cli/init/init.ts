@@ -34,7 +34,7 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
   }
   const list = files.map(({ name, purpose }) => `  ${name.padEnd(15)} ${purpose}\n`).join('');
   io.out(
-    `Created in ${directory}:\n${list}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}\n${options.edge ? EDGE_NOTICE : EDGE_OFFER}`,
+    `Created in ${directory}:\n${list}\n${options.edge ? EDGE_NOTICE : EDGE_OFFER}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
   );
   return EXIT.done;
 }

@@ -40,8 +40,9 @@ function commandsOf(file: string): Command[] {
   return commands;
 }
 
-/** Strips a trailing comment and splits at `&&` and `;`. */
-const splitCommands = (line: string): string[] => line.replace(/\s{2,}# .*$/, '').split(/ && |; /);
+/** Strips a trailing comment or redirection, and splits at `&&` and `;`. */
+const splitCommands = (line: string): string[] =>
+  line.replace(/\s{2,}# .*$/, '').replace(/ > \S+$/, '').split(/ && |; /);
 
 let admin: AdminFixture;
 let mqttUrl: string;
