@@ -108,7 +108,7 @@ export class Day {
 
   async #sinks(sinkUrl: string): Promise<void> {
     await this.#site.reload(settingsOf(this.#day, sinkUrl));
-    await this.#delete(`/api/v1/sinks/${this.#oldName('sink')}`);
+    await this.#delete(`/api/v1/sinks/${this.#oldName('sink')}/cursors`);
   }
 
   /** Even devices belong to the day's user, whose deletion ends their sessions. Every third one loses its connection. */

@@ -293,7 +293,7 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
   });
 
-  server.delete('/api/v1/sinks/:sink', {
+  server.delete('/api/v1/sinks/:sink/cursors', {
     config: { role: 'operator', errorCodes: ['not_found', 'declared', 'not_ready'] },
     schema: {
       operationId: 'deleteSink',

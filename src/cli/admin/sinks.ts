@@ -148,7 +148,7 @@ export function addSinkCommands(cli: CommandLine): void {
     argument: '<sink>',
     example: 'warehouse',
     resultKey: 'deleted',
-    resourcePath: sinkPath,
+    resourcePath: (sink) => `${sinkPath(sink)}/cursors`,
     format: () => "Deleted the sink's cursors.",
   });
 }

@@ -123,10 +123,9 @@ describe('a persistent session', () => {
   });
 
   it('never expires by default in MQTT 3.1.1', async () => {
-    // Disable the $SYS timer, which would fire for every interval of the clock jump.
-    const broker = await serve({ sysIntervalMs: 0 });
+    const broker = await serve();
     await leave(await broker.client(4, { clientId: 'kept', clean: false }));
-    broker.hub.clock.advance(1e12);
+    broker.hub.clock.jump(1e12);
     const client = await broker.client(4, { clientId: 'kept', clean: false });
     expect(client.connack.sessionPresent).toBe(true);
   });

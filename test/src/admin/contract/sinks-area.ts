@@ -1,18 +1,31 @@
 // Contract cases: sinks.
+import { expect } from 'vitest';
+import { eventually } from '../../../protocols/sinks/sink-hub.ts';
 import { type Area, invalidPaging, rejected } from './area.ts';
 
 const PATH = '/api/v1/sinks';
 
 /** @param port of an endpoint that the test runs */
 export const sinksToml = (port: number): string =>
-  `[[sink]]\nname = "hook"\ntopics = ["copied"]\nurl = "http://127.0.0.1:${port}/"\n`;
+  ['hook', 'retired']
+    .map((name) => `[[sink]]\nname = "${name}"\ntopics = ["copied"]\nurl = "http://127.0.0.1:${port}/"\n`)
+    .join('');
 
 export const sinksArea: Area = {
-  async prepare({ hub }) {
+  async prepare({ hub, broker }) {
     await hub.topics.ensure('copied');
+    await eventually(() => expect(broker.sinks!.positions('retired')).toBeDefined());
+    await broker.reconfigure({ ...broker.config, sinks: broker.config.sinks!.slice(0, 1) });
   },
   routes: {
     [`GET ${PATH}`]: { valid: [PATH, `${PATH}?search=HOOK`], invalid: invalidPaging(PATH) },
+    [`DELETE ${PATH}/{sink}/cursors`]: {
+      valid: [{ path: `${PATH}/retired/cursors`, status: 204 }],
+      invalid: [
+        rejected(`${PATH}/none/cursors`, 404, 'not_found', 'sink'),
+        rejected(`${PATH}/hook/cursors`, 409, 'declared'),
+      ],
+    },
     [`POST ${PATH}/{sink}:test`]: {
       valid: [`${PATH}/hook:test`],
       invalid: [rejected(`${PATH}/none:test`, 404, 'not_found', 'sink')],
