@@ -42,7 +42,10 @@ function commandsOf(file: string): Command[] {
 
 /** Strips a trailing comment or redirection, and splits at `&&` and `;`. */
 const splitCommands = (line: string): string[] =>
-  line.replace(/\s{2,}# .*$/, '').replace(/ > \S+$/, '').split(/ && |; /);
+  line
+    .replace(/\s{2,}# .*$/, '')
+    .replace(/ > \S+$/, '')
+    .split(/ && |; /);
 
 let admin: AdminFixture;
 let mqttUrl: string;
