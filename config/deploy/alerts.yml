@@ -43,6 +43,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} segments with corrupt records"
           description: "No other replica has supplied them. Run polylog scrub for the offsets, and check the disk."
+      - alert: PolylogBackupOverdue
+        expr: polylog_backup_overdue == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} is not writing restore points"
+          description: "Run polylog backups status for the reason, and check the backup target."
       - alert: PolylogClockNotTrusted
         expr: polylog_clock_trusted == 0
         for: 5m

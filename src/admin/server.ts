@@ -48,6 +48,7 @@ import { mqttSessionRoutes } from './mqtt/sessions.ts';
 import { mqttSubscriptionRoutes } from './mqtt/subscriptions.ts';
 import { topicTreeRoute } from './mqtt/topic-tree.ts';
 import { backupRoute } from './node/backup.ts';
+import { backupStatusRoute } from './node/backup-status.ts';
 import { clockRoutes } from './node/clock.ts';
 import { clusterRoutes } from './node/cluster.ts';
 import { configRoutes } from './node/config.ts';
@@ -165,6 +166,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   quotaRoutes(server, target);
   infoRoutes(server, target, version, operations.isDemo === true);
   scrubRoutes(server, target);
+  backupStatusRoute(server, target);
   clockRoutes(server, target);
   volumeRoutes(server, target);
   clusterRoutes(server, target.hub, version);

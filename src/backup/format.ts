@@ -28,7 +28,7 @@ export const descriptionSchema = z.object({
 export type BackupDescription = z.infer<typeof descriptionSchema>;
 
 export class BackupError extends Error {
-  readonly code: 'damaged' | 'format' | 'busy';
+  readonly code: 'damaged' | 'format' | 'busy' | 'key' | 'no-point';
 
   constructor(code: BackupError['code'], message: string) {
     super(code === 'damaged' ? `the backup is damaged: ${message}` : message);

@@ -19,14 +19,12 @@ export interface RestoreOptions {
 }
 
 /** On failure, removes what it has written. @throws BackupError, StorageError or a file system error */
-export async function restoreBackup(
+export function restoreBackup(
   input: AsyncIterable<Uint8Array>,
   dataDirectory: string,
   options: RestoreOptions,
 ): Promise<BackupDescription> {
-  const directory = path.resolve(dataDirectory);
-  const target = await RestoreTarget.open(directory, options.volumes);
-  try {
+  return restoreInto(dataDirectory, options, async (target) => {
     const logDirectories = new Set<string>();
     const description = await readArchive(
       input,
@@ -36,6 +34,21 @@ export async function restoreBackup(
       },
       ({ placements = [] }) => target.pool.plan(placements),
     );
+    return { description, logDirectories };
+  });
+}
+
+/** Lets `writeLogs` fill a new data directory, verifies the logs and completes the directory. */
+export async function restoreInto(
+  dataDirectory: string,
+  options: RestoreOptions,
+  writeLogs: (
+    target: RestoreTarget,
+  ) => Promise<{ description: BackupDescription; logDirectories: Iterable<string> }>,
+): Promise<BackupDescription> {
+  const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
+  try {
+    const { description, logDirectories } = await writeLogs(target);
     await verifyLogs(logDirectories, options);
     await writeMetadata(target.metaDirectory, description);
     await target.writeClock(description.clock, Date.parse(description.createdAt));

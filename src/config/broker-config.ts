@@ -9,6 +9,7 @@ import type {
   Quota,
   SinkOptions,
 } from '../../protocols/port/index.ts';
+import type { BackupConfig } from './backup.ts';
 import type { ClusterConfig } from './cluster.ts';
 import type { IoThreadsSetting } from './io-threads.ts';
 import type { resolveKafka } from './kafka-schema.ts';
@@ -45,6 +46,7 @@ export interface BrokerConfig {
   readonly mqtt: MqttConfig;
   readonly sinks?: readonly SinkOptions[];
   readonly delayed: DelayLimits;
+  readonly backup?: BackupConfig;
   readonly access?: readonly AccessRule[];
   /** The topics that `/metrics/detailed` reports when the request names none. */
   readonly detailedTopics: readonly string[];

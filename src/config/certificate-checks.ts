@@ -1,6 +1,6 @@
-// Checks the certificate files that listeners, bridges and sinks name.
+// Checks the certificate files that listeners, bridges and sinks name, and the files of `[backup]`.
 import { createHash } from 'node:crypto';
-import { statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { chainToRoot } from '../../protocols/net/client-trust.ts';
 import { certificateId } from '../../protocols/net/crl.ts';
@@ -10,6 +10,7 @@ import {
   TlsFileError,
   type TlsFiles,
 } from '../../protocols/net/tls-files.ts';
+import { readBackupKey } from './backup.ts';
 import type { LoadedConfig } from './load.ts';
 import { listenersInFileOrder } from './resolve.ts';
 import type { Path } from './schema-tree.ts';
@@ -21,6 +22,7 @@ const WORLD_READABLE = 0o004;
 
 /** Reports files that would prevent startup. */
 export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue> {
+  yield* backupFileErrors(config);
   const { mqtt, sinks = [] } = config.broker;
   const clients = [
     ...(mqtt.bridges ?? []).map(({ tls }, index) => ({ tls, path: ['bridge', index] })),
@@ -40,6 +42,23 @@ export function* certificateErrors(config: LoadedConfig): Generator<ConfigIssue>
     } catch (error) {
       if (!(error instanceof TlsFileError)) throw error;
       yield issueAt(config, ['listener', index], error.setting, error.message);
+    }
+  }
+}
+
+function* backupFileErrors({ broker: { backup }, raw }: LoadedConfig): Generator<ConfigIssue> {
+  for (const [key, file, read] of [
+    ['key_file', backup?.keyFile, readBackupKey],
+    ['ca', backup?.caFile, (path: string) => readFileSync(path)],
+  ] as const) {
+    try {
+      if (file !== undefined) read(file);
+    } catch (error) {
+      yield {
+        source: sourceOf(raw, ['backup', key]),
+        key: `backup.${key}`,
+        message: (error as Error).message,
+      };
     }
   }
 }

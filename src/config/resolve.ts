@@ -2,6 +2,7 @@
 
 import path from 'node:path';
 import { resolveAccess } from './access.ts';
+import { resolveBackup } from './backup.ts';
 import { resolveBridge } from './bridges.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveCluster } from './cluster.ts';
@@ -38,6 +39,7 @@ export function resolveBroker(
   const listeners = config.listener.map((listener) => resolveListener(listener, workingDirectory));
   const peer = listeners.find(({ protocol }) => protocol === 'peer');
   const memory = availableMemory(server.memory_limit);
+  const backup = resolveBackup(config.backup, workingDirectory);
   return {
     memory,
     ...(server.io_threads === undefined ? {} : { ioThreads: server.io_threads }),
@@ -84,6 +86,7 @@ export function resolveBroker(
     detailedTopics: config.metrics.detailed_topics,
     ...(config.sink.length > 0 && { sinks: config.sink.map((sink) => resolveSink(sink, workingDirectory)) }),
     delayed: resolveDelayed(config.delayed),
+    ...(backup && { backup }),
     kafka: resolveKafka(kafka, memory),
     mqtt: {
       ...resolveMqtt(mqtt),

@@ -4,6 +4,7 @@
 import { isIP } from 'node:net';
 import { accessSchema, accessViolations } from './access.ts';
 import { type Address, formatAddress, isNetwork, isWildcard } from './address.ts';
+import { backupRules } from './backup.ts';
 import { bridgeRules, bridgeSchema } from './bridges.ts';
 import { clusterRules } from './cluster-rules.ts';
 import { collisionKeyOf, isReservedTopicName } from './definitions/topic-names.ts';
@@ -72,6 +73,7 @@ export function findRuleViolations(
     ...bridgeRules(bridges),
     ...duplicateNames('sink', sinks),
     ...sinkRules(sinks),
+    ...backupRules(values['backup']),
   ];
 }
 

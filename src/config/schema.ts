@@ -3,6 +3,7 @@
 
 import * as z from 'zod';
 import { accessListSchema } from './access.ts';
+import { backupSchema } from './backup.ts';
 import { bridgeSchema } from './bridges.ts';
 import { clusterSchema } from './cluster.ts';
 import { delayedSchema } from './delayed-schema.ts';
@@ -189,6 +190,8 @@ export const configSchema = z.strictObject({
   mqtt: mqttSchema,
 
   delayed: delayedSchema,
+
+  backup: backupSchema,
 
   metrics: z
     .strictObject({

@@ -25,6 +25,7 @@ import {
   type StoreCounters,
 } from '../../storage/index.ts';
 import type { Backups } from '../backup/backups.ts';
+import { ContinuousBackup } from '../backup/continuous.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
 import { automaticIoThreads, type IoThreadsSetting } from '../config/io-threads.ts';
 import { availableMemory } from '../config/memory.ts';
@@ -51,6 +52,7 @@ export interface Broker extends ServiceAdmins {
   mergeFailures(): readonly MergeFailure[];
   /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
+  readonly continuousBackup?: ContinuousBackup | undefined;
   readonly groups: GroupAdmin;
   readonly transactions: TransactionAdmin;
   /** Undefined unless the MQTT front end is open. */
@@ -136,6 +138,7 @@ export async function runBroker(
 
 class RunningBroker implements Broker {
   startedAtMs = 0;
+  continuousBackup: ContinuousBackup | undefined;
   #config: BrokerConfig;
   readonly #log: Logger;
   readonly #options: BrokerOptions;
@@ -194,6 +197,7 @@ class RunningBroker implements Broker {
       await this.#services.startAfterListeners();
       await this.#listeners.openAdmin(this.#config);
       await node.onListening(this.listeners());
+      await this.#startBackup();
       this.#requireNotHalted();
       this.#state = 'started';
       this.#log.info('started', { ...this.recovery, faults: node.hub.faults().length });
@@ -266,6 +270,7 @@ class RunningBroker implements Broker {
     sink.add('io_thread_failures_total', this.#ioThreads?.failures ?? 0);
     this.#node?.security.collect(sink);
     this.#node?.collect?.(sink);
+    this.continuousBackup?.collect(sink);
     for (const { use, bytes, bytesMax } of this.#components.node.store.buffers) {
       sink.add('buffer_bytes', bytes, { use });
       sink.add('buffer_bytes_max', bytesMax, { use });
@@ -333,6 +338,24 @@ class RunningBroker implements Broker {
     };
   }
 
+  async #startBackup(): Promise<void> {
+    const { hub, openPointSource } = this.#components.node;
+    if (openPointSource === undefined) return;
+    const backup = new ContinuousBackup({
+      openSource: openPointSource,
+      clusterId: this.clusterId,
+      clock: hub.clock,
+      random: this.#random,
+      log: this.#log,
+      localDirectories: () => [
+        this.#config.dataDirectory,
+        ...(this.#config.logDirs ?? []).map(({ path }) => path),
+      ],
+    });
+    this.continuousBackup = backup;
+    await backup.configure(this.#config.backup);
+  }
+
   async #createIoThreads(): Promise<void> {
     const { ioThreads = this.#options.defaultIoThreads ?? 0, memory = availableMemory() } = this.#config;
     const count = ioThreads === 'auto' ? automaticIoThreads(memory.totalBytes) : ioThreads;
@@ -383,6 +406,7 @@ class RunningBroker implements Broker {
     warnOfOpenedHistory(node.hub, currentConfig.mqtt.mappings, next.mqtt.mappings);
     this.#config = next;
     this.#settingsFaults = [];
+    await this.continuousBackup?.configure(next.backup);
     // Not awaited: it lasts as long as etcd is unreachable.
     void node.onListening(this.listeners());
     const nextListenerNames = new Set(next.listeners.map(({ name }) => name));
@@ -434,6 +458,7 @@ class RunningBroker implements Broker {
         outcome === 'deadline' ? { what: step, limitMs } : { what: step, error: outcome.error },
       );
     };
+    await close('continuous backup', CLOSE_MS, () => this.continuousBackup?.close());
     const hasHandedOver = await this.#node?.handOver?.();
     if (
       hasHandedOver &&

@@ -83,6 +83,8 @@ export async function openSingleNode(
   onClose('backup', () => backups.close());
   return {
     backups,
+    openPointSource: async () =>
+      (await import('../backup/local-source.ts')).localSource(hub, store, metaStore),
     store,
     hub,
     security,

@@ -132,8 +132,15 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'A queue without a dead-letter topic gave up rejected or exhausted records. `polylog queues redrive` sends them back.',
     'queue-records-forgotten':
       'A queue can no longer send back records that it gave up, because of a limit or retention.',
+    'backup-at-risk':
+      'Restore points lack records, share a disk with the hub, or had to start a new generation.',
     'backup-completed': 'A backup was sent completely.',
     'backup-failed': 'A backup was refused or ended early.',
+    'backup-generation-started': 'Continuous backup began a new generation, which uploads everything.',
+    'backup-point-failed':
+      'A restore point could not be written, or old ones could not be pruned. The hub retries.',
+    'backup-point-written': 'A restore point is complete.',
+    'backup-resumed': 'Continuous backup works again.',
     'backup-started': 'A snapshot was taken and is being sent to the named user.',
     'cluster-settings-differ':
       "The node's file differs from the cluster-wide settings, which take precedence.",

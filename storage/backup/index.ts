@@ -3,6 +3,7 @@
 export { topicOfDirectoryName } from '../files/file-names.ts';
 export { TopicLayout } from '../files/topic-layout.ts';
 export { readCursorFile, writeCursorFile } from './cursor-file.ts';
-export { type LogPosition, type LogSlice, LogSlices } from './log-slices.ts';
+export { describeBatch, type LogPosition, type LogSlice, LogSlices } from './log-slices.ts';
 export { isLogFilePath, RestoreTarget } from './restore-target.ts';
+export { RestoredLogs } from './restored-logs.ts';
 export { fileOf, type SnapshotFile, StoreSnapshot } from './snapshot.ts';

@@ -9,9 +9,15 @@ import type { Manifest, RecoveryCheckpoint } from '../files/manifest.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
-import { encodeProducerSnapshot } from '../producers/snapshot.ts';
-import { epochStarts, hasMergedEpochs, leaderEpochsContent } from '../segments/leader-epochs.ts';
+import { type EncodedSnapshot, encodeProducerSnapshot } from '../producers/snapshot.ts';
+import {
+  epochStarts,
+  hasMergedEpochs,
+  leaderEpochsContent,
+  type SegmentEpochs,
+} from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
+import type { LogPosition } from './log-slices.ts';
 
 export interface LogCut {
   readonly log: PartitionLog;
@@ -26,32 +32,47 @@ export function cutLog(log: PartitionLog): LogCut {
   const { segments, state } = log.compacted;
   state.ensureWritable();
   log.sealShared();
-  const { leaderEpoch, logStartOffset, logEndOffset, usedEndOffset, producers } = log;
+  const { leaderEpoch, logStartOffset: startOffset, logEndOffset: endOffset, usedEndOffset, producers } = log;
+  const snapshot = producers?.size ? encodeProducerSnapshot(producers, leaderEpoch, endOffset) : undefined;
+  return {
+    log,
+    metadataFiles: logMetadataFiles(
+      { leaderEpoch, startOffset, endOffset, usedEndOffset },
+      segments.all,
+      snapshot,
+    ),
+    segments: segments.all.map((segment) => ({ segment, byteSize: segment.diskBytes })),
+  };
+}
+
+/** Returns the contents by file name. */
+export function logMetadataFiles(
+  log: Pick<LogPosition, 'leaderEpoch' | 'startOffset' | 'endOffset' | 'usedEndOffset'>,
+  segments: readonly (SegmentEpochs & Pick<Segment, 'byteSize'>)[],
+  snapshot: Pick<EncodedSnapshot, 'bytes' | 'stableOffset'> | undefined,
+): Map<string, string | Buffer> {
+  const { leaderEpoch, startOffset, endOffset, usedEndOffset = 0 } = log;
   const manifest: Manifest = {
     leaderEpoch,
-    highWatermark: logEndOffset,
-    logStartOffset,
-    ...(usedEndOffset > logEndOffset && { usedEndOffset }),
+    highWatermark: endOffset,
+    logStartOffset: startOffset,
+    ...(usedEndOffset > endOffset && { usedEndOffset }),
   };
-  const metadataFiles = new Map<string, string | Buffer>();
-  metadataFiles.set(MANIFEST_FILE, encodeJsonFile({ formatVersion: FORMAT_VERSION, ...manifest }));
-  const snapshot = producers?.size ? encodeProducerSnapshot(producers, leaderEpoch, logEndOffset) : undefined;
-  if (snapshot !== undefined) metadataFiles.set(PRODUCER_SNAPSHOT_FILE, snapshot.bytes);
-  if (segments.newest !== undefined) {
+  const files = new Map<string, string | Buffer>();
+  files.set(MANIFEST_FILE, encodeJsonFile({ formatVersion: FORMAT_VERSION, ...manifest }));
+  if (snapshot !== undefined) files.set(PRODUCER_SNAPSHOT_FILE, snapshot.bytes);
+  const newest = segments.at(-1);
+  if (newest !== undefined) {
     const checkpoint: RecoveryCheckpoint = {
-      segmentBase: segments.newest.baseOffset,
-      bytePosition: segments.newest.byteSize,
-      logEndOffset,
+      segmentBase: newest.baseOffset,
+      bytePosition: newest.byteSize,
+      logEndOffset: endOffset,
       producers: snapshot !== undefined,
       ...(snapshot && { stableOffset: snapshot.stableOffset }),
     };
-    metadataFiles.set(CHECKPOINT_FILE, encodeJsonFile(checkpoint));
+    files.set(CHECKPOINT_FILE, encodeJsonFile(checkpoint));
     const epochs = { starts: epochStarts(segments), isMerged: hasMergedEpochs(segments) };
-    metadataFiles.set(LEADER_EPOCHS_FILE, encodeJsonFile(leaderEpochsContent(epochs)));
+    files.set(LEADER_EPOCHS_FILE, encodeJsonFile(leaderEpochsContent(epochs)));
   }
-  return {
-    log,
-    metadataFiles,
-    segments: segments.all.map((segment) => ({ segment, byteSize: segment.diskBytes })),
-  };
+  return files;
 }

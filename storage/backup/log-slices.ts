@@ -1,6 +1,7 @@
 // Reads a log for a restore point as a consumer would, so that no file is held and no lock is taken.
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { StorageError } from '../errors.ts';
+import { BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt, batchByteLengthAt, viewOf } from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { encodeProducerSnapshot } from '../producers/snapshot.ts';
 import { type EpochStart, epochStarts } from '../segments/leader-epochs.ts';
@@ -28,7 +29,7 @@ export interface LogPosition {
   readonly producers?: { readonly base64: string; readonly stableOffset: number } | undefined;
 }
 
-/** Whole batches of one segment, with verified checksums. */
+/** Whole batches of one segment and leader epoch, with verified checksums. */
 export interface LogSlice {
   /** The requested offset, or a higher one if the records between have been deleted. */
   readonly offset: number;
@@ -47,6 +48,23 @@ export interface LogSlice {
   readonly purgedOffset: number;
   /** Records may be missing in favour of later ones below this offset. */
   readonly compactedOffset: number;
+}
+
+/** Reads the header of the first batch in `bytes`. */
+export function describeBatch(bytes: Buffer): { readonly baseOffset: number; readonly leaderEpoch: number } {
+  return {
+    baseOffset: batchBaseOffsetAt(viewOf(bytes), 0),
+    leaderEpoch: bytes.readUInt32BE(BATCH_LEADER_EPOCH_AT),
+  };
+}
+
+/** The length of the batches that share the first one's leader epoch. A merged segment can hold several epochs. */
+function firstEpochBytes(batches: Buffer): number {
+  const view = viewOf(batches);
+  const epochAt = (at: number) => view.getUint32(at + BATCH_LEADER_EPOCH_AT);
+  let at = 0;
+  while (at < batches.length && epochAt(at) === epochAt(0)) at += batchByteLengthAt(view, at);
+  return at;
 }
 
 export class LogSlices {
@@ -127,7 +145,12 @@ export class LogSlices {
     endOffset: number,
   ): Promise<Pick<LogSlice, 'bytes' | 'nextOffset' | 'isDamaged' | 'startsSegment' | 'appendedAtMs'>> {
     const range = offset < endOffset ? await log.read(offset, SLICE_BYTES, endOffset) : undefined;
-    const bytes = range ? Buffer.from(range.bytes.subarray(range.start, range.end)) : Buffer.alloc(0);
+    const batches = range?.bytes.subarray(range.start, range.end) ?? Buffer.alloc(0);
+    const bytes = Buffer.from(batches.subarray(0, firstEpochBytes(batches)));
+    const nextOffset =
+      bytes.length < batches.length
+        ? describeBatch(batches.subarray(bytes.length)).baseOffset
+        : (range?.nextOffset ?? endOffset);
     range?.release?.();
     const { segments } = log.compacted;
     const segment = segments.at(segments.floorIndex(offset));
@@ -138,7 +161,7 @@ export class LogSlices {
       indexedAtMs ?? (segment ? await modifiedAtMs(this.#context, segment).catch(() => nowMs) : nowMs);
     return {
       bytes,
-      nextOffset: range?.nextOffset ?? endOffset,
+      nextOffset,
       isDamaged:
         segment?.damage?.ranges?.some((gap) => gap.offset <= offset && offset < gap.endOffset) === true,
       startsSegment: segment?.baseOffset === offset,

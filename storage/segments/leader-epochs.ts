@@ -10,7 +10,8 @@ import type { Segment, SegmentList } from './segment.ts';
 
 export type EpochStart = readonly [epoch: number, startOffset: number];
 
-type SegmentEpochs = Pick<Segment, 'leaderEpoch' | 'baseOffset'> & Partial<Pick<Segment, 'laterEpochs'>>;
+export type SegmentEpochs = Pick<Segment, 'leaderEpoch' | 'baseOffset'> &
+  Partial<Pick<Segment, 'laterEpochs'>>;
 
 export interface StoredEpochs {
   readonly starts: readonly EpochStart[];

@@ -17,6 +17,7 @@ const PATHS: Readonly<Record<string, string>> = {
   listProblems: 'problems',
   getHistory: 'history',
   getClock: 'clock',
+  getBackups: 'backups',
   getScrub: 'scrub',
   listVolumes: 'volumes',
   getTopicVolumes: `topics/${NAME}/volumes`,

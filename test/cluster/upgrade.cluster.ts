@@ -21,6 +21,7 @@ const OPERATIONS_ABOVE_LEVEL_2 = [
   'listVolumes',
   'getTopicVolumes',
   'getScrub',
+  'getBackups',
   'listSinks',
   'listProblems',
   'listMqttDevices',

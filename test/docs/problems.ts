@@ -4,6 +4,10 @@ import { readdirSync, readFileSync } from 'node:fs';
 const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
+  'backup-at-risk':
+    'Restore points lack records, share a disk with the hub, or had to start a new [generation](backup.md#generations)',
+  'backup-failing': 'The last attempt to write a [restore point](backup.md#monitoring) failed',
+  'backup-overdue': 'The newest restore point is more than three intervals plus five minutes behind the hub',
   'bridge-down': 'A bridge has lost its connection or cannot connect',
   'bridge-filter-refused': 'The remote broker refuses a subscription',
   'client-events-delayed': '[Client events](devices.md#client-events) cannot be written now',

@@ -93,6 +93,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   listProblems: { merge: mergeProblems },
   getHistory: { merge: mergeHistories },
   getScrub: BY_NODE,
+  getBackups: BY_NODE,
   getClock: BY_NODE,
   acceptClock: BY_NODE,
   listVolumes: BY_NODE,

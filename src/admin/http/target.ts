@@ -11,6 +11,7 @@ import type {
 } from '../../../protocols/port/index.ts';
 import type { MergeFailure, ScrubStatus, StoreCounters } from '../../../storage/index.ts';
 import type { Backups } from '../../backup/backups.ts';
+import type { ContinuousBackup } from '../../backup/continuous.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import type { Recovery } from '../../lifecycle/recovery.ts';
 
@@ -22,6 +23,7 @@ export interface AdminTarget {
   readonly startedAtMs: number;
   /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
+  readonly continuousBackup?: Pick<ContinuousBackup, 'status'> | undefined;
   readonly groups: GroupAdmin;
   readonly transactions: TransactionAdmin;
   /** Undefined if the MQTT front end is not running. */

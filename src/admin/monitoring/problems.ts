@@ -51,6 +51,7 @@ const NODE_CHECKS: readonly Check[] = [
   segmentMerges,
   volumes,
   systemClock,
+  backup,
   bridges,
   sinks,
   delayedMessages,
@@ -159,6 +160,22 @@ async function* volumes({ target: { hub }, principal }: CheckContext): AsyncGene
 function* systemClock({ target: { hub } }: CheckContext): Generator<Problem> {
   const message = clockProblem(hub.clock);
   if (message !== undefined) yield warning('clock-not-trusted', message, pageLink('overview'));
+}
+
+function* backup({ target }: CheckContext): Generator<Problem> {
+  const status = target.continuousBackup?.status();
+  if (status === undefined) return;
+  const link = pageLink('overview');
+  const reason = status.error ?? 'an upload is still in progress';
+  if (status.isOverdue)
+    yield error(
+      'backup-overdue',
+      `no restore point for ${Math.floor(status.ageMs! / 60_000)} minutes: ${reason}`,
+      link,
+    );
+  else if (status.state === 'failing')
+    yield warning('backup-failing', `the last backup attempt failed: ${reason}`, link);
+  if (status.warning !== undefined) yield warning('backup-at-risk', status.warning, link);
 }
 
 function* clientEvents({ target: { messaging } }: CheckContext): Generator<Problem> {

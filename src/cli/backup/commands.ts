@@ -1,17 +1,98 @@
-// Defines `polylog backup` and `polylog restore`.
-import { InvalidArgumentError, Option } from 'commander';
+// Defines `polylog backup`, `polylog backups` and `polylog restore`.
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { parseTimeSpec } from '../../../protocols/time-spec.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { outputOption } from '../arguments.ts';
-import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
+import { addAdminCommand, addCommandGroup, adminAction, type CommandLine } from '../subcommands.ts';
 import type { RestoreFlags } from './restore.ts';
+import type { TargetFlags } from './target.ts';
 
 const RESTORE_EXAMPLES = `
 Examples:
+  polylog restore file:///mnt/nas/hub /var/lib/polylog/data --at -2h
   polylog restore hub.tar /var/lib/polylog/data
   polylog restore hub.tar --verify-only
 
 Exit codes: 0 success, 1 failure, 2 usage error.
 `;
+
+const BACKUPS_EXAMPLES = `
+Examples:
+  polylog backups status
+  polylog backups list file:///mnt/nas/hub
+  polylog backups verify s3://backups/hub --region eu-west-1 --key-file backup.key
+
+S3 keys are read from POLYLOG_BACKUP_ACCESS_KEY_ID, POLYLOG_BACKUP_SECRET_ACCESS_KEY and POLYLOG_BACKUP_SESSION_TOKEN.
+`;
+const URL_HELP = 'file:///DIRECTORY or s3://BUCKET/PREFIX';
+
+function parseInstant(text: string): number {
+  const time = parseTimeSpec(text, Date.now());
+  if ('timestampMs' in time) return time.timestampMs;
+  const reason = 'message' in time ? `${time.message}. ` : '';
+  throw new InvalidArgumentError(`${reason}Use an age such as -2h, or an ISO 8601 time.`);
+}
+
+function addS3Options(command: Command): Command {
+  return command
+    .option('--endpoint <url>', 'S3 server other than AWS')
+    .option('--region <name>', 'S3 region')
+    .option('--ca <file>', "PEM file with the authorities of the S3 server's certificate");
+}
+
+function addPointOptions(command: Command): Command {
+  return addS3Options(command)
+    .option('--key-file <file>', 'key of an encrypted backup')
+    .option('--from <id>', 'use only this generation or restore point');
+}
+
+function addPointCommands(cli: CommandLine): void {
+  const { io, finish } = cli;
+  const group = addCommandGroup(
+    cli,
+    'backups',
+    'inspect continuous backup and its restore points',
+    BACKUPS_EXAMPLES,
+  );
+  addAdminCommand(group, 'status', 'show the age of the last restore point; fails if backups fail', [
+    'backups status',
+  ]).action(
+    adminAction(cli, async (admin, options: AdminOptions) => {
+      const { showStatus } = await import('./status.ts');
+      await showStatus(admin, options, io);
+    }),
+  );
+  const addCommand = (name: string, description: string) =>
+    group
+      .command(name)
+      .description(description)
+      .argument('<url>', URL_HELP)
+      .addOption(outputOption('table'))
+      .addHelpText('after', `${BACKUPS_EXAMPLES}\nExit codes: 0 success, 1 failure, 2 usage error.\n`);
+  const load = async () => ({ ...(await import('./target.ts')), ...(await import('./points.ts')) });
+
+  addPointOptions(addCommand('list', 'list the restore points of a target'))
+    .alias('ls')
+    .action(async (url: string, flags: TargetFlags) => {
+      const { withRepository, listPoints } = await load();
+      finish(await withRepository(url, flags, io, (repository) => listPoints(repository, flags, io)));
+    });
+  addPointOptions(
+    addCommand('verify', 'download and check every object that the restore points need'),
+  ).action(async (url: string, flags: TargetFlags) => {
+    const { withRepository, verifyPoints } = await load();
+    finish(await withRepository(url, flags, io, (repository) => verifyPoints(repository, flags, io)));
+  });
+  addS3Options(addCommand('delete', 'delete all restore points of one generation'))
+    .argument('<generation>', 'the part of a point ID before the slash')
+    .requiredOption('--yes', 'confirm the deletion')
+    .action(async (url: string, generation: string, flags: TargetFlags) => {
+      const { withRepository, deletePoints } = await load();
+      finish(
+        await withRepository(url, flags, io, (repository) => deletePoints(repository, generation, flags, io)),
+      );
+    });
+}
 
 function parseVolume(text: string, previous: RestoreFlags['volume'] = []): RestoreFlags['volume'] {
   const [, name, path] = /^([^=]+)=(.+)$/.exec(text) ?? [];
@@ -33,12 +114,14 @@ export function addBackupCommands(cli: CommandLine): void {
       }),
     );
 
-  program
-    .command('restore')
+  addPointCommands(cli);
+
+  addPointOptions(program.command('restore'))
     .description('verify a backup and create a data directory from it')
-    .argument('<file>', 'archive, or - for standard input')
+    .argument('<file>', `archive, - for standard input, ${URL_HELP}`)
     .argument('[directory]', 'new or empty data directory')
-    .option('--verify-only', "check the archive's checksums and write nothing")
+    .option('--at <time>', 'use the last restore point up to this time, such as -2h', parseInstant)
+    .option('--verify-only', "check the backup's checksums and write nothing")
     .addOption(
       new Option('--allow-corrupt-logs', 'accept logs that were already corrupt on the hub').conflicts(
         'verifyOnly',

@@ -8,15 +8,17 @@ import { CommandError } from '../command-error.ts';
 import { formatByteCount, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
+import { restoreFromTarget } from './restore-point.ts';
+import { type TargetFlags, withRepository } from './target.ts';
 
-export interface RestoreFlags {
+export interface RestoreFlags extends TargetFlags {
+  readonly at?: number;
   readonly verifyOnly?: boolean;
   readonly allowCorruptLogs?: boolean;
   readonly volume?: readonly { readonly name: string; readonly path: string }[] | undefined;
-  readonly output: 'table' | 'json';
 }
 
-/** Only verifies the archive if `directory` is undefined. */
+/** Only verifies the backup if `directory` is undefined. */
 export async function restore(
   file: string,
   directory: string | undefined,
@@ -48,6 +50,32 @@ export async function restore(
       io.err(`warning: ${problem}\n`);
     },
   };
+  const report = (backup: {
+    clusterId: string;
+    nodeId: number;
+    createdAt: string;
+    point?: string;
+  }): number => {
+    const name = `node ${backup.nodeId} as of ${backup.createdAt}${backup.point ? ` (point ${backup.point})` : ''}`;
+    print(io, flags, { ...backup, directory }, () =>
+      directory === undefined
+        ? `The backup of ${name} matches its checksums.\n`
+        : `Restored ${name} to ${directory}.\n`,
+    );
+    return EXIT.done;
+  };
+  if (/^[a-z][a-z0-9]+:\/\//i.test(file)) {
+    const destination = directory && path.resolve(io.workingDirectory, directory);
+    return withRepository(file, flags, io, (repository) =>
+      restoreFromTarget(repository, destination, flags, options, { io, progress })
+        .finally(() => progress.end())
+        .then(report),
+    );
+  }
+  if ((flags.at ?? flags.from ?? flags.keyFile) !== undefined) {
+    io.err('polylog: --at, --from and --key-file need a file:// or s3:// URL, not an archive\n');
+    return EXIT.usage;
+  }
   let handle: fs.FileHandle | undefined;
   try {
     if (file !== '-') handle = await fs.open(path.resolve(io.workingDirectory, file));
@@ -57,12 +85,7 @@ export async function restore(
         ? readArchive(input)
         : restoreBackup(input, path.resolve(io.workingDirectory, directory), options);
     const { clusterId, nodeId, createdAt } = await work.finally(() => progress.end());
-    print(io, flags, { clusterId, nodeId, createdAt, directory }, () =>
-      directory === undefined
-        ? `The backup of node ${nodeId} as of ${createdAt} matches its checksums.\n`
-        : `Restored node ${nodeId} as of ${createdAt} to ${directory}.\n`,
-    );
-    return EXIT.done;
+    return report({ clusterId, nodeId, createdAt });
   } catch (error) {
     if (!(error instanceof Error && 'code' in error)) throw error;
     io.err(`polylog: ${error.message}\n`);

@@ -14,6 +14,7 @@ import { Segmented } from '../ui/controls.tsx';
 import { Badge, Card, PageHeader, ProtocolBadge, Stat } from '../ui/layout.tsx';
 import { Empty, Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
+import { Backup } from './backup.tsx';
 import { Clocks } from './clocks.tsx';
 import { FirstMessage } from './first-message.tsx';
 import { HistoryCharts, type Sample } from './history-charts.tsx';
@@ -70,6 +71,7 @@ export function Overview() {
             <Rankings {...data} />
             <Volumes />
             <Clocks />
+            <Backup />
             <Scrub />
           </>
         )}

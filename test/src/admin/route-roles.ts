@@ -8,7 +8,7 @@ export const ROUTE_ROLES: Readonly<Record<string, string>> = {
     getBatchPosition listGroups getGroup listTransactions getTransaction listMqttClients getMqttClient
     listQueues getQueue getQueueSettings listQueueGivenUp listMqttDevices getMqttDevice listMqttDeviceMessages
     listMqttSessions getMqttSession listMqttSubscriptions listMqttBridges listMappings resolveMapping getOverview listProblems getHistory
-    listPartitionReplicas getScrub getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks
+    listPartitionReplicas getScrub getBackups getClock listVolumes getTopicVolumes listConsumers getConsumer listMqttTopics listSinks
     getDelayQueue listDelayedMessages`,
   operator: `setLogger createTopic alterTopic deleteTopic addPartitions deleteRecordsBefore deleteGroup
     deleteQueue alterQueueSettings redriveQueue dismissQueueGivenUp

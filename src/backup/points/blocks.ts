@@ -1,0 +1,56 @@
+// Blocks, the units of compression. A pack's data section is a sequence of them.
+import { compress, decompress } from '../../../storage/compressed/zstd.ts';
+import { BackupError } from '../format.ts';
+
+const HEADER_BYTES = 16;
+
+export interface Block {
+  readonly runId: number;
+  /** Where the content belongs in the run. */
+  readonly position: number;
+  /** The block with its header. */
+  readonly bytes: Buffer;
+}
+
+export async function encodeBlock(runId: number, position: number, content: Buffer): Promise<Buffer> {
+  const frame = await compress(content);
+  const header = Buffer.alloc(HEADER_BYTES);
+  for (const [index, value] of [runId, position, content.length, frame.length].entries())
+    header.writeUInt32BE(value, 4 * index);
+  return Buffer.concat([header, frame]);
+}
+
+/** @throws BackupError */
+export function* splitBlocks(section: Buffer): Generator<Block> {
+  for (let at = 0; at < section.length; ) {
+    const hasHeader = at + HEADER_BYTES <= section.length;
+    const end = at + HEADER_BYTES + (hasHeader ? section.readUInt32BE(at + 12) : 0);
+    if (end > section.length) throw new BackupError('damaged', 'a block is incomplete');
+    const bytes = section.subarray(at, end);
+    yield { runId: bytes.readUInt32BE(0), position: bytes.readUInt32BE(4), bytes };
+    at = end;
+  }
+}
+
+/** @throws BackupError */
+export async function contentOf({ bytes }: Block): Promise<Buffer> {
+  const content = await decompress(bytes.subarray(HEADER_BYTES), bytes.readUInt32BE(8));
+  if (content === undefined) throw new BackupError('damaged', 'a block cannot be decompressed');
+  return content;
+}
+
+/** A JSON document is stored as one block of run 0. */
+export function encodeDocument(value: object): Promise<Buffer> {
+  return encodeBlock(0, 0, Buffer.from(JSON.stringify(value)));
+}
+
+/** Returns undefined for invalid JSON. @throws BackupError */
+export async function decodeDocument(bytes: Buffer): Promise<unknown> {
+  const [block] = splitBlocks(bytes);
+  const text = block === undefined ? '' : (await contentOf(block)).toString();
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,84 @@
+// The JSON documents of a target: manifests and catalog changes. See docs/storage-format.md.
+import * as z from 'zod';
+import { descriptionSchema } from '../format.ts';
+import { PACK_NAME_PATTERN } from './object-names.ts';
+
+const count = z.int().min(0);
+const packName = z.string().regex(PACK_NAME_PATTERN);
+
+const sectionSchema = z.object({ pack: packName, position: count, length: count, sha256: z.string() });
+/** A separately hashed and encrypted part of a pack. */
+export type Section = z.infer<typeof sectionSchema>;
+
+const gapSchema = z.object({
+  topic: z.string(),
+  partition: count,
+  offset: count,
+  endOffset: count,
+  /** `deleted`: removed from the hub before any point held them. `damaged`: unreadable on the hub. */
+  reason: z.enum(['deleted', 'damaged']),
+});
+export type Gap = z.infer<typeof gapSchema>;
+
+export const manifestSchema = descriptionSchema
+  .pick({ createdAt: true, clusterId: true, nodeId: true, clock: true })
+  .extend({
+    keepMs: count,
+    /** The next unused ID of a run or group. */
+    nextId: count,
+    /** The uncompressed size of the logs. */
+    logBytes: count,
+    gaps: z.array(gapSchema),
+    catalog: sectionSchema,
+  });
+export type Manifest = z.infer<typeof manifestSchema>;
+
+const logSchema = z.object({
+  topic: z.string().regex(/^(?!\.\.?$)[\w.-]{1,249}$/),
+  topicId: z.string(),
+  partition: count,
+  startOffset: count,
+  endOffset: count,
+  leaderEpoch: count,
+  usedEndOffset: count.optional(),
+  /** Set once the log has been compacted. The runs hold no record that was superseded below this offset. */
+  cleanedOffset: count.optional(),
+  /** Offset ranges that were unreadable on the hub. */
+  damaged: z.array(z.tuple([count, count])).optional(),
+  volume: z.string().optional(),
+});
+export type StoredLog = z.infer<typeof logSchema>;
+
+const runSchema = z.object({
+  log: z.string(),
+  group: count,
+  baseOffset: count,
+  endOffset: count,
+  leaderEpoch: count,
+  byteSize: count,
+  storedBytes: count,
+  appendedAtMs: z.number(),
+});
+/** Consecutive batches of one log and leader epoch, whose blocks are in one group of packs. It is restored as a segment. */
+export type Run = z.infer<typeof runSchema>;
+
+const packSchema = z.object({ group: count, length: count, sha256: z.string() });
+/** The data section of a pack, which starts at position 0. */
+export type Pack = z.infer<typeof packSchema>;
+
+/** Pairs of a key and its new value. A key alone removes the entry. */
+function changesOf<Key extends z.ZodType, Value extends z.ZodType>(key: Key, value: Value) {
+  return z.array(z.union([z.tuple([key]), z.tuple([key, value])])).optional();
+}
+
+export const changesSchema = z.object({
+  /** Absent if the changes apply to an empty catalog. */
+  parent: sectionSchema.optional(),
+  metadata: changesOf(z.string().regex(/^[!-~]{1,512}$/), z.unknown()),
+  logs: changesOf(z.string(), logSchema),
+  producers: changesOf(z.string(), z.object({ base64: z.string(), stableOffset: count })),
+  runs: changesOf(count, runSchema),
+  packs: changesOf(packName, packSchema),
+  retired: changesOf(packName, count),
+});
+export type CatalogChanges = z.infer<typeof changesSchema>;

@@ -1,0 +1,153 @@
+// Groups of packs, the unit in which space is reclaimed. The catalog knows how many bytes of a group are live, but not
+// where they are, so its size does not depend on the number of blocks.
+import { splitBlocks } from './blocks.ts';
+import type { Catalog } from './catalog.ts';
+import type { PackWriter } from './pack-writer.ts';
+import type { Repository } from './repository.ts';
+
+const MIB = 1024 * 1024;
+const GROUP_BYTES_MIN = 16 * MIB;
+const GROUP_BYTES_MAX = 1024 * MIB;
+/** A group is at most this fraction of the live bytes, within the bounds above. */
+const GROUP_SHARE = 1 / 32;
+/** A point may need one pack for this many live bytes, beyond `GroupLimits.packs`. */
+const BYTES_PER_PACK = 2 * MIB;
+
+export interface GroupLimits {
+  /** The number of small packs above which they are merged. */
+  readonly packs: number;
+  /** Dead bytes that are tolerated beyond half of the live bytes. */
+  readonly deadBytes: number;
+}
+
+/** Merging uploads a block again, so the limit allows a day of one-minute points without it. */
+export const GROUP_LIMITS: GroupLimits = { packs: 1500, deadBytes: MIB };
+
+interface Group {
+  readonly id: number;
+  readonly packs: string[];
+  bytes: number;
+  liveBytes: number;
+}
+
+export class Groups {
+  /** Runs and groups share one counter. An ID is never reused, because dead blocks still carry it. */
+  nextId: number;
+  readonly #catalog: Catalog;
+  readonly #packs: PackWriter;
+  readonly #limits: GroupLimits;
+  #open: { readonly id: number; bytes: number; points: number } | undefined;
+  #groupBytesMax = GROUP_BYTES_MIN;
+  #isReviewDue = true;
+
+  constructor(catalog: Catalog, packs: PackWriter, nextId: number, limits: GroupLimits) {
+    this.#catalog = catalog;
+    this.#packs = packs;
+    this.nextId = nextId;
+    this.#limits = limits;
+  }
+
+  /** Makes room for a new block, and returns its group. */
+  async prepare(): Promise<number> {
+    if (this.#open !== undefined && this.#open.bytes >= this.#groupBytesMax) this.#close();
+    this.#open ??= { id: this.nextId++, bytes: 0, points: 0 };
+    await this.#packs.makeRoom(this.#open.id);
+    return this.#open.id;
+  }
+
+  add(block: Buffer): void {
+    this.#open!.bytes += block.length;
+    this.#packs.add(block);
+  }
+
+  onRunRemoved(): void {
+    this.#isReviewDue = true;
+  }
+
+  /** Retires dead groups, and rewrites at most about one group's size of sparse or fragmented ones. Call once per point. */
+  async consolidate(repository: Repository, generation: string): Promise<void> {
+    if (this.#open !== undefined && ++this.#open.points >= this.#mergedPacks) this.#close();
+    if (!this.#isReviewDue) return;
+    await this.#packs.closePack();
+    const groups = this.#measure();
+    for (const group of groups) if (group.liveBytes === 0) this.#retire(group);
+    const victims = this.#chooseVictims(groups.filter(({ liveBytes }) => liveBytes > 0));
+    if (victims.length > 0) await this.#rewrite(victims, repository, generation);
+    else this.#isReviewDue = false;
+  }
+
+  get #mergedPacks(): number {
+    return Math.max(2, Math.floor(this.#limits.packs / 6));
+  }
+
+  #close(): void {
+    this.#open = undefined;
+    this.#isReviewDue = true;
+  }
+
+  #measure(): Group[] {
+    const groups = new Map<number, Group>();
+    for (const [name, { group: id, length }] of this.#catalog.packs.entries) {
+      const group = groups.get(id) ?? { id, packs: [], bytes: 0, liveBytes: 0 };
+      groups.set(id, group);
+      group.packs.push(name);
+      group.bytes += length;
+    }
+    for (const run of this.#catalog.runs.entries.values())
+      groups.get(run.group)!.liveBytes += run.storedBytes;
+    return [...groups.values()];
+  }
+
+  #chooseVictims(groups: readonly Group[]): Group[] {
+    const sum = (of: readonly Group[], size: (group: Group) => number) =>
+      of.reduce((total, group) => total + size(group), 0);
+    const liveBytes = sum(groups, (group) => group.liveBytes);
+    this.#groupBytesMax = Math.min(Math.max(liveBytes * GROUP_SHARE, GROUP_BYTES_MIN), GROUP_BYTES_MAX);
+    if (sum(groups, ({ bytes }) => bytes) - liveBytes > liveBytes / 2 + this.#limits.deadBytes) {
+      const deadShare = (group: Group) => 1 - group.liveBytes / group.bytes;
+      return groups.toSorted((a, b) => deadShare(b) - deadShare(a)).slice(0, 1);
+    }
+    const packCount = sum(groups, ({ packs }) => packs.length);
+    if (packCount <= this.#limits.packs + liveBytes / BYTES_PER_PACK) return [];
+    // Smallest packs first, so that a block is merged again only into a much larger pack.
+    const packBytes = (group: Group) => group.liveBytes / group.packs.length;
+    const victims: Group[] = [];
+    for (const group of groups.toSorted((a, b) => packBytes(a) - packBytes(b))) {
+      victims.push(group);
+      const packs = sum(victims, ({ packs }) => packs.length);
+      if (packs >= this.#mergedPacks || sum(victims, (victim) => victim.liveBytes) >= this.#groupBytesMax)
+        break;
+    }
+    return victims;
+  }
+
+  /**
+   * Copies the live blocks from the target, because the hub's own copy may have been compacted or damaged since. After a
+   * failure, the new group has no runs, and is retired like any other.
+   */
+  async #rewrite(victims: readonly Group[], repository: Repository, generation: string): Promise<void> {
+    const { runs, packs } = this.#catalog;
+    const victimIds = new Set(victims.map(({ id }) => id));
+    const group = this.nextId++;
+    await this.#packs.flush();
+    for (const pack of victims.flatMap((victim) => victim.packs)) {
+      const section = await repository.readSection(generation, { ...packs.get(pack)!, pack, position: 0 });
+      for (const { runId, bytes } of splitBlocks(section)) {
+        if (runs.get(runId) === undefined) continue;
+        await this.#packs.makeRoom(group);
+        this.#packs.add(Buffer.from(bytes));
+      }
+    }
+    await this.#packs.closePack();
+    for (const [id, run] of runs.entries) if (victimIds.has(run.group)) runs.set(id, { ...run, group });
+    for (const victim of victims) this.#retire(victim);
+  }
+
+  #retire({ id, packs }: Group): void {
+    if (id === this.#open?.id) this.#open = undefined;
+    for (const name of packs) {
+      this.#catalog.packs.set(name, undefined);
+      this.#catalog.retired.set(name, this.#packs.sequence);
+    }
+  }
+}

@@ -1,0 +1,225 @@
+// Brings the catalog's copy of each log up to a captured position, by uploading the batches that it lacks.
+//
+// The copy of a compacted log keeps the records that the hub has removed since. That is harmless as long as it also has
+// every later tombstone and transaction marker. If the hub may have purged one before its upload, the copy starts again.
+import { describeBatch, type LogSlice } from '../../../storage/backup/index.ts';
+import { BackupError } from '../format.ts';
+import type { CapturedLog } from '../point-source.ts';
+import { encodeBlock } from './blocks.ts';
+import type { Catalog } from './catalog.ts';
+import type { Gap, Run, StoredLog } from './documents.ts';
+import type { Groups } from './groups.ts';
+
+const BLOCK_BYTES = 512 * 1024;
+const RUN_BYTES_MAX = 512 * 1024 * 1024;
+/** A compacted log is uploaded again once its copy is twice its size plus this. */
+const SUPERSEDED_BYTES_MIN = 256 * 1024;
+const DAMAGED_RANGES_MAX = 16;
+
+/** `retention` and `compaction` have removed records that belong to the instant. */
+export type UploadOutcome = 'complete' | 'retention' | 'compaction';
+
+export class LogUploader {
+  /** Offsets that the hub deleted before they were uploaded. The caller takes them. */
+  readonly deleted: Gap[] = [];
+  /** The uncompressed size of all runs. */
+  logBytes = 0;
+  readonly #catalog: Catalog;
+  readonly #groups: Groups;
+  readonly #signal: AbortSignal;
+  readonly #runIds: Map<string, number[]>;
+
+  constructor(catalog: Catalog, groups: Groups, signal: AbortSignal) {
+    this.#catalog = catalog;
+    this.#groups = groups;
+    this.#signal = signal;
+    this.#runIds = catalog.runIdsByLog();
+    for (const { byteSize } of catalog.runs.entries.values()) this.logBytes += byteSize;
+  }
+
+  removeOthers(logs: readonly CapturedLog[]): void {
+    const ids = new Set(logs.map(logIdOf));
+    for (const id of this.#catalog.logs.entries.keys()) {
+      if (ids.has(id)) continue;
+      this.#removeRunsBelow(id, Number.POSITIVE_INFINITY);
+      this.#runIds.delete(id);
+      this.#catalog.logs.set(id, undefined);
+      this.#catalog.producers.set(id, undefined);
+    }
+  }
+
+  async upload(log: CapturedLog, volume: string | undefined): Promise<UploadOutcome> {
+    const id = logIdOf(log);
+    const { startOffset, endOffset, leaderEpoch, usedEndOffset, producers } = log;
+    const previous = this.#catalog.logs.get(id);
+    if (previous !== undefined && previous.endOffset < startOffset)
+      this.#noteDeleted(log, previous.endOffset, startOffset);
+    if (previous === undefined || !(await this.#canContinue(log, previous))) this.#restart(log, startOffset);
+    this.#removeRunsBelow(id, startOffset);
+    this.#update(id, { startOffset, leaderEpoch, usedEndOffset, volume });
+    this.#catalog.producers.set(id, producers);
+    let outcome: UploadOutcome = 'complete';
+    while (this.#catalog.logs.get(id)!.endOffset < endOffset) {
+      const step = await this.#uploadBlock(log);
+      if (step === 'compaction') return step;
+      if (step === 'retention') outcome = step;
+    }
+    return outcome;
+  }
+
+  async #canContinue(log: CapturedLog, stored: StoredLog): Promise<boolean> {
+    const { runs } = this.#catalog;
+    const runIds = this.#runIds.get(logIdOf(log)) ?? [];
+    const last = runs.get(runIds.at(-1) ?? -1);
+    if (last === undefined || stored.endOffset <= log.startOffset || stored.endOffset > log.endOffset)
+      return false;
+    if (runs.get(runIds[0]!)!.baseOffset > log.startOffset) return false;
+    // After a truncation, the last stored offset has been written again in a later epoch.
+    if (log.epochs.findLast(([, start]) => start < stored.endOffset)?.[0] !== last.leaderEpoch) return false;
+    for (const [offset, endOffset] of stored.damaged ?? []) {
+      if (endOffset <= log.startOffset) continue;
+      const isRepaired = !(await log.read(Math.max(offset, log.startOffset), this.#signal)).isDamaged;
+      if (isRepaired) return false;
+    }
+    if (!log.compacts) return true;
+    const storedBytes = runIds.reduce((bytes, runId) => bytes + runs.get(runId)!.byteSize, 0);
+    return storedBytes <= 2 * log.byteSize + SUPERSEDED_BYTES_MIN;
+  }
+
+  /** Reads slices of one segment until they fill a block, and stores it. */
+  async #uploadBlock(log: CapturedLog): Promise<UploadOutcome> {
+    const id = logIdOf(log);
+    const stored = this.#catalog.logs.get(id)!;
+    const hasRuns = (this.#runIds.get(id)?.length ?? 0) > 0;
+    const slices: LogSlice[] = [];
+    for (let offset = stored.endOffset, bytes = 0; offset < log.endOffset && bytes < BLOCK_BYTES; ) {
+      this.#signal.throwIfAborted();
+      const slice = await log.read(offset, this.#signal);
+      if (slice.offset > offset) {
+        this.#noteDeleted(log, stored.endOffset, slice.offset);
+        this.#restart(log, slice.offset);
+        return 'retention';
+      }
+      const isOvertaken = slice.compactedOffset > log.endOffset;
+      if (slice.bytes.length === 0) {
+        if (isOvertaken) return 'compaction';
+        throw new BackupError(
+          'busy',
+          `partition ${log.topic}-${log.partition} has no batch at offset ${offset}`,
+        );
+      }
+      const [first] = slices;
+      const cleanedOffset = hasRuns ? (stored.cleanedOffset ?? 0) : cleanedOffsetOf(first ?? slice);
+      const { baseOffset, leaderEpoch } = describeBatch(slice.bytes);
+      const followsData = hasRuns || first !== undefined;
+      if (followsData && (slice.purgedOffset > Math.max(offset, cleanedOffset) || baseOffset < offset)) {
+        this.#restart(log, stored.startOffset);
+        return 'complete';
+      }
+      const isBoundary = slice.startsSegment || slice.isDamaged || first?.isDamaged;
+      if (first !== undefined && (isBoundary || leaderEpoch !== describeBatch(first.bytes).leaderEpoch))
+        break;
+      slices.push(slice);
+      // The batches are still valid for a later instant.
+      if (isOvertaken) return this.#store(id, slices).then(() => 'compaction');
+      offset = slice.nextOffset;
+      bytes += slice.bytes.length;
+    }
+    await this.#store(id, slices);
+    return 'complete';
+  }
+
+  async #store(id: string, slices: readonly LogSlice[]): Promise<void> {
+    const { runs, logs } = this.#catalog;
+    const [first, last] = [slices[0]!, slices.at(-1)!];
+    const content = slices.length === 1 ? first.bytes : Buffer.concat(slices.map(({ bytes }) => bytes));
+    const { baseOffset, leaderEpoch } = describeBatch(content);
+    const group = await this.#groups.prepare();
+    const runIds = this.#runIds.get(id) ?? [];
+    const open = runs.get(runIds.at(-1) ?? -1);
+    const continues =
+      open?.group === group &&
+      open.leaderEpoch === leaderEpoch &&
+      open.byteSize < RUN_BYTES_MAX &&
+      !first.startsSegment;
+    const runId = continues ? runIds.at(-1)! : this.#groups.nextId++;
+    const run: Omit<Run, 'endOffset' | 'appendedAtMs'> = continues
+      ? open
+      : {
+          log: id,
+          group,
+          baseOffset: Math.min(baseOffset, first.offset),
+          leaderEpoch,
+          byteSize: 0,
+          storedBytes: 0,
+        };
+    const block = await encodeBlock(runId, run.byteSize, content);
+    this.#groups.add(block);
+    runs.set(runId, {
+      ...run,
+      endOffset: last.nextOffset,
+      byteSize: run.byteSize + content.length,
+      storedBytes: run.storedBytes + block.length,
+      appendedAtMs: Math.ceil(last.appendedAtMs),
+    });
+    this.logBytes += content.length;
+    if (!continues) runIds.push(runId);
+    this.#runIds.set(id, runIds);
+    const { damaged = [], cleanedOffset } = logs.get(id)!;
+    const isCompacted = last.compactedOffset > 0 && cleanedOffset === undefined;
+    this.#update(id, {
+      endOffset: last.nextOffset,
+      ...(isCompacted && { cleanedOffset: open === undefined ? cleanedOffsetOf(first) : 0 }),
+      ...(first.isDamaged && { damaged: withRange(damaged, first.offset, first.nextOffset) }),
+    });
+  }
+
+  #restart(log: CapturedLog, offset: number): void {
+    const id = logIdOf(log);
+    const { topic, topicId, partition, leaderEpoch } = log;
+    this.#removeRunsBelow(id, Number.POSITIVE_INFINITY);
+    const emptied = { startOffset: offset, endOffset: offset, cleanedOffset: undefined, damaged: undefined };
+    this.#update(id, { topic, topicId, partition, leaderEpoch, ...emptied });
+  }
+
+  /** Omits undefined fields, so that an entry equals its stored form. */
+  #update(id: string, fields: Partial<StoredLog>): void {
+    const entries = Object.entries({ ...this.#catalog.logs.get(id), ...fields });
+    this.#catalog.logs.set(
+      id,
+      Object.fromEntries(entries.filter(([, value]) => value !== undefined)) as StoredLog,
+    );
+  }
+
+  #removeRunsBelow(id: string, offset: number): void {
+    const runIds = this.#runIds.get(id) ?? [];
+    const count = runIds.findIndex((runId) => this.#catalog.runs.get(runId)!.endOffset > offset);
+    for (const runId of runIds.splice(0, count < 0 ? runIds.length : count)) {
+      this.logBytes -= this.#catalog.runs.get(runId)!.byteSize;
+      this.#catalog.runs.set(runId, undefined);
+      this.#groups.onRunRemoved();
+    }
+  }
+
+  #noteDeleted({ topic, partition }: CapturedLog, offset: number, endOffset: number): void {
+    const gap: Gap = { topic, partition, offset, endOffset, reason: 'deleted' };
+    const index = this.deleted.findIndex((other) => other.topic === topic && other.partition === partition);
+    if (index < 0) this.deleted.push(gap);
+    else this.deleted[index] = { ...gap, offset: Math.min(offset, this.deleted[index]!.offset) };
+  }
+}
+
+export function logIdOf({ topicId, partition }: { topicId: string; partition: number }): string {
+  return `${topicId}/${partition}`;
+}
+
+/** Tombstones are purged only where the records that they delete are gone. */
+function cleanedOffsetOf({ cleanedOffset, purgedOffset }: LogSlice): number {
+  return Math.max(cleanedOffset, purgedOffset);
+}
+
+/** Beyond the limit, the last range grows to cover the new one. */
+function withRange(ranges: [number, number][], offset: number, endOffset: number): [number, number][] {
+  if (ranges.length < DAMAGED_RANGES_MAX) return [...ranges, [offset, endOffset]];
+  return ranges.with(-1, [ranges.at(-1)![0], endOffset]);
+}

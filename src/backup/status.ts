@@ -1,0 +1,34 @@
+// The state of continuous backup, as the admin API reports it.
+import * as z from 'zod';
+
+export const backupStatusSchema = z.object({
+  state: z.enum(['off', 'standby', 'starting', 'ok', 'failing']).meta({
+    description:
+      '`off`: `backup.url` is not set. `standby`: another node takes the points. `starting`: the first attempt is running. `failing`: the last attempt failed.',
+  }),
+  url: z.string().optional(),
+  isEncrypted: z.boolean().optional(),
+  intervalMs: z.number().optional(),
+  keepMs: z.number().optional(),
+  generation: z.string().optional(),
+  lastPoint: z
+    .object({ id: z.string(), timeMs: z.number(), logBytes: z.number() })
+    .optional()
+    .meta({ description: 'The newest restore point, and the uncompressed size of its logs.' }),
+  ageMs: z.number().optional().meta({
+    description:
+      'Time since the hub last equalled its newest point, or since backups began if it has none. It stays low while the hub is idle.',
+  }),
+  isOverdue: z.boolean().meta({ description: 'Whether `ageMs` exceeds three intervals plus five minutes.' }),
+  error: z.string().optional().meta({ description: 'Why the last attempt failed.' }),
+  warning: z.string().optional().meta({ description: 'A risk or loss that does not stop backups.' }),
+  storedBytes: z.number().optional().meta({ description: "The generation's size when it was last pruned." }),
+  pauseMs: z.number().optional().meta({ description: 'How long appends waited for the last capture.' }),
+  points: z.number().meta({ description: 'Points written since this node started.' }),
+  failures: z.number(),
+  uploadedBytes: z.number(),
+  missedOffsets: z.number().meta({ description: 'Offsets that the hub deleted before any point held them.' }),
+});
+
+export type BackupStatus = z.infer<typeof backupStatusSchema>;
+export type BackupCounters = Pick<BackupStatus, 'points' | 'failures' | 'uploadedBytes' | 'missedOffsets'>;

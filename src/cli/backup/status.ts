@@ -1,0 +1,23 @@
+// `polylog backups status`.
+import type { NodeBackup } from '../../admin/node/backup-status.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { formatByteCount, formatTimestamp, print } from '../subcommands.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
+import { table } from '../terminal/table.ts';
+
+export async function showStatus(admin: AdminClient, options: AdminOptions, io: CliIo): Promise<void> {
+  const page = await admin.request<{ items: readonly NodeBackup[] }>('GET', '/api/v1/backups');
+  const rows = page.items.map(({ nodeId, state, isOverdue, lastPoint, ageMs, storedBytes, url }) => [
+    nodeId,
+    isOverdue ? 'overdue' : state,
+    formatTimestamp(lastPoint?.timeMs ?? null),
+    ageMs === undefined ? null : `${Math.round(ageMs / 1000)}s`,
+    storedBytes === undefined ? null : formatByteCount(storedBytes),
+    url ?? null,
+  ]);
+  print(io, options, page, () => table(['NODE', 'STATE', 'LAST POINT', 'AGE', 'SIZE', 'TARGET'], rows));
+  for (const { warning } of page.items) if (warning !== undefined) io.err(`warning: ${warning}\n`);
+  const failing = page.items.find(({ state, isOverdue }) => isOverdue || state === 'failing');
+  if (failing !== undefined) throw new CommandError(failing.error ?? 'the backup is overdue');
+}

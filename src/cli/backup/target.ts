@@ -1,0 +1,52 @@
+// Opens the target of `polylog backups` and `polylog restore URL`.
+import path from 'node:path';
+import { openRepository } from '../../backup/open-repository.ts';
+import type { Repository } from '../../backup/points/repository.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+
+export interface TargetFlags {
+  readonly keyFile?: string;
+  readonly endpoint?: string;
+  readonly region?: string;
+  readonly ca?: string;
+  readonly from?: string;
+  readonly output: 'table' | 'json';
+}
+
+/** Runs `use` and returns its exit code, or prints its error. The variables are those that override `[backup]` in a hub. */
+export async function withRepository(
+  url: string,
+  flags: TargetFlags,
+  io: CliIo,
+  use: (repository: Repository) => Promise<number>,
+): Promise<number> {
+  const variable = (key: string) => io.environment[`POLYLOG_BACKUP_${key}`] || undefined;
+  const absolute = (file: string | undefined) => file && path.resolve(io.workingDirectory, file);
+  let repository: Repository | undefined;
+  try {
+    const location = {
+      url,
+      keyFile: absolute(flags.keyFile ?? variable('KEY_FILE')),
+      caFile: absolute(flags.ca ?? variable('CA')),
+      endpoint: flags.endpoint ?? variable('ENDPOINT'),
+      region: flags.region ?? variable('REGION'),
+      accessKeyId: variable('ACCESS_KEY_ID'),
+      secretAccessKey: variable('SECRET_ACCESS_KEY'),
+      sessionToken: variable('SESSION_TOKEN'),
+    };
+    if (/^s3:/i.test(url) && !(location.accessKeyId && location.secretAccessKey)) {
+      io.err(
+        'polylog: an s3:// URL needs POLYLOG_BACKUP_ACCESS_KEY_ID and POLYLOG_BACKUP_SECRET_ACCESS_KEY\n',
+      );
+      return EXIT.usage;
+    }
+    repository = openRepository(location, io.interrupted);
+    return await use(repository);
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error)) throw error;
+    io.err(`polylog: ${io.interrupted?.aborted ? 'interrupted' : error.message}\n`);
+    return error.code === 'invalid' ? EXIT.usage : EXIT.failed;
+  } finally {
+    await repository?.target.close();
+  }
+}

@@ -1,0 +1,131 @@
+// The `[backup]` section: its schema, cross-field rules, resolved form and files.
+import { readFileSync, statSync } from 'node:fs';
+import path from 'node:path';
+import * as z from 'zod';
+import { pemFile } from './client-tls.ts';
+import { expandHome } from './data-directory.ts';
+import type { RuleViolation } from './rule-violation.ts';
+import { decodeText } from './text-files.ts';
+import { DAY_MS, duration, NO_JIT } from './value-kinds.ts';
+
+const KEY_FILE_BYTES_MAX = 4096;
+const S3_KEYS = ['endpoint', 'region', 'access_key_id', 'secret_access_key', 'session_token', 'ca'] as const;
+
+const secret = (description: string) => z.string().min(1).optional().meta({ secret: true, description });
+
+export const backupSchema = z
+  .strictObject({
+    url: z
+      .string()
+      .refine(isTargetUrl, 'must be file:///DIRECTORY or s3://BUCKET/PREFIX, without credentials')
+      .optional()
+      .meta({
+        secret: true,
+        description:
+          'Where restore points go: `file:///DIRECTORY`, which must exist, or `s3://BUCKET/PREFIX`.',
+      }),
+    interval: duration(10, DAY_MS).prefault('1m').meta({ description: 'Time between restore points.' }),
+    keep: duration(1000, 3650 * DAY_MS)
+      .prefault('7d')
+      .meta({
+        description: 'How far back a restore can go. Older points are [thinned out](backup.md#old-points).',
+      }),
+    key_file: z.string().min(1).optional().meta({
+      form: 'path',
+      description:
+        'File with a 256-bit key in hex or Base64, which [encrypts](backup.md#encryption) every object.',
+    }),
+    endpoint: z
+      .string()
+      .refine(
+        (text) => isPlainUrl(text, /^https?:\/\/[^/]/i),
+        'must be an http or https URL without credentials',
+      )
+      .optional()
+      .meta({ secret: true, description: 'S3: the URL of a server other than AWS.' }),
+    region: z.string().min(1).optional().meta({ description: "S3: the bucket's region." }),
+    access_key_id: secret('S3: the ID of the access key.'),
+    secret_access_key: secret('S3: the secret of the access key.'),
+    session_token: secret('S3: the token of temporary credentials.'),
+    ca: pemFile(
+      "S3: PEM file with the authorities that sign the server's certificate. Unset: the public authorities.",
+    ),
+  })
+  .prefault({});
+
+/** The location of restore points, with absolute paths. */
+export interface BackupLocation {
+  readonly url: string;
+  readonly keyFile?: string | undefined;
+  readonly caFile?: string | undefined;
+  readonly endpoint?: string | undefined;
+  readonly region?: string | undefined;
+  readonly accessKeyId?: string | undefined;
+  readonly secretAccessKey?: string | undefined;
+  readonly sessionToken?: string | undefined;
+}
+
+export interface BackupConfig extends BackupLocation {
+  readonly intervalMs: number;
+  readonly keepMs: number;
+}
+
+function isPlainUrl(text: string, start: RegExp): boolean {
+  if (!start.test(text) || !URL.canParse(text)) return false;
+  const { username, password, search, hash } = new URL(text);
+  return username + password + search + hash === '';
+}
+
+function isTargetUrl(text: string): boolean {
+  return isPlainUrl(text, /^(?:file:\/\/\/|s3:\/\/[^/:]+(?:\/|$))/i);
+}
+
+export function* backupRules(values: unknown): Generator<RuleViolation> {
+  const section = backupSchema.safeParse(values, NO_JIT).data;
+  if (section?.url === undefined) return;
+  const violation = (key: string, message: string, hint: string) => ({
+    path: ['backup', key],
+    message,
+    hint,
+  });
+  if (section.keep < section.interval) yield violation('keep', 'is shorter than backup.interval', 'raise it');
+  if (!/^s3:/i.test(section.url)) {
+    for (const key of S3_KEYS)
+      if (section[key] !== undefined) yield violation(key, 'applies only to an s3:// URL', 'remove it');
+    return;
+  }
+  if (section.region === undefined && section.endpoint === undefined)
+    yield violation('region', 'is missing', 'set it for AWS, or backup.endpoint for another server');
+  for (const key of ['access_key_id', 'secret_access_key'] as const)
+    if (section[key] === undefined) yield violation(key, 'is missing', 'an s3:// URL needs explicit keys');
+}
+
+export function resolveBackup(
+  section: z.output<typeof backupSchema>,
+  workingDirectory: string,
+): BackupConfig | undefined {
+  if (section.url === undefined) return undefined;
+  const absolute = (file: string | undefined) => file && path.resolve(workingDirectory, expandHome(file));
+  return {
+    url: section.url,
+    intervalMs: section.interval,
+    keepMs: section.keep,
+    keyFile: absolute(section.key_file),
+    caFile: absolute(section.ca),
+    endpoint: section.endpoint,
+    region: section.region,
+    accessKeyId: section.access_key_id,
+    secretAccessKey: section.secret_access_key,
+    sessionToken: section.session_token,
+  };
+}
+
+/** @throws an error with a `code`, which never quotes the content */
+export function readBackupKey(file: string): Buffer {
+  const text = statSync(file).size > KEY_FILE_BYTES_MAX ? undefined : decodeText(readFileSync(file));
+  const value = typeof text === 'string' ? text.trim() : '';
+  if (/^[0-9a-f]{64}$/i.test(value)) return Buffer.from(value, 'hex');
+  if (/^[\w+/-]{43}=?$/.test(value)) return Buffer.from(value, 'base64');
+  const message = `${file} must hold a 256-bit key in hex or Base64; create one with "openssl rand -hex 32"`;
+  throw Object.assign(new Error(message), { code: 'invalid-key' });
+}

@@ -1,0 +1,51 @@
+import { useApi } from '../api/hooks.ts';
+import type { Page } from '../api/types.ts';
+import { formatAge, formatBytes, formatTime } from '../format/numbers.ts';
+import { Badge, Card } from '../ui/layout.tsx';
+import { Table } from '../ui/table.tsx';
+
+interface NodeBackup {
+  nodeId: number;
+  state: string;
+  url?: string;
+  lastPoint?: { timeMs: number };
+  ageMs?: number;
+  isOverdue: boolean;
+  error?: string;
+  warning?: string;
+  storedBytes?: number;
+}
+
+export function Backup() {
+  const nodes = useApi<Page<NodeBackup>>('backups').data?.items.filter(({ ageMs }) => ageMs !== undefined);
+  if (nodes === undefined || nodes.length === 0) return null;
+  return (
+    <Card title="Backup">
+      <Table
+        rows={nodes}
+        empty={null}
+        columns={[
+          { title: 'Node', cell: ({ nodeId }) => nodeId },
+          { title: 'State', cell: (node) => <State {...node} /> },
+          { title: 'Last point', cell: ({ lastPoint }) => (lastPoint ? formatTime(lastPoint.timeMs) : '–') },
+          { title: 'Current as of', cell: ({ ageMs = 0 }) => formatAge(0, ageMs) },
+          {
+            title: 'Size',
+            cell: ({ storedBytes }) => (storedBytes === undefined ? '–' : formatBytes(storedBytes)),
+          },
+          {
+            title: 'Target',
+            class: 'fill',
+            cell: ({ url, error, warning }) => [url, error ?? warning].filter(Boolean).join(': '),
+          },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function State({ state, isOverdue }: NodeBackup) {
+  if (isOverdue) return <Badge tone="bad">Overdue</Badge>;
+  if (state === 'failing') return <Badge tone="warning">Failing</Badge>;
+  return state === 'ok' ? <Badge tone="good">Up to date</Badge> : <Badge tone="warning">Starting</Badge>;
+}
