@@ -814,14 +814,25 @@ class Program {
       .filter((path) => isSegment(path) && this.#files.bytesOf(path)[0] === SKIPPABLE_FRAME_START);
   }
 
-  /** Older releases must refuse the directory whenever it has a journal file or a compressed segment. */
+  get #mergedEpochFiles(): string[] {
+    return this.#files
+      .paths()
+      .filter(
+        (path) => path.endsWith('/leader-epochs.json') && this.#files.bytesOf(path).includes('"starts"'),
+      );
+  }
+
+  /** Older releases must refuse the directory whenever it has a journal file, a compressed segment or merged epochs. */
   #checkFormatVersion(): void {
-    const files = [...this.#journalFiles, ...this.#compressedFiles];
+    const files = [...this.#journalFiles, ...this.#compressedFiles, ...this.#mergedEpochFiles];
     if (files.length === 0) return;
-    const { formatVersion } = JSON.parse(this.#files.bytesOf(`${DIRECTORY}/node.json`).toString());
+    const text = this.#files.bytesOf(`${DIRECTORY}/node.json`).toString();
+    const { formatVersion, features = [] } = JSON.parse(text);
     const isRefused =
-      formatVersion === 3 ? this.#compressedFiles.length === 0 : formatVersion === 5 && this.#compressing;
-    check(isRefused, () => `format version ${formatVersion} with ${files}`);
+      formatVersion === (features.length === 0 ? 3 : 5) &&
+      (features.includes('compression') ? this.#compressing : this.#compressedFiles.length === 0) &&
+      (features.includes('merged-epochs') || this.#mergedEpochFiles.length === 0);
+    check(isRefused, () => `format version ${formatVersion} and features [${features}] with ${files}`);
   }
 
   async #checkNoRecoveryScan(): Promise<void> {

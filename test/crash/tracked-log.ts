@@ -291,7 +291,14 @@ export class TrackedLog {
       const found = log.endOfEpoch(leaderEpoch);
       // The latest epoch ends at the log end offset, excluding the open shared batch.
       const end = ends[index] ?? Math.max(log.flushedOffset, found?.endOffset ?? 0);
-      const matches = found?.leaderEpoch === leaderEpoch && found.endOffset === end;
+      // Compaction adds the offsets of an epoch without records to the epoch before it. An earlier end would look like a truncation.
+      const isExact = found?.leaderEpoch === leaderEpoch && found.endOffset === end;
+      const matches =
+        isExact ||
+        (this.isCompacted &&
+          found !== undefined &&
+          found.endOffset >= end &&
+          this.#mayAllBeAbsent(found.leaderEpoch === leaderEpoch ? end : offset, found.endOffset));
       check(matches, () => `epoch ${leaderEpoch} ends at ${JSON.stringify(found)}, expected ${end}`);
     }
   }
@@ -400,6 +407,11 @@ export class TrackedLog {
       next === read.length,
       () => `${this.topic} from ${from} to ${upTo}: unexpected offset ${read[next]?.offset}`,
     );
+  }
+
+  #mayAllBeAbsent(from: number, upTo: number): boolean {
+    const outcomes = outcomesOf(this.batches);
+    return this.records.slice(from, upTo).every((_, index) => this.#mayBeAbsent(from + index, outcomes));
   }
 
   #mayBeAbsent(offset: number, outcomes: ReadonlyMap<number, 'commit' | 'abort'>): boolean {

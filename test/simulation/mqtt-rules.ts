@@ -19,7 +19,7 @@ export const MQTT_RULES = {
     workload: 'mqtt-messages',
     faults: ['crash'],
     edits: [
-      ['protocols/mqtt/cluster/sessions/publish-scanner.ts', 'number >= firstNumber &&', ''],
+      ['protocols/mqtt/persistence/received-state.ts', 'number >= firstNumber &&', ''],
       [
         'protocols/mqtt/cluster/sessions/publish-scanner.ts',
         'Math.max(pass.fromOffset, partition.logStartOffset)',

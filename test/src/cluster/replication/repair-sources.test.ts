@@ -2,6 +2,7 @@
 import { expect, it } from 'vitest';
 import { RepairSources } from '../../../../src/cluster/replication/repair-sources.ts';
 import { RangeCopier } from '../../../../storage/repair/range-copier.ts';
+import { Segment } from '../../../../storage/segments/segment.ts';
 
 const RECORD = { leader: 1, replicas: [1, 2, 3], isr: [1, 2], elr: [], minIsr: 2 };
 const RESTARTED = { unverified: [{ nodeId: 2, lastEpoch: 1, logEndOffset: 21, hasCutTail: true }] };
@@ -15,7 +16,8 @@ async function attemptRepair(replies: Record<number, unknown>, record: object) {
   };
   const log = { topicId: 't', partition: 0, highWatermark: 16 };
   const sources = new RepairSources(host as never, log as never, { ...RECORD, ...record } as never);
-  const copier = new RangeCopier(sources.all, 1, { cleanedOffset: 23, purgedOffset: 23 });
+  const segment = new Segment('/log', 1, 0, { byteSize: 1000, endOffset: 23 });
+  const copier = new RangeCopier(sources.all, segment, { cleanedOffset: 23, purgedOffset: 23 });
   await expect(copier.copy({ offset: 21, endOffset: 23 }, 0, () => {})).rejects.toThrow('usable copy');
   return sources;
 }
