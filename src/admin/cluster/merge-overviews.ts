@@ -22,7 +22,9 @@ export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overvie
         ? null
         : { totalBytes: sum(disks, 'totalBytes'), usableBytes: sum(disks, 'usableBytes') },
     // A node before 0.4.0 reports no estimate.
-    flushedBytesPerDay: overviews.reduce((total, node) => total + (node.flushedBytesPerDay ?? 0), 0),
+    flushedBytesPerDay: overviews.some((node) => node.flushedBytesPerDay === null)
+      ? null
+      : overviews.reduce((total, node) => total + (node.flushedBytesPerDay ?? 0), 0),
     connections: sumByProtocol(overviews, 'connections'),
     problems: replies.flatMap(({ nodeId, reply }) =>
       reply.problems.map((problem) => `node ${nodeId}: ${problem}`),

@@ -11,6 +11,8 @@ const SAMPLES_MAX = 3_600_000 / SAMPLE_INTERVAL_MS;
 const TOPICS_PER_SAMPLE_MAX = 1000;
 const SAMPLES_PER_MINUTE = 60_000 / SAMPLE_INTERVAL_MS;
 const SECONDS_PER_DAY = 86_400;
+/** A shorter time would turn a single write, such as a new journal file, into gigabytes per day. */
+const WRITE_ESTIMATE_SECONDS_MIN = 600;
 /** Topics and consumers kept per sample. */
 export const RANKED_MAX = 20;
 
@@ -79,14 +81,14 @@ export class History {
     return this.#samples.slice(-minutes * SAMPLES_PER_MINUTE);
   }
 
-  /** Extrapolates the samples, which exclude the writes of startup. 0 until the second sample. */
-  flushedBytesPerDay(): number {
+  /** Extrapolates the samples, which exclude the writes of startup. Null until they cover ten minutes. */
+  flushedBytesPerDay(): number | null {
     let [bytes, seconds] = [0, 0];
     for (const sample of this.#samples) {
       bytes += sample.flushedBytes;
       seconds += sample.seconds;
     }
-    return bytes === 0 ? 0 : Math.round((bytes / seconds) * SECONDS_PER_DAY);
+    return seconds < WRITE_ESTIMATE_SECONDS_MIN ? null : Math.round((bytes / seconds) * SECONDS_PER_DAY);
   }
 
   #tick(): void {

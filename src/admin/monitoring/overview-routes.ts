@@ -34,8 +34,9 @@ const overviewSchema = z
     logBytes: count.meta({ description: 'Size on disk.' }),
     uncompressedLogBytes: count,
     disk: z.strictObject({ totalBytes: z.number(), usableBytes: z.number() }).nullable(),
-    flushedBytesPerDay: count.meta({
-      description: 'Estimated bytes written to storage devices per day, at the rate of the last hour.',
+    flushedBytesPerDay: count.nullable().meta({
+      description:
+        'Estimated bytes written to storage devices per day, at the rate of the last hour. Null for ten minutes after a start.',
     }),
     connections: perProtocol,
     problems: z

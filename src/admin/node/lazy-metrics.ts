@@ -6,14 +6,13 @@ import type { SeriesEngine } from '../../series/engine.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { ProcessControls } from '../http/process-controls.ts';
 import type { AdminTarget } from '../http/target.ts';
-import type { History } from '../monitoring/history.ts';
 
 export interface LazyMetricsOptions {
   readonly target: AdminTarget;
   readonly version: string;
   readonly operations: ProcessControls | undefined;
   readonly counters: HttpCounters;
-  readonly history: History;
+  readonly history: { flushedBytesPerDay(): number | null };
   readonly series: SeriesEngine;
 }
 
@@ -58,7 +57,8 @@ export class LazyMetrics {
           series.collect(sink);
           this.#eventLoopDelay.onScrape();
           sink.addHistogram('event_loop_delay_seconds', this.#eventLoopDelay.seconds);
-          sink.add('log_flushed_bytes_per_day', history.flushedBytesPerDay());
+          const flushedBytesPerDay = history.flushedBytesPerDay();
+          if (flushedBytesPerDay !== null) sink.add('log_flushed_bytes_per_day', flushedBytesPerDay);
           const reloads = operations?.configuration?.reloads;
           if (reloads === undefined) return;
           sink.add('config_reload_total', reloads.applied, { result: 'applied' });

@@ -8,8 +8,8 @@ interface Overview {
   readonly records: number;
   readonly logBytes: number;
   readonly disk: { readonly usableBytes: number } | null;
-  /** Absent before 0.4.0. */
-  readonly flushedBytesPerDay?: number;
+  /** Absent before 0.4.0, and null for ten minutes after a start. */
+  readonly flushedBytesPerDay?: number | null;
   readonly connections: { readonly kafka: number; readonly mqtt: number };
 }
 
@@ -60,7 +60,7 @@ function totalLines({
     `Topics:  ${topics}`,
     `Records: ${records}`,
     `Disk:    ${formatByteCount(logBytes)} used${disk ? `, ${formatByteCount(disk.usableBytes)} free` : ''}`,
-    ...(flushedBytesPerDay === undefined
+    ...(flushedBytesPerDay === undefined || flushedBytesPerDay === null
       ? []
       : [`Writes:  about ${formatByteCount(flushedBytesPerDay)} per day`]),
   ];

@@ -28,7 +28,7 @@ interface Summary {
   logBytes: number;
   uncompressedLogBytes: number;
   disk: { totalBytes: number; usableBytes: number } | null;
-  flushedBytesPerDay: number;
+  flushedBytesPerDay: number | null;
   connections: Record<Protocol, number>;
   busiestTopics: { topic: string; recordsPerSecond: number }[];
   laggingConsumers: Pick<
@@ -88,7 +88,7 @@ function byUnread(consumers: Summary['laggingConsumers']): Summary['laggingConsu
 }
 
 function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefined }) {
-  const { connections, disk } = summary;
+  const { connections, disk, flushedBytesPerDay } = summary;
   const [worst] = byUnread(summary.laggingConsumers);
   const rate = (rates?: Record<Protocol, number>) =>
     rates ? `${formatCompact(rates.kafka + rates.mqtt + rates.http)}/s` : '–';
@@ -117,8 +117,8 @@ function Stats({ summary, latest }: { summary: Summary; latest: Sample | undefin
       />
       <Stat
         label="Writes per day"
-        value={formatBytes(summary.flushedBytesPerDay)}
-        note="Estimated flash wear"
+        value={flushedBytesPerDay === null ? '–' : formatBytes(flushedBytesPerDay)}
+        note={flushedBytesPerDay === null ? 'Shown 10 minutes after a start' : 'Estimated flash wear'}
       />
       <Stat
         label="Worst lag"

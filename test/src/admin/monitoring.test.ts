@@ -229,18 +229,19 @@ it('extrapolates the writes of the last hour to a day, without those of startup'
     return history.flushedBytesPerDay();
   };
   history.start();
-  expect(run(2, 0)).toBe(0);
+  expect(run(1, 0)).toBeNull();
+  expect(run(119, 1000)).toBeNull();
+  expect(run(1, 1000)).toBeCloseTo(86_400_000, -3);
   expect(run(720, 1000)).toBe(86_400_000);
   clock.skewMs = 86_400_000;
   expect(run(360, 0)).toBe(43_200_000);
   expect(run(360, 0)).toBe(0);
 });
 
-it('counts the flushed bytes of each append, and their daily rate in the overview', async () => {
+it('counts the flushed bytes of each append', async () => {
   const before = admin.broker.storeCounters.flushedBytes;
   await admin.append('other', 0, [{ value: '1' }]);
   expect(admin.broker.storeCounters.flushedBytes - before).toBeGreaterThanOrEqual(8192);
-  expect(await get('overview')).toHaveProperty('flushedBytesPerDay', expect.any(Number));
 });
 
 it("leaves denied topics out of a group's lag and its history", async () => {

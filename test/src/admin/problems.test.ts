@@ -1,5 +1,5 @@
 // The problem list, `polylog status` and the lag of groups with missing commits, on a secured hub.
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { HttpCounters } from '../../../src/admin/http/counters.ts';
 import { History, SAMPLE_INTERVAL_MS } from '../../../src/admin/monitoring/history.ts';
 import { IDLE_GROUP_MS, nodeProblems } from '../../../src/admin/monitoring/problems.ts';
@@ -96,7 +96,6 @@ it('prints the problems with links and fails on an error', async () => {
   const { exitCode, out } = await run('status');
   expect(out).toMatch(/\nerror: bridge "cloud" is down: .*\n {2}http.*\/#\/mqtt\?tab=bridges\n/);
   expect(out).toContain('has no members and a lag of 3, plus 7 records in partitions without a commit');
-  expect(out).toMatch(/\nWrites: {2}about [\d.]+ \w*B per day\n/);
   expect(out).not.toContain('\u001b');
   expect(exitCode).toBe(1);
 });
@@ -130,6 +129,18 @@ it('ranks consumers by lag', async () => {
     items: [{ id: 'covert', lag: 8 }, { id: ODD_GROUP }],
     next: null,
   });
+});
+
+it('shows the writes per day in the status and the metrics only once there is an estimate', async () => {
+  const shown = async () =>
+    (await run('status')).out + (await admin.call({ path: '/metrics', headers: basic('admin') })).text;
+  const estimate = vi.spyOn(History.prototype, 'flushedBytesPerDay').mockReturnValue(null);
+  onTestFinished(() => estimate.mockRestore());
+  expect(await shown()).not.toMatch(/^(Writes:|polylog_log_flushed_bytes_per_day )/m);
+  estimate.mockReturnValue(3 * 2 ** 30);
+  expect(await shown()).toMatch(
+    /^Writes: {2}about 3(\.0)? GiB per day$.*^polylog_log_flushed_bytes_per_day 3221225472$/ms,
+  );
 });
 
 it('reports repeated failed logins for a minute', async () => {

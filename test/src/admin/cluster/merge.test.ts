@@ -51,6 +51,8 @@ it('adds up the writes per day of the nodes that report them', () => {
     reply: { ...common, flushedBytesPerDay },
   }));
   expect(mergeOverviews(replies).flushedBytesPerDay).toBe(7);
+  const restarted = { nodeId: 3, reply: { ...common, flushedBytesPerDay: null } };
+  expect(mergeOverviews([...replies, restarted]).flushedBytesPerDay).toBeNull();
 });
 
 it('adds up the sizes before compression, which a 0.2.0 node does not report', () => {
