@@ -13,6 +13,8 @@ import { kafkaPythonInterpreter, mqttPythonInterpreter } from './python.ts';
 
 const root = join(import.meta.dirname, '../..');
 const DEFAULT_PORTS = [9092, 1883, 8083, 9640, 9093, 8883, 8084, 9643];
+/** etcd, the peer listeners of three nodes, and the admin listeners of the second and third. */
+const CLUSTER_PORTS = [2379, 2380, 9641, 9651, 9661, 9650, 9660];
 const EXAMPLE_MS = 180_000;
 const WAIT_MS = 45_000;
 const POLL_MS = 100;
@@ -20,6 +22,7 @@ const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
   [/\bkcat\b/, 'kcat'],
   [/\bmosquitto_[ps]ub\b/, 'mosquitto_pub', 'mosquitto_sub'],
   [/\bcurl\b/, 'curl'],
+  [/^etcd$/m, 'etcd'],
   [/\bpromtool\b/, 'promtool'],
   [/\bpsql\b/, 'postgres'],
   [/\bpython3\b/, 'python-kafka', 'python-mqtt'],
@@ -50,7 +53,7 @@ function commandStep(command: string): Step {
 async function runExample(steps: readonly Step[], needsPostgres: boolean): Promise<void> {
   const directory = temporaryDirectory();
   const ports = new Map<number, number>();
-  for (const port of DEFAULT_PORTS) ports.set(port, await freePort());
+  for (const port of [...DEFAULT_PORTS, ...CLUSTER_PORTS]) ports.set(port, await freePort());
   const postgres = needsPostgres ? await startPostgres() : undefined;
   ports.set(5432, postgres?.port ?? (await freePort()));
   const terminal = new Terminal(directory.path, ports);
@@ -90,11 +93,17 @@ class Terminal {
     };
     for (const [name, script] of Object.entries(programs))
       writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+    const [etcdClients, etcdPeers] = [2379, 2380].map((port) => `http://127.0.0.1:${ports.get(port)}`);
     this.#environment = {
       PATH: `${bin}:${process.env['PATH']}`,
       POLYLOG_ADMIN: `http://127.0.0.1:${ports.get(9640)}`,
       POLYLOG_MQTT: `127.0.0.1:${ports.get(1883)}`,
       PGPORT: `${ports.get(5432)}`,
+      ETCD_LISTEN_CLIENT_URLS: etcdClients!,
+      ETCD_ADVERTISE_CLIENT_URLS: etcdClients!,
+      ETCD_LISTEN_PEER_URLS: etcdPeers!,
+      ETCD_INITIAL_ADVERTISE_PEER_URLS: etcdPeers!,
+      ETCD_INITIAL_CLUSTER: `default=${etcdPeers}`,
       TZ: 'UTC',
     };
   }
@@ -112,6 +121,8 @@ class Terminal {
           const child = this.#start(step.command);
           return (await child.finished).code === 0 ? undefined : `${step.command}\n${child.output}`;
         });
+      case 'stop':
+        return this.#stopHub(step.signal);
       case 'output':
         return this.#until(() => {
           const output = this.#background.map(({ child }) => child.output).join('\n');
@@ -133,9 +144,9 @@ class Terminal {
   async #command({ command, mode, prints }: Extract<Step, { kind: 'command' }>): Promise<void> {
     if (/^(npm|pip) install /.test(command)) return;
     if (command.startsWith('export ')) return void this.#exports.push(command);
-    if (command.startsWith('polylog start')) return this.#startHub(command, prints);
     if (mode === 'keeps running')
       return void this.#background.push({ child: this.#start(`exec ${command}`), prints });
+    if (command.startsWith('polylog start')) return this.#startHub(command, prints);
     const child = this.#start(command);
     const { code } = await child.finished;
     ok((code === 0) === (mode === 'succeeds'), `${command}: exit ${code}\n${child.output}`);
@@ -145,14 +156,18 @@ class Terminal {
 
   /** First stops the previous hub, as the reader does with Ctrl-C. */
   async #startHub(command: string, prints: readonly string[]): Promise<void> {
-    this.#hub?.kill('SIGINT');
-    await this.#hub?.finished;
+    await this.#stopHub('SIGINT');
     const config = join(this.#directory, 'polylog.toml');
     writeFileSync(config, this.#onFreePorts(readFileSync(config, 'utf8')));
     const hub = this.#start(`exec ${command}`);
     this.#hub = hub;
     await hub.waitFor(/\bready\b/i);
     await this.#until(() => this.#mismatch(prints, hub.output));
+  }
+
+  async #stopHub(signal: NodeJS.Signals): Promise<void> {
+    this.#hub?.kill(signal);
+    await this.#hub?.finished;
   }
 
   #start(command: string): Child {
