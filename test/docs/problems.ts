@@ -18,6 +18,9 @@ const CONDITIONS: Record<string, string> = {
   'disk-low': 'Less than 10% of the disk is free',
   'group-idle':
     'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
+  'last-values-full': 'The index of [last values](last-values.md#memory) has no room for some topics',
+  'last-values-indexing':
+    'Over a million records have yet to be indexed for [last values](last-values.md#restarts)',
   'login-service-failing':
     'A request to the [login service](security.md#login-service) failed in the last minute',
   'logins-failing':

@@ -54,6 +54,8 @@ export const subscribeHandler: PacketHandler = {
     client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);
     progress.reason ??= settleQueues(client, packet);
+    if (packet.requests.some((request) => isLastMisplaced(client, request)))
+      progress.reason ??= '$last/ cannot be combined with another prefix or a replay';
     preparationByClient.delete(client);
     refreshedClients.delete(client);
     if (subscriptions.length > 0)
@@ -79,7 +81,7 @@ export const subscribeHandler: PacketHandler = {
 interface Progress {
   readonly packet: SubscribePacket;
   readonly codes: number[];
-  /** Why the first queue was refused. */
+  /** Why the first queue or `$last/` filter was refused. */
   reason?: string | undefined;
 }
 const progressByClient = new WeakMap<ConnectedClient, Progress>();
@@ -252,8 +254,7 @@ function buildSuback(session: Session, packetId: number, { codes, reason: queueR
 const REASON_STRINGS: Readonly<Record<number, string>> = {
   [REASON.IMPLEMENTATION_SPECIFIC_ERROR]: 'Invalid replay start, or a storage error',
   [REASON.NOT_AUTHORIZED]: 'Not authorized to subscribe',
-  [REASON.TOPIC_FILTER_INVALID]:
-    'Topic filter exceeds the level, length or wildcard limit, or combines $last/ with another prefix or a replay',
+  [REASON.TOPIC_FILTER_INVALID]: 'Topic filter exceeds the level, length or wildcard limit',
   [REASON.QUOTA_EXCEEDED]: 'Subscription limit reached',
   [REPLAY_FORBIDDEN]: 'Replay is not allowed for these topics or for shared subscriptions',
 };
@@ -274,6 +275,7 @@ function checkRequest(filter: string, noLocal: boolean): void {
 
 /** The code that SUBACK gives for one filter [MQTT-3.8.4-5]. */
 function decideSubackCode(client: ConnectedClient, request: ReplayableRequest, added: AddedFilters): number {
+  if (isLastMisplaced(client, request)) return REASON.TOPIC_FILTER_INVALID;
   const reasonCode =
     checkAccess(client, request) ||
     checkLast(client, request, added) ||
@@ -354,7 +356,6 @@ function isLastMisplaced({ context }: ConnectedClient, { filter, from, isLast }:
 
 function checkLast(client: ConnectedClient, request: ReplayableRequest, added: AddedFilters): number {
   const { mappings, lastValues } = client.context;
-  if (isLastMisplaced(client, request)) return REASON.TOPIC_FILTER_INVALID;
   if (!request.isLast) return REASON.SUCCESS;
   if (!mappings.allowsReplay(request.filter)) return REPLAY_FORBIDDEN;
   return lastValues.mayOpenCuts(client.session.owner, ++added.lastCount)

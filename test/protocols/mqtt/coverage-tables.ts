@@ -154,7 +154,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   TOPIC_FILTER_INVALID: {
     sentIn: 'SUBACK, DISCONNECT',
     notes:
-      'A misplaced wildcard, or above `mqtt.topic_levels_max`, `mqtt.topic_length_max` or `mqtt.wildcards_max`',
+      'A misplaced wildcard or `$last/`, or above `mqtt.topic_levels_max`, `mqtt.topic_length_max` or `mqtt.wildcards_max`',
   },
   TOPIC_NAME_INVALID: {
     sentIn: 'CONNACK, PUBACK, PUBREC, DISCONNECT',

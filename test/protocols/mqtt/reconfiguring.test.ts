@@ -69,6 +69,15 @@ const EFFECTS: Readonly<
   ],
   queues: [true, (broker) => expectReserved(broker, '$queue/g/t')],
   delayedPublish: [true, (broker) => expectReserved(broker, '$delayed/soon/t')],
+  lastValues: [
+    true,
+    async (broker) => {
+      await broker.hub.produce('t', { value: 'before' });
+      const client = await broker.client(5);
+      await subscribe(client, '$last/t');
+      expect(String((await client.expect('publish')).payload)).toBe('before');
+    },
+  ],
   packetBytesMax: [
     9_999,
     async (broker) => expect(await connack(broker)).toMatchObject({ maximumPacketSize: 9_999 }),

@@ -40,7 +40,13 @@ it('the default file is equivalent to the built-in defaults, except for the reco
   const { config: bareConfig, ...bareTopics } = bare.broker.topics;
   expect({ ...broker, dataDirectory, topics, listeners: [] }).toEqual({
     ...bare.broker,
-    mqtt: { ...bare.broker.mqtt, copiedHeaders: 'ignore', delayedPublish: true, queues: true },
+    mqtt: {
+      ...bare.broker.mqtt,
+      copiedHeaders: 'ignore',
+      delayedPublish: true,
+      queues: true,
+      lastValues: true,
+    },
     topics: bareTopics,
     listeners: [],
   });

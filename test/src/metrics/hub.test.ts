@@ -18,7 +18,7 @@ beforeAll(async () => {
   const listener = (protocol: string): string =>
     `[[listener]]\nname = "${protocol}"\nprotocol = "${protocol}"\nbind = "127.0.0.1:0"\n`;
   admin = await openAdmin({
-    toml: `${listener('kafka')}${listener('mqtt')}[metrics]\ndetailed_topics = ["plants"]\n`,
+    toml: `${listener('kafka')}${listener('mqtt')}[mqtt]\nlast_values = true\n[metrics]\ndetailed_topics = ["plants"]\n`,
   });
   await admin.hub.topics.create({ name: 'plants', partitions: 3, replicationFactor: 1, config: {} });
   await admin.append('plants', 1, [{ value: 'one' }, { value: 'two' }]);

@@ -20,7 +20,7 @@ access = [
   { user = "reader", deny = ["read"], mqtt = "a/secret" },
 ]
 mqtt = { last_values = true }
-security = { password_iterations = 4096 }
+security = { password_iterations = 4096, consumer_quota_scope = "all" }
 `;
 
 test('the topic tree shows a quiet topic beside a busy and a large branch', async () => {
@@ -72,7 +72,8 @@ test('access rules apply to each topic, and reads count against the quota', asyn
 
   const headers = { authorization: `Basic ${btoa('reader:secret-enough')}` };
   const get = () => fetch(`http://127.0.0.1:${hub.port('http')}/api/v1/mqtt/last-values`, { headers });
-  await hub.reload(`${SECURED}[[quota]]\nuser = "reader"\nconsumer_byte_rate = 100\n`);
+  const quota = '[[quota]]\nuser = "reader"\nconsumer_byte_rate = "100B"\n';
+  expect(await hub.reload(SECURED + quota)).toMatchObject({ issues: [] });
   expect((await (await get()).json()).items).toMatchObject([{ topic: 'a/open' }, { topic: 'a/z' }]);
   expect((await get()).status).toBe(429);
 });
