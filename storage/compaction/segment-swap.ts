@@ -20,19 +20,21 @@ import type { StoreContext } from '../store-context.ts';
 /**
  * Returns false, without changes, if the log was closed or one of the segments was removed in the meantime.
  * @param replacement has the name of `replaced[0]` and the path of the `.cleaned` file
+ * @param keepsRecords whether every batch stays the same, so that caches of records stay valid
  */
 export async function replaceSegments(
   context: StoreContext,
   log: CompactedLog,
   replaced: readonly Segment[],
   replacement: Segment,
+  keepsRecords = false,
 ): Promise<boolean> {
   const { obsoleteFiles } = log;
   await context.journal.releaseBelow(log.partition, replaced.at(-1)!.baseOffset + 1);
   const isReplaced = await log.exclusively(async () => {
     if (!log.isWritable() || replaced.some((segment) => segment.isRemoved)) return false;
     await invalidatePositions(log, replaced);
-    await renameOverFirst(context, log, replaced, replacement);
+    await renameOverFirst(context, log, replaced, replacement, keepsRecords);
     return true;
   });
   if (!isReplaced) return false;
@@ -76,18 +78,19 @@ async function renameOverFirst(
   log: CompactedLog,
   replaced: readonly Segment[],
   replacement: Segment,
+  keepsRecords: boolean,
 ): Promise<void> {
   const cleanedPath = replacement.path;
   const path = join(log.directory, segmentFileName(replacement.leaderEpoch, replacement.baseOffset));
   // Pin the descriptor, so that readers using the old path still reach the file during the rename.
   await files.with(cleanedPath, async () => {
-    log.segments.replace(replaced, [replacement]);
+    log.segments.replace(replaced, [replacement], keepsRecords);
     try {
       await log.indexBuilder.drop(replaced);
       await index.sync?.();
       await fileSystem.rename(cleanedPath, path);
     } catch (error) {
-      log.segments.replace([replacement], replaced);
+      log.segments.replace([replacement], replaced, keepsRecords);
       throw error;
     }
     replacement.path = path;

@@ -66,7 +66,7 @@ export class SegmentMerger {
       await (await fileSystem.open(markerPath, 'create')).close();
       await fileSystem.syncDirectory(log.directory);
       this.#ensureCurrent();
-      if (!(await replaceSegments(this.#store, log, sources, merged))) throw this.#cancelled();
+      if (!(await replaceSegments(this.#store, log, sources, merged, true))) throw this.#cancelled();
       return merged;
     } catch (error) {
       files.drop(this.#temporaryPath);

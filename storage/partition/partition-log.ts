@@ -207,7 +207,7 @@ export class PartitionLog implements FlusherHost {
     return this.#appender.isClosed(segment);
   }
 
-  /** Increases whenever compaction or merging replaces segments. Starts at 0 when the log is opened. */
+  /** Increases whenever compaction or a repair changes records. Starts at 0 when the log is opened. */
   get compactionCount(): number {
     return this.#context.segments.rewriteCount;
   }

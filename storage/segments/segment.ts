@@ -128,7 +128,7 @@ export class SegmentList {
     this.#segments = segments;
   }
 
-  /** Number of times that segments were replaced by others. Removal alone does not count. */
+  /** Number of times that segments were replaced by others with different records. Removal alone does not count. */
   get rewriteCount(): number {
     return this.#rewriteCount;
   }
@@ -167,7 +167,7 @@ export class SegmentList {
   }
 
   /** Replaces adjacent segments and marks them as removed. */
-  replace(replaced: readonly Segment[], replacements: readonly Segment[]): void {
+  replace(replaced: readonly Segment[], replacements: readonly Segment[], keepsRecords = false): void {
     const startIndex = replaced[0] === undefined ? -1 : this.#segments.indexOf(replaced[0]);
     assert(
       startIndex >= 0 && replaced.every((segment, index) => this.#segments[startIndex + index] === segment),
@@ -179,7 +179,7 @@ export class SegmentList {
     this.#olderBytes = undefined;
     for (const segment of replaced) segment.isRemoved = true;
     for (const segment of replacements) segment.isRemoved = false;
-    if (replacements.length > 0) this.#rewriteCount++;
+    if (replacements.length > 0 && !keepsRecords) this.#rewriteCount++;
   }
 
   /** Index of the last segment whose base is at or below `offset`; 0 when `offset` is below all. */
