@@ -30,7 +30,7 @@ async function run(job: ScanJob): Promise<ScanReply> {
   let reader: SpanReader | undefined;
   if ('span' in source) {
     await prepareSpan(source.span);
-    reader = new SpanReader(source.span);
+    reader = new SpanReader(source.span, { trustsBlocks: true });
     scanner.run(() => reader?.next(buffer, 0));
   } else {
     const { bytes, nextOffset, aborted } = source.batches;

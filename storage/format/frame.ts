@@ -95,6 +95,16 @@ export function looksLikeBatch(view: DataView, at: number): boolean {
   return byteLength >= BATCH_FRAME_BYTES && byteLength <= BATCH_BYTES_MAX;
 }
 
+/** Like {@link verifyBatch}, for bytes that another checksum covers. */
+export function isWholeBatch(view: DataView, at: number, end: number): boolean {
+  return (
+    end - at >= BATCH_FRAME_BYTES &&
+    looksLikeBatch(view, at) &&
+    batchByteLengthAt(view, at) <= end - at &&
+    view.getUint8(at + BATCH_VERSION_AT) <= FORMAT_VERSION
+  );
+}
+
 /** CRC-32C of the batch, excluding the checksum field. */
 export function batchChecksum(bytes: Buffer, view: DataView, at: number, byteLength: number): number {
   const prefixCrc = crc32c(bytes, view, at, at + BATCH_CHECKSUM_AT, 0);

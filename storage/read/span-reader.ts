@@ -2,16 +2,22 @@
 // stops before a batch that it cannot read or verify, and the log's own read of that batch handles the damage.
 
 import type { FileSpan, RecordRange, SpanProgress, SpanSource } from '../base/log-types.ts';
-import { batchByteLengthAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
+import { batchByteLengthAt, batchLastOffsetAt, isWholeBatch, verifyBatch, viewOf } from '../format/frame.ts';
 import { transactionalSpan } from '../indexes/aborted-transactions.ts';
 import { openSpanFile, type SpanFile } from './span-file.ts';
 
 export class SpanReader implements SpanSource {
   readonly #span: FileSpan;
   readonly #file: SpanFile;
+  readonly #isVerified: boolean;
   progress: SpanProgress;
 
-  constructor(span: FileSpan) {
+  /**
+   * @param trustsBlocks skips the batch checksums of a compressed segment. Compression has verified them, and each block
+   * has a checksum of its own, which is verified.
+   */
+  constructor(span: FileSpan, { trustsBlocks = false } = {}) {
+    this.#isVerified = trustsBlocks && span.blocks !== undefined;
     this.#span = span;
     this.#file = openSpanFile(span);
     this.progress = { nextOffset: span.offset, position: span.position, transactional: undefined };
@@ -22,7 +28,11 @@ export class SpanReader implements SpanSource {
     const view = viewOf(bytes);
     let { nextOffset, position, transactional } = this.progress;
     let end = start;
-    while (verifyBatch(bytes, view, end, filledEnd) === 'good') {
+    while (
+      this.#isVerified
+        ? isWholeBatch(view, end, filledEnd)
+        : verifyBatch(bytes, view, end, filledEnd) === 'good'
+    ) {
       const lastOffset = batchLastOffsetAt(view, end);
       if (lastOffset < nextOffset || lastOffset >= this.#span.upToOffset) break;
       nextOffset = lastOffset + 1;
