@@ -4,6 +4,7 @@ import { type Block, isFullSize, joinBlocks, type Offsets } from './block.ts';
 
 /** Estimated memory of an entry, apart from its buckets. */
 const ENTRY_BYTES = 512;
+const SCHEMA_BYTES = 64;
 
 interface List {
   readonly key: string;
@@ -30,8 +31,8 @@ export class BlockCache {
     this.#now = now;
   }
 
-  /** Returns the blocks that overlap `range`. Drops those that have expired or that start below `logStartOffset`. */
-  find(key: string, range: Offsets, logStartOffset: number): Block[] {
+  /** Returns the blocks that overlap `range`. Drops those that have expired, are stale or start below `logStartOffset`. */
+  find(key: string, range: Offsets, logStartOffset: number, isStale?: (block: Block) => boolean): Block[] {
     const entries = this.#lists.get(key)?.entries ?? [];
     while (entries.length > 0 && entries[0]!.block.start < logStartOffset) this.#remove(entries[0]!);
     const nowMs = this.#now();
@@ -39,7 +40,7 @@ export class BlockCache {
     for (let index = firstEndingAfter(entries, range.start); index < entries.length; ) {
       const entry = entries[index]!;
       if (entry.block.start >= range.end) break;
-      if (entry.expiresAtMs <= nowMs) {
+      if (entry.expiresAtMs <= nowMs || isStale?.(entry.block)) {
         this.#remove(entry);
         continue;
       }
@@ -56,7 +57,7 @@ export class BlockCache {
    * that is larger than the cache would otherwise evict each of its blocks before its next refresh.
    */
   add(key: string, block: Block, queryStartMs: number, lifetimeMs = Number.POSITIVE_INFINITY): void {
-    const neededBytes = ENTRY_BYTES + block.bucketBytes + 2 * key.length;
+    const neededBytes = bytesOf(block) + 2 * key.length;
     while (this.byteLength + neededBytes > this.#bytesMax) {
       const { oldest } = this.#lru;
       if (oldest === undefined || oldest.usedAtMs >= queryStartMs) return;
@@ -85,18 +86,22 @@ export class BlockCache {
     const entry = { list, block, expiresAtMs, usedAtMs: this.#now(), older: undefined, newer: undefined };
     list.entries.splice(index, 0, entry);
     this.#lru.add(entry);
-    this.byteLength += ENTRY_BYTES + block.bucketBytes;
+    this.byteLength += bytesOf(block);
   }
 
   #remove(entry: Entry): void {
     const { list, block } = entry;
     list.entries.splice(firstEndingAfter(list.entries, block.start), 1);
     this.#lru.remove(entry);
-    this.byteLength -= ENTRY_BYTES + block.bucketBytes;
+    this.byteLength -= bytesOf(block);
     if (list.entries.length > 0) return;
     this.#lists.delete(list.key);
     this.byteLength -= 2 * list.key.length;
   }
+}
+
+function bytesOf({ bucketBytes, schemas }: Block): number {
+  return ENTRY_BYTES + bucketBytes + SCHEMA_BYTES * (schemas?.size ?? 0);
 }
 
 function firstEndingAfter(entries: readonly Entry[], offset: number): number {

@@ -25,6 +25,8 @@ export interface Block extends Offsets {
   /** Undefined if only the timestamps are known. */
   readonly buckets: PackedBuckets | undefined;
   readonly bucketBytes: number;
+  /** The GUID by ID of each schema that decoded a value. */
+  readonly schemas?: ReadonlyMap<number, string> | undefined;
 }
 
 export function isOutside({ minMs, maxMs }: Pick<Block, 'minMs' | 'maxMs'>, range: TimeRange): boolean {
@@ -49,6 +51,7 @@ export function joinBlocks(first: Block, second: Block): Block {
     scannedBytes: first.scannedBytes + second.scannedBytes,
     buckets: table?.pack(),
     bucketBytes: table?.byteLength ?? 0,
+    schemas: first.schemas && second.schemas && new Map([...first.schemas, ...second.schemas]),
   };
 }
 

@@ -2,7 +2,7 @@
 import type { RecordCursor, ValueDecoder } from '../../protocols/port/index.ts';
 import { readingNumber } from '../../protocols/reading-number.ts';
 import { encodedRecordAt } from '../../protocols/schemas/decoding/encoded-record.ts';
-import type { Block } from './block.ts';
+import { type Block, BUCKET_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { FieldReader, type OnReading } from './fields.ts';
 import { bucketStart, type Selection } from './query.ts';
@@ -14,6 +14,7 @@ export interface DecodingOptions {
   readonly cursor: RecordCursor;
   readonly partition: number;
   readonly selection: Selection;
+  guidOf(schemaId: number): string;
   mayRead(topic: string): boolean;
   isStopped(): boolean;
   /** Returns undefined while the owner's share of the event loop lasts. */
@@ -28,15 +29,22 @@ export interface DecodedBlock {
   readonly outage: string | undefined;
 }
 
+/** The readings before `splitOffset` already fill a block. A few encoded bytes can hold hundreds of readings. */
+export interface Overflow {
+  readonly splitOffset: number;
+}
+
 /** Returns undefined if the query has stopped. */
 export async function decodeRecords(
   block: Block,
   { bytes, topics }: EncodedRecords,
   options: DecodingOptions,
-): Promise<DecodedBlock | undefined> {
+): Promise<DecodedBlock | Overflow | undefined> {
   const { decoder, cursor, partition, selection } = options;
   const reader = new FieldReader(selection.fields);
   const table = new BucketTable().addAll(block.buckets!);
+  const bytesMax = table.byteLength + BUCKET_BYTES_MAX;
+  const schemas = new Map<number, string>();
   let isFinal = true;
   let outage: string | undefined;
   cursor.reset({ bytes: Buffer.from(bytes.buffer), start: 0, end: bytes.length, nextOffset: block.end });
@@ -44,6 +52,7 @@ export async function decodeRecords(
     while (!cursor.batchIsControl && cursor.nextRecord()) {
       const topic = topics.get(cursor.offset);
       if (topic === undefined || !options.mayRead(topic)) continue;
+      if (table.byteLength > bytesMax) return { splitOffset: cursor.offset };
       const turn = options.waitForTurn();
       if (turn !== undefined) await turn;
       if (options.isStopped()) return undefined;
@@ -64,8 +73,14 @@ export async function decodeRecords(
       } else
         for (const [at, field] of result.output.entries())
           onReading(reader.fields[at]!, readingNumber(field));
+      if (result?.refused === undefined && result?.schemaId !== undefined)
+        schemas.set(result.schemaId, options.guidOf(result.schemaId));
       isFinal &&= result === undefined || (result.refused === undefined && result.warning === undefined);
     }
   }
-  return { block: { ...block, buckets: table.pack(), bucketBytes: table.byteLength }, isFinal, outage };
+  return {
+    block: { ...block, buckets: table.pack(), bucketBytes: table.byteLength, schemas },
+    isFinal,
+    outage,
+  };
 }

@@ -1,6 +1,7 @@
 // The state that a node's series queries share. It holds no thread and no memory until the first query.
 import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
 import type { Hub, MetricSink, Partition } from '../../protocols/port/index.ts';
+import { Semaphore } from '../../storage/base/semaphore.ts';
 import { startWorker } from '../../storage/base/start-worker.ts';
 import { BlockCache } from './block-cache.ts';
 import { ScanThreads } from './scan-threads.ts';
@@ -19,6 +20,7 @@ export class SeriesEngine {
   readonly counters = { scannedBytes: 0, complete: 0, partial: 0, abandoned: 0 };
   readonly #configIds = new WeakMap<object, number>();
   #nextConfigId = 0;
+  readonly #jobsByOwner = new Map<string, { readonly permits: Semaphore; count: number }>();
 
   constructor(hub: Hub, cores: number) {
     const { clock, memory } = hub;
@@ -42,6 +44,24 @@ export class SeriesEngine {
     if (!this.#configIds.has(config)) this.#configIds.set(config, this.#nextConfigId++);
     const { topicId, leaderEpoch, compactionCount } = partition;
     return `${topicId}/${partition.partition}/${leaderEpoch}/${compactionCount}/${this.#configIds.get(config)}`;
+  }
+
+  /**
+   * Runs one job, from its read until its blocks are merged. A job holds an open file or a few MiB, so an owner has at
+   * most two per thread, however many queries it sends.
+   */
+  async runJob<Result>(owner: string, job: () => Promise<Result>): Promise<Result> {
+    const jobs = this.#jobsByOwner.get(owner) ?? {
+      permits: new Semaphore(2 * this.threads.countMax),
+      count: 0,
+    };
+    this.#jobsByOwner.set(owner, jobs);
+    jobs.count++;
+    try {
+      return await jobs.permits.run(job);
+    } finally {
+      if (--jobs.count === 0) this.#jobsByOwner.delete(owner);
+    }
   }
 
   collect(sink: MetricSink): void {

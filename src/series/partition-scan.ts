@@ -48,8 +48,9 @@ export class PartitionScan {
   async plan(): Promise<Piece[]> {
     const { partition } = this;
     const { range } = this.#query.options;
-    const end = partition.lastStableOffset;
+    const { lastStableOffset: end, hasKnownEnd } = partition;
     const first = await partition.offsetForTime(range.fromMs, 'lastStable').catch(toScanError);
+    if (!hasKnownEnd) throw new ScanError('its leader has not answered yet');
     if (first === undefined || first.offset >= end) return [];
     this.#start = first.offset;
     const offsets = { start: first.offset, end };
@@ -71,18 +72,29 @@ export class PartitionScan {
 
   /** @throws ScanError */
   async scan(piece: Piece): Promise<void> {
-    const query = this.#query;
-    let { start } = piece;
-    for (;;) {
-      start = Math.max(start, this.partition.logStartOffset);
-      if (start >= piece.end || query.isStopped()) return;
-      const reply = await this.#runJob({ ...piece, start });
-      for (const block of reply?.blocks ?? []) {
-        query.engine.counters.scannedBytes += block.scannedBytes;
-        await this.#accept(block, block === reply?.blocks.at(-1) ? reply.encoded : undefined, piece);
-        start = block.end;
-      }
+    const { engine, owner } = this.#query;
+    const pieces = [piece];
+    for (let next = pieces.shift(); next !== undefined; next = pieces.shift()) {
+      const current = next;
+      pieces.unshift(...(await engine.runJob(owner, () => this.#scanPrefix(current))));
     }
+  }
+
+  /** Runs one job, and returns what is left to scan. */
+  async #scanPrefix(piece: Piece): Promise<Piece[]> {
+    const query = this.#query;
+    let start = Math.max(piece.start, this.partition.logStartOffset);
+    if (start >= piece.end || query.isStopped()) return [];
+    const reply = await this.#runJob({ ...piece, start });
+    const left: Piece[] = [];
+    for (const block of reply?.blocks ?? []) {
+      query.engine.counters.scannedBytes += block.scannedBytes;
+      left.push(
+        ...(await this.#accept(block, block === reply?.blocks.at(-1) ? reply.encoded : undefined, piece)),
+      );
+      start = block.end;
+    }
+    return start < piece.end ? [...left, { ...piece, start }] : left;
   }
 
   /** A single record with a timestamp in the future puts the lookup by time before these segments. */
@@ -140,12 +152,14 @@ export class PartitionScan {
     return query.engine.threads.run(query.owner, job, () => !query.isStopped());
   }
 
-  async #accept(scanned: Block, encoded: ScanReply['encoded'], { isClipped }: Piece): Promise<void> {
+  /** Caches a block and adds it to the result. Returns the parts that must be scanned again. */
+  async #accept(scanned: Block, encoded: ScanReply['encoded'], piece: Piece): Promise<Piece[]> {
     const query = this.#query;
+    const { isClipped } = piece;
     const { range, selection } = query.options;
     const { topic, partition } = this.partition;
     this.#keepTimes(scanned);
-    if (scanned.buckets === undefined || (encoded !== undefined && isOutside(scanned, range))) return;
+    if (scanned.buckets === undefined || (encoded !== undefined && isOutside(scanned, range))) return [];
     let block = scanned;
     if (encoded !== undefined) {
       const decoded = await decodeRecords(scanned, encoded, {
@@ -153,16 +167,22 @@ export class PartitionScan {
         cursor: query.engine.hub.cursor(),
         partition,
         selection,
+        guidOf: (id) => query.engine.hub.schemas.byId(id)?.guid ?? '',
         mayRead: (mqttTopic) => query.mayRead(mqttTopic, topic),
         isStopped: () => query.isStopped(),
         waitForTurn: () => query.waitForTurn(),
       });
-      if (decoded === undefined) return;
+      if (decoded === undefined) return [];
+      if ('splitOffset' in decoded)
+        return [
+          { ...piece, start: scanned.start, end: decoded.splitOffset },
+          { ...piece, start: decoded.splitOffset, end: scanned.end },
+        ];
       block = decoded.block;
       if (decoded.outage !== undefined) query.result.markPartial('unavailable', decoded.outage);
       else if (!isClipped) this.#keep(this.#decodedKey, block, decoded.isFinal ? undefined : PROVISIONAL_MS);
     } else if (!isClipped) this.#keep(this.#sharedKey, block);
-    for (const edge of await this.#use(block)) await this.scan(edge);
+    return this.#use(block);
   }
 
   /** Adds a block to the result. If the range ends within one of its buckets, returns the piece to scan instead. */
@@ -181,7 +201,9 @@ export class PartitionScan {
 
   #find(key: string, offsets: Offsets): Block[] {
     return this.#isCacheValid
-      ? this.#query.engine.cache.find(key, offsets, this.partition.logStartOffset)
+      ? this.#query.engine.cache.find(key, offsets, this.partition.logStartOffset, (block) =>
+          this.#query.hasLostSchema(block),
+        )
       : [];
   }
 

@@ -50,6 +50,8 @@ export interface Series {
 export class SeriesResult {
   /** The values that were missing or were not numbers, including those of topics without a series. */
   notNumbers = 0;
+  /** The time of the oldest reading found, including those that a limit left out. */
+  earliestMs = Number.POSITIVE_INFINITY;
   /** The first reason why readings are missing. */
   partial: { readonly reason: PartialReason; readonly message: string } | undefined;
   readonly #range: TimeRange;
@@ -111,6 +113,7 @@ export class SeriesResult {
     const table = this.#table;
     const startMs = rows[at + START_MS]!;
     const column = table.findColumn(topic, field, true);
+    this.earliestMs = Math.min(this.earliestMs, rows[at + FIRST_MS]!);
     if (column === undefined && this.#seriesCount === seriesMax) {
       this.markPartial('series', `more than ${seriesMax} series match; select fewer topics or fields`);
     } else if (table.rowCount >= pointsMax && !column?.positions.has(startMs)) {

@@ -9,6 +9,7 @@ import type {
   RecordCursor,
   ValueDecoder,
 } from '../../protocols/port/index.ts';
+import type { Block } from './block.ts';
 import type { PackedBuckets } from './buckets.ts';
 import type { SeriesEngine } from './engine.ts';
 import type { Selection, TimeRange } from './query.ts';
@@ -41,6 +42,7 @@ export class RunningQuery {
   /** Equal for queries that may read the same topics and schemas. */
   readonly readerKey: string;
   hasFailed = false;
+  readonly #readableGuids = new Map<number, string | undefined>();
   readonly #decoders = new Map<string, Promise<ValueDecoder>>();
   readonly #decoderBytes = new Map<string, number>();
 
@@ -76,6 +78,18 @@ export class RunningQuery {
   mayRead(mqttTopic: string, kafkaTopic: string): boolean {
     const { access } = this.engine.hub;
     return !access.enforced || access.allowsMqtt(this.options.principal, 'read', mqttTopic, kafkaTopic);
+  }
+
+  /** Whether a schema that decoded the block has since been deleted, or has become unreadable for the caller. */
+  hasLostSchema({ schemas: used }: Block): boolean {
+    const { schemas } = this.engine.hub;
+    const guids = this.#readableGuids;
+    for (const [id, guid] of used ?? []) {
+      if (!guids.has(id))
+        guids.set(id, schemas.mayRead(this.options.principal, id) ? schemas.byId(id)?.guid : undefined);
+      if (guids.get(id) !== guid) return true;
+    }
+    return false;
   }
 
   /** See {@link SeriesResult.add}. Access rules and patterns can be slow, so it takes turns between series. */

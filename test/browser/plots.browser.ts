@@ -105,6 +105,31 @@ it('shows progress, and the reason for a partial result', async () => {
   expect(await ui.page.getByRole('alert').count()).toBe(0);
 });
 
+it('includes imported readings in All', async () => {
+  const messages = [Date.now(), START_MS].map((timeMs) => ({
+    key: 'late/1',
+    timestamp: `${timeMs}`,
+    value: '1',
+  }));
+  await (await site.producer()).send({ topic: 'late', messages });
+  await ui.open('plots', { filter: 'late/1', from: 'earliest' });
+  await seesColumn(2, ['2']);
+  await ui.sees('in steps of 15 min');
+});
+
+it('repeats a part that has reached the time limit', async () => {
+  await ui.page.route(
+    /series\?.*step=/,
+    async (route) => {
+      const json = await (await route.fetch()).json();
+      await route.fulfill({ json: { ...json, series: [], isPartial: true, partialReason: 'time' } });
+    },
+    { times: 1 },
+  );
+  await ui.open('plots', WEEK);
+  await seesColumn(2, ['10,070', '10,070']);
+});
+
 it('explains a bad time, a bad filter and a field without numbers', async () => {
   for (const [fields, message] of [
     [{ From: 'noon' }, 'Invalid time "noon"'],

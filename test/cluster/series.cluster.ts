@@ -51,6 +51,24 @@ test('every node gives the same series, whether it leads, follows or has no repl
 
   await produce(0);
   await expectEverywhere(cluster.hubs, 0, 5);
+  // Other changes of the metadata keep the cache.
+  const scannedBytes = () =>
+    Promise.all(
+      cluster.hubs.map(async (hub) => {
+        const metrics = await (await fetch(`http://${hub.address('http')}/metrics`)).text();
+        return Number(/^polylog_series_scanned_bytes_total\S* (\d+)/m.exec(metrics)![1]);
+      }),
+    );
+  const before = await scannedBytes();
+  await first.request('POST', '/api/v1/topics', {
+    topic: 'lone',
+    partitions: 3,
+    replicationFactor: 1,
+    config,
+  });
+  await cluster.recover();
+  await expectEverywhere(cluster.hubs, 0, 5);
+  expect(await scannedBytes()).toEqual(before);
   await produce(6);
   await expectEverywhere(cluster.hubs, 0, 11);
   const partitions = [0, 1, 2].map((partition) => ({ partition, offset: 1 }));
@@ -59,4 +77,8 @@ test('every node gives the same series, whether it leads, follows or has no repl
   await cluster.hubs[2]!.stop('SIGTERM');
   await produce(12);
   await expectEverywhere(cluster.hubs.slice(0, 2), 3, 17);
+  expect(await first.request('GET', '/api/v1/series?filter=lone/%23')).toMatchObject({
+    isPartial: true,
+    partialReason: 'unavailable',
+  });
 });

@@ -32,8 +32,9 @@ export const promtoolQueries: InteropCase = {
     }
     const promtool = async (command: string, flags: string[], ...args: string[]) =>
       JSON.parse(
-        (await run('promtool', ['query', command, '-o', 'json', ...flags, `${url}/prometheus`, ...args]))
-          .stdout,
+        String(
+          await run('promtool', ['query', command, '-o', 'json', ...flags, `${url}/prometheus`, ...args]),
+        ),
       );
     const range = [`--start=${start}`, `--end=${start + 120}`];
     const queryRange = (query: string) => promtool('range', [...range, '--step=1m'], query);

@@ -1,14 +1,16 @@
 // Admits an HTTP request to the series engine, runs its query and streams its response.
+import type { ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ReadQuota } from '../../../protocols/net/read-quota.ts';
 import { resourceOwner } from '../../../protocols/owners.ts';
 import type { MessagingDirectory, Partition, Principal } from '../../../protocols/port/index.ts';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { SeriesEngine } from '../../series/engine.ts';
 import type { SeriesResult } from '../../series/result.ts';
 import { runQuery } from '../../series/run-query.ts';
 import type { QueryOptions } from '../../series/running-query.ts';
-import { auditDenial } from '../http/access.ts';
+import { auditDenial, requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import { sendStream } from '../http/http-server.ts';
 import { refreshView } from '../http/nodes.ts';
@@ -25,6 +27,7 @@ const SERIES_MAX = 1000;
 const POINTS_MAX = 500_000;
 /** A result may take a third of the memory for requests, at about 200 bytes per point. */
 const BUDGET_BYTES_PER_POINT = 600;
+const LOOKUPS_AT_ONCE = 8;
 const CHUNK_LENGTH = 64 * 1024;
 
 export const JSON_CONTENT_TYPE = 'application/json; charset=utf-8';
@@ -78,6 +81,8 @@ export class SeriesRequest {
     if (!filters.some((filter) => hub.access.allowsSubscription(principal, filter)))
       throw auditDenial(hub.access, principal, 'read', 'mqtt', filters[0]!);
     if (kafkaTopic === undefined) return [...names].flatMap((name) => hub.topics.get(name)?.partitions ?? []);
+    // The response would otherwise reveal whether an unrelated topic exists, and since when.
+    if (!names.has(kafkaTopic)) requireAccess(hub.access, principal, 'describe', 'topic', kafkaTopic);
     const topic = hub.topics.get(kafkaTopic);
     if (topic?.internal === false) return [...topic.partitions];
     // Only a caller who may describe the topic learns that it is missing.
@@ -87,13 +92,28 @@ export class SeriesRequest {
     });
   }
 
-  run(query: RequestQuery): Promise<SeriesResult> {
+  /** The oldest timestamp among the partitions' first records, or `latestMs`. The scan reports unreadable partitions. */
+  async firstTimestamp(partitions: readonly Partition[], latestMs: number): Promise<number> {
+    const { clock } = this.#context.target.hub;
+    const deadlineMs = clock.monotonic() + TIMEOUT_MS;
+    const firsts = await mapConcurrently(partitions, LOOKUPS_AT_ONCE, async (partition) => {
+      await this.waitForTurn();
+      if (this.#request.socket.destroyed || clock.monotonic() >= deadlineMs) return undefined;
+      return partition.offsetForTime(0, 'lastStable').catch(() => undefined);
+    });
+    return firsts.reduce((minMs, first) => Math.min(minMs, first?.timestampMs ?? minMs), latestMs);
+  }
+
+  async run(query: RequestQuery): Promise<SeriesResult> {
+    const response = this.#reply.raw;
+    // A pipelined request waits. Its large reads would otherwise block the jobs of the request before it.
+    if (response.socket === null && !response.destroyed) await whenSendable(response);
     const { target, limits, series } = this.#context;
     const { hub } = target;
     const { mappings, records } = this.messaging;
     const request = this.#request;
     const memory = memoryOf(request);
-    const reader = new RecordReader(hub, limits, request, this.#reply.raw);
+    const reader = new RecordReader(hub, limits, request, response);
     return runQuery(series, {
       seriesMax: SERIES_MAX,
       pointsMax: Math.min(POINTS_MAX, Math.floor(hub.memory.buffers.bytesMax / BUDGET_BYTES_PER_POINT)),
@@ -133,4 +153,14 @@ export class SeriesRequest {
     }
     if (chunk !== '') yield chunk;
   }
+}
+
+/** Also resolves when the response closes. */
+function whenSendable(response: ServerResponse): Promise<void> {
+  return new Promise((resolve) => {
+    response.once('close', resolve).once('socket', () => {
+      response.off('close', resolve);
+      resolve();
+    });
+  });
 }

@@ -1,8 +1,6 @@
 // GET /api/v1/series: the readings of MQTT topics over time, in buckets.
 import * as z from 'zod';
-import type { Partition } from '../../../protocols/port/index.ts';
 import { formatDuration, parseDuration } from '../../../protocols/time-spec.ts';
-import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { ALL_FIELDS, parseField, WHOLE_VALUE } from '../../series/fields.ts';
 import { epochGrid } from '../../series/query.ts';
 import { averageOf, type Bucket, type SeriesResult } from '../../series/result.ts';
@@ -28,7 +26,6 @@ const DAY_MS = 86_400_000;
 const AUTOMATIC_STEPS = '1ms 10ms 100ms 1s 2s 5s 10s 15s 30s 1m 2m 5m 10m 15m 30m 1h 2h 3h 6h 12h 1d'
   .split(' ')
   .map((text) => parseDuration(text)!);
-const LOOKUPS_AT_ONCE = 8;
 
 type Summary = Omit<SeriesResponse, 'series'>;
 
@@ -57,13 +54,22 @@ export function seriesRoute(server: HttpServer, context: SeriesContext): void {
       const call = new SeriesRequest(context, request, reply);
       const filters = [...new Set(query.filter)].sort();
       const partitions = await call.partitionsOf(filters, query.kafkaTopic);
-      const fromMs = range.fromMs > 0 ? range.fromMs : await firstTimestamp(partitions, range.toMs - 1);
-      const stepMs = chooseStep(query, range.toMs - fromMs);
-      const result = await call.run({
-        selection: { filters, fields, grid: epochGrid(stepMs) },
-        range,
-        partitions: query.rangeOnly === 'true' ? [] : partitions,
-      });
+      const run = (stepMs: number): Promise<SeriesResult> =>
+        call.run({
+          selection: { filters, fields, grid: epochGrid(stepMs) },
+          range,
+          partitions: query.rangeOnly === 'true' ? [] : partitions,
+        });
+      let fromMs = range.fromMs > 0 ? range.fromMs : await call.firstTimestamp(partitions, range.toMs - 1);
+      let stepMs = chooseStep(query, range.toMs - fromMs);
+      let result = await run(stepMs);
+      // Late or imported readings can be older than the first record.
+      fromMs = Math.min(fromMs, result.earliestMs);
+      const fittingStepMs = query.step === undefined ? chooseStep(query, range.toMs - fromMs) : stepMs;
+      if (fittingStepMs !== stepMs && result.partial?.reason !== 'time') {
+        stepMs = fittingStepMs;
+        result = await run(stepMs);
+      }
       const { partial, notNumbers } = result;
       if (partial !== undefined) reply.header('polylog-partial', partial.reason);
       if (query.format === 'csv') {
@@ -103,14 +109,6 @@ function parseTime(query: SeriesQuery, field: 'from' | 'to', nowMs: number): num
   // The range excludes its end, but a reading of this millisecond may already be stored.
   const isNow = time.kind !== 'time' || /^@?now$/i.test(time.query);
   return isNow ? nowMs + Number(field === 'to') : time.timestampMs;
-}
-
-/** The scan reports a partition that cannot be read. */
-async function firstTimestamp(partitions: readonly Partition[], latestMs: number): Promise<number> {
-  const firsts = await mapConcurrently(partitions, LOOKUPS_AT_ONCE, (partition) =>
-    partition.offsetForTime(0, 'lastStable').catch(() => undefined),
-  );
-  return firsts.reduce((minMs, first) => Math.min(minMs, first?.timestampMs ?? minMs), latestMs);
 }
 
 function chooseStep({ step, points = DEFAULT_POINTS }: SeriesQuery, spanMs: number): number {

@@ -16,8 +16,12 @@ interface SeriesResponse extends Range {
   readonly series: readonly Series[];
   readonly notNumbers: number;
   readonly isPartial: boolean;
+  readonly partialReason?: string;
   readonly partialMessage?: string;
 }
+
+/** A query that has reached the hub's time limit continues from the hub's cache when it is repeated. */
+const ATTEMPTS_MAX = 10;
 
 export interface PlotQuery {
   readonly filters: readonly string[];
@@ -42,11 +46,13 @@ export interface Plot extends Range {
 export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGenerator<Plot> {
   const filters = new URLSearchParams(query.filters.map((filter) => ['filter', filter]));
   const { field, kafkaTopic } = query;
-  const request = (range: Query) =>
-    get<SeriesResponse>(
-      withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, ...range }),
-      signal,
-    );
+  async function request(range: Query): Promise<SeriesResponse> {
+    const path = withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, ...range });
+    for (let attempt = 1; ; attempt++) {
+      const response = await get<SeriesResponse>(path, signal);
+      if (response.partialReason !== 'time' || attempt === ATTEMPTS_MAX) return response;
+    }
+  }
   // The hub's clock defines "now", because the browser's may differ.
   const stored = await request({ from: 'earliest', rangeOnly: true });
   const toMs = parseTime(query.to, stored.toMs);
@@ -70,6 +76,10 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
     plot = withOlderPart(plot, await request({ from: part.fromMs, to: part.toMs, step: stepMs }));
     yield plot;
   }
+  if (query.from !== 'earliest' || fromMs === 0) return;
+  // Late or imported readings can be older than the first record. After the parts, the hub knows where to look.
+  const older = await request({ from: 'earliest', to: fromMs, step: '1000d' });
+  if (older.series.length > 0) yield* loadPlot({ ...query, from: String(older.fromMs) }, signal);
 }
 
 function withOlderPart(plot: Plot, part: SeriesResponse): Plot {

@@ -202,6 +202,7 @@ for (const [route, { valid, invalid }] of Object.entries(ROUTES)) {
       expect(response.headers.get('content-type')?.split(';')[0]).toBe(type);
       if (type === 'application/json') expectValid(route, response);
       else if (type === 'application/x-tar') expect(response.text).toMatch(/^backup\.json/);
+      else if (type === 'text/csv') expect(response.text).toMatch(/^\uFEFF?\w+(?:,\w+)+\r\n/);
       else if (type === 'text/plain') expect(response.text).toMatch(/^# HELP \w+ /);
       else if (type !== 'application/octet-stream') expectValidStream(route, response, type);
     });

@@ -59,6 +59,14 @@ it('does not share decoded values with a user who may not read their schema', as
   }
 });
 
+it('searches an unrelated Kafka topic only for a user who may describe it', async () => {
+  await hub.createTopic('payroll');
+  const statusOf = async (name, kafkaTopic) =>
+    (await hub.series({ ...query, filter: 'plant/ann/t', kafkaTopic }, basic(name))).status;
+  expect([await statusOf('ann', 'plant'), await statusOf('admin', 'payroll')]).toEqual([200, 200]);
+  expect([await statusOf('ann', 'payroll'), await statusOf('ann', 'absent')]).toEqual([403, 403]);
+});
+
 it('lets Grafana post forms with a password or a token', async () => {
   const created = await hub.call('/api/v1/users/ann/tokens', {
     method: 'POST',

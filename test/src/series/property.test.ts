@@ -56,6 +56,7 @@ const operation = fc.oneof(
 );
 const CONFIGS = [
   {},
+  { 'segment.ms': '1' },
   { 'retention.bytes': '1500000' },
   { 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': '0' },
 ];
@@ -100,14 +101,14 @@ function compute(records, { filter, fromMs, toMs, stepMs }) {
   return { series, notNumbers: selected.length - numeric.length, isPartial: false, fromMs, toMs, stepMs };
 }
 
-it('equals a direct computation through transactions, retention, compaction, compression and new topics', async () => {
+it('equals a direct computation through transactions, retention, compaction, compression, merging and new topics', async () => {
   const opens = vi.spyOn(LogStore.prototype, 'openPartition');
   const { hub, series, createTopic, stop } = await openSeriesHub();
   onTestFinished(async () => {
     opens.mockRestore();
     await stop();
   });
-  const seen = { points: 0, compactions: 0, compressed: 0, aborts: 0 };
+  const seen = { points: 0, compactions: 0, compressed: 0, merges: 0, aborts: 0 };
   let runs = 0;
 
   async function run(config, operations) {
@@ -165,6 +166,7 @@ it('equals a direct computation through transactions, retention, compaction, com
         seen.aborts += Number(step.outcome === 'abort');
       } else if (step.kind === 'maintain') {
         await opens.mock.contexts.at(-1).maintain();
+        seen.merges = opens.mock.contexts.at(-1).counters.merges.merged;
         seen.compactions += handle.compactionCount;
         seen.compressed += Number(handle.diskBytes < handle.byteSize);
       } else if (step.kind === 'delete') {

@@ -1,6 +1,8 @@
 import avsc from 'avsc';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { seriesResponse } from '../../../src/admin/series/schemas.ts';
+import { BUCKET_BYTES_MAX } from '../../../src/series/block.ts';
+import { BlockCache } from '../../../src/series/block-cache.ts';
 import { mqttJsOn } from '../../helpers/mqtt-clients.ts';
 import { registryAt } from '../../helpers/schema-registry.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
@@ -99,6 +101,37 @@ describe('values', () => {
     }
   });
 
+  it('forgets the values of a deleted schema, but not those of others', async () => {
+    const registry = registryAt(hub.url);
+    const { id } = (await registry('POST /subjects/gone-value/versions', { schema: '"int"' })).body;
+    await store('gone/a', [Buffer.from([0, 0, 0, 0, id, 14])]);
+    expect(lasts(await byMinute({ filter: 'gone/a' }))).toEqual({ null: [7] });
+    const scannedBytes = await hub.metric('series_scanned_bytes_total');
+    await registry('POST /subjects/other-value/versions', { schema: '"float"' });
+    expect(lasts(await byMinute({ filter: 'gone/a' }))).toEqual({ null: [7] });
+    expect(await hub.metric('series_scanned_bytes_total')).toBe(scannedBytes);
+    await registry('DELETE /subjects/gone-value');
+    await registry('DELETE /subjects/gone-value?permanent=true');
+    expect(await byMinute({ filter: 'gone/a' })).toMatchObject({ series: [], notNumbers: 1 });
+  });
+
+  it('limits a block whose few encoded bytes hold many readings', async () => {
+    const schema = '{"type":"array","items":"boolean"}';
+    const { id } = (await registryAt(hub.url)('POST /subjects/flags-value/versions', { schema })).body;
+    const flags = avsc.Type.forSchema(JSON.parse(schema)).toBuffer(Array(200).fill(true));
+    await store('flags/a', Array(300).fill(Buffer.concat([Buffer.from([0, 0, 0, 0, id]), flags])));
+    const add = vi.spyOn(BlockCache.prototype, 'add');
+    const { series } = await byMinute({ filter: 'flags/a', field: '*', from: T0 + 290 * MINUTE, to: 'now' });
+    const whole = await byMinute({ filter: 'flags/a', field: '*', to: 'now' });
+    const sizes = add.mock.calls.map(([, { bucketBytes }]) => bucketBytes);
+    add.mockRestore();
+    expect(Math.max(...sizes)).toBeLessThan(1.1 * BUCKET_BYTES_MAX);
+    expect(series.map(({ points }) => points.length)).toEqual(Array(200).fill(10));
+    expect(whole.series.flatMap(({ points }) => points.map(({ count }) => count)).join('')).toBe(
+      '1'.repeat(60_000),
+    );
+  });
+
   it('names Sparkplug metrics from their birth message', async () => {
     const [partition] = await hub.createTopic('spBv1.0');
     await appendReadings(partition, [
@@ -135,6 +168,20 @@ it('starts at the first record with from=earliest', async () => {
   expect(await byMinute({ filter: 'early/a', from: 'earliest' })).toMatchObject({
     fromMs: T0,
     series: [{ points: [{}, {}] }],
+  });
+});
+
+it('fits from=earliest and its step to readings that are older than the first record', async () => {
+  const [partition] = await hub.createTopic('imported');
+  const times = [Date.now(), T0, T0 + MINUTE];
+  await appendReadings(
+    partition,
+    times.map((timeMs) => ({ topic: 'imported/a', timeMs, value: '1' })),
+  );
+  expect((await hub.series({ filter: 'imported/a', from: 'earliest' })).body).toMatchObject({
+    fromMs: T0,
+    stepMs: 10 * MINUTE,
+    series: [{ points: [{ count: 2 }, { count: 1 }] }],
   });
 });
 

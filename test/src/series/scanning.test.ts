@@ -1,4 +1,6 @@
 // How much a query reads, and how it ends early.
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { appendReadings, HOUR, hubToml, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
@@ -107,6 +109,42 @@ it('stops when the client leaves', async () => {
   expect((await hub.metric('series_scanned_bytes_total')) - before).toBeLessThan(partition.byteSize / 2);
 });
 
+it("limits the reads that one user's queries hold at once", async () => {
+  const [small] = await hub.createTopic('small');
+  await appendReadings(small, [{ topic: 'small/a', timeMs: T0, value: '1' }]);
+  const [read, lookUp] = [small.read.bind(small), small.offsetForTime.bind(small)];
+  let open = () => {};
+  const gate = new Promise<void>((resolve) => (open = resolve));
+  const reads = vi.spyOn(small, 'read').mockImplementation((options) => gate.then(() => read(options)));
+  let lookups = 0;
+  vi.spyOn(small, 'offsetForTime').mockImplementation((...args) => lookUp(...args).finally(() => lookups++));
+  const queries = Array.from({ length: 20 }, (_, at) =>
+    hub.series({ filter: 'small/a', from: T0, step: `${at + 1}m` }),
+  );
+  await expect.poll(() => lookups).toBe(20);
+  // Two for each of at most four threads.
+  expect(reads.mock.calls.length).toBeLessThanOrEqual(8);
+  open();
+  for (const { body } of await Promise.all(queries)) expect(body.series).toHaveLength(1);
+});
+
+it('answers pipelined queries of large batches', async () => {
+  const [large] = await hub.createTopic('large', 1, { 'max.message.bytes': '4000000' });
+  for (let count = 0; count < 2; count++)
+    await appendReadings(large, Array(400).fill({ ...readingAt(T0), topic: 'large/a' }));
+  const socket = connect(hub.port('http'), '127.0.0.1').setEncoding('utf8');
+  let text = '';
+  socket.on('data', (chunk) => (text += chunk));
+  for (let step = 1; step <= 12; step++) {
+    const headers = `Host: localhost\r\nConnection: ${step === 12 ? 'close' : 'keep-alive'}`;
+    socket.write(
+      `GET /api/v1/series?filter=large/a&field=v&from=${T0}&step=${step}m HTTP/1.1\r\n${headers}\r\n\r\n`,
+    );
+  }
+  await once(socket, 'close');
+  expect(text.match(/"count":800,/g)).toHaveLength(12);
+});
+
 it('is partial if a partition cannot be read', async () => {
   vi.spyOn(partition, 'readInThread').mockResolvedValue(undefined);
   vi.spyOn(partition, 'read').mockResolvedValue({ refused: 'storage', message: 'EIO' });
@@ -114,6 +152,11 @@ it('is partial if a partition cannot be read', async () => {
     partialReason: 'unavailable',
     partialMessage: 'plant-0 cannot be read: EIO',
   });
+});
+
+it('is partial until the end of a partition is known', async () => {
+  vi.spyOn(partition, 'hasKnownEnd', 'get').mockReturnValue(false);
+  expect((await measure({ step: '1h' })).body.partialReason).toBe('unavailable');
 });
 
 it('forgets its buckets when the leader epoch changes, as it does after a truncation', async () => {

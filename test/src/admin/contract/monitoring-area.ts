@@ -29,7 +29,7 @@ export const monitoringArea: Area = {
     [`GET ${PATH}/series`]: {
       valid: [
         `${PATH}/series?filter=%23&from=earliest`,
-        `${PATH}/series?filter=a&filter=b&field=c&format=csv`,
+        { path: `${PATH}/series?filter=a&filter=b&field=c&format=csv`, type: 'text/csv' },
       ],
       invalid: [
         rejected(`${PATH}/series?filter=a&step=0`, 400, 'invalid_request', 'step'),
