@@ -1,4 +1,4 @@
-// Model-based storage test. A program is a seeded random sequence of appends, rolls, reads, compressions, injected faults, deletions,
+// Model-based storage test. A program is a seeded random sequence of appends, rolls, reads, compressions, merges, injected faults, deletions,
 // lost segment files, new disks, wrong clocks, shutdowns and crashes, on a file system that loses unsynced writes. After every recovery, acknowledged records must
 // exist, records already read must be unchanged, and the log must be a prefix of the appended records.
 
@@ -12,7 +12,7 @@ import { emptyInspectionTotals, Findings } from '../../storage/inspect/findings.
 import { findInspectionTarget } from '../../storage/inspect/targets.ts';
 import { planTruncation, truncateLog } from '../../storage/inspect/truncate.ts';
 import { verifyLog } from '../../storage/inspect/verify.ts';
-import { JOURNAL_CHECKPOINT_INTERVAL_MS } from '../../storage/limits.ts';
+import { JOURNAL_CHECKPOINT_INTERVAL_MS, MERGE_SEGMENTS_MIN } from '../../storage/limits.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import {
   type CrashMode,
@@ -41,6 +41,8 @@ const SKIPPABLE_FRAME_START = 0x5b;
 export const COMPRESSING_SEED_STEP = 3;
 /** Programs whose seed is a multiple of this lose a segment file. */
 const DAMAGING_SEED_STEP = 5;
+/** Programs whose seed is a multiple of this collect small segments and interrupt their merge. */
+export const MERGING_SEED_STEP = 11;
 /** Two programs in this many have a clock that jumps. It is odd, so that both shards get some. */
 const CLOCK_JUMP_SEED_STEP = 7;
 const YEAR_MS = 365 * 24 * 3_600_000;
@@ -91,6 +93,7 @@ class Program {
   readonly #producing: boolean;
   readonly #compacting: boolean;
   readonly #compressing: boolean;
+  readonly #merging: boolean;
   readonly #damaging: boolean;
   readonly #hasClockJumps: boolean;
   /** Whether most processes use the journal. They still write large and first commits directly. */
@@ -122,6 +125,7 @@ class Program {
     this.#producing = this.#oneIn(3);
     this.#compacting = this.#oneIn(3);
     this.#compressing = seed % COMPRESSING_SEED_STEP === 0;
+    this.#merging = seed % MERGING_SEED_STEP === 0;
     this.#damaging = seed % DAMAGING_SEED_STEP === 0;
     this.#hasClockJumps = seed % CLOCK_JUMP_SEED_STEP < 2;
     this.#journaling = this.#oneIn(2);
@@ -187,6 +191,7 @@ class Program {
   async #step(): Promise<void> {
     await this.#repairAll();
     if (this.#hasClockJumps && this.#oneIn(4)) await this.#jumpClock();
+    if (this.#merging && !this.#faulty && this.#oneIn(3)) return this.#merge();
     if (this.#damaging && !this.#faulty && this.#oneIn(4)) return this.#loseSegment();
     if (this.#compressedFiles.length > 0 && !this.#faulty && this.#oneIn(8)) return this.#replaceDisk();
     if (this.#compacting && this.#oneIn(5)) return this.#maintain();
@@ -335,6 +340,37 @@ class Program {
     for (let ticks = this.#randomInt(80); ticks > 0 && isConverting(); ticks--) await turns(1);
     if (this.#oneIn(2)) await this.#restart();
     else if (this.#oneIn(3)) await this.#injectFault();
+  }
+
+  /** Closes small segments in several leader epochs. Their merge then meets a crash, a fault or the next step. */
+  async #merge(): Promise<void> {
+    await this.#settle();
+    const tracked = this.#randomLog();
+    for (let count = MERGE_SEGMENTS_MIN; count > 0; count--) {
+      await tracked.append([this.#record()], false);
+      if (this.#producing && this.#oneIn(2)) await tracked.produce(() => this.#record(), this.#random);
+      await tracked.log!.sealActiveSegment();
+      if (!this.#oneIn(3)) continue;
+      await this.#fixture!.store.closePartition(tracked.log!);
+      tracked.log = undefined;
+      await this.#openLogs();
+    }
+    this.trace.push(`${tracked.topic}: small segments to ${tracked.records.length}`);
+    await this.#startMaintenance();
+    let isDone = false;
+    const onDone = () => {
+      isDone = true;
+    };
+    this.#maintaining.then(onDone, onDone);
+    // The marker precedes the swap, and outlasts the sources.
+    const pattern = this.#oneIn(3) ? /\.log\.cleaned$/ : /\/merge\.[^/]+$/;
+    const isMerging = () => this.#files.paths().some((path) => pattern.test(path));
+    while (!isDone && !isMerging()) await turns(1);
+    for (let ticks = this.#randomInt(20); ticks > 0 && isMerging(); ticks--) await turns(1);
+    if (!isDone) this.#eventCounts.set('interrupted merge', 1);
+    if (this.#oneIn(2)) await this.#restart();
+    else if (this.#oneIn(3)) this.#readInBackground();
+    else await this.#injectFault();
   }
 
   /** Stops the store and runs `polylog log decompress`, which may be killed and repeated, or meet a crash. */

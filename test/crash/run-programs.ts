@@ -1,13 +1,14 @@
 // Shards the programs of program.ts across two workers. Seeds are fixed, so failures are reproducible.
 // POLYLOG_CRASH_RUNS sets the number of programs and POLYLOG_CRASH_SEED runs a single one.
-// POLYLOG_CRASH_ONLY=compression selects the programs that compress.
+// POLYLOG_CRASH_ONLY=compression or merging selects the programs that compress, or that interrupt merges.
 import { expect } from 'vitest';
-import { COMPRESSING_SEED_STEP, type EventCounts, runProgram } from './program.ts';
+import { COMPRESSING_SEED_STEP, type EventCounts, MERGING_SEED_STEP, runProgram } from './program.ts';
 
 const RUNS = Number(process.env['POLYLOG_CRASH_RUNS'] ?? 300);
 const FIRST_SEED = Number(process.env['POLYLOG_CRASH_FIRST'] ?? 1);
 const ONE_SEED = process.env['POLYLOG_CRASH_SEED'];
-const SEED_STEP = process.env['POLYLOG_CRASH_ONLY'] === 'compression' ? COMPRESSING_SEED_STEP : 1;
+const SEED_STEPS: Record<string, number> = { compression: COMPRESSING_SEED_STEP, merging: MERGING_SEED_STEP };
+const SEED_STEP = SEED_STEPS[process.env['POLYLOG_CRASH_ONLY'] ?? ''] ?? 1;
 const SHARDS = 2;
 
 /** Events that must occur in any run of at least PROGRAMS_MIN programs. */
@@ -25,6 +26,8 @@ const REQUIRED_EVENTS = [
   'compaction.done',
   'compressed segment',
   'decompression',
+  'merge.done',
+  'interrupted merge',
   'lost segment',
   'replaced disk',
   'clock jump',
