@@ -1,5 +1,5 @@
-// Replaces adjacent segments with their compacted or merged version. A crash between any two steps leaves a readable log, because
-// a segment always ends at the base offset in the next file's name.
+// Replaces adjacent segments with their compacted or merged version. A crash between any two steps leaves a readable log,
+// because a segment always ends at the base offset in the next file's name.
 //
 // 1. `<first>.log.cleaned` is complete and durable. After a crash, recovery deletes it.
 // 2. Journal entries and checkpoints that hold byte positions in the old segments are durably removed.
@@ -42,7 +42,7 @@ export async function replaceSegments(
   for (const path of obsoletePaths) obsoleteFiles.push(path);
   for (const path of obsoletePaths) context.files.drop(path);
   if (!replacement.isRemoved) log.background.add('indexing', log.indexBuilder.closeSegment(replacement));
-  await context.fileSystem.syncDirectory(log.directory);
+  if (obsoleteFiles.length === 0) await context.fileSystem.syncDirectory(log.directory);
   await deleteObsoleteFiles(context, log.directory, obsoleteFiles);
   return true;
 }
@@ -53,6 +53,8 @@ export async function deleteObsoleteFiles(
   directory: string,
   obsoleteFiles: string[],
 ): Promise<void> {
+  // The rename of their replacement must be durable first. An earlier attempt may have failed to flush it.
+  if (obsoleteFiles.length > 0) await fileSystem.syncDirectory(directory);
   for (let path = obsoleteFiles[0]; path !== undefined; path = obsoleteFiles[0]) {
     try {
       await fileSystem.unlink(path);

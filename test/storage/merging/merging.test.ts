@@ -264,6 +264,33 @@ describe('an interrupted merge', () => {
     });
   }
 
+  it('deletes no source before the rename is durable, when a retry follows a failed flush', async () => {
+    for (let seed = 1; seed <= 12; seed++) {
+      const aged = await agedLog(9);
+      const expected = await aged.batches();
+      const firstBytes = aged.log.segments[0]!.byteSize;
+      const { path } = aged;
+      aged.onOperation = () => {
+        if (aged.disk.bytesOf(path).length === firstBytes) return;
+        aged.disk.arm({ kind: 'directory-sync-fails', files: /./ });
+        aged.onOperation = () => {};
+      };
+      await aged.store.maintain();
+      expect([aged.store.mergeFailures.length, aged.files.length]).toEqual([1, 9]);
+      aged.clock.advance(60_000);
+      await new Promise<void>((resolve) => {
+        aged.onOperation = () => {
+          if (aged.files.length === 9) return;
+          aged.onOperation = () => {};
+          aged.disk.crash('anything', seededRandom(seed));
+          resolve();
+        };
+        void aged.store.maintain();
+      });
+      expect(await (await aged.open()).batches()).toBe(expected);
+    }
+  });
+
   it.each<Fault>([
     { kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: /\.cleaned$/ },
     { kind: 'datasync-fails', files: /\.cleaned$/ },
