@@ -2,7 +2,7 @@
 import type { SnapshotFile } from '../../storage/backup/index.ts';
 import type { LogStore, MetaStore } from '../../storage/index.ts';
 import type { LocalHub } from '../hub/hub.ts';
-import { BACKUP_VERSION, type BackupDescription, BackupError } from './format.ts';
+import { type BackupDescription, BackupError, formatOf } from './format.ts';
 import { currentLogs, describeHub } from './local-hub.ts';
 
 /** A whole cluster at one instant, in the form of a single node. */
@@ -60,7 +60,7 @@ export class Backups {
       const description = await snapshot.take(
         () => currentLogs(this.#hub),
         async (): Promise<BackupDescription> => ({
-          formatVersion: snapshot.hasCompressedSegments ? BACKUP_VERSION : 1,
+          ...formatOf(snapshot.features),
           ...(await describeHub(this.#hub, this.#store, this.#metaStore)),
         }),
         signal,

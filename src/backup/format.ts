@@ -1,8 +1,9 @@
 // The members of a backup archive. See docs/backup.md.
 import * as z from 'zod';
+import type { SegmentFeature } from '../../storage/backup/index.ts';
 
-/** Version 2 marks a backup with compressed segments. Any other has version 1, which older releases can restore. */
-export const BACKUP_VERSION = 2;
+/** Version 2 has compressed segments, and version 3 lists its features. See {@link formatOf}. */
+export const BACKUP_VERSION = 3;
 /** The first member. */
 export const DESCRIPTION_FILE = 'backup.json';
 /** The last member, in the format of sha256sum. */
@@ -10,7 +11,9 @@ export const CHECKSUMS_FILE = 'SHA256SUMS';
 export const DESCRIPTION_BYTES_MAX = 256 * 1024 * 1024;
 
 export const descriptionSchema = z.object({
-  formatVersion: z.literal([1, BACKUP_VERSION]),
+  formatVersion: z.literal([1, 2, BACKUP_VERSION]),
+  /** In version 3, the format features that the segments need. */
+  features: z.array(z.enum(['compression', 'merged-epochs'])).optional(),
   createdAt: z.iso.datetime(),
   clusterId: z.string(),
   nodeId: z.int(),
@@ -26,6 +29,19 @@ export const descriptionSchema = z.object({
 });
 
 export type BackupDescription = z.infer<typeof descriptionSchema>;
+
+type BackupFormat = Pick<BackupDescription, 'formatVersion' | 'features'>;
+
+/** Chooses the lowest version that older releases cannot misread. */
+export function formatOf(features: readonly SegmentFeature[]): BackupFormat {
+  if (features.includes('merged-epochs'))
+    return { formatVersion: BACKUP_VERSION, features: [...new Set(features)] };
+  return { formatVersion: features.length > 0 ? 2 : 1 };
+}
+
+export function featuresOf({ formatVersion, features = [] }: BackupFormat): SegmentFeature[] {
+  return formatVersion === 2 ? ['compression'] : features;
+}
 
 export class BackupError extends Error {
   readonly code: 'damaged' | 'format' | 'busy' | 'key' | 'no-point';

@@ -5,7 +5,7 @@ import { RestoreTarget } from '../../storage/backup/index.ts';
 import { nodeFileSystem, openMetaStore } from '../../storage/index.ts';
 import { emptyInspectionTotals, type Finding, Findings, verifyLog } from '../../storage/inspect/index.ts';
 import { readArchive } from './archive.ts';
-import type { BackupDescription } from './format.ts';
+import { type BackupDescription, featuresOf } from './format.ts';
 
 /** Running producers may hold IDs issued after the backup. Reusing one could drop new records as duplicates. */
 const SKIPPED_PRODUCER_IDS = 1_000_000_000;
@@ -52,8 +52,8 @@ export async function restoreInto(
     await verifyLogs(logDirectories, options);
     await writeMetadata(target.metaDirectory, description);
     await target.writeClock(description.clock, Date.parse(description.createdAt));
-    const { clusterId, nodeId, formatVersion } = description;
-    const features = formatVersion === 1 ? [] : (['compression'] as const);
+    const { clusterId, nodeId } = description;
+    const features = featuresOf(description);
     await target.commit({ clusterId, nodeId, diskId: randomUUID(), previousStopWasClean: false, features });
     return description;
   } catch (error) {

@@ -6,4 +6,4 @@ export { readCursorFile, writeCursorFile } from './cursor-file.ts';
 export { describeBatch, type LogPosition, type LogSlice, LogSlices } from './log-slices.ts';
 export { isLogFilePath, RestoreTarget } from './restore-target.ts';
 export { RestoredLogs } from './restored-logs.ts';
-export { fileOf, type SnapshotFile, StoreSnapshot } from './snapshot.ts';
+export { fileOf, type SegmentFeature, type SnapshotFile, StoreSnapshot } from './snapshot.ts';

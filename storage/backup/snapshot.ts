@@ -14,16 +14,20 @@ import {
   TOPIC_FILE,
   TOPICS_DIRECTORY,
 } from '../files/file-names.ts';
+import type { FormatFeature } from '../files/format-features.ts';
 import { encodeJsonFile, readWholeFile } from '../files/metadata-file.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import { ignoreMissing } from '../journal/replay.ts';
 import type { LogStore } from '../log-store.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
+import { hasMergedEpochs } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import { cutLog, type LogCut } from './log-cut.ts';
 
 const READ_BYTES = 256 * 1024;
 const CHECKPOINT_BYTES_MAX = 1024 * 1024;
+
+export type SegmentFeature = Exclude<FormatFeature, 'volumes'>;
 
 export interface SnapshotFile {
   /** Relative to the data directory, with forward slashes. */
@@ -96,11 +100,13 @@ export class StoreSnapshot {
     }
   }
 
-  /** Valid in `atCut`. */
-  get hasCompressedSegments(): boolean {
-    return [...this.#cuts].some(({ segments }) =>
-      segments.some(({ segment }) => segment.compressed !== undefined),
-    );
+  /** The format features that the segments need. Valid in `atCut`. */
+  get features(): SegmentFeature[] {
+    const segments = [...this.#cuts].flatMap((cut) => cut.segments.map(({ segment }) => segment));
+    const features: SegmentFeature[] = [];
+    if (segments.some(({ compressed }) => compressed !== undefined)) features.push('compression');
+    if (hasMergedEpochs(segments)) features.push('merged-epochs');
+    return features;
   }
 
   /** Yields the files under `topics/`, once. Read each file before requesting the next. */

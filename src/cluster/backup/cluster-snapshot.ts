@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import { type SnapshotFile, TopicLayout, topicOfDirectoryName } from '../../../storage/backup/index.ts';
 import { DEFAULT_LOG_DIR } from '../../../storage/index.ts';
 import type { Snapshot } from '../../backup/backups.ts';
-import { BACKUP_VERSION } from '../../backup/format.ts';
+import { formatOf } from '../../backup/format.ts';
 import type { HubDescription } from '../../backup/point-source.ts';
 import { ClusterCut } from './cluster-cut.ts';
 import type { NodeParts } from './leader-captures.ts';
@@ -13,11 +13,8 @@ import { singleNodeMetadata } from './single-node-metadata.ts';
 /** @throws StorageError busy, or the signal's reason */
 export async function takeClusterSnapshot(parts: NodeParts, signal: AbortSignal): Promise<Snapshot> {
   const cut = await ClusterCut.take(parts, 'archive', signal);
-  const isCompressed = [...cut.captures.values()].some((capture) => capture.hasCompressedSegments);
-  const description = {
-    formatVersion: isCompressed ? BACKUP_VERSION : 1,
-    ...describeCut(parts, cut),
-  } as const;
+  const features = [...cut.captures.values()].flatMap((capture) => capture.features);
+  const description = { ...formatOf(features), ...describeCut(parts, cut) };
   return { description, files: () => filesOf(cut), release: () => cut.release() };
 }
 

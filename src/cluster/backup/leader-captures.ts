@@ -168,7 +168,7 @@ class LeaderCapture {
     this.#pause?.end();
     await this.#taken;
     return {
-      hasCompressedSegments: this.#snapshot?.hasCompressedSegments === true,
+      features: this.#snapshot?.features ?? [],
       positions: this.#noted.map(({ position }) => position),
     };
   }

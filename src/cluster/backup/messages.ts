@@ -1,6 +1,6 @@
 // The peer requests of a backup, in the order in which its coordinator sends them. Each names the backup's random ID.
 
-import type { LogPosition, LogSlice, SnapshotFile } from '../../../storage/backup/index.ts';
+import type { LogPosition, LogSlice, SegmentFeature, SnapshotFile } from '../../../storage/backup/index.ts';
 
 export interface NotedLog {
   readonly topic: string;
@@ -13,7 +13,7 @@ export interface NotedLog {
 
 export interface NodeCapture {
   /** For an archive. */
-  readonly hasCompressedSegments: boolean;
+  readonly features: readonly SegmentFeature[];
   /** For a restore point. */
   readonly positions: readonly LogPosition[];
 }

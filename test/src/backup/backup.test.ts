@@ -47,6 +47,22 @@ async function committedValues({ adminUrl }: TestHub, topic: string): Promise<nu
 
 const sequence = (length: number) => Array.from({ length }, (_, index) => index);
 
+it('marks a backup with merged leader epochs, so that older releases refuse it and its restore', async () => {
+  const [source, directory] = [newDirectory(), newDirectory()];
+  fs.cpSync(join(import.meta.dirname, '../../fixtures/format-5/merged/directory'), join(source, 'data'), {
+    recursive: true,
+  });
+  const hub = await start(source);
+  const archive = await succeed(root, `backup - --admin ${hub.adminUrl}`);
+  const description = await restoreBackup(Readable.from([archive]), join(directory, 'data'), {
+    onCorruptLog: ({ message }) => expect.unreachable(message),
+  });
+  const identity = JSON.parse(fs.readFileSync(join(directory, 'data', 'node.json'), 'utf8'));
+  expect([description.formatVersion, identity.features]).toEqual([3, ['merged-epochs']]);
+  const records = ({ adminUrl }: TestHub) => succeed(root, `consume orders start:end --admin ${adminUrl}`);
+  expect(await records(await start(directory))).toEqual(await records(hub));
+});
+
 it('restores everything acknowledged before a backup under load, as one cut', async () => {
   const hub = await start(newDirectory());
   const directory = newDirectory();
@@ -202,7 +218,7 @@ describe('restore', () => {
     ['an absolute path', () => forge([join(root, 'escaped')]), 'unexpected member'],
     ['an identity file', () => forge(['node.json']), 'unexpected member'],
     ['a duplicate member', () => forge(['topics/a/topic.json', 'topics/a/topic.json']), 'EEXIST'],
-    ['a newer format', () => forge([], { formatVersion: 3 }), 'format version 3'],
+    ['a newer format', () => forge([], { formatVersion: 4 }), 'format version 4'],
     ['a compressed archive', () => gzipSync(archive), 'decompress'],
     ['a log that was corrupt on the hub', () => archiveOfCorruptLog, '--allow-corrupt-logs'],
   ])('refuses %s and leaves no data', async (_, input, message) => {
