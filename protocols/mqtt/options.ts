@@ -16,6 +16,8 @@ export const DEFAULT_OPTIONS = {
   queues: false,
   /** Whether the newest record of each topic is indexed, and the states of devices are stored. */
   lastValues: false,
+  /** A stored device leaves the history when it has been offline for this long. */
+  deviceRetentionMs: 90 * 86_400_000,
   copiedHeaders: 'follow' as CopiedHeaders,
   /** Whether `$delayed/<seconds>/<topic>` delays a publish. */
   delayedPublish: false,

@@ -37,6 +37,12 @@ export const mqttSchema = z
       description:
         'Whether the hub keeps the [last value](last-values.md) of each MQTT topic and the last state of each device (recommended). Otherwise `$last/<filter>` is an ordinary topic filter.',
     }),
+    device_retention: duration(3_600_000, 3650 * DAY_MS)
+      .prefault('90d')
+      .meta({
+        description:
+          'Time for which an offline device keeps its [stored state](devices.md#across-restarts), with `last_values`.',
+      }),
     denied_action: z.enum(['disconnect', 'drop']).prefault('disconnect').meta({
       description:
         'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop" (recommended): accepts it, discards the message and audits the denial, as Mosquitto does.',
@@ -153,6 +159,7 @@ export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
     copiedHeaders: mqtt.copied_headers,
     queues: mqtt.queues,
     lastValues: mqtt.last_values,
+    deviceRetentionMs: mqtt.device_retention,
     deniedAction: mqtt.denied_action,
     delayedPublish: mqtt.delayed_publish,
     connectTimeoutMs: mqtt.connect_timeout,

@@ -20,10 +20,6 @@ const PAYLOAD = JSON.stringify({ temperature: 21.5, unit: 'C' });
 /** Names have a constant length, so that they do not grow themselves. */
 const nameOf = (kind: string, day: number): string => `${kind}-${String(day).padStart(5, '0')}`;
 
-/** User names recur, because the hub keeps a generation number for each of the last 100,000 deleted names. */
-const USER_NAMES = 4;
-const userOf = (day: number): string => nameOf('user', day % USER_NAMES);
-
 export function settingsOf(day: number, sinkUrl: string): object {
   const sink = (name: string, topics: string[]) => ({ name, topics, url: sinkUrl, linger: '1ms' });
   return {
@@ -35,7 +31,13 @@ export function settingsOf(day: number, sinkUrl: string): object {
       transactional_id_expiration: KEPT,
       group_initial_rebalance_delay: '0s',
     },
-    mqtt: { queues: true, delayed_publish: true, last_values: true, client_events_topic: 'presence' },
+    mqtt: {
+      queues: true,
+      delayed_publish: true,
+      last_values: true,
+      device_retention: KEPT,
+      client_events_topic: 'presence',
+    },
     sink: [sink('fixed', ['batch*']), sink(nameOf('sink', day), ['events'])],
   };
 }
@@ -50,7 +52,7 @@ export class Day {
     this.#site = site;
     this.#day = day;
     this.#topic = this.#name('batch');
-    this.#user = { username: userOf(day), password: ADMIN.password };
+    this.#user = { username: this.#name('user'), password: ADMIN.password };
   }
 
   async run(sinkUrl: string): Promise<void> {
@@ -85,7 +87,7 @@ export class Day {
 
   async #users(): Promise<void> {
     const { username: name, password } = this.#user;
-    const old = userOf(this.#day + USER_NAMES - KEPT_DAYS);
+    const old = this.#oldName('user');
     await this.#create('/api/v1/users', { name, password, role: 'operator' });
     await this.#create(`/api/v1/users/${name}/tokens`, { label: 'soak' });
     await this.#create('/api/v1/access/rules', {

@@ -26,7 +26,9 @@ const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, 
   ['bytes', /^journal\//, 'journal', 2048 * KIB],
   ['bytes', /\.cut$/, 'truncated tails', 256 * KIB],
   ['files', /\.cut$/, 'truncated tails', 60],
-  ['memory', /^Device(?:History|Record)\./, 'device history', 4096 * KIB],
+  // The hub's own limit. A deleted name stays revoked, so that its delayed messages and dead letters are never written.
+  ['etcd keys', /^security\/generation$/, 'deleted user names', 110_000],
+  ['etcd bytes', /^security\/generation$/, 'deleted user names', 110_000 * 64],
   ['memory', /^History\./, "the dashboard's history", 2048 * KIB],
   [
     'memory',

@@ -8,8 +8,6 @@ import { DeviceRecord } from './device-record.ts';
 
 /** Evicting down to this part of the limit amortises the scan. */
 const EVICTION_TARGET = 0.9;
-/** A stored device leaves the history when it has been offline for this long. */
-const OFFLINE_AGE_MAX_MS = 90 * 86_400_000;
 const EXPIRY_INTERVAL_MS = 3_600_000;
 
 export class DeviceHistory {
@@ -18,6 +16,8 @@ export class DeviceHistory {
   evictions = 0;
   /** Whether the devices' states are stored, and so expire. */
   keepsStates = false;
+  /** A stored device leaves the history when it has been offline for this long. */
+  retentionMs = Number.POSITIVE_INFINITY;
   /** Called when a device has been evicted or has expired. */
   onRemoved: ((clientId: string, partition: number) => void) | undefined;
   #nextExpiryMs = 0;
@@ -62,7 +62,7 @@ export class DeviceHistory {
     const record = this.#records.get(clientId);
     if (record === undefined || record.isConnected || !this.keepsStates) return;
     const changedAtMs = Math.max(record.connections[0]?.disconnectedAtMs ?? 0, record.refusals[0]?.atMs ?? 0);
-    if (ageMs(this.#clock, changedAtMs) > OFFLINE_AGE_MAX_MS) this.#remove(clientId, record);
+    if (ageMs(this.#clock, changedAtMs) > this.retentionMs) this.#remove(clientId, record);
   }
 
   /** Drops the devices of a state partition that another node now coordinates. */

@@ -18,7 +18,7 @@ import { DeviceStore } from './device-store.ts';
 import { type ClientEvent, isConnectedEvent, isSameConnection } from './event-record.ts';
 import { EventTopic } from './event-topic.ts';
 
-type DeviceOptions = Pick<MqttOptions, 'deviceHistoryBytesMax' | 'lastValues'>;
+type DeviceOptions = Pick<MqttOptions, 'deviceHistoryBytesMax' | 'deviceRetentionMs' | 'lastValues'>;
 
 export class Devices {
   readonly history: DeviceHistory;
@@ -35,6 +35,7 @@ export class Devices {
     this.#hub = hub;
     this.history = new DeviceHistory(hub.clock, options.deviceHistoryBytesMax);
     this.history.keepsStates = options.lastValues;
+    this.history.retentionMs = options.deviceRetentionMs;
     this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
     this.#topic = new EventTopic(hub, order);
     this.#topicName = this.#topic.name;
@@ -139,6 +140,7 @@ export class Devices {
     const { history } = this;
     const startsStoring = this.#options.lastValues && !history.keepsStates;
     history.keepsStates = this.#options.lastValues;
+    history.retentionMs = this.#options.deviceRetentionMs;
     if (startsStoring)
       for (const [clientId, { partition }] of history.records)
         this.#stores.get(partition)?.noteChanged(clientId);

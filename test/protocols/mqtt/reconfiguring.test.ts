@@ -67,6 +67,20 @@ const EFFECTS: Readonly<
       expect((await client.expect('publish')).topic).toBe('dead');
     },
   ],
+  deviceRetentionMs: [
+    3_600_000,
+    async (broker) => {
+      broker.frontEnd.reconfigure({ deviceRetentionMs: 3_600_000, lastValues: true });
+      const client = await broker.client(5, { clientId: 'gone' });
+      client.send({ cmd: 'disconnect' });
+      await client.end();
+      const read = () => broker.frontEnd.messaging!.devices.read('gone');
+      await expect.poll(read).toMatchObject({ connected: false });
+      broker.hub.clock.advance(3_600_001);
+      await broker.client(5, { clientId: 'new' });
+      expect(await read()).toBeUndefined();
+    },
+  ],
   queues: [true, (broker) => expectReserved(broker, '$queue/g/t')],
   delayedPublish: [true, (broker) => expectReserved(broker, '$delayed/soon/t')],
   lastValues: [

@@ -120,7 +120,11 @@ test('a stored device expires after 90 days offline', () => {
   let nowMs = 1e12;
   const history = new DeviceHistory({ now: () => nowMs, monotonic: () => nowMs }, 1e6);
   const removed: string[] = [];
-  Object.assign(history, { keepsStates: true, onRemoved: (clientId) => removed.push(clientId) });
+  Object.assign(history, {
+    keepsStates: true,
+    retentionMs: 90 * 86_400_000,
+    onRemoved: (clientId) => removed.push(clientId),
+  });
   for (const clientId of ['online', 'offline']) history.connected(clientId, { connectedAtMs: nowMs });
   history.disconnected('offline', { reason: 'connection-lost' });
   nowMs += 90 * 86_400_000;

@@ -185,6 +185,7 @@ export const MQTT_PROBES: Probes = {
       'max_connect_size',
       'connections_per_address_max',
       'sys_interval',
+      'device_retention',
     ].map((key) => `mqtt.${key}`),
     other('reloads %s'),
   ),
