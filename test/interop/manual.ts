@@ -12,7 +12,7 @@ import { startPostgres } from './postgres-server.ts';
 import { kafkaPythonInterpreter, mqttPythonInterpreter } from './python.ts';
 
 const root = join(import.meta.dirname, '../..');
-const DEFAULT_PORTS = [9092, 1883, 8083, 9640, 9093, 8883, 8084, 9643];
+const DEFAULT_PORTS = [9092, 1883, 1884, 8083, 9640, 9093, 8883, 8084, 9643];
 /** etcd, the peer listeners of three nodes, and the admin listeners of the second and third. */
 const CLUSTER_PORTS = [2379, 2380, 9641, 9651, 9661, 9650, 9660];
 const EXAMPLE_MS = 180_000;
@@ -21,6 +21,7 @@ const POLL_MS = 100;
 const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
   [/\bkcat\b/, 'kcat'],
   [/\bmosquitto_[ps]ub\b/, 'mosquitto_pub', 'mosquitto_sub'],
+  [/^mosquitto /m, 'mosquitto'],
   [/\bcurl\b/, 'curl'],
   [/^etcd$/m, 'etcd'],
   [/\bpromtool\b/, 'promtool'],
