@@ -36,6 +36,8 @@ export interface HubSettings {
   readonly dataDirectory: string;
   /** Whether the hub last ended in a crash, or before it had recovered every partition from one. */
   readonly followsCrash?: boolean;
+  /** On a node restored from a cluster's backup, the internal topics that the cluster had. */
+  readonly topicsFromCluster?: readonly string[] | undefined;
   readonly defaultPartitions: number;
   /** 1 if absent. */
   readonly defaultReplicationFactor?: number;

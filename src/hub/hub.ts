@@ -52,6 +52,7 @@ import type { TopicBackend } from './topics/backend.ts';
 import { checkTopicConfig } from './topics/configs.ts';
 import { DeclaredTopics } from './topics/declared-topics.ts';
 import { LocalTopicBackend } from './topics/local-backend.ts';
+import { FROM_CLUSTER_KEY } from './topics/meta-records.ts';
 import { TopicRegistry } from './topics/registry.ts';
 import { PartitionReopener } from './topics/reopening.ts';
 import type { HubTopic } from './topics/topic.ts';
@@ -141,6 +142,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     random,
     log,
     memory: options.memory,
+    topicsFromCluster: (await metaStore.get(FROM_CLUSTER_KEY))?.value as string[] | undefined,
   });
   hub.logDirs.start(localPlacements(store, backend));
   return hub;
@@ -221,6 +223,7 @@ export class LocalHub implements Hub {
     readonly reopener: Reopener;
     readonly security: Security;
     readonly memory?: AvailableMemory | undefined;
+    readonly topicsFromCluster?: readonly string[] | undefined;
     readonly clock: Clock;
     readonly random: Random;
     readonly log: Logger;
@@ -229,7 +232,12 @@ export class LocalHub implements Hub {
     this.cluster = options.cluster;
     this.logDirs = new HubLogDirs(options);
     this.cacheFiles = new CacheFiles(options.store.context.fileSystem, options.store.directory);
-    this.settings = createSettingsView(options.live, options.store, options.cluster);
+    this.settings = createSettingsView(
+      options.live,
+      options.store,
+      options.cluster,
+      options.topicsFromCluster,
+    );
     this.access = options.security.access;
     this.authenticator = options.security.authenticator;
     this.users = options.security.users;
@@ -383,11 +391,17 @@ export class LocalHub implements Hub {
   }
 }
 
-function createSettingsView(live: LiveSettings, store: LogStore, cluster: Cluster): HubSettings {
+function createSettingsView(
+  live: LiveSettings,
+  store: LogStore,
+  cluster: Cluster,
+  topicsFromCluster: readonly string[] | undefined,
+): HubSettings {
   const { statePartitions } = live.defaults;
   return {
     dataDirectory: store.directory,
     followsCrash: !store.identity.previousStopWasClean,
+    topicsFromCluster,
     statePartitions,
     get defaultPartitions() {
       return live.defaults.partitions;

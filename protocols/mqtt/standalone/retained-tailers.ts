@@ -11,7 +11,12 @@ import {
   type RetainedIndexing,
 } from '../retained/indexing.ts';
 import { MARKER_KEY, MARKER_VALUE } from '../retained/retained-record.ts';
-import type { RetainedChange, RetainedTable, RetainedUpdate } from '../retained/retained-table.ts';
+import {
+  RETAINED_TABLE,
+  type RetainedChange,
+  type RetainedTable,
+  type RetainedUpdate,
+} from '../retained/retained-table.ts';
 import type { IndexBacklog } from '../retained/snapshots.ts';
 import { RetainedTailer, type RetainedTailerOptions } from '../retained/tailer.ts';
 import type { SourcePartition } from '../retained/topic-index.ts';
@@ -230,13 +235,13 @@ export class RetainedTailers implements RetainedIndexing {
   /** A new table ignores existing records, except those from the first open transaction onwards. */
   async #skipExistingRecords(): Promise<void> {
     const records = [];
-    for (const topic of this.#hub.topics.list()) {
+    // A cluster's table has no marker either, but is not new: it reads a partition without a checkpoint from the start.
+    const isNew = !this.#hub.settings.topicsFromCluster?.includes(RETAINED_TABLE);
+    for (const topic of isNew ? this.#hub.topics.list() : []) {
       if (topic.internal) continue;
       for (const { partition, lastStableOffset } of topic.partitions) {
-        const source = this.#table.internSource(topic.topicId, partition);
-        // A table from a cluster's backup has checkpoints, but no marker.
-        if (lastStableOffset === 0 || this.#table.positions.has(source)) continue;
-        records.push(checkpointRecord(source, lastStableOffset));
+        if (lastStableOffset === 0) continue;
+        records.push(checkpointRecord(this.#table.internSource(topic.topicId, partition), lastStableOffset));
       }
     }
     const failure = await this.#table.writeInternal(records);

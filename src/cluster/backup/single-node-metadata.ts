@@ -1,6 +1,7 @@
 // Converts a cluster's metadata into that of a single node. This is the reverse of offline/migration.ts.
 import { counterKeyOf, type MetaEntry } from '../../../storage/index.ts';
 import {
+  FROM_CLUSTER_KEY,
   type Leadership,
   leadersKeyOf,
   readTopicEntry,
@@ -12,7 +13,7 @@ import { type PartitionRecord, partitionKey } from '../metadata/records.ts';
 
 /** The keys that describe nodes, replicas and volumes, or repeat the configuration file. Any other key is kept. */
 const CLUSTER_ONLY =
-  /^(?:cluster|settings|controller|operation|catalog|migration|volume|move-rate|backup)$|^(?:node|live|mark|partition|deleted|pool-volume|survey)\//;
+  /^(?:cluster|settings|controller|operation|catalog|migration|volume|move-rate|backup|backup-coordinator)$|^(?:node|live|mark|partition|deleted|pool-volume|survey)\//;
 
 interface Entry {
   readonly key: string;
@@ -22,13 +23,15 @@ interface Entry {
 /** @param nodeId the ID of the restored node */
 export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number): Entry[] {
   const values = new Map(entries.map(({ key, value }) => [key, value]));
-  return entries.flatMap((entry): Entry[] => {
+  const internalTopics: string[] = [];
+  const converted = entries.flatMap((entry): Entry[] => {
     const { key, value } = entry;
-    if (CLUSTER_ONLY.test(key)) return [];
+    if (CLUSTER_ONLY.test(key) || key === FROM_CLUSTER_KEY) return [];
     // The list of another node would keep its users from ever counting as deleted.
     if (key.startsWith(DECLARED_PREFIX) && !key.startsWith(`${DECLARED_PREFIX}${nodeId}-`)) return [];
     if (!key.startsWith(TOPIC_PREFIX)) return [{ key, value }];
     const { replication: _, ...record } = readTopicEntry(entry).record;
+    if (record.internal) internalTopics.push(key.slice(TOPIC_PREFIX.length));
     const leaders = record.logIds.map((_, partition): Leadership => {
       const { leaderEpoch } = values.get(partitionKey(record.topicId, partition)) as PartitionRecord;
       return { nodeId, leaderEpoch };
@@ -38,6 +41,7 @@ export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number
       { key: leadersKeyOf(record.topicId), value: leaders },
     ];
   });
+  return [...converted, { key: FROM_CLUSTER_KEY, value: internalTopics.sort() }];
 }
 
 /**

@@ -6,6 +6,8 @@ import type { MetaEntry } from '../../../storage/index.ts';
 
 export const TOPIC_PREFIX = 'topic/';
 export const LEADERS_PREFIX = 'leaders/';
+/** Holds the names of the internal topics that a restore has taken from a cluster. */
+export const FROM_CLUSTER_KEY = 'from-cluster';
 
 export interface TopicRecord {
   readonly topicId: string;

@@ -2,6 +2,7 @@
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { RetainedTable } from '../../../protocols/mqtt/retained/retained-table.ts';
 import { SESSIONS_TOPIC } from '../../../protocols/mqtt/state-records/session-records.ts';
 import { migrateToCluster } from '../../../src/cluster/offline/migration.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
@@ -9,60 +10,25 @@ import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { readTopic } from '../../cluster/backups/instant.ts';
 import { callApi } from '../../cluster/backups/workload.ts';
-import { SHARED_VOLUME_SETTINGS, startCluster, TestCluster } from '../../helpers/cluster.ts';
-import { recordingLogger, startHub } from '../../helpers/hub.ts';
+import { TestCluster } from '../../helpers/cluster.ts';
+import { recordingLogger } from '../../helpers/hub.ts';
 import { connect, publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
 import { RawKafka, recordBatch } from '../../helpers/raw-kafka.ts';
 import { avro, registryAt } from '../../helpers/schema-registry.ts';
 import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
-import { captureCommand } from '../cli/run-command.ts';
+import {
+  append,
+  intercept,
+  MODES,
+  MQTT_LISTENER,
+  open,
+  peersOf,
+  polylog,
+  restore,
+  valuesOf,
+} from './backup-fixture.ts';
 
-const MQTT_LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
-
-async function open(settings: readonly string[], toml = '') {
-  const cluster = await startCluster({ settings, toml: MQTT_LISTENER + toml });
-  onTestFinished(() => cluster.stop());
-  await callApi(cluster.node(1), 'POST /topics', { topic: 'orders', partitions: 3 });
-  await cluster.settled();
-  await cluster.electPreferred();
-  return cluster;
-}
-
-async function polylog({ directory }: TestCluster, command: string): Promise<string> {
-  const { exitCode, out, err } = await captureCommand(command, '', { workingDirectory: directory });
-  expect(exitCode, err).toBe(0);
-  return out;
-}
-
-async function restore(cluster: TestCluster, toml = '') {
-  await polylog(cluster, 'restore hub.tar data');
-  const hub = await startHub(cluster.directory, toml);
-  onTestFinished(() => hub.stop());
-  return hub;
-}
-
-const peersOf = (node) => node.broker.hub.cluster.multiNode.peers;
-const append = (node, partition: number, value: number, topic = 'orders') =>
-  callApi(node, `POST /topics/${topic}/records`, { partition, value: `${value}` });
-const valuesOf = async (hub, topic = 'orders') => [...(await readTopic(hub, topic)).values()].sort();
-
-/** Runs `action` once, before the coordinator's first request of this step goes to `nodeId`. */
-function intercept(coordinator, step: string, nodeId: number, action: () => Promise<unknown>): void {
-  const peers = peersOf(coordinator);
-  const request = peers.request.bind(peers);
-  const spy = vi.spyOn(peers, 'request').mockImplementation(async (...args) => {
-    if (args[0] === nodeId && args[1] === `backup/${step}`) {
-      spy.mockRestore();
-      await action();
-    }
-    return request(...args);
-  });
-}
-
-describe.for([
-  ['replicated', []],
-  ['shared-volume', SHARED_VOLUME_SETTINGS],
-] as const)('a %s cluster', ([, settings]) => {
+describe.for(MODES)('a %s cluster', ([, settings]) => {
   it('restores into one node with its state, which becomes a cluster again', async () => {
     const endpoint = await SinkEndpoint.start();
     onTestFinished(() => endpoint.close());
@@ -218,4 +184,20 @@ it('refuses while a partition has no leader, and names it', async () => {
   await callApi(cluster.node(1), 'POST /topics', { topic: 'single', partitions: 3, replicationFactor: 1 });
   await cluster.node(3).stop();
   await expect(callApi(cluster.node(1), 'POST /backup')).rejects.toThrow(/partition single-\d has no leader/);
+});
+
+it('restores the first retained message of a partition, which only the log had at the instant', async () => {
+  const cluster = await open([]);
+  const write = vi.spyOn(RetainedTable.prototype, 'write').mockReturnValue(new Promise(() => {}));
+  onTestFinished(() => write.mockRestore());
+  const client = await connect(cluster.node(1).mqttPort);
+  client.send(publishPacket('plant/level', { payload: '1', retain: true }));
+  await expect.poll(() => write.mock.calls.length).toBeGreaterThan(0);
+  await polylog(cluster, `backup hub.tar --admin ${cluster.node(1).adminUrl}`);
+  write.mockRestore();
+  const hub = await restore(cluster);
+  expect(await valuesOf(hub, 'plant')).toEqual([1]);
+  expect(JSON.parse(await callApi(hub, 'GET /mqtt/retained')).items).toMatchObject([
+    { topic: 'plant/level' },
+  ]);
 });
