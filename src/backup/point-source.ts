@@ -5,6 +5,7 @@
 // overtaken the instant. It then keeps what it has uploaded, and captures again.
 import type { LogPosition, LogSlice } from '../../storage/backup/index.ts';
 import type { BackupDescription } from './format.ts';
+import type { TakerStatus } from './status.ts';
 
 /** Everything but the logs, as a single node stores it. */
 export type HubDescription = Omit<BackupDescription, 'formatVersion'>;
@@ -29,9 +30,25 @@ export interface Capture {
   release?(): Promise<void>;
 }
 
+export type Role =
+  /** This node takes the points. Another may have written some since an earlier term. */
+  | { readonly term: number }
+  /** The node that takes the points, and its status. */
+  | { readonly coordinator: number; readonly status: TakerStatus };
+
+/** Chooses the one node of a cluster that takes the points. */
+export interface Election {
+  /**
+   * Takes the role if it is vacant. Called before every attempt.
+   * @param status answers the other nodes until {@link resign}
+   */
+  campaign(status: () => TakerStatus): Promise<Role>;
+  resign(): void;
+}
+
 export interface PointSource {
-  /** Whether this node takes the points. Checked at every interval; a single node omits it. */
-  isResponsible?(): boolean;
+  /** A single node has none. */
+  readonly election?: Election;
   capture(signal: AbortSignal): Promise<Capture>;
   /**
    * A small JSON value that names the hub's generation and newest point. It is saved durably before each point. It must be

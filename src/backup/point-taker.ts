@@ -8,7 +8,7 @@ import { Generation, GenerationEnded, type GenerationLimits, type Point } from '
 import { pointId } from './points/object-names.ts';
 import { pruneEarlierGenerations } from './points/pruning.ts';
 import type { Repository } from './points/repository.ts';
-import type { BackupCounters, BackupStatus } from './status.ts';
+import type { BackupCounters, BackupStatus, TakerStatus } from './status.ts';
 import { TargetError } from './targets/index.ts';
 
 const OVERDUE_GRACE_MS = 5 * 60_000;
@@ -53,6 +53,9 @@ export class PointTaker {
   #pruneAtMs = Number.NEGATIVE_INFINITY;
   #storedBytes: number | undefined;
   #pauseMs: number | undefined;
+  /** In a cluster, the outcome of the last election. */
+  #term: number | undefined;
+  #standby: { readonly coordinator: number; readonly warning: string | undefined } | undefined;
 
   constructor(environment: TakerEnvironment, config: BackupConfig, counters: BackupCounters) {
     this.#environment = environment;
@@ -78,10 +81,9 @@ export class PointTaker {
     return this.#running;
   }
 
-  status(): Omit<BackupStatus, keyof BackupCounters> {
+  status(): TakerStatus {
     const { url, intervalMs, keepMs, keyFile } = this.#config;
     const settings = { state: this.#state, url, isEncrypted: keyFile !== undefined, intervalMs, keepMs };
-    if (this.#state === 'standby') return { ...settings, isOverdue: false };
     const nowMs = this.#environment.clock.monotonic();
     const ageMs = Math.round(nowMs - this.#coveredAtMs);
     const head = this.#generation?.head;
@@ -99,6 +101,7 @@ export class PointTaker {
       warning: this.#warning && nowMs < this.#warning.untilMs ? this.#warning.text : this.#sharedDiskWarning,
       storedBytes: this.#storedBytes,
       pauseMs: this.#pauseMs,
+      ...(this.#state === 'standby' && this.#standby),
     };
   }
 
@@ -106,24 +109,18 @@ export class PointTaker {
     this.#stopping.abort();
     this.#timer.cancel();
     await this.#running;
+    this.#environment.source.election?.resign();
     await this.#repository?.target.close();
   }
 
   async #attempt(): Promise<void> {
-    const { source, clock, log } = this.#environment;
-    if (source.isResponsible?.() === false) {
-      this.#state = 'standby';
-      this.#generation = undefined;
-      this.#endReason = undefined;
-      this.#coveredAtMs = clock.monotonic();
-      return;
-    }
+    const { log } = this.#environment;
     try {
+      if (!(await this.#campaign())) return;
       await this.#takeAndPrune().catch((error: unknown) => {
         if (!(error instanceof GenerationEnded)) throw error;
         this.#generation = undefined;
         this.#endReason = error.message;
-        this.#warn(`a new backup generation was started, because ${error.message}`);
         return this.#takeAndPrune();
       });
       if (this.#state === 'failing') log.info('backup-resumed');
@@ -137,6 +134,37 @@ export class PointTaker {
       this.#state = 'failing';
       this.#error = message;
     }
+  }
+
+  /** Resolves to whether this node takes the points. */
+  async #campaign(): Promise<boolean> {
+    const { source, log } = this.#environment;
+    const role = await source.election?.campaign(() => this.status());
+    if (role === undefined) return true;
+    const term = 'term' in role ? role.term : undefined;
+    if (term !== this.#term) {
+      this.#term = term;
+      this.#generation = this.#endReason = this.#storedBytes = this.#pauseMs = undefined;
+      if (term !== undefined) log.info('backup-coordinator-elected');
+    }
+    if ('coordinator' in role) this.#standBy(role.coordinator, role.status);
+    else if (this.#state === 'standby') {
+      this.#state = 'starting';
+      this.#error = undefined;
+    }
+    return term !== undefined;
+  }
+
+  /** Follows the coordinator's age, so that every node reports an overdue backup, and a failover does not hide one. */
+  #standBy(coordinator: number, { state, ageMs = 0, error, url, isEncrypted }: TakerStatus): void {
+    const coveredAtMs = this.#environment.clock.monotonic() - ageMs;
+    // A coordinator that has not succeeded yet counts from its own start.
+    this.#coveredAtMs = state === 'ok' ? coveredAtMs : Math.min(coveredAtMs, this.#coveredAtMs);
+    this.#state = 'standby';
+    this.#error = error && `node ${coordinator}: ${error}`;
+    const isSame = url === this.#config.url && isEncrypted === (this.#config.keyFile !== undefined);
+    const warning = `node ${coordinator} takes the points, and its backup.url or backup.key_file differs from this node's`;
+    this.#standby = { coordinator, warning: isSame ? undefined : warning };
   }
 
   async #takeAndPrune(): Promise<void> {
@@ -169,6 +197,7 @@ export class PointTaker {
     const generation = await (this.#endReason
       ? Generation.start(context, this.#endReason)
       : Generation.open(context));
+    if (this.#endReason) this.#warn(`a new backup generation was started, because ${this.#endReason}`);
     this.#generation = generation;
     this.#endReason = undefined;
     this.#sealedAtMs = undefined;

@@ -6,6 +6,7 @@ export const backupStatusSchema = z.object({
     description:
       '`off`: `backup.url` is not set. `standby`: another node takes the points. `starting`: the first attempt is running. `failing`: the last attempt failed.',
   }),
+  coordinator: z.int().optional().meta({ description: 'On standby, the node that takes the points.' }),
   url: z.string().optional(),
   isEncrypted: z.boolean().optional(),
   intervalMs: z.number().optional(),
@@ -17,7 +18,7 @@ export const backupStatusSchema = z.object({
     .meta({ description: 'The newest restore point, and the uncompressed size of its logs.' }),
   ageMs: z.number().optional().meta({
     description:
-      'Time since the hub last equalled its newest point, or since backups began if it has none. It stays low while the hub is idle.',
+      'Time since the hub last equalled its newest point, or since backups began if it has none. It stays low while the hub is idle. A node on standby learns it from the coordinator at least once a minute.',
   }),
   isOverdue: z.boolean().meta({ description: 'Whether `ageMs` exceeds three intervals plus five minutes.' }),
   error: z.string().optional().meta({ description: 'Why the last attempt failed.' }),
@@ -32,3 +33,4 @@ export const backupStatusSchema = z.object({
 
 export type BackupStatus = z.infer<typeof backupStatusSchema>;
 export type BackupCounters = Pick<BackupStatus, 'points' | 'failures' | 'uploadedBytes' | 'missedOffsets'>;
+export type TakerStatus = Omit<BackupStatus, keyof BackupCounters>;

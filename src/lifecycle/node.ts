@@ -21,7 +21,6 @@ export interface OpenNode {
   readonly store: LogStore;
   readonly hub: LocalHub;
   readonly security: RunningSecurity;
-  /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
   /** Called once, when continuous backup is first switched on. */
   openPointSource?(): Promise<PointSource>;

@@ -50,7 +50,6 @@ export interface Broker extends ServiceAdmins {
   readonly storeCounters: Readonly<StoreCounters>;
   scrubStatus(): ScrubStatus;
   mergeFailures(): readonly MergeFailure[];
-  /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: ContinuousBackup | undefined;
   readonly groups: GroupAdmin;
@@ -350,6 +349,7 @@ class RunningBroker implements Broker {
       localDirectories: () => [
         this.#config.dataDirectory,
         ...(this.#config.logDirs ?? []).map(({ path }) => path),
+        ...[this.#config.cluster?.sharedDirectory ?? []].flat(),
       ],
     });
     this.continuousBackup = backup;

@@ -135,6 +135,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'backup-at-risk':
       'Restore points lack records, share a disk with the hub, or had to start a new generation.',
     'backup-completed': 'A backup was sent completely.',
+    'backup-coordinator-elected': "This node now takes the cluster's restore points.",
     'backup-failed': 'A backup was refused or ended early.',
     'backup-generation-started': 'Continuous backup began a new generation, which uploads everything.',
     'backup-point-failed':

@@ -21,7 +21,6 @@ export interface AdminTarget {
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;
-  /** Undefined in a cluster. */
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: Pick<ContinuousBackup, 'status'> | undefined;
   readonly groups: GroupAdmin;

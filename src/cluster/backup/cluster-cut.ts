@@ -2,6 +2,7 @@
 import type { Timer } from '../../../protocols/port/index.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { type MetaEntry, StorageError } from '../../../storage/index.ts';
+import type { ClusterStore } from '../etcd/cluster-store.ts';
 import { metadataAllows } from '../metadata/cluster-records.ts';
 import { hasLiveLeader } from '../metadata/view.ts';
 import type { NodeParts } from './leader-captures.ts';
@@ -54,11 +55,7 @@ export class ClusterCut {
 
   /** Call {@link release} on the result. @throws StorageError busy, or the signal's reason */
   static async take(parts: NodeParts, kind: BackupKind, signal: AbortSignal): Promise<ClusterCut> {
-    if (!metadataAllows(parts.context.metadata, 'online-backup'))
-      throw new StorageError(
-        'busy',
-        'upgrade every node and run `polylog cluster upgrade` to back up a cluster',
-      );
+    requireFeatureLevel(parts.context.metadata);
     for (let attempt = 0; ; attempt++) {
       const cut = new ClusterCut(parts, signal);
       try {
@@ -173,6 +170,15 @@ export class ClusterCut {
       void Promise.allSettled(this.#callAll('renew')); // the next read reports a failure
     });
   }
+}
+
+/** @throws StorageError busy */
+export function requireFeatureLevel(metadata: ClusterStore): void {
+  if (!metadataAllows(metadata, 'online-backup'))
+    throw new StorageError(
+      'busy',
+      'upgrade every node and run `polylog cluster upgrade` to back up a cluster',
+    );
 }
 
 function abandoned(reason: string): StorageError {

@@ -24,8 +24,10 @@ export const poolVolumeKey = (name: string): string => `pool-volume/${name}`;
 /** Holds the rate limit of reassignments, in bytes per second. */
 export const MOVE_RATE_KEY = 'move-rate';
 
-/** Holds the generation and newest point of continuous backup, for the next controller. */
+/** Holds the generation and newest point of continuous backup, for the next coordinator. */
 export const BACKUP_KEY = 'backup';
+/** Holds the ID and broker epoch of the node that takes the restore points. */
+export const BACKUP_COORDINATOR_KEY = 'backup-coordinator';
 
 export const cachedMoveRate = (metadata: ClusterStore): number =>
   Number(metadata.cached(MOVE_RATE_KEY)?.value ?? 0);
