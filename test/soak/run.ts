@@ -93,7 +93,7 @@ for (const mode of modes) {
   try {
     const [before, after] = await soak(MODES[mode]!, directory.path);
     for (const [figure, parts] of Object.entries(after!)) {
-      const { isLevel, lines } = compare(figure, before![figure]!, parts, options.verbose);
+      const { isLevel, lines } = compare(figure, before![figure]!, parts, days - baseline, options.verbose);
       for (const line of lines) print(line);
       if (isLevel) passed++;
       else failed++;
