@@ -49,12 +49,15 @@ export async function replaceSegments(
 
 /** Deletes the files in order, each durably before the next, and removes them from the array. */
 export async function deleteObsoleteFiles(
-  { fileSystem, files }: Pick<StoreContext, 'fileSystem' | 'files'>,
+  { fileSystem, files, volume }: Pick<StoreContext, 'fileSystem' | 'files' | 'volume'>,
   directory: string,
   obsoleteFiles: string[],
 ): Promise<void> {
+  if (obsoleteFiles.length === 0) return;
+  // A shared volume's manifest commits the rename and all deletions at once.
+  const isAtomic = volume !== undefined;
   // The rename of their replacement must be durable first. An earlier attempt may have failed to flush it.
-  if (obsoleteFiles.length > 0) await fileSystem.syncDirectory(directory);
+  if (!isAtomic) await fileSystem.syncDirectory(directory);
   for (let path = obsoleteFiles[0]; path !== undefined; path = obsoleteFiles[0]) {
     try {
       await fileSystem.unlink(path);
@@ -63,7 +66,7 @@ export async function deleteObsoleteFiles(
     }
     // A late reader may have reopened the file, and an open descriptor keeps its disk space allocated.
     files.drop(path);
-    await fileSystem.syncDirectory(directory);
+    if (!isAtomic || obsoleteFiles.length === 1) await fileSystem.syncDirectory(directory);
     obsoleteFiles.shift();
   }
 }

@@ -32,7 +32,7 @@ import { readProducerSnapshot } from '../producers/snapshot.ts';
 import { backUpRange } from '../recovery/tail-recovery.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
 import { findNextBatch } from '../segments/extents.ts';
-import { epochAt } from '../segments/leader-epochs.ts';
+import { epochAt, readLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
@@ -229,7 +229,10 @@ async function rewindMetadata(
   if (snapshot !== undefined && snapshot.logEndOffset > endOffset) await remove(PRODUCER_SNAPSHOT_FILE);
   const { cleanedOffset } = await readCompactionCheckpoint(fileSystem, directory);
   if (cleanedOffset > endOffset) await remove(COMPACTION_CHECKPOINT_FILE);
-  await remove(LEADER_EPOCHS_FILE);
+  // Recovery has to search the segments without this file, so it stays unless it lists a removed epoch.
+  const epochs = await readLeaderEpochs(fileSystem, directory);
+  if (end === undefined || epochs?.starts.some(([, offset]) => offset >= endOffset))
+    await remove(LEADER_EPOCHS_FILE);
   await fileSystem.syncDirectory(directory);
 }
 

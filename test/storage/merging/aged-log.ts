@@ -26,6 +26,18 @@ export class AgedLog extends CompressingLog {
     return this;
   }
 
+  /** Opens the store, and returns the segment files that it has opened. */
+  async openedSegments(): Promise<string[]> {
+    const opened = new Set<string>();
+    const files = this.disk.process();
+    const open: typeof files.open = (path, ...rest) => {
+      opened.add(path);
+      return files.open(path, ...rest);
+    };
+    await this.open({ fileSystem: { ...files, open } });
+    return [...opened].filter((path) => path.endsWith('.log'));
+  }
+
   /** All batches as they are served. */
   async batches(): Promise<string> {
     const { log } = this;

@@ -1,12 +1,15 @@
 import { describe, expect, it } from 'vitest';
 import { planMerges } from '../../../storage/merging/plan.ts';
 import { truncateReplica } from '../../../storage/replica/index.ts';
-import { type Fault, seededRandom } from '../../helpers/faulty-file-system.ts';
-import { append, MemoryIndex, PARTITION, record } from '../../helpers/store-fixture.ts';
+import { type Fault, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
+import { append, logConfig, MemoryIndex, PARTITION, record } from '../../helpers/store-fixture.ts';
 import { readings } from '../compression/compressing-log.ts';
+import { takeOver } from '../volume/volume-fixture.ts';
 import { AgedLog, agedLog, DAY_MS } from './aged-log.ts';
 
 const REPLICA = { replica: { highWatermark: 1000 } };
+/** Writing a shared volume's manifest takes more operations, so every manifest is still tried. */
+const VOLUME_STEP_OPERATIONS = 7;
 
 describe('merging', () => {
   it('changes no batch and no epoch boundary, also after a restart and without the epoch file', async () => {
@@ -61,14 +64,7 @@ describe('merging', () => {
   it('opens no closed segment at a start', async () => {
     const aged = await agedLog(7);
     await aged.store.close();
-    const opened: string[] = [];
-    const files = aged.disk.process();
-    const open: typeof files.open = (path, ...rest) => {
-      opened.push(path);
-      return files.open(path, ...rest);
-    };
-    await aged.open({ fileSystem: { ...files, open } });
-    expect(opened.filter((path) => path.endsWith('.log'))).toEqual(aged.files.toSorted().slice(-1));
+    expect(await aged.openedSegments()).toEqual(aged.files.toSorted().slice(-1));
   });
 
   it('rewrites a byte at most eight times on its way from 16 KiB to 4 MiB', () => {
@@ -158,6 +154,51 @@ describe('merging', () => {
     expect([aged.files.length, aged.log.logEndOffset, aged.log.replica!.lastEpoch]).toEqual([1, 5, 5]);
     await aged.day();
     expect([aged.epochEnds(6), aged.problems, await aged.verify()]).toEqual([expected, [], []]);
+  });
+
+  it('searches no segment for epochs after a replica has dropped an uncommitted tail', async () => {
+    const aged = await (await new AgedLog({}, {}, REPLICA).open()).days(12);
+    const expected = aged.epochEnds(13);
+    await aged.store.maintain();
+    await aged.day();
+    await truncateReplica(aged.store, PARTITION, aged.log, 12);
+    await aged.store.close();
+    expect(await aged.openedSegments()).toEqual(aged.files.toSorted().slice(-1));
+    expect([aged.epochEnds(13), aged.problems]).toEqual([expected, []]);
+  });
+
+  it('leaves the successor on a shared volume either the sources or the result', async () => {
+    for (let step = 1, isFinished = false; !isFinished; step++) {
+      const disk = new FaultyFileSystem(['/volume/logs']);
+      const values = Array.from({ length: 8 }, (_, index) => `${index}`);
+      let onOperation = () => {};
+      const lead = async (epoch: number) => {
+        const fileSystem = disk.process((operation) => {
+          onOperation();
+          queueMicrotask(operation);
+        });
+        const leader = await takeOver(fileSystem, epoch, epoch > 1 ? epoch - 1 : undefined);
+        leader.log.setConfig(logConfig({}));
+        return leader;
+      };
+      for (const [index, value] of values.entries()) await (await lead(index + 1)).put(value);
+      const { store, log } = await lead(9);
+      const { byteSize } = log;
+      let operations = 0;
+      const crashed = new Promise<boolean>((resolve) => {
+        onOperation = () => {
+          if (++operations !== step * VOLUME_STEP_OPERATIONS) return;
+          disk.crash('anything', seededRandom(step));
+          resolve(false);
+        };
+      });
+      isFinished = await Promise.race([crashed, store.maintain().then(() => true)]);
+      onOperation = () => {};
+      const successor = await lead(10);
+      expect([await successor.read(), successor.log.byteSize]).toEqual([values, byteSize]);
+      expect(isFinished ? [2] : [2, 8]).toContain(successor.log.segmentCount);
+      expect(successor.log.endOfEpoch(4)).toEqual({ leaderEpoch: 4, endOffset: 4 });
+    }
   });
 });
 
