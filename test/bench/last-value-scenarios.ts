@@ -7,6 +7,7 @@ import { type HubProcess, hubConfigText, startConfiguredHub } from '../helpers/h
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { Probe } from './probe.ts';
 import { processCpuSeconds, residentMiB } from './process-usage.ts';
+import type { Result } from './scenario.ts';
 
 const TOPICS = 1_000_000;
 const RECORDS_PER_BATCH = 1000;
@@ -44,7 +45,7 @@ async function query({ adminUrl }: HubProcess, filter: string, expectedCount: nu
   }
 }
 
-async function withHub<Result>(directory: string, isOn: boolean, use: (hub: HubProcess) => Promise<Result>) {
+async function withHub<Value>(directory: string, isOn: boolean, use: (hub: HubProcess) => Promise<Value>) {
   const config = join(directory, 'polylog.toml');
   const text = hubConfigText(join(directory, 'data'), `[mqtt]\nlast_values = ${isOn}\n`);
   mkdirSync(directory, { recursive: true });
@@ -54,7 +55,8 @@ async function withHub<Result>(directory: string, isOn: boolean, use: (hub: HubP
   return use(hub).finally(() => hub.stop());
 }
 
-async function measure(directory: string, count: number) {
+/** `ms` is a search of all topics, and `cpuMs` a start up to its first complete answer. */
+async function measure(directory: string, count: number): Promise<Result> {
   const baseMiB = await withHub(join(directory, 'off'), false, async (hub) => {
     await fill(hub, count);
     return residentMiB(hub.pid);
@@ -63,28 +65,27 @@ async function measure(directory: string, count: number) {
   const filled = await withHub(join(directory, 'on'), true, async (hub) => {
     await fill(hub, count);
     await query(hub, device, 1);
-    const addedResidentMiB = residentMiB(hub.pid) - baseMiB;
+    const brokerResidentMiB = residentMiB(hub.pid);
     const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
     equal(Number(/^polylog_mqtt_last_values (\d+)/m.exec(metrics)![1]), count);
     return {
-      addedResidentMiB,
-      indexMiB: Number(/use="last_values"\} (\d+)/.exec(metrics)![1]) / 1024 ** 2,
-      oneDeviceMs: await query(hub, device, 1),
-      fullSearchMs: await query(hub, '+/+/+/missing', 0),
+      residentGrowthMiB: brokerResidentMiB - baseMiB,
+      brokerResidentMiB,
+      ms: await query(hub, '+/+/+/missing', 0),
     };
   });
-  const restartCpuSeconds = await withHub(join(directory, 'on'), true, async (hub) => {
+  const cpuMs = await withHub(join(directory, 'on'), true, async (hub) => {
     await query(hub, device, 1);
-    return processCpuSeconds(hub.pid);
+    return processCpuSeconds(hub.pid) * 1000;
   });
-  return { ...filled, restartCpuSeconds };
+  return { ...filled, cpuMs };
 }
 
 export const lastValueScenarios: readonly Probe[] = [
   {
     name: 'last values of a million topics',
-    metric: 'addedResidentMiB',
-    targets: [{ metric: 'addedResidentMiB', atMost: 1024 / 6 }],
+    metric: 'residentGrowthMiB',
+    targets: [{ metric: 'residentGrowthMiB', atMost: 1024 / 6 }],
     isOnce: true,
     async open({ directory, scale }) {
       const count = Math.ceil((TOPICS * scale) / RECORDS_PER_BATCH) * RECORDS_PER_BATCH;

@@ -1,8 +1,10 @@
 // Last values and the states of devices, from every node and through the loss of one.
-import { expect, test } from 'vitest';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { expect, type TestContext, test } from 'vitest';
 import type { DeviceList } from '../../src/admin/mqtt/device-schemas.ts';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
-import type { HubNode } from './harness/hub-node.ts';
+import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
+import type { HubNode, HubSettings } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
 import { until } from './harness/until.ts';
@@ -10,25 +12,40 @@ import { until } from './harness/until.ts';
 /** Enough that every node leads and coordinates some. */
 const NAMES = Array.from({ length: 18 }, (_, index) => `d${index + 10}`);
 
-test('last values and devices survive a failover', async (context) => {
-  const toml = '[mqtt]\nlast_values = true\n';
+const ON = '[mqtt]\nlast_values = true\n';
+
+async function startCluster(context: TestContext, settings: HubSettings): Promise<ProcessCluster> {
   const cluster = await ProcessCluster.start({
     etcdMembers: 1,
     cluster: NO_FALSE_EVICTIONS,
     listeners: { mqtt: {} },
-    toml,
+    ...settings,
   });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
+  return cluster;
+}
+
+async function valuesOn(hub: HubNode) {
+  const page = await hub.request<{ items: { value: string }[]; isPartial: boolean }>(
+    'GET',
+    '/api/v1/mqtt/last-values',
+  );
+  return page.isPartial ? 'partial' : page.items.map(({ value }) => value);
+}
+
+async function storedStates(hub: HubNode): Promise<string[]> {
+  const lines = await hub.requestText('GET', '/api/v1/topics/__mqtt_sessions/records?limit=1000');
+  return lines.split('\n').flatMap((line) => {
+    const { value, valueEncoding } = JSON.parse(line || '{}');
+    return value ? [Buffer.from(value, valueEncoding === 'base64' ? 'base64' : 'utf8').toString()] : [];
+  });
+}
+
+test('last values and devices survive a failover', async (context) => {
+  const cluster = await startCluster(context, { toml: ON });
   const [first, second, third] = cluster.hubs as [HubNode, HubNode, HubNode];
   await cluster.createTopic('plant', 3);
   await settleLeaders(cluster);
-  const valuesOn = async (hub: HubNode) => {
-    const page = await hub.request<{ items: { value: string }[]; isPartial: boolean }>(
-      'GET',
-      '/api/v1/mqtt/last-values',
-    );
-    return page.isPartial ? 'partial' : page.items.map(({ value }) => value);
-  };
   const devices = async () => (await first.request<DeviceList>('GET', '/api/v1/mqtt/devices?search=d')).items;
 
   for (const clientId of NAMES) {
@@ -41,16 +58,8 @@ test('last values and devices survive a failover', async (context) => {
   await until('the devices are offline', async () => expect(await devices()).toMatchObject(lost));
   const before = await devices();
   await until('the states are stored', async () => {
-    const lines = await (
-      await fetch(`http://${first.address('http')}/api/v1/topics/__mqtt_sessions/records?limit=1000`)
-    ).text();
-    const states = lines.split('\n').flatMap((line) => {
-      const { value, valueEncoding } = JSON.parse(line || '{}');
-      return value ? [Buffer.from(value, valueEncoding === 'base64' ? 'base64' : 'utf8').toString()] : [];
-    });
-    expect(states.filter((state) => state.includes('connection-lost')).length).toBeGreaterThanOrEqual(
-      NAMES.length,
-    );
+    const states = (await storedStates(first)).filter((state) => state.includes('connection-lost'));
+    expect(states.length).toBeGreaterThanOrEqual(NAMES.length);
   });
 
   await third.stop();
@@ -69,3 +78,61 @@ test('last values and devices survive a failover', async (context) => {
     expect(await valuesOn(third)).toEqual(['live', ...NAMES.slice(1)]),
   );
 });
+
+test('a node without a replica has the values, also of a partition that had no leader at the SUBSCRIBE', async (context) => {
+  const cluster = await startCluster(context, { toml: ON });
+  const [first, , third] = cluster.hubs as [HubNode, HubNode, HubNode];
+  await first.request('POST', '/api/v1/topics', { topic: 'plant', partitions: 3, replicationFactor: 1 });
+  const writer = await connect(first.port('mqtt'), { clientId: 'writer' });
+  for (const name of NAMES) await publish(writer, `plant/${name}`, { payload: name });
+  for (const hub of cluster.hubs) expect(await valuesOn(hub)).toEqual(NAMES);
+
+  await third.stop();
+  await until('a partition is offline', async () => expect((await first.status()).offlinePartitions).toBe(1));
+  await first.stop('SIGTERM');
+  await first.start();
+  expect(await valuesOn(first)).toBe('partial');
+  const panel = await until('the client connects', () => connect(first.port('mqtt'), { clientId: 'panel' }));
+  await subscribe(panel, '$last/plant/+');
+  await third.start();
+  const received = [];
+  for (const _ of NAMES) received.push(String((await panel.expect('publish')).payload));
+  expect(received.sort()).toEqual(NAMES);
+  await publish(await connect(first.port('mqtt'), { clientId: 'writer' }), 'plant/d10', { payload: 'live' });
+  expect(String((await panel.expect('publish')).payload)).toBe('live');
+});
+
+test('the last release runs beside a node with last values, and takes over its sessions and files', async (context) => {
+  const program = await releasedProgram(LAST_RELEASE);
+  const cluster = await startCluster(context, { program });
+  const [first, , third] = cluster.hubs as [HubNode, HubNode, HubNode];
+  const releasedConfig = readFileSync(third.configFile, 'utf8');
+  async function replaceThird(config: string, newProgram?: string) {
+    await third.stop('SIGTERM');
+    writeFileSync(third.configFile, config);
+    third.upgrade(newProgram);
+    await cluster.recover();
+    await settleLeaders(cluster);
+  }
+  const connectAll = async (hub: HubNode) => {
+    const sessionsPresent = [];
+    for (const clientId of NAMES) {
+      const properties = { sessionExpiryInterval: 3600 };
+      const device = await connect(hub.port('mqtt'), { clientId, clean: false, properties });
+      sessionsPresent.push(device.connack.sessionPresent);
+      await publish(device, `plant/${clientId}`, { payload: clientId });
+      device.socket.destroy();
+    }
+    return sessionsPresent;
+  };
+  await cluster.createTopic('plant', 3);
+  await replaceThird(releasedConfig + ON);
+  await connectAll(first);
+  expect(await valuesOn(third)).toEqual(NAMES);
+  await until('a state is stored', async () =>
+    expect((await storedStates(third)).join()).toContain('connection-lost'),
+  );
+
+  await replaceThird(releasedConfig, program);
+  expect(await connectAll(third)).toEqual(NAMES.map(() => true));
+}, 600_000);

@@ -20,12 +20,7 @@ export interface TestHub {
   stop(): Promise<void>;
 }
 
-/** Starts a hub with its data in `<directory>/data`. The directory must exist. */
-export async function startHub(
-  directory: string,
-  extraToml = '',
-  options: BrokerOptions = {},
-): Promise<TestHub> {
+export function brokerConfigOf(directory: string, extraToml: string) {
   const { config, issues } = readConfig(hubConfigText(join(directory, 'data'), extraToml), {
     file: 'test.toml',
     environment: {},
@@ -34,9 +29,18 @@ export async function startHub(
   });
   if (config === undefined)
     throw new Error(issues.map(({ key, message }) => `${key}: ${message}`).join('\n'));
+  return config.broker;
+}
+
+/** Starts a hub with its data in `<directory>/data`. The directory must exist. */
+export async function startHub(
+  directory: string,
+  extraToml = '',
+  options: BrokerOptions = {},
+): Promise<TestHub> {
   const logged: string[] = [];
   const log = recordingLogger(logged);
-  const broker = await startBroker(config.broker, log, {
+  const broker = await startBroker(brokerConfigOf(directory, extraToml), log, {
     ...options,
     defaultIoThreads: TEST_IO_THREADS,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),

@@ -69,7 +69,8 @@ export const PAIRED_ROWS: readonly PairedRow[] = [
   },
   {
     name: 'publish QoS 1, fleet of 1,000 devices → 1',
-    operations: 30_000,
+    // Each run connects the devices again, which would dominate a shorter one.
+    operations: 100_000,
     run: generated('mqtt-load', 'paired', '--qos 1 --in-flight 1 --publishers 1000 --first-levels 1'),
   },
   { name: 'CONNECT, clean', operations: 4_000, run: connects(0) },

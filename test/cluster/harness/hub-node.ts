@@ -82,9 +82,9 @@ export class HubNode {
     for (const proxy of this.proxies) proxy.close();
   }
 
-  /** Makes later starts and commands use this checkout instead of `program`. */
-  upgrade(): void {
-    this.#program = PROGRAM;
+  /** Makes later starts and commands use another `polylog` script, by default that of this checkout. */
+  upgrade(program = PROGRAM): void {
+    this.#program = program;
     this.process.command = this.#startCommand();
   }
 
