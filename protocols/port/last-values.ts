@@ -24,6 +24,8 @@ export type LastValuesGap = 'indexing' | 'unavailable' | 'memory-limit';
 export interface LastValueQuery {
   /** A valid topic filter. */
   readonly filter: string;
+  /** Lets a leading wildcard match the topics that start with `$`. */
+  readonly includesDollarTopics?: boolean;
   /** Only the records that this principal may read count. */
   readonly principal: Principal;
   /** The last topic of the previous page. Followed by U+0000, it also excludes the topics below it. */

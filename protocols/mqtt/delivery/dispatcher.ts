@@ -2,7 +2,15 @@
 // a session that cannot keep up switches to catch-up.ts. It does wait for earlier publishes in other partitions.
 
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import type { Hub, Partition, ReadOptions, ReadRange, RecordRange, TailerHandle } from '../../port/index.ts';
+import type {
+  Hub,
+  Partition,
+  ReadOptions,
+  ReadRange,
+  RecordCursor,
+  RecordRange,
+  TailerHandle,
+} from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
@@ -14,7 +22,7 @@ import type { LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted, matchesLevels } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { HeldReader } from './held-reader.ts';
-import { findEarlierBatches, type LeaderlessStart } from './leaderless-start.ts';
+import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import type { LiveReader, RecordReader } from './record-reader.ts';
 
@@ -171,6 +179,12 @@ export class Dispatcher implements LogSource {
 
   get hasLeaderlessStarts(): boolean {
     return this.#leaderlessStarts.size > 0;
+  }
+
+  /** Whether the cursor's batch will be excluded from a subscription whose start offset is not known yet. */
+  precedesLeaderlessStart({ starts }: SessionSubscription, batch: RecordCursor): boolean {
+    const start = this.#leaderlessStarts.get(starts);
+    return start !== undefined && !followsStart(batch, start, this.#hub.clock.now());
   }
 
   /** The leader epoch after which a subscription starts, until the offset is known. */

@@ -1,6 +1,6 @@
 // Runs one dispatcher per partition while at least one subscription exists.
 
-import type { Partition, TopicView } from '../../port/index.ts';
+import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { BacklogIndex } from '../backlog/backlog-index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
@@ -163,10 +163,12 @@ export class Dispatchers {
   }
 
   /** Whether a subscription has yet to receive the record from the log. */
-  isAhead(session: Session, filter: string, partition: Partition, offset: number): boolean {
+  isAhead(session: Session, filter: string, partition: Partition, record: RecordCursor): boolean {
+    const { offset } = record;
     const dispatcher = this.#dispatchers.get(partition);
     const subscription = session.subscriptions.get(filter);
     if (dispatcher === undefined || subscription === undefined) return false;
+    if (dispatcher.precedesLeaderlessStart(subscription, record)) return false;
     return offset >= sessionCursor(session, dispatcher) && hasStarted(subscription, dispatcher, offset);
   }
 

@@ -22,16 +22,24 @@ export interface EarlierBatches {
 export function findEarlierBatches(
   cursor: RecordCursor,
   range: RecordRange,
-  { leaderEpoch, atMs }: LeaderlessStart,
+  start: LeaderlessStart,
   nowMs: number,
 ): EarlierBatches {
   let endOffset: number | undefined;
-  for (cursor.reset(range); cursor.nextBatch(); endOffset = cursor.batchLastOffset + 1) {
-    // An old record with a timestamp in the future must not release all the history after it.
-    const isRecent =
-      cursor.batchMaxTimestampMs >= atMs - CLOCK_SKEW_MS &&
-      cursor.batchFirstTimestampMs <= nowMs + CLOCK_SKEW_MS;
-    if (cursor.batchLeaderEpoch > leaderEpoch || isRecent) return { endOffset, isFinal: true };
-  }
+  for (cursor.reset(range); cursor.nextBatch(); endOffset = cursor.batchLastOffset + 1)
+    if (followsStart(cursor, start, nowMs)) return { endOffset, isFinal: true };
   return { endOffset, isFinal: false };
+}
+
+/** Whether the cursor's batch may have followed the SUBACK. */
+export function followsStart(
+  cursor: RecordCursor,
+  { leaderEpoch, atMs }: LeaderlessStart,
+  nowMs: number,
+): boolean {
+  // An old record with a timestamp in the future must not release all the history after it.
+  const isRecent =
+    cursor.batchMaxTimestampMs >= atMs - CLOCK_SKEW_MS &&
+    cursor.batchFirstTimestampMs <= nowMs + CLOCK_SKEW_MS;
+  return cursor.batchLeaderEpoch > leaderEpoch || isRecent;
 }

@@ -100,7 +100,7 @@ export class DeviceHistory {
       if (record.isConnected) continue;
       usage.set(ownerOf(record), (usage.get(ownerOf(record)) ?? 0) + offlineBytesOf(clientId, record));
     }
-    for (const [clientId, record] of this.#records) {
+    for (const [clientId, record] of this.#evictionOrder()) {
       if (this.offlineBytes <= targetBytes) return;
       const usedBytes = usage.get(ownerOf(record)) ?? 0;
       if (record.isConnected || usedBytes <= targetBytes / usage.size) continue;
@@ -109,6 +109,16 @@ export class DeviceHistory {
       this.evictions++;
     }
   }
+
+  /** One-off clients go first, so that a script with a new client ID for each message cannot displace dead devices. */
+  *#evictionOrder(): Iterable<[string, DeviceRecord]> {
+    for (const entry of this.#records) if (isOneOff(entry[1])) yield entry;
+    yield* this.#records;
+  }
+}
+
+function isOneOff({ connectCount, connections: [last] }: DeviceRecord): boolean {
+  return connectCount === 1 && last?.disconnectReason === 'client-disconnect';
 }
 
 /** Client IDs that were only refused count as one user, because anyone can invent them. */

@@ -53,11 +53,24 @@ export class LastDelivery {
   /** Resolves when all values are sent or the subscription has ended. */
   async send(delivery: Delivery<Session>): Promise<void> {
     const { subscriber: session } = delivery;
+    while (this.#cut !== undefined && !(await this.#sendCut(this.#cut, delivery))) {
+      if (!this.#isSubscribed(session)) return;
+      // The new cut may have records that are also due as live messages, which `#deliver` leaves out.
+      this.close();
+      this.#cut = this.#context.lastValues.openCut(session.owner);
+    }
+  }
+
+  #isSubscribed({ closed, subscriptions }: Session): boolean {
+    return !closed && subscriptions.has(this.#request.filter);
+  }
+
+  /** Returns false if the subscription or the cut ended first. */
+  async #sendCut(opened: OpenCut, delivery: Delivery<Session>): Promise<boolean> {
+    const { subscriber: session } = delivery;
     const { lastValues } = this.#context;
     const { filter } = this.#request;
-    const opened = this.#cut;
-    if (opened === undefined) return;
-    const isEnded = () => session.closed || !session.subscriptions.has(filter) || !opened.isCurrent();
+    const isEnded = () => !this.#isSubscribed(session) || !opened.isCurrent();
     while (!isEnded() && !(await opened.reach()) && (await this.#waitForPartition(session)));
     // A queued message is older than the last value, so it must not be the last that the client sees.
     await session.lag?.sendQueueFirst();
@@ -66,11 +79,12 @@ export class LastDelivery {
       const search = { filter, after: this.#after, limit: PAGE_VALUES, cut: opened.cut, allows };
       const page = await lastValues.search(search, session.owner, isEnded);
       await this.#sendPage(page, delivery, isEnded);
-      if (isEnded()) return;
+      if (isEnded()) return false;
       this.#after = search.after;
       for (const { topic } of page) this.#sent.delete(topic);
       isLastPage = page.length < PAGE_VALUES;
     }
+    return true;
   }
 
   async #sendPage(
@@ -86,7 +100,6 @@ export class LastDelivery {
         continue;
       }
       const range = await readFirst(unsent, readDirectly);
-      if (isEnded()) return;
       if (range === 'gone') unsent.shift();
       else if (range !== 'unavailable') await this.#sendRange(unsent, range, delivery, isEnded);
       else if (!(await this.#waitForPartition(session)))
@@ -131,7 +144,7 @@ export class LastDelivery {
     if (record === undefined || !match?.delivers || !session.mayRead(value.topic, partition.topic))
       return true;
     // A subscription that existed before may have the record in its backlog.
-    if (dispatchers.isAhead(session, this.#request.filter, partition, offset)) return true;
+    if (dispatchers.isAhead(session, this.#request.filter, partition, record)) return true;
     message.read(record, match.encodedTopic, hub.clock, match.defaultQos);
     if (message.remainingMs <= 0) {
       counters.droppedExpired++;

@@ -14,6 +14,7 @@ import { PositionTable, rowBytes } from './position-table.ts';
 import { Reserve } from './reserve.ts';
 import { Source } from './source.ts';
 
+const DOLLAR = 0x24;
 const CLIENT_ID_NAME = Buffer.from(ATTRIBUTE.CLIENT_ID);
 /** The work of a removal or of a matching name, in units of one visited row. */
 const STEPS_PER_HIT = 16;
@@ -30,6 +31,7 @@ export interface IndexOptions {
 
 export interface Search {
   readonly filter: string;
+  readonly includesDollarTopics?: boolean;
   /** Advanced by each slice. */
   after: string | undefined;
   readonly limit: number;
@@ -160,6 +162,8 @@ export class LastValueIndex {
     const { first, end } = rangeOfFilter(search.filter);
     // The smallest name that follows `after`.
     const next = Buffer.from(search.after === undefined ? '' : `${search.after}/`);
+    // [MQTT-4.7.2-1]
+    const skipsDollar = end === undefined && search.includesDollarTopics !== true;
     let steps = 0;
     for (const rows of table.groups(compareNames(next, 0, next.length, first) > 0 ? next : first)) {
       const row = rows[0]!;
@@ -167,7 +171,8 @@ export class LastValueIndex {
       const nameStart = table.nameStartOf(row);
       const nameEnd = table.nameEndOf(row);
       steps += rows.length + ((nameEnd - nameStart) >> 5);
-      if (matchesName(filter, table.names, nameStart, nameEnd)) {
+      const isSkipped = skipsDollar && table.names[nameStart] === DOLLAR;
+      if (!isSkipped && matchesName(filter, table.names, nameStart, nameEnd)) {
         steps += STEPS_PER_HIT * rows.length;
         const value = this.#newest(table.names.toString('utf8', nameStart, nameEnd), rows, search);
         if (value !== undefined) values.push(value);

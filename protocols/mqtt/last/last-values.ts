@@ -44,7 +44,7 @@ export interface OpenCut {
   readonly cut: Cut;
   /** Resolves when the index has the cut's records, or with false if a partition cannot be read. */
   reach(): Promise<boolean>;
-  /** False once the index has been replaced or switched off. */
+  /** False once the index has been replaced or switched off, or a partition's end that the cut lacks is known. */
   isCurrent(): boolean;
   close(): void;
 }
@@ -127,13 +127,13 @@ export class LastValues implements MqttLastValues {
     return !isRead || isClosed || unconfirmed.length > 0 ? 'unavailable' : this.#omissions();
   }
 
-  find({ filter, principal, after, search, limit, isCancelled }: LastValueQuery): Promise<LastValue[]> {
+  find({ principal, search, isCancelled, ...query }: LastValueQuery): Promise<LastValue[]> {
     const { access } = this.#options.hub;
     const text = search?.toLowerCase();
     const allows = (topic: string, kafkaTopic: string) =>
       (text === undefined || topic.toLowerCase().includes(text)) &&
       (!access.enforced || access.allowsMqtt(principal, 'read', topic, kafkaTopic));
-    return this.search({ filter, after, limit, allows }, ownerOf(access, principal), isCancelled);
+    return this.search({ ...query, after: query.after, allows }, ownerOf(access, principal), isCancelled);
   }
 
   async search(search: Search, owner: Owner, isCancelled?: () => boolean): Promise<LastValue[]> {
@@ -206,10 +206,12 @@ export class LastValues implements MqttLastValues {
     const cut = indexer.index.cuts.open(indexer.ends());
     const bytes = this.#bytesPerCut();
     this.#cutBytes.take(owner, bytes);
+    const leaderless = [...cut.ends.keys()].filter(({ hasKnownEnd }) => !hasKnownEnd);
     return {
       cut,
-      reach: () => indexer.reach(cut.ends),
-      isCurrent: () => indexer === this.#indexer,
+      reach: async () => (await indexer.reach(cut.ends)) && leaderless.length === 0,
+      isCurrent: () =>
+        indexer === this.#indexer && !leaderless.some(({ hasKnownEnd, deleted }) => hasKnownEnd || deleted),
       close: () => {
         indexer.index.cuts.close();
         this.#cutBytes.release(owner, bytes);

@@ -1,8 +1,6 @@
 // Compares and matches topic names as UTF-8 bytes, so that a search creates strings only for its results.
 import { HASH, PLUS, SLASH } from '../topic-filter.ts';
 
-const DOLLAR = 0x24;
-
 /** `/` sorts first. Four-byte sequences precede U+E000, so that one level has the order of JavaScript strings. */
 const RANKS = Uint16Array.from({ length: 256 }, (_, byte) => {
   if (byte === SLASH) return 0;
@@ -36,9 +34,8 @@ export function rangeOfFilter(filter: string): { readonly first: Buffer; readonl
   return { first: Buffer.from(branch), end: Buffer.from(`${branch}\0`) };
 }
 
-/** Topic matching as defined in section 4.7. */
+/** Topic matching as defined in section 4.7.1. The caller applies the rule for names that start with `$`. */
 export function matchesName(filter: Uint8Array, name: Uint8Array, start: number, end: number): boolean {
-  if (name[start] === DOLLAR && (filter[0] === PLUS || filter[0] === HASH)) return false;
   let at = start;
   for (let index = 0; index < filter.length; index++) {
     const byte = filter[index];

@@ -84,7 +84,7 @@ export async function readTopicLevel(
     // Search results are not in the index's order, so all of them are needed.
     let after = find === undefined && page.after !== undefined ? `${page.after}\0` : undefined;
     for (let visited = 0; visited < LAST_VALUES_MAX + page.limit * query.limit; visited += query.limit) {
-      const values = await lastValues.find({ ...query, after });
+      const values = await lastValues.find({ ...query, includesDollarTopics: true, after });
       for (const value of values) {
         const name = childOf(value.topic);
         const node = nodes.get(name);
@@ -134,9 +134,9 @@ export async function readTopicLevel(
   await visitRecentRecords(hub, reader, others.slice(0, Math.max(0, PARTITIONS_MAX - mapped.length)), visit);
   return {
     nodes: [...nodes.values()].sort((left, right) => (left.topic < right.topic ? -1 : 1)),
-    partial: lastValues.isEnabled
-      ? !isIndexed
-      : !isComplete || mapped.length > PARTITIONS_MAX || retainedTopics > RETAINED_TOPICS_MAX,
+    partial:
+      retainedTopics > RETAINED_TOPICS_MAX ||
+      (lastValues.isEnabled ? !isIndexed : !isComplete || mapped.length > PARTITIONS_MAX),
     gap,
   };
 }

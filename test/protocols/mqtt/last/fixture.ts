@@ -3,7 +3,7 @@ import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { expect, onTestFinished } from 'vitest';
-import { startHub } from '../../../helpers/hub.ts';
+import { brokerConfigOf, startHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish } from '../../../helpers/mqtt-operations.ts';
 
@@ -54,9 +54,10 @@ export async function start(toml = ON) {
       cleanups.push(() => producer.disconnect());
       return producer;
     },
-    async restart(newToml = toml, whileStopped = () => {}) {
+    reload: (newToml: string) => hub.broker.reconfigure(brokerConfigOf(directories.at(-1)!.path, newToml)),
+    async restart(newToml = toml, whileStopped: () => unknown = () => {}) {
       await stop();
-      whileStopped();
+      await whileStopped();
       hub = await startHub(directories.at(-1)!.path, newToml);
     },
     replaceData(source: string) {

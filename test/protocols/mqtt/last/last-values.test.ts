@@ -1,8 +1,9 @@
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test, vi } from 'vitest';
 import { HubPartition } from '../../../../src/hub/partition.ts';
 import { RawKafka, recordBatch } from '../../../helpers/raw-kafka.ts';
+import { captureCommand } from '../../../src/cli/run-command.ts';
 import { ON, start } from './fixture.ts';
 
 const keyed = (count: number, keyOf: (index: number) => string) =>
@@ -236,4 +237,43 @@ test('new mapping rules give records their new topics', async () => {
   expect(await hub.values()).toEqual({ meters: '1' });
   await hub.restart(`${ON}[[mapping]]\nmatch = "plant/{id}"\ntopic = "meters"\nkey = "{id}"\n`);
   expect(await hub.values()).toEqual({ 'plant/7': '1' });
+});
+
+test('a record with an extreme timestamp does not fail the page or the tree', async () => {
+  const hub = await start();
+  await hub.createTopic('a', 1, { 'message.timestamp.after.max.ms': '9223372036854775807' });
+  const producer = await hub.producer();
+  const timestamps = { 'a/far': '9000000000000000', 'a/none': '-1' };
+  for (const [key, timestamp] of Object.entries(timestamps))
+    await producer.send({ topic: 'a', messages: [{ key, value: '1', timestamp }] });
+  await hub.values();
+  await hub.restart();
+  expect(await hub.values()).toEqual({ 'a/far': '1', 'a/none': '1' });
+  expect((await hub.get('mqtt/topics?parent=a')).items).toHaveLength(2);
+});
+
+test('values survive added partitions, and a backup restores them without the checkpoint', async () => {
+  const hub = await start();
+  const names = Array.from({ length: 12 }, (_, index) => `a/${index}`);
+  const valuesOf = (topics: string[], value: string) =>
+    Object.fromEntries(topics.map((name) => [name, value]));
+  await hub.publish(valuesOf(names, 'old'));
+  await hub.values();
+  await hub.current().broker.hub.topics.addPartitions('a', 4);
+  await hub.publish(valuesOf(names.slice(4), 'new'));
+  const expected = { ...valuesOf(names, 'old'), ...valuesOf(names.slice(4), 'new') };
+  expect(await hub.values()).toEqual(expected);
+  expect(new Set((await hub.page()).items.map(({ partition }) => partition)).size).toBeGreaterThan(1);
+  await hub.restart();
+  const archive = join(hub.dataDirectory(), '..', 'backup');
+  const run = async (command: string) =>
+    expect(await captureCommand(command, '', {})).toMatchObject({ exitCode: 0 });
+  await run(`backup ${archive} --admin ${hub.current().adminUrl}`);
+  await hub.publish({ 'a/0': 'lost' });
+  await hub.restart(ON, async () => {
+    rmSync(hub.dataDirectory(), { recursive: true });
+    await run(`restore ${archive} ${hub.dataDirectory()}`);
+  });
+  expect(await hub.values()).toEqual(expected);
+  expect((await hub.get('mqtt/devices')).items).toMatchObject([{ clientId: 'publisher' }]);
 });

@@ -133,3 +133,15 @@ test('mapping rules and other prefixes limit $last/, and without the setting it 
   await hub.publish({ 'a/out': '3', '$last/a/x': '4', '$last/a/end': '' });
   expect(await receiveToEnd(plain)).toEqual(['$last/a/x=4']);
 });
+
+test('a reload of the mapping rules does not cut the last values short', async () => {
+  const hub = await start();
+  await hub.publish({ 'a/1': '1', 'a/2': '2', 'a/3': '3', 'a/4': '4' });
+  const client = await hub.connect({ properties: { receiveMaximum: 1 } });
+  await subscribe(client, '$last/a/#');
+  const first = await client.expect('publish');
+  await hub.publish({ 'a/3': 'live', 'a/end': '' });
+  await hub.reload(`${ON}[[mapping]]\nmatch = "b/#"\ntopic = "b"\n`);
+  client.send({ cmd: 'puback', messageId: first.messageId });
+  expect(await receiveToEnd(client)).toEqual(['a/2=2*', 'a/4=4*', 'a/3=live']);
+});

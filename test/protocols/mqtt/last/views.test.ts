@@ -73,7 +73,7 @@ test('access rules apply to each topic, and reads count against the quota', asyn
   const headers = { authorization: `Basic ${btoa('reader:secret-enough')}` };
   const get = () => fetch(`http://127.0.0.1:${hub.port('http')}/api/v1/mqtt/last-values`, { headers });
   const quota = '[[quota]]\nuser = "reader"\nconsumer_byte_rate = "100B"\n';
-  expect(await hub.reload(SECURED + quota)).toMatchObject({ issues: [] });
+  expect(await hub.reload(SECURED + quota)).toMatchObject({ applied: ['quota'] });
   expect((await (await get()).json()).items).toMatchObject([{ topic: 'a/open' }, { topic: 'a/z' }]);
   expect((await get()).status).toBe(429);
 });
@@ -133,4 +133,26 @@ test('a stored device expires after 90 days offline', () => {
   nowMs += 3_600_000;
   history.connected('other', { connectedAtMs: nowMs });
   expect([removed, [...history.records.keys()]]).toEqual([['offline'], ['online', 'other']]);
+});
+
+test('one-off clients do not displace a dead device', () => {
+  const history = new DeviceHistory({ now: () => 1e12, monotonic: () => 0 }, 10_000);
+  for (let count = 0; count < 100; count++) {
+    history.connected(`client-${count}`, { connectedAtMs: 1e12 });
+    history.disconnected(`client-${count}`, {
+      reason: count === 0 ? 'keep-alive-timeout' : 'client-disconnect',
+    });
+  }
+  expect(['client-0', 'client-1', 'client-99'].map((id) => history.records.has(id))).toEqual([
+    true,
+    false,
+    true,
+  ]);
+});
+
+test('the topic tree has the topics that start with $, which a wildcard does not match', async () => {
+  const hub = await start();
+  await hub.publish({ '$aws/things/7': '1', 'a/1': '2' });
+  expect((await hub.get('mqtt/topics')).items).toMatchObject([{ topic: '$aws' }, { topic: 'a' }]);
+  expect(await hub.values('#')).toEqual({ 'a/1': '2' });
 });
