@@ -1,7 +1,7 @@
 // Continuous backup as the rest of the hub sees it. The code that takes points is loaded only if `backup.url` is set.
 import { isDeepStrictEqual } from 'node:util';
 import type { MetricSink } from '../../protocols/port/index.ts';
-import type { BackupConfig } from '../config/backup.ts';
+import { type BackupConfig, readBackupKey } from '../config/backup.ts';
 import type { PointSource } from './point-source.ts';
 import type { PointTaker, TakerEnvironment } from './point-taker.ts';
 import type { BackupCounters, BackupStatus } from './status.ts';
@@ -10,10 +10,16 @@ export interface BackupEnvironment extends Omit<TakerEnvironment, 'source'> {
   openSource(): Promise<PointSource>;
 }
 
+/** The key is included so that a reload notices a change of the file's content. */
+interface Settings {
+  readonly config: BackupConfig;
+  readonly key: Buffer | undefined;
+}
+
 export class ContinuousBackup {
   readonly #environment: BackupEnvironment;
   readonly #counters: BackupCounters = { points: 0, failures: 0, uploadedBytes: 0, missedOffsets: 0 };
-  #config: BackupConfig | undefined;
+  #applied: Settings | undefined;
   #source: PointSource | undefined;
   #taker: PointTaker | undefined;
   #changing: Promise<void> = Promise.resolve();
@@ -23,18 +29,30 @@ export class ContinuousBackup {
     this.#environment = environment;
   }
 
-  /** Starts, changes or stops the backups. It does not wait for the target. */
-  configure(config: BackupConfig | undefined): Promise<void> {
+  /**
+   * Returns the function that starts, changes or stops the backups. That function does not wait for the target.
+   * @throws if the key file is unusable
+   */
+  prepare(config: BackupConfig | undefined): () => Promise<void> {
+    const key = config?.keyFile === undefined ? undefined : readBackupKey(config.keyFile);
+    return () => this.#apply(config && { config, key });
+  }
+
+  #apply(settings: Settings | undefined): Promise<void> {
     const change = this.#changing.then(async () => {
-      const next = this.#isClosed ? undefined : config;
-      if (isDeepStrictEqual(next, this.#config)) return;
+      const next = this.#isClosed ? undefined : settings;
+      if (isDeepStrictEqual(next, this.#applied)) return;
       await this.#taker?.close();
       this.#taker = undefined;
-      this.#config = next;
+      this.#applied = next;
       if (next === undefined) return;
       const { PointTaker } = await import('./point-taker.ts');
       this.#source ??= await this.#environment.openSource();
-      this.#taker = new PointTaker({ ...this.#environment, source: this.#source }, next, this.#counters);
+      this.#taker = new PointTaker(
+        { ...this.#environment, source: this.#source },
+        next.config,
+        this.#counters,
+      );
     });
     this.#changing = change.catch(() => {}); // reported to the caller
     return change;
@@ -65,6 +83,6 @@ export class ContinuousBackup {
 
   close(): Promise<void> {
     this.#isClosed = true;
-    return this.configure(undefined);
+    return this.#apply(undefined);
   }
 }

@@ -4,7 +4,7 @@ import type { BackupConfig } from '../config/backup.ts';
 import { BackupError } from './format.ts';
 import { openRepository } from './open-repository.ts';
 import type { PointSource } from './point-source.ts';
-import { Generation, GenerationEnded, type GenerationLimits, type Point } from './points/generation.ts';
+import { Generation, GenerationEnded, lastPointTimeMs, type Point } from './points/generation.ts';
 import { pointId } from './points/object-names.ts';
 import { pruneEarlierGenerations } from './points/pruning.ts';
 import type { Repository } from './points/repository.ts';
@@ -28,7 +28,6 @@ export interface TakerEnvironment {
   readonly log: Logger;
   /** The data directory and the pool's volumes. */
   localDirectories(): readonly string[];
-  readonly limits?: GenerationLimits | undefined;
 }
 
 export class PointTaker {
@@ -130,6 +129,7 @@ export class PointTaker {
       if (this.#stopping.signal.aborted) return;
       const message = error instanceof Error ? error.message : String(error);
       if (message !== this.#error) log.warn('backup-point-failed', { error });
+      if (this.#state === 'starting') await this.#backdate();
       this.#counters.failures++;
       this.#state = 'failing';
       this.#error = message;
@@ -167,6 +167,15 @@ export class PointTaker {
     this.#standby = { coordinator, warning: isSame ? undefined : warning };
   }
 
+  /** Counts the age from the last point, so that restarts cannot hide a target that has failed for long. */
+  async #backdate(): Promise<void> {
+    const { source, clock } = this.#environment;
+    if (this.#sealedAtMs !== undefined) return;
+    const timeMs = await lastPointTimeMs(source).catch(() => undefined);
+    if (timeMs === undefined) return;
+    this.#coveredAtMs = Math.min(this.#coveredAtMs, clock.monotonic() - (clock.now() - timeMs));
+  }
+
   async #takeAndPrune(): Promise<void> {
     const generation = this.#generation ?? (await this.#openGeneration());
     try {
@@ -192,6 +201,7 @@ export class PointTaker {
       repository: this.#repository,
       onUploaded: (bytes: number) => {
         this.#counters.uploadedBytes += bytes;
+        if (this.#storedBytes !== undefined) this.#storedBytes += bytes;
       },
     };
     const generation = await (this.#endReason

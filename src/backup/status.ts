@@ -23,7 +23,10 @@ export const backupStatusSchema = z.object({
   isOverdue: z.boolean().meta({ description: 'Whether `ageMs` exceeds three intervals plus five minutes.' }),
   error: z.string().optional().meta({ description: 'Why the last attempt failed.' }),
   warning: z.string().optional().meta({ description: 'A risk or loss that does not stop backups.' }),
-  storedBytes: z.number().optional().meta({ description: "The generation's size when it was last pruned." }),
+  storedBytes: z
+    .number()
+    .optional()
+    .meta({ description: "The generation's approximate size in the target." }),
   pauseMs: z.number().optional().meta({ description: 'How long appends waited for the last capture.' }),
   points: z.number().meta({ description: 'Points written since this node started.' }),
   failures: z.number(),

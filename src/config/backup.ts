@@ -123,9 +123,11 @@ export function resolveBackup(
 /** @throws an error with a `code`, which never quotes the content */
 export function readBackupKey(file: string): Buffer {
   const text = statSync(file).size > KEY_FILE_BYTES_MAX ? undefined : decodeText(readFileSync(file));
-  const value = typeof text === 'string' ? text.trim() : '';
+  const value = typeof text === 'string' ? text.replace(/\s/g, '') : '';
   if (/^[0-9a-f]{64}$/i.test(value)) return Buffer.from(value, 'hex');
-  if (/^[\w+/-]{43}=?$/.test(value)) return Buffer.from(value, 'base64');
+  // Hex digits alone are a truncated key, and spaces a passphrase.
+  if (/^(?![0-9a-f]+$)[\w+/-]{43}=?$/i.test(value) && !/\S\s+\S/.test(`${text}`))
+    return Buffer.from(value, 'base64');
   const message = `${file} must hold a 256-bit key in hex or Base64; create one with "openssl rand -hex 32"`;
   throw Object.assign(new Error(message), { code: 'invalid-key' });
 }

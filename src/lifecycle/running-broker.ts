@@ -353,7 +353,7 @@ class RunningBroker implements Broker {
       ],
     });
     this.continuousBackup = backup;
-    await backup.configure(this.#config.backup);
+    await backup.prepare(this.#config.backup)();
   }
 
   async #createIoThreads(): Promise<void> {
@@ -388,6 +388,7 @@ class RunningBroker implements Broker {
     const { node } = this.#components;
     const currentConfig = this.#config;
     const applySecurity = await node.security.prepare(next);
+    const applyBackup = this.continuousBackup?.prepare(next.backup);
     const openedListeners = await this.#listeners.openNew(currentConfig, next);
     try {
       // First, because a declared topic may name a new volume.
@@ -406,7 +407,7 @@ class RunningBroker implements Broker {
     warnOfOpenedHistory(node.hub, currentConfig.mqtt.mappings, next.mqtt.mappings);
     this.#config = next;
     this.#settingsFaults = [];
-    await this.continuousBackup?.configure(next.backup);
+    await applyBackup?.();
     // Not awaited: it lasts as long as etcd is unreachable.
     void node.onListening(this.listeners());
     const nextListenerNames = new Set(next.listeners.map(({ name }) => name));

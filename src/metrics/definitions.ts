@@ -210,7 +210,7 @@ export const METRICS = {
   backup_failures_total: counter('Failed attempts to write or prune restore points'),
   backup_uploaded_bytes_total: counter('Bytes written to the backup target'),
   backup_missed_offsets_total: counter('Offsets that were deleted before any restore point held them'),
-  backup_stored_bytes: gauge("Size of the hub's generation in the backup target when it was last pruned"),
+  backup_stored_bytes: gauge("Approximate size of the hub's generation in the backup target"),
   log_recovery_seconds: gauge('Duration of log recovery at startup'),
   log_recovered_bytes: gauge('Bytes scanned during recovery at startup'),
   disk_free_bytes: gauge('Free space on the data file system'),

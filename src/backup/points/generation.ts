@@ -15,6 +15,7 @@ import {
   hubTagOf,
   type PointName,
   packPrefix,
+  parsePointKey,
   pointName,
 } from './object-names.ts';
 import { PackWriter } from './pack-writer.ts';
@@ -54,6 +55,12 @@ export interface Point {
 
 /** The generation cannot be continued, because another hub has written to it or the target has lost objects. */
 export class GenerationEnded extends Error {}
+
+/** The time of the last point that the hub has written or tried to write. It does not need the target. */
+export async function lastPointTimeMs(source: PointSource): Promise<number | undefined> {
+  const { data: cursor } = cursorSchema.safeParse(await source.loadCursor());
+  return parsePointKey(cursor?.points.at(-1) ?? '')?.timeMs;
+}
 
 export class Generation {
   readonly id: string;
@@ -210,7 +217,10 @@ export class Generation {
     const catalog = this.#catalog;
     const { chain } = catalog;
     let baseline: Baseline = chain.length === 0 ? 'empty' : 'point';
-    if (chain.length >= this.#limits.chainLength)
+    // A link would keep the dead records at the start of its pack in the target.
+    const deadAt = chain.findIndex(({ pack, position }) => position > 0 && !catalog.packs.get(pack));
+    if (deadAt === 0) baseline = 'empty';
+    else if (deadAt > 0 || chain.length >= this.#limits.chainLength)
       baseline = catalog.changeCount('root') > catalog.changeCount('empty') / 2 ? 'empty' : 'root';
     const kept = chain.slice(0, { point: chain.length, root: 1, empty: 0 }[baseline]);
     const section = await this.#packs.closePoint(() => {

@@ -8,6 +8,7 @@ import { startMockBroker } from '../../helpers/mock-broker.ts';
 import { publishPacket } from '../../helpers/mqtt-operations.ts';
 import { validConfig } from '../config/fixtures.ts';
 import { ORIGIN } from '../security/users/fixture.ts';
+import { BACKUP_PROBES } from './reload-probes/backup.ts';
 import { HTTP_LOGIN_PROBES, loginService } from './reload-probes/http-logins.ts';
 import { KAFKA_PROBES, newTransactionalId } from './reload-probes/kafka.ts';
 import {
@@ -35,6 +36,7 @@ const ENTRIES = Object.entries({
   ...VOLUME_PROBES,
   ...HTTP_LOGIN_PROBES,
   ...SINK_PROBES,
+  ...BACKUP_PROBES,
 });
 const TOPIC_CONFIG_TABLES = ['topics.config', 'topic.*.config'];
 /** These only permit other settings, and the running hub never sees them. */

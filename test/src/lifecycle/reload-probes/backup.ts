@@ -1,0 +1,16 @@
+// The reloadable keys of `[backup]`, which need a target.
+import { each } from './probe.ts';
+
+const file = 'src/backup/points/service.test.ts';
+const keys = (names: string) => names.split(' ').map((name) => `backup.${name}`);
+
+export const BACKUP_PROBES = {
+  ...each(keys('url interval keep key_file'), {
+    file,
+    title: 'starts, changes and stops backups on a reload',
+  }),
+  ...each(keys('endpoint region access_key_id secret_access_key session_token ca'), {
+    file,
+    title: 'signs with the S3 settings of the last reload',
+  }),
+};
