@@ -27,7 +27,7 @@ const BATCH_HEADER_BYTES = 61;
 /** The stored size of a reading in such a batch. */
 const RECORD_BYTES = 140;
 const START_MS = 1_764_000_000_000;
-const TOML = `[storage]
+export const TOML = `[storage]
 check_interval = "200ms"
 [topics]
 partitions = 1
@@ -87,7 +87,7 @@ export const compressionScenarios: readonly Probe[] = [
 ];
 
 /** 100-byte readings of devices that report once a second, in turn. Every measurement is random within its range. */
-function* readings(): Generator<
+export function* readings(): Generator<
   { readonly device: string; readonly timestampMs: number; readonly value: Buffer },
   never
 > {
@@ -103,7 +103,7 @@ function* readings(): Generator<
   }
 }
 
-function kafkaBatches(count: number): Buffer[] {
+export function kafkaBatches(count: number): Buffer[] {
   const source = readings();
   return Array.from({ length: count }, () => {
     const batch = Array.from({ length: BATCH_RECORDS }, () => source.next().value);
@@ -113,7 +113,7 @@ function kafkaBatches(count: number): Buffer[] {
 }
 
 /** Sends `count` batches, repeating them as needed. A repetition is too far back for a block to exploit. */
-async function produce(
+export async function produce(
   hub: HubProcess,
   topic: string,
   batches: readonly Buffer[],
@@ -131,7 +131,7 @@ async function produce(
 }
 
 /** Restarts the hub, which closes its segments, and waits until those of `zstd` are compressed. */
-async function restartAndCompress(hub: HubProcess): Promise<HubProcess> {
+export async function restartAndCompress(hub: HubProcess): Promise<HubProcess> {
   await hub.stop();
   const restarted = await startHubProcess(join(hub.dataDirectory, '..'), TOML);
   for (;;) {
@@ -161,7 +161,7 @@ async function measureSize(filled: HubProcess): Promise<Record<string, Result>> 
   };
 }
 
-function measured(results: Record<string, Result>): ProbeRun {
+export function measured(results: Record<string, Result>): ProbeRun {
   const runners = Object.entries(results).map(([name, result]) => [name, async () => result]);
   return { runners: Object.fromEntries(runners), close: async () => {} };
 }
@@ -200,7 +200,7 @@ async function openKafkaSize({ directory }: Bench): Promise<ProbeRun> {
   });
 }
 
-const batchCountOf = (bytes: number): number => Math.ceil(bytes / RECORD_BYTES / BATCH_RECORDS);
+export const batchCountOf = (bytes: number): number => Math.ceil(bytes / RECORD_BYTES / BATCH_RECORDS);
 
 function fetchAll(
   { generators }: Bench,

@@ -1,6 +1,7 @@
 // The suites of `npm run bench`, in the order in which they are run.
 
 import { agingScenarios } from './aging-scenarios.ts';
+import { backupScenarios } from './backup-scenarios.ts';
 import { bridgeScenarios } from './bridge-scenarios.ts';
 import { clusterScenarios } from './cluster-scenarios.ts';
 import { compressionScenarios } from './compression-scenarios.ts';
@@ -37,6 +38,7 @@ export const SUITES = {
   'low-rate': { scenarios: lowRateScenarios, hasBrokers: false },
   storage: { scenarios: [...storageScenarios, ...journalScenarios], hasBrokers: false },
   compression: { scenarios: compressionScenarios, hasBrokers: false },
+  backup: { scenarios: backupScenarios, hasBrokers: false },
   kafka: { scenarios: kafkaScenarios, hasBrokers: true },
   mqtt: { scenarios: [...mqttScenarios, ...catchUpScenarios], hasBrokers: true },
   share: { scenarios: shareScenarios, hasBrokers: false },

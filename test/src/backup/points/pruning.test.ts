@@ -7,6 +7,7 @@ import {
   BackedUpHub,
   backupToml,
   DAY_MS,
+  FEW_DEAD_BYTES,
   HOUR_MS,
   listPoints,
   MemoryTarget,
@@ -55,7 +56,7 @@ describe('old points', () => {
   });
 
   it('keeps a deleted topic for `keep`, whatever the wall clock says, and then frees its space', async () => {
-    const target = new MemoryTarget();
+    const target = new MemoryTarget(FEW_DEAD_BYTES);
     const node = await new BackedUpHub(KEEP_A_DAY).start();
     const value = `v${Buffer.from(crypto.getRandomValues(new Uint8Array(30_000))).toString('hex')}`;
     const id = await write(node, value);

@@ -13,6 +13,7 @@ import {
   BackedUpHub,
   backupToml,
   DAY_MS,
+  FEW_DEAD_BYTES,
   HOUR_MS,
   listPoints,
   MemoryTarget,
@@ -199,7 +200,7 @@ describe('a failing target', () => {
   });
 
   it('is pruned while it is full', async () => {
-    const target = new MemoryTarget();
+    const target = new MemoryTarget(FEW_DEAD_BYTES);
     const node = await new BackedUpHub(backupToml('keep = "1d"')).start();
     await node.append('old', noise(10, 10_000));
     await node.point();
