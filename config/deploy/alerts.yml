@@ -50,6 +50,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not writing restore points"
           description: "Run polylog backups status for the reason, and check the backup target."
+      - alert: PolylogBackupMissedRecords
+        expr: increase(polylog_backup_missed_offsets_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} deleted records before any restore point held them"
+          description: "Run polylog backups list for the offsets. Shorten backup.interval, or raise the retention."
       - alert: PolylogClockNotTrusted
         expr: polylog_clock_trusted == 0
         for: 5m

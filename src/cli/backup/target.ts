@@ -13,14 +13,17 @@ export interface TargetFlags {
   readonly output: 'table' | 'json';
 }
 
-/** Runs `use` and returns its exit code, or prints its error. The variables are those that override `[backup]` in a hub. */
+/** Runs `use` and returns its exit code, or prints its error. */
 export async function withRepository(
   url: string,
   flags: TargetFlags,
   io: CliIo,
   use: (repository: Repository) => Promise<number>,
 ): Promise<number> {
-  const variable = (key: string) => io.environment[`POLYLOG_BACKUP_${key}`] || undefined;
+  const { environment } = io;
+  // The second form configures a hub, so the commands work in its environment.
+  const variable = (key: string) =>
+    environment[`POLYLOG_BACKUP_${key}`] || environment[`POLYLOG__BACKUP__${key}`] || undefined;
   const absolute = (file: string | undefined) => file && path.resolve(io.workingDirectory, file);
   let repository: Repository | undefined;
   try {

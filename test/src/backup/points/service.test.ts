@@ -284,7 +284,7 @@ session_token = "SECRETTOKEN${suffix}"
     }
     const environment = {
       POLYLOG_BACKUP_ENDPOINT: endpoint,
-      POLYLOG_BACKUP_CA: caFile,
+      POLYLOG__BACKUP__CA: caFile,
       POLYLOG_BACKUP_ACCESS_KEY_ID: 'SECRETID',
       POLYLOG_BACKUP_SECRET_ACCESS_KEY: 'SECRETKEY',
       POLYLOG_BACKUP_SESSION_TOKEN: 'SECRETTOKEN',
@@ -299,6 +299,7 @@ session_token = "SECRETTOKEN${suffix}"
       expect(exitCode, command).not.toBe(0);
       shown.push(out, err);
     }
+    expect(requests.at(-1).headers['x-amz-security-token']).toBe('SECRETTOKEN');
     shown.push(await succeed('check --print --config polylog.toml', hub.directory, environment));
     for (const mistake of [
       toml(3).replace('s3://', 's3://SECRETID:SECRETKEY@'),
