@@ -258,17 +258,17 @@ export class HubPartition implements Partition {
   }
 
   #latest(name: keyof PartitionOffsets, localOffset: number): number {
-    const leader = this.#remoteLeader;
+    const leader = this.#remoteLeader();
     return leader === undefined ? localOffset : Math.max(localOffset, leader.reported[name]);
   }
 
-  get #remoteLeader(): LeaderProxy | undefined {
+  #remoteLeader(): LeaderProxy | undefined {
     return this.#leadership === undefined ? this.proxy : undefined;
   }
 
   /** The leader, unless the local log has every record that is known to be committed. */
   get #leaderIfAhead(): LeaderProxy | undefined {
-    const leader = this.#remoteLeader;
+    const leader = this.#remoteLeader();
     const isLevel = leader?.isInSync && (this.#log?.highWatermark ?? -1) >= leader.reported.highWatermark;
     return isLevel ? undefined : leader;
   }
@@ -387,14 +387,14 @@ export class HubPartition implements Partition {
   }
 
   read(options: ReadOptions): Promise<ReadResult> {
-    const leader = this.#remoteLeader;
+    const leader = this.#remoteLeader();
     return leader === undefined ? this.readLocal(options) : this.#readAsFollower(leader, options);
   }
 
   /** A synchronous {@link read} from the tail cache. Returns undefined unless this node leads and has such records. */
   readCached(offset: number, maxBytes: number, upTo: Visibility): RecordRange | undefined {
     const log = this.#log;
-    if (log === undefined || this.#remoteLeader !== undefined) return undefined;
+    if (log === undefined || this.#remoteLeader() !== undefined) return undefined;
     const end = visibleEndOffset(log, upTo);
     return offset < end ? log.readCached(offset, maxBytes, end, isolationOf(upTo)) : undefined;
   }
@@ -452,7 +452,7 @@ export class HubPartition implements Partition {
     read: SpanRead<Result>,
   ): Promise<SpanResult<Result> | undefined> {
     const log = this.#log;
-    if (log === undefined || this.#remoteLeader !== undefined) return undefined;
+    if (log === undefined || this.#remoteLeader() !== undefined) return undefined;
     const end = visibleEndOffset(log, upTo);
     if (offset < log.logStartOffset || offset >= end) return undefined;
     try {
@@ -466,7 +466,8 @@ export class HubPartition implements Partition {
   }
 
   async deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected> {
-    if (this.#remoteLeader !== undefined) return this.#remoteLeader.deleteRecords(beforeOffset);
+    const leader = this.#remoteLeader();
+    if (leader !== undefined) return leader.deleteRecords(beforeOffset);
     const log = this.#writableLog;
     if (log === undefined) return this.#unavailableRejection;
     const leadership = this.#leadership;
@@ -499,12 +500,14 @@ export class HubPartition implements Partition {
   }
 
   async segments(): Promise<readonly SegmentView[]> {
-    if (this.#remoteLeader !== undefined) return this.#remoteLeader.segments();
+    const leader = this.#remoteLeader();
+    if (leader !== undefined) return leader.segments();
     return (await this.#log?.reads.segments()) ?? [];
   }
 
   async positionOf(offset: number): Promise<BatchPosition | ReadRejected> {
-    if (this.#remoteLeader !== undefined) return this.#remoteLeader.positionOf(offset);
+    const leader = this.#remoteLeader();
+    if (leader !== undefined) return leader.positionOf(offset);
     const log = this.#log;
     if (log === undefined) return this.#unavailableRejection;
     try {

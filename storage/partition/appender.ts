@@ -134,7 +134,9 @@ export class LogAppender {
     const startMs = this.#activeSegment?.firstAppendMonotonicMs;
     if (startMs === undefined) return false;
     const ageMs = monotonicMs - startMs;
-    return ageMs >= rollAfterMs(this.config) || (ageMs >= COMPRESSED_SEGMENT_AGE_MAX_MS && this.#rollsEarly);
+    return (
+      ageMs >= rollAfterMs(this.config) || (ageMs >= COMPRESSED_SEGMENT_AGE_MAX_MS && this.#rollsEarly())
+    );
   }
 
   /** Internal logs are small, and are read one record at a time. */
@@ -148,11 +150,11 @@ export class LogAppender {
   get segmentBytes(): number {
     return Math.min(
       this.config.segmentBytes,
-      this.#rollsEarly ? COMPRESSED_SEGMENT_BYTES_MAX : Number.POSITIVE_INFINITY,
+      this.#rollsEarly() ? COMPRESSED_SEGMENT_BYTES_MAX : Number.POSITIVE_INFINITY,
     );
   }
 
-  get #rollsEarly(): boolean {
+  #rollsEarly(): boolean {
     return this.isCompressing && this.#log.segments.length < EARLY_ROLL_SEGMENTS_MAX;
   }
 
@@ -184,7 +186,7 @@ export class LogAppender {
     assert(!this.#isInFillCallback, 'fill does not append recursively');
     const { producerId = -1 } = options;
     if (producerId < 0) return this.#append(options, fill, 0);
-    const duplicate = this.#ensuredProducers.validate(options);
+    const duplicate = this.#ensuredProducers().validate(options);
     if (duplicate === undefined) {
       const append = this.#append(options, fill, 0);
       this.#updateProducer(options, NO_CONTROL);
@@ -199,7 +201,7 @@ export class LogAppender {
   endTransaction(end: TransactionEnd): Append {
     assert(!this.#isInFillCallback, 'fill does not append recursively');
     const { producerId, producerEpoch, aborts, coordinatorEpoch } = end;
-    const producers = this.#ensuredProducers;
+    const producers = this.#ensuredProducers();
     const firstOffset = producers.validateMarker(end);
     const stableOffset = producers.firstOpenOffsetExcept(producerId) ?? this.#logEndOffset + 1;
     const record = { coordinatorEpoch, firstOffset, stableOffset };
@@ -217,7 +219,7 @@ export class LogAppender {
     return append;
   }
 
-  get #ensuredProducers(): ProducerStates {
+  #ensuredProducers(): ProducerStates {
     this.#producers ??= new ProducerStates(this.#log.name, this.#store.producers);
     return this.#producers;
   }
@@ -388,7 +390,7 @@ export class LogAppender {
     const batch = producerBatchAt(view, at);
     if (batch === undefined) return;
     if (batch.isTransactional) segment.hasTransactions = true;
-    this.#ensuredProducers.replay(batch, this.#nowMs);
+    this.#ensuredProducers().replay(batch, this.#nowMs);
   }
 
   /** Returns the segment for the next batch, and rolls if necessary. An active segment has its index in memory. */
@@ -440,7 +442,7 @@ export class LogAppender {
     const { segmentBytes, indexBytesMax } = this.config;
     return (
       segment.byteSize + byteLength > segmentBytes ||
-      (segment.byteSize + byteLength > this.#compressibleBytesMax() && this.#rollsEarly) ||
+      (segment.byteSize + byteLength > this.#compressibleBytesMax() && this.#rollsEarly()) ||
       this.#isRollRequested ||
       segment.index!.byteLength >= indexBytesMax ||
       segment.damage !== undefined ||

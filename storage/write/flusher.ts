@@ -169,7 +169,7 @@ export class Flusher implements JournalClient {
 
   /** Resolves when no write is pending or in flight. */
   idle(): Promise<void> {
-    if (this.#isIdle) return Promise.resolve();
+    if (this.#isIdle()) return Promise.resolve();
     return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 
@@ -179,7 +179,8 @@ export class Flusher implements JournalClient {
 
   /** Truncates preallocated space if the flusher is idle. Never rejects. */
   trimPreallocation(): Promise<void> {
-    if (!this.#file.isPreallocated || this.#failure !== undefined || !this.#isIdle) return Promise.resolve();
+    if (!this.#file.isPreallocated || this.#failure !== undefined || !this.#isIdle())
+      return Promise.resolve();
     this.#trimStartedAtMs = this.#store.clock.monotonic();
     this.#armWatchdog();
     void this.#trim();
@@ -205,12 +206,12 @@ export class Flusher implements JournalClient {
   /** Starts the next write, if one is pending and allowed. */
   start(): void {
     this.#isScheduled = false;
-    if (this.#isBlocked || !this.#hasPendingWrite) return;
+    if (this.#isBlocked() || !this.#hasPendingWrite()) return;
     const { journalWriter } = this.#store;
     if (
-      this.#mayJournal &&
+      this.#mayJournal() &&
       (this.#isQueuedForJournal ||
-        journalWriter.isWorthwhile(this, this.#openGroup!.byteLength, this.#backlogBytes > 0))
+        journalWriter.isWorthwhile(this, this.#openGroup!.byteLength, this.#backlogBytes() > 0))
     ) {
       if (!this.#isQueuedForJournal) journalWriter.enqueue(this);
       this.#isQueuedForJournal = true;
@@ -223,7 +224,7 @@ export class Flusher implements JournalClient {
 
   onJournalReady(): void {
     this.#isQueuedForJournal = false;
-    if (this.#isBlocked || !this.#mayJournal) {
+    if (this.#isBlocked() || !this.#mayJournal()) {
       this.start();
       return;
     }
@@ -250,7 +251,7 @@ export class Flusher implements JournalClient {
       group.settleWritten(undefined);
       write.flush!.settle(undefined);
       this.#firstWrite = undefined;
-      if (this.#hasPendingWrite && !this.#isQueuedForJournal) this.#schedule();
+      if (this.#hasPendingWrite() && !this.#isQueuedForJournal) this.#schedule();
       this.#notifyIdle();
     } catch (error) {
       this.#fail(toStorageError(error, `completing a flush of ${this.#name}`));
@@ -265,19 +266,19 @@ export class Flusher implements JournalClient {
     this.#writeDirectly(write);
   }
 
-  get #isBlocked(): boolean {
+  #isBlocked(): boolean {
     return (
       this.#failure !== undefined || this.#secondWrite !== undefined || this.#trimStartedAtMs !== undefined
     );
   }
 
-  get #hasPendingWrite(): boolean {
+  #hasPendingWrite(): boolean {
     if (this.#openGroup !== undefined || (this.#trigger.isRequested && !this.#trigger.isEmpty)) return true;
     return this.#backlog?.isWriteBackDue === true;
   }
 
   /** The open group may be journaled only if all earlier bytes are durable by then, so that replay leaves no gap. */
-  get #mayJournal(): boolean {
+  #mayJournal(): boolean {
     return (
       this.#openGroup?.durable === true &&
       this.#file.segment !== undefined &&
@@ -287,7 +288,7 @@ export class Flusher implements JournalClient {
     );
   }
 
-  get #backlogBytes(): number {
+  #backlogBytes(): number {
     return this.#backlog?.byteLength ?? 0;
   }
 
@@ -358,7 +359,7 @@ export class Flusher implements JournalClient {
 
   /** Closes a fully flushed segment. Returns false if a write is pending or space is still preallocated. */
   closeSegment(segment: Segment): boolean {
-    if (this.#failure !== undefined || !this.#isIdle || this.#file.segment !== segment) return false;
+    if (this.#failure !== undefined || !this.#isIdle() || this.#file.segment !== segment) return false;
     if (this.#file.isPreallocated) return false;
     this.#file.detach();
     this.#host.segmentClosed(segment);
@@ -380,7 +381,7 @@ export class Flusher implements JournalClient {
     this.#file.releasePreallocation();
   }
 
-  get #isIdle(): boolean {
+  #isIdle(): boolean {
     if (this.#failure !== undefined) return true;
     return (
       this.#openGroup === undefined && this.#firstWrite === undefined && this.#trimStartedAtMs === undefined
@@ -400,7 +401,7 @@ export class Flusher implements JournalClient {
    * worthwhile, and the total must not exceed what recovery rewrites.
    */
   #mayOverlap({ group, byteLength, isJournaled }: InFlightWrite): boolean {
-    if (isJournaled || this.#backlogBytes > 0) return false;
+    if (isJournaled || this.#backlogBytes() > 0) return false;
     const openGroup = this.#openGroup;
     if (openGroup?.durable !== true || group?.durable !== true || !this.#file.isSynchronous) return false;
     if (openGroup.byteLength < this.#store.concurrentFlushBytes) return false;
@@ -413,7 +414,7 @@ export class Flusher implements JournalClient {
     const ranges = this.#host.takeDirty();
     this.#openGroup = undefined;
     const flush =
-      this.#backlogBytes > 0 || this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
+      this.#backlogBytes() > 0 || this.#trigger.isDue(group, ranges) ? this.#trigger.begin() : undefined;
     const byteLength = ranges.reduce((sum, { start, end }) => sum + end - start, 0);
     const first = this.#firstWrite;
     const previous = first === undefined ? undefined : this.#lastWriteDone;
@@ -433,7 +434,7 @@ export class Flusher implements JournalClient {
 
   async #write(write: InFlightWrite): Promise<void> {
     const { group } = write;
-    const hasBacklog = this.#backlogBytes > 0;
+    const hasBacklog = this.#backlogBytes() > 0;
     const ranges = hasBacklog ? this.#backlog!.ranges.concat(write.ranges) : write.ranges;
     const synchronous = group?.durable ?? true;
     if (
@@ -600,7 +601,7 @@ export class Flusher implements JournalClient {
   }
 
   #notifyIdle(): void {
-    if (!this.#isIdle) return;
+    if (!this.#isIdle()) return;
     this.#setCommitting(false);
     if (this.#idleWaiters.length === 0) return;
     for (const resolve of this.#idleWaiters.splice(0)) resolve();

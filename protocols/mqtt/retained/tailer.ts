@@ -140,10 +140,10 @@ export class RetainedTailer {
 
   get #readableEndOffset(): number {
     const { lastStableOffset, highWatermark } = this.partition;
-    return this.#canLookAhead || this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
+    return this.#canLookAhead() || this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
   }
 
-  get #canLookAhead(): boolean {
+  #canLookAhead(): boolean {
     return this.#visibility === 'lastStable' && this.#clearedByLookAhead.size < LOOK_AHEAD_CLEARS_MAX;
   }
 
@@ -176,7 +176,7 @@ export class RetainedTailer {
     this.#options.onBehind(this);
     this.#tailer ??= this.#startTailer(this.#visibility, this.#position);
     const { lastStableOffset, highWatermark } = this.partition;
-    if (lastStableOffset < highWatermark && this.#canLookAhead)
+    if (lastStableOffset < highWatermark && this.#canLookAhead())
       this.#lookAheadTailer ??= this.#startTailer(
         'highWatermark',
         Math.max(lastStableOffset, this.#position, this.#lookAheadOffset),
@@ -211,7 +211,7 @@ export class RetainedTailer {
     const bytes = Math.max(0, byteSize - this.#byteSize);
     this.#byteSize = byteSize;
     const end = this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
-    if (this.#canLookAhead && end < highWatermark) this.#moveLookAheadTo(highWatermark);
+    if (this.#canLookAhead() && end < highWatermark) this.#moveLookAheadTo(highWatermark);
     if (this.#position < end) this.#moveTo(end, bytes);
     return true;
   }
@@ -341,7 +341,7 @@ export class RetainedTailer {
 
   #moveLookAheadTo(position: number): void {
     this.#lookAheadOffset = position;
-    if (!this.#canLookAhead) this.#stopLookAhead();
+    if (!this.#canLookAhead()) this.#stopLookAhead();
     this.#options.onMoved(this, 0);
     this.#resolveWaiters();
   }
