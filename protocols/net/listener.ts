@@ -11,6 +11,7 @@ import { ConnectRateLimiter } from './admission.ts';
 import { CertifiedConnections } from './certified-connections.ts';
 import type { Invalidity } from './client-trust.ts';
 import { type ConnectionSlot, ConnectionSlots } from './connection-slots.ts';
+import { totalBytesWritten } from './direct-writes.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
@@ -124,7 +125,7 @@ export class Listener {
   /** Bytes written to all sockets so far, including transport framing. */
   get bytesSent(): number {
     let bytes = this.#closedSocketBytes;
-    for (const socket of this.#sockets.keys()) bytes += socket.bytesWritten;
+    for (const socket of this.#sockets.keys()) bytes += totalBytesWritten(socket);
     // `bytesWritten` includes a queued write, but drops back while that write is sent in slices (tls-writes.ts).
     this.#reportedBytesSent = Math.max(this.#reportedBytesSent, bytes);
     return this.#reportedBytesSent;
@@ -254,7 +255,7 @@ export class Listener {
       this.#sockets.delete(socket);
       slot.release();
       this.#pendingSockets.delete(socket);
-      this.#closedSocketBytes += socket.bytesWritten;
+      this.#closedSocketBytes += totalBytesWritten(socket);
       if (this.#sockets.size === 0) this.#onLastClosed?.();
     });
     if (this.#trustedProxies === undefined) this.#admit(socket, address, slot);

@@ -7,6 +7,7 @@
 
 import { timers } from '../../../storage/base/timers.ts';
 import { plainAddress } from '../../net/address-list.ts';
+import { enableDirectWrites } from '../../net/direct-writes.ts';
 import type { Peer } from '../../net/listener.ts';
 import type { ClientSocket } from '../../net/socket-source.ts';
 import type { TurnScheduler } from '../../net/turn-scheduler.ts';
@@ -139,6 +140,7 @@ export class Connection {
 
   constructor(options: ConnectionOptions) {
     const { socket, kafka, listener, peer, security } = options;
+    enableDirectWrites(socket);
     this.#socket = socket;
     this.#options = options;
     this.#hub = kafka.hub;

@@ -2,6 +2,7 @@
 
 import type { AddressCounts } from '../../net/address-counts.ts';
 import type { ConnectionSlot } from '../../net/connection-slots.ts';
+import { enableDirectWrites } from '../../net/direct-writes.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
 import type { ClientSocket, ClientStream, SocketSource } from '../../net/socket-source.ts';
 import type { WebSocketSettings } from '../../net/websocket/upgrade.ts';
@@ -109,6 +110,7 @@ export class MqttListener {
     socket: ClientSocket,
     { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
   ): void {
+    enableDirectWrites(socket);
     const connection = this.#context.serve({
       stream: socket,
       isWebSocket: this.#isWebSocket,
