@@ -55,8 +55,8 @@ Examples:
   polylog log decompress data --dry-run
   polylog log decompress data
 
-Stop the hub first. Given a whole data directory, the command also lowers its format version, so that the
-previous release can open it. It can be interrupted and run again.
+Stop the hub first. Given a whole data directory, the command also lowers its format version, so that a
+release without compression can open it. It can be interrupted and run again.
 ${EXIT_CODES}`;
 
 const REBUILD_HELP = `
@@ -152,7 +152,7 @@ export function addLogCommands({ program, io, finish }: CommandLine): void {
 
   log
     .command('decompress')
-    .description('decompress all segments, as the previous release needs them')
+    .description('decompress all compressed segments')
     .argument('<dir>', 'data, topic or partition directory')
     .argument('[topic[:partition]]', 'topic or partition within a data directory')
     .option('--dry-run', 'show the sizes without changing anything')
