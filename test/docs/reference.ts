@@ -19,7 +19,7 @@ const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> =
   'docs/dashboard.md': { problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()) },
   'docs/kafka.md': { apis: () => renderApiTable(APIS) },
   'docs/mqtt.md': { reasons: reasonTable },
-  'protocols/mqtt/EDGE-CASES.md': { packets: packetTable, properties: propertyTable, differences },
+  'docs/mqtt-edge-cases.md': { packets: packetTable, properties: propertyTable, differences },
   'docs/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),

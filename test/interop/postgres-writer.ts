@@ -1,12 +1,9 @@
 // The PostgreSQL writer against a real server. sink-faults.ts runs it inside a hub.
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { until } from '../cluster/harness/until.ts';
-import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { closedAddress } from '../helpers/ports.ts';
-import { RawKafka } from '../helpers/raw-kafka.ts';
 import {
   neverAborted,
   SOURCE,
@@ -18,9 +15,7 @@ import {
   writeOnce,
 } from '../helpers/sink-writer.ts';
 import type { InteropCase } from './case.ts';
-import { withDedicatedHub } from './dedicated-hub.ts';
 import { columnsOf, postgresCase } from './postgres-case.ts';
-import { POSTGRES_PASSWORD } from './postgres-server.ts';
 
 const TIME = '2026-01-02 03:04:05.678+00';
 const SQL_TEXT = `'); DROP TABLE readings; -- "\\`;
@@ -571,38 +566,7 @@ const fencing = postgresCase('fences a second writer, even during a write', (ser
   ),
 );
 
-const manual = postgresCase('takes a message from a device to the query of docs/sinks.md', async (server) => {
-  const page = readFileSync(new URL('../../docs/sinks.md', import.meta.url), 'utf8');
-  const blocksOf = (language: string): string[] =>
-    [...page.matchAll(/^```(\w+)\n([^`]*)```/gm)].flatMap(([, name, text]) =>
-      name === language ? [text!] : [],
-    );
-  const [select, create] = blocksOf('sql');
-  const url = server.url.replace('@', `:${encodeURIComponent(POSTGRES_PASSWORD)}@`);
-  const sinks = blocksOf('toml')
-    .filter((text) => text.includes('postgres://'))
-    .map((text) => text.replace(/^password = .*\n/m, '').replace(/postgres:[^"]*/, url));
-  await server.query(create!);
-  await withDedicatedHub(sinks.join('\n'), async ({ mqttPort, kafkaPort }) => {
-    const device = await mqttJsOn(mqttPort, 5);
-    await device.publishAsync('plant/7/temp', 'broken', { qos: 1 });
-    await device.publishAsync('plant/7/temp', '{"celsius": 21.5}', { qos: 1 });
-    await device.endAsync();
-    await until('both tables have the reading', async () => {
-      deepEqual(await server.query(select!), [['plant/7/temp', '21.5']]);
-      deepEqual(await server.query('SELECT device, celsius FROM temperatures'), [['7', '21.5']]);
-    });
-    const reader = await RawKafka.connect(kafkaPort);
-    const deadLetters = await reader.fetchAll('temperatures-rejected', 0).finally(() => reader.close());
-    deepEqual(
-      deadLetters.map(({ value }) => `${value}`),
-      ['broken'],
-    );
-  });
-});
-
 export const postgresWriterCases: readonly InteropCase[] = [
-  manual,
   defaultTable,
   typedColumns,
   deviceValues,

@@ -83,7 +83,6 @@ const HELP_ONLY_PAGES = [
   'docs/access-control.md',
   'docs/backup.md',
   'docs/compression.md',
-  'docs/delayed.md',
   'docs/deployment.md',
   'docs/durability.md',
   'docs/schemas.md',
