@@ -72,7 +72,7 @@ async function fill(directory: string, scale: number): Promise<string> {
   return directory;
 }
 
-/** The table is unlogged to load faster, which does not change its reads. Its `headers` are empty, which favours it. */
+/** The rows are those that a sink writes. The table is unlogged to load faster, which does not change its reads. */
 async function openPostgres(scale: number): Promise<{ query: Runner; close(): Promise<void> }> {
   const server = await startPostgres();
   const client = await server.connect();
@@ -80,7 +80,8 @@ async function openPostgres(scale: number): Promise<{ query: Runner; close(): Pr
   const startSeconds = (END_MS - spanOf(scale)) / 1000;
   await client.query(`CREATE UNLOGGED TABLE readings (${columns.join(', ')})`);
   await client.query(`INSERT INTO readings (topic, partition, "offset", time, key, mqtt_topic, headers, value)
-    SELECT 'plant', 0, n, to_timestamp(${startSeconds} + n * ${INTERVAL_MS / DEVICES / 1000}::float8), name, name, '{}',
+    SELECT 'plant', 0, n, to_timestamp(${startSeconds} + n * ${INTERVAL_MS / DEVICES / 1000}::float8), name, name,
+      ('[{"name":"mqtt.client-id","value":"sensor-' || n % ${DEVICES} || '"},{"name":"mqtt.qos","value":"1"}]')::jsonb,
       ('{"celsius":' || (200 + n * 7919 % 10007 % 100) / 10::float8 || ',"battery":87}')::jsonb
     FROM (SELECT n, 'plant/' || n % ${DEVICES} || '/temp' AS name
       FROM (SELECT generate_series(0::bigint, ${readingsOf(scale) - 1}) AS n) AS numbers) AS source`);

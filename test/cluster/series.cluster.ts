@@ -1,11 +1,25 @@
 // Series through every node of a cluster.
 import { expect, test } from 'vitest';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { until } from './harness/until.ts';
 
 test('every node gives the same series, whether it leads, follows or has no replica, also after a failover', async (context) => {
-  const cluster = await ProcessCluster.start({ etcdMembers: 1, cluster: NO_FALSE_EVICTIONS });
+  const cluster = await ProcessCluster.start({
+    etcdMembers: 1,
+    cluster: NO_FALSE_EVICTIONS,
+    listeners: { mqtt: {} },
+  });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   const first = cluster.hubs[0]!;
+  const whenInSync = () =>
+    until('every partition is in sync', async () => {
+      for (const hub of cluster.hubs)
+        expect(await hub.status()).toMatchObject({
+          current: true,
+          offlinePartitions: 0,
+          underReplicatedPartitions: 0,
+        });
+    });
   const config = { 'min.insync.replicas': '1' };
   await first.request('POST', '/api/v1/topics', {
     topic: 'plant',
@@ -13,7 +27,7 @@ test('every node gives the same series, whether it leads, follows or has no repl
     replicationFactor: 2,
     config,
   });
-  await cluster.recover();
+  await whenInSync();
   const startMs = Math.floor(Date.now() / 60_000) * 60_000 - 600_000;
   const produce = async (from: number): Promise<void> => {
     for (let number = from; number < from + 6; number++) {
@@ -66,7 +80,7 @@ test('every node gives the same series, whether it leads, follows or has no repl
     replicationFactor: 1,
     config,
   });
-  await cluster.recover();
+  await whenInSync();
   await expectEverywhere(cluster.hubs, 0, 5);
   expect(await scannedBytes()).toEqual(before);
   await produce(6);
