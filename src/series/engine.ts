@@ -8,6 +8,8 @@ import { ScanThreads } from './scan-threads.ts';
 
 const MEBIBYTE = 1024 ** 2;
 const CACHE_BYTES_MAX = 128 * MEBIBYTE;
+/** A scan's garbage is short-lived, so V8's default of 48 MiB would not make it faster. */
+const YOUNG_GENERATION_MB = 6;
 const THREADS_MAX = 4;
 /** The part of the memory for requests that each thread requires. It allows two threads from about 512 MiB. */
 const BUDGET_BYTES_PER_THREAD = 48 * MEBIBYTE;
@@ -28,7 +30,14 @@ export class SeriesEngine {
     const threads = Math.max(1, Math.floor(Math.min(THREADS_MAX, cores, bytesMax / BUDGET_BYTES_PER_THREAD)));
     this.hub = hub;
     this.cache = new BlockCache(Math.min(CACHE_BYTES_MAX, bytesMax / 4), () => clock.monotonic());
-    this.threads = new ScanThreads(threads, () => startWorker('src/series/series.worker'), clock);
+    this.threads = new ScanThreads(
+      threads,
+      () =>
+        startWorker('src/series/series.worker', {
+          resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
+        }),
+      clock,
+    );
     this.turns = new TurnScheduler(clock);
   }
 

@@ -49,10 +49,10 @@ export class Scanner {
   }
 
   /** Scans until the offsets or the ranges end, or until the job has done its share of work. */
-  run(nextRange: () => RecordRange | undefined): void {
+  async run(nextRange: () => Promise<RecordRange | undefined>): Promise<void> {
     const { offsets } = this.#job;
     for (let bytes = 0; bytes < SCANNED_BYTES_MAX && this.#end < offsets.end; ) {
-      const read = nextRange();
+      const read = await nextRange();
       if (read === undefined || read.nextOffset <= this.#end) break;
       const range = { ...read, committedOnly: true };
       bytes += range.end - range.start;

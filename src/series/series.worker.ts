@@ -1,6 +1,7 @@
 // The entry of a scan thread. It receives one job at a time.
 import { parentPort } from 'node:worker_threads';
 import { TopicSelector } from '../../protocols/mqtt/subscriptions/topic-selector.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
 import { BatchCursor, prepareSpan, SpanReader } from '../../storage/read/index.ts';
 import type { ScanJob, ScanReply } from './scan-job.ts';
 import { Scanner } from './scanner.ts';
@@ -31,11 +32,15 @@ async function run(job: ScanJob): Promise<ScanReply> {
   if ('span' in source) {
     await prepareSpan(source.span);
     reader = new SpanReader(source.span, { trustsBlocks: true });
-    scanner.run(() => reader?.next(buffer, 0));
+    await scanner.run(async () => {
+      // Node releases the zstd library's buffers only between turns of the event loop.
+      await nextTurn();
+      return reader?.next(buffer, 0);
+    });
   } else {
     const { bytes, nextOffset, aborted } = source.batches;
     const ranges = [{ bytes: Buffer.from(bytes.buffer), start: 0, end: bytes.length, nextOffset, aborted }];
-    scanner.run(() => ranges.pop());
+    await scanner.run(async () => ranges.pop());
   }
   return { blocks: scanner.blocks, encoded: scanner.encoded, progress: reader?.progress };
 }
