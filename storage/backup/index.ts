@@ -1,5 +1,6 @@
 // Snapshots of a running store, and directories restored from them.
 
+export { compress, decompress } from '../compressed/zstd.ts';
 export { topicOfDirectoryName } from '../files/file-names.ts';
 export { TopicLayout } from '../files/topic-layout.ts';
 export { readCursorFile, writeCursorFile } from './cursor-file.ts';

@@ -1,5 +1,5 @@
 // Blocks, the units of compression. A pack's data section is a sequence of them.
-import { compress, decompress } from '../../../storage/compressed/zstd.ts';
+import { compress, decompress } from '../../../storage/backup/index.ts';
 import { BackupError } from '../format.ts';
 
 const HEADER_BYTES = 16;

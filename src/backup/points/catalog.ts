@@ -1,16 +1,24 @@
 // The catalog lists everything that a point consists of. A point stores only its changes, which name the previous ones,
 // so the catalog of a point is the result of a chain of changes.
 import { isDeepStrictEqual } from 'node:util';
+import { BackupError } from '../format.ts';
 import type { CatalogChanges, Pack, Run, Section, StoredLog } from './documents.ts';
 
 /** `point`: the changes since the previous point. `root`: those since the chain's first link. `empty`: all entries. */
 export type Baseline = 'point' | 'root' | 'empty';
-type Change<Key, Value> = [Key] | [Key, Value];
+type Change<Key, Value> = [Key] | [Key, Value | number[]];
 
 /** A map that remembers which keys have changed. */
 class Table<Key, Value> {
   readonly #entries = new Map<Key, Value>();
-  readonly #changed = { point: new Set<Key>(), root: new Set<Key>() };
+  /** `point` has the values that the changed keys had in the last point. */
+  readonly #changed = { point: new Map<Key, Value | undefined>(), root: new Set<Key>() };
+  readonly #growingFields: readonly (keyof Value)[];
+
+  /** @param growingFields those that an append changes. A change of only these is stored as an array of their values */
+  constructor(growingFields: readonly (keyof Value)[] = []) {
+    this.#growingFields = growingFields;
+  }
 
   get entries(): ReadonlyMap<Key, Value> {
     return this.#entries;
@@ -26,19 +34,35 @@ class Table<Key, Value> {
 
   /** Undefined removes the entry. */
   set(key: Key, value: Value | undefined): void {
-    if (isDeepStrictEqual(this.#entries.get(key), value)) return;
+    const previous = this.#entries.get(key);
+    if (isDeepStrictEqual(previous, value)) return;
     if (value === undefined) this.#entries.delete(key);
     else this.#entries.set(key, value);
-    this.#changed.point.add(key);
+    if (!this.#changed.point.has(key)) this.#changed.point.set(key, previous);
     this.#changed.root.add(key);
   }
 
   changesSince(baseline: Baseline): Change<Key, Value>[] {
     if (baseline === 'empty') return [...this.#entries];
-    return Array.from(this.#changed[baseline], (key) => {
+    return Array.from(this.#changed[baseline].keys(), (key) => {
       const value = this.#entries.get(key);
-      return value === undefined ? [key] : [key, value];
+      if (value === undefined) return [key];
+      const previous = baseline === 'point' ? this.#changed.point.get(key) : undefined;
+      if (previous === undefined || this.#growingFields.length === 0) return [key, value];
+      const numbers = this.#growingFields.map((field) => value![field] as number);
+      return [key, isDeepStrictEqual(this.#grown(previous, numbers), value) ? numbers : value];
     });
+  }
+
+  /** @throws BackupError */
+  apply(key: Key, value: Value | number[] | undefined): void {
+    const isGrowth = this.#growingFields.length > 0 && Array.isArray(value);
+    this.set(key, isGrowth ? this.#grown(this.#entries.get(key), value) : (value as Value | undefined));
+  }
+
+  #grown(value: Value | undefined, numbers: readonly number[]): Value {
+    if (value === undefined) throw new BackupError('damaged', 'a catalog changes an entry that it lacks');
+    return { ...value, ...Object.fromEntries(this.#growingFields.map((field, at) => [field, numbers[at]])) };
   }
 
   markStored(isRoot: boolean): void {
@@ -52,9 +76,9 @@ const TABLE_NAMES = ['metadata', 'logs', 'producers', 'runs', 'packs', 'retired'
 export class Catalog {
   readonly metadata = new Table<string, unknown>();
   /** By `<topic ID>/<partition>`, as is `producers`. */
-  readonly logs = new Table<string, StoredLog>();
+  readonly logs = new Table<string, StoredLog>(['endOffset']);
   readonly producers = new Table<string, { base64: string; stableOffset: number }>();
-  readonly runs = new Table<number, Run>();
+  readonly runs = new Table<number, Run>(['endOffset', 'byteSize', 'storedBytes', 'appendedAtMs']);
   readonly packs = new Table<string, Pack>();
   /** Packs that only older points need, each with the sequence number of the first point that does not. */
   readonly retired = new Table<string, number>();
@@ -79,7 +103,7 @@ export class Catalog {
   apply(changes: CatalogChanges, section: Section): void {
     for (const name of TABLE_NAMES) {
       const table = this[name] as Table<unknown, unknown>;
-      for (const [key, value] of changes[name] ?? []) table.set(key, value);
+      for (const [key, value] of changes[name] ?? []) table.apply(key, value);
     }
     this.markStored([...this.chain, section]);
   }

@@ -75,9 +75,9 @@ export const changesSchema = z.object({
   /** Absent if the changes apply to an empty catalog. */
   parent: sectionSchema.optional(),
   metadata: changesOf(z.string().regex(/^[!-~]{1,512}$/), z.unknown()),
-  logs: changesOf(z.string(), logSchema),
+  logs: changesOf(z.string(), logSchema.or(z.tuple([count]))),
   producers: changesOf(z.string(), z.object({ base64: z.string(), stableOffset: count })),
-  runs: changesOf(count, runSchema),
+  runs: changesOf(count, runSchema.or(z.tuple([count, count, count, z.number()]))),
   packs: changesOf(packName, packSchema),
   retired: changesOf(packName, count),
 });
