@@ -12,6 +12,8 @@ interface FlushWatchdogOptions {
 export class FlushWatchdog {
   readonly #options: FlushWatchdogOptions;
   #timer: Timer | undefined;
+  /** Start time of the last flush that was given more time. */
+  #extendedStartMs: number | undefined;
 
   constructor(options: FlushWatchdogOptions) {
     this.#options = options;
@@ -27,14 +29,25 @@ export class FlushWatchdog {
   }
 
   #watchFor(delayMs: number): void {
+    const { clock } = this.#options;
+    const dueMs = clock.monotonic() + delayMs;
+    this.#timer = clock.setTimer(delayMs, () => this.#check(clock.monotonic() - dueMs));
+  }
+
+  /**
+   * A late timer means that the process was paused. Timers then fire before completed I/O is reported, so the flush gets
+   * that time back, once.
+   */
+  #check(lateMs: number): void {
     const { clock, timeoutMs } = this.#options;
-    this.#timer = clock.setTimer(delayMs, () => {
-      this.#timer = undefined;
-      const startedAtMs = this.#options.startedAtMs();
-      if (startedAtMs === undefined) return;
-      const remainingMs = startedAtMs + timeoutMs - clock.monotonic();
-      if (remainingMs > 0) this.#watchFor(remainingMs);
-      else this.#options.onTimeout();
-    });
+    this.#timer = undefined;
+    const startedAtMs = this.#options.startedAtMs();
+    if (startedAtMs === undefined) return;
+    const remainingMs = startedAtMs + timeoutMs - clock.monotonic();
+    if (remainingMs > 0) this.#watchFor(remainingMs);
+    else if (lateMs > 0 && startedAtMs !== this.#extendedStartMs) {
+      this.#extendedStartMs = startedAtMs;
+      this.#watchFor(Math.min(lateMs, timeoutMs));
+    } else this.#options.onTimeout();
   }
 }
