@@ -64,7 +64,7 @@ export const storageSchema = z
     compression: z.enum(['zstd', 'none']).prefault('zstd').meta({
       restart: true,
       description:
-        'Compression of closed segments, in the background. With `none`, segments that are already compressed stay so. A cluster compresses only after `polylog cluster upgrade`.',
+        'Compression of closed segments, in the background. With `none`, segments that are already compressed stay so.',
     }),
     clock_check: z.boolean().prefault(true).meta({
       restart: true,

@@ -15,6 +15,8 @@ const root = join(import.meta.dirname, '../..');
 const DEFAULT_PORTS = [9092, 1883, 1884, 8083, 9640, 9093, 8883, 8084, 9643];
 /** etcd, the peer listeners of three nodes, and the admin listeners of the second and third. */
 const CLUSTER_PORTS = [2379, 2380, 9641, 9651, 9661, 9650, 9660];
+/** `polylog start`, with or without a variable before it. */
+const STARTS_HUB = /^(?:\w+='[^']*' )?polylog start/m;
 const EXAMPLE_MS = 180_000;
 const WAIT_MS = 45_000;
 const POLL_MS = 100;
@@ -35,9 +37,7 @@ export const manualCases: readonly InteropCase[] = readdirSync(join(root, 'docs'
     [...examplesOf(readFileSync(join(root, 'docs', file), 'utf8'))].map(([name, steps]) => {
       const commands = steps.map((step) => ('command' in step ? step.command : '')).join('\n');
       const needs = NEEDS.flatMap(([pattern, ...programs]) => (pattern.test(commands) ? programs : []));
-      const hubSteps = /^polylog start/m.test(commands)
-        ? []
-        : ['polylog init', 'polylog start'].map(commandStep);
+      const hubSteps = STARTS_HUB.test(commands) ? [] : ['polylog init', 'polylog start'].map(commandStep);
       return {
         name: `manual: ${basename(file, '.md')}, ${name}`,
         needs,
@@ -147,7 +147,7 @@ class Terminal {
     if (command.startsWith('export ')) return void this.#exports.push(command);
     if (mode === 'keeps running')
       return void this.#background.push({ child: this.#start(`exec ${command}`), prints });
-    if (command.startsWith('polylog start')) return this.#startHub(command, prints);
+    if (STARTS_HUB.test(command)) return this.#startHub(command, prints);
     const child = this.#start(command);
     const { code } = await child.finished;
     ok((code === 0) === (mode === 'succeeds'), `${command}: exit ${code}\n${child.output}`);
@@ -160,7 +160,7 @@ class Terminal {
     await this.#stopHub('SIGINT');
     const config = join(this.#directory, 'polylog.toml');
     writeFileSync(config, this.#onFreePorts(readFileSync(config, 'utf8')));
-    const hub = this.#start(`exec ${command}`);
+    const hub = this.#start(`exec env ${command}`);
     this.#hub = hub;
     await hub.waitFor(/\bready\b/i);
     await this.#until(() => this.#mismatch(prints, hub.output));

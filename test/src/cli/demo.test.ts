@@ -41,6 +41,10 @@ it('fills every screen, ignores the real configuration and cleans up', { timeout
   const { series } = await get('api/v1/series?filter=plant/%2B/temp&field=celsius&from=-24h&step=1h');
   expect(series.map(({ points }) => points.length >= 24)).toEqual(Array(6).fill(true));
   await items('mqtt/devices?state=flapping').toEqual([having({ clientId: 'yard-sensor' })]);
+  await items('mqtt/devices?state=offline&search=valve').toEqual([
+    having({ clientId: 'valve-7', queued: 3 }),
+  ]);
+  await items('mqtt/last-values?filter=plant/%2B/temp').toHaveLength(6);
   await items('groups').toContainEqual(having({ groupId: 'analytics', state: 'stable' }));
   await items('queues').toEqual([having({ name: 'reports' })]);
   await items('sinks').toEqual([having({ name: 'warehouse', state: 'running' })]);
