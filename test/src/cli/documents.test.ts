@@ -255,7 +255,10 @@ it('docs/cli.md lists every command', async () => {
 
 describe('docs/migration.md', () => {
   const keys = [...read('docs/configuration.md').matchAll(/^\| `([^`]+)`/gm)].map(([, key]) => key!);
-  const rows = [...read('docs/migration.md').matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)];
+  const rows = read('docs/migration.md')
+    .split(/^#+ /m)
+    .filter((section) => /^.* settings\n/.test(section))
+    .flatMap((section) => [...section.matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)]);
   const spansOf = (cell: string): string[] => [...cell.matchAll(/`([^`]+)`/g)].map(([, span]) => span!);
   const foreignKeys = rows.flatMap(([, cell]) => spansOf(cell!).map((span) => span.split(' ')[0]!));
 
