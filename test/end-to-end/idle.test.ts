@@ -1,9 +1,16 @@
 // A hub with a shipped configuration and no traffic writes nothing and seldom wakes up. Its time is virtual.
 import { createHook } from 'node:async_hooks';
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
 import { expect, it, onTestFinished } from 'vitest';
+// The hub loads these on demand, which would count towards the first test's time limit.
+import '../../protocols/kafka/front-end.ts';
+import '../../protocols/mqtt/front-end.ts';
+import '../../src/admin/server.ts';
+import '../../src/backup/local-source.ts';
+import '../../src/backup/point-taker.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { packageFile } from '../../src/package-files.ts';
@@ -31,29 +38,35 @@ class CountingClock extends TestClock {
     });
   }
 
-  /** Lets the file operations of each timer finish before the next one fires. */
-  async elapse(minutes: number) {
+  /** Lets the work of each timer finish before the next one fires. */
+  async elapse(minutes: number, isBusy: () => boolean) {
     const endMs = this.monotonic() + minutes * MINUTE_MS;
     while (this.fireNext(endMs)) {
       do await nextTurn();
-      while (process.getActiveResourcesInfo().some((type) => type.startsWith('FSReq')));
+      while (isBusy());
     }
     this.advance(endMs - this.monotonic());
   }
 }
 
-/** Observes the file operations, and the timers that bypass the hub's clock. */
+/** Observes the operations on files and LevelDB, and the timers that bypass the hub's clock. */
 function observeProcess() {
   const timers = [];
+  const databaseOperations = new Set();
   const observed = {
     fileOperations: 0,
+    isBusy: () =>
+      databaseOperations.size > 0 ||
+      process.getActiveResourcesInfo().some((type) => /^(FSReq|CloseReq)/.test(type)),
     realTimerDelaysMs: () => timers.filter((timer) => !timer._destroyed).map((timer) => timer._idleTimeout),
   };
   const hook = createHook({
-    init(_id, type, _trigger, resource) {
+    init(id, type, _trigger, resource) {
       if (type === 'Timeout') timers.push(resource);
-      else if (type.startsWith('FSREQ')) observed.fileOperations++;
+      if (type.startsWith('classic_level.')) databaseOperations.add(id);
+      if (type.startsWith('FSREQ') || databaseOperations.has(id)) observed.fileOperations++;
     },
+    after: (id) => void databaseOperations.delete(id),
   }).enable();
   onTestFinished(() => void hook.disable());
   return observed;
@@ -66,61 +79,70 @@ function describeFiles(directory: string) {
   });
 }
 
-it.each(['polylog.toml', 'examples/edge.toml'])(
-  'writes nothing and seldom wakes up with %s',
-  async (file) => {
-    const directory = temporaryDirectory();
-    onTestFinished(directory.remove);
-    const toml = readFileSync(packageFile('config', file), 'utf8').replace(
-      /127\.0\.0\.1:\d+/g,
-      '127.0.0.1:0',
-    );
-    const config = validConfig(toml, { settings: [`server.data_dir=${directory.path}`] });
-    const [clock, log, observed] = [new CountingClock(Date.now()), new TestLogger(), observeProcess()];
-    const broker = await startBroker(config.broker, log, {
-      clock,
-      startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
+it.each([
+  ['polylog.toml', 'no backups'],
+  ['polylog.toml', 'backups'],
+  ['examples/edge.toml', 'no backups'],
+])('writes nothing and seldom wakes up with %s and %s', async (file, backups) => {
+  const directory = temporaryDirectory();
+  onTestFinished(directory.remove);
+  const toml = readFileSync(packageFile('config', file), 'utf8').replace(/127\.0\.0\.1:\d+/g, '127.0.0.1:0');
+  const hasBackups = backups === 'backups';
+  const settings = [`server.data_dir=${join(directory.path, 'data')}`];
+  const target = join(directory.path, 'target');
+  mkdirSync(target);
+  if (hasBackups) settings.push(`backup.url=${pathToFileURL(target)}`);
+  const config = validConfig(toml, { settings });
+  const [clock, log, observed] = [new CountingClock(Date.now()), new TestLogger(), observeProcess()];
+  const broker = await startBroker(config.broker, log, {
+    clock,
+    startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
+  });
+  onTestFinished(() => broker.stop());
+
+  // The hub has records, a retained message and a connected client with a persistent session.
+  const device = await rawMqtt(broker.listeners().find(({ name }) => name === 'mqtt').port, 4);
+  device.send({ cmd: 'connect', clientId: 'sensor', clean: false, keepalive: 0 });
+  await device.expect('connack');
+  device.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'commands/#', qos: 1 }] });
+  await device.expect('suback');
+  for (const retain of [true, false]) {
+    device.send({
+      cmd: 'publish',
+      topic: 'site/power',
+      payload: '{"watts":1}',
+      qos: 1,
+      messageId: 2,
+      retain,
     });
-    onTestFinished(() => broker.stop());
+    await device.expect('puback');
+  }
+  const elapse = async (minutes) => {
+    await clock.elapse(minutes, observed.isBusy);
+    // Waits for a point in progress, because `isBusy` does not see the target's operations.
+    expect((await broker.continuousBackup.takePoint()).state).toBe(hasBackups ? 'ok' : 'off');
+  };
+  await elapse(0); // completes the first point
+  await elapse(SETTLING_MINUTES);
 
-    // The hub has records, a retained message and a connected client with a persistent session.
-    const device = await rawMqtt(broker.listeners().find(({ name }) => name === 'mqtt').port, 4);
-    device.send({ cmd: 'connect', clientId: 'sensor', clean: false, keepalive: 0 });
-    await device.expect('connack');
-    device.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'commands/#', qos: 1 }] });
-    await device.expect('suback');
-    for (const retain of [true, false]) {
-      device.send({
-        cmd: 'publish',
-        topic: 'site/power',
-        payload: '{"watts":1}',
-        qos: 1,
-        messageId: 2,
-        retain,
-      });
-      await device.expect('puback');
-    }
-    await clock.elapse(SETTLING_MINUTES);
+  const written = () => ({
+    files: describeFiles(directory.path),
+    flushedBytes: broker.storeCounters.flushedBytes,
+    logEvents: log.events.filter(({ level }) => level !== 'debug'),
+  });
+  const before = written();
+  clock.fired.clear();
+  observed.fileOperations = 0;
+  await elapse(IDLE_MINUTES);
 
-    const written = () => ({
-      files: describeFiles(directory.path),
-      flushedBytes: broker.storeCounters.flushedBytes,
-      logEvents: log.events.filter(({ level }) => level !== 'debug'),
-    });
-    const before = written();
-    clock.fired.clear();
-    observed.fileOperations = 0;
-    await clock.elapse(IDLE_MINUTES);
-
-    expect(written()).toEqual(before);
-    const rates = [
-      ...Array.from(clock.fired, ([delayMs, count]) => [delayMs, count / IDLE_MINUTES]),
-      ...observed.realTimerDelaysMs().map((delayMs) => [delayMs, MINUTE_MS / delayMs]),
-    ];
-    expect(
-      rates.reduce((sum, [, perMinute]) => sum + perMinute, 0),
-      `wake-ups per minute, by timer delay: ${rates.map(([delayMs, perMinute]) => `${delayMs} ms: ${perMinute}`).join(', ')}`,
-    ).toBeLessThanOrEqual(WAKE_UPS_PER_MINUTE_MAX);
-    expect(observed.fileOperations).toBe(0);
-  },
-);
+  expect(written()).toEqual(before);
+  const rates = [
+    ...Array.from(clock.fired, ([delayMs, count]) => [delayMs, count / IDLE_MINUTES]),
+    ...observed.realTimerDelaysMs().map((delayMs) => [delayMs, MINUTE_MS / delayMs]),
+  ];
+  expect(
+    rates.reduce((sum, [, perMinute]) => sum + perMinute, 0),
+    `wake-ups per minute, by timer delay: ${rates.map(([delayMs, perMinute]) => `${delayMs} ms: ${perMinute}`).join(', ')}`,
+  ).toBeLessThanOrEqual(WAKE_UPS_PER_MINUTE_MAX);
+  expect(observed.fileOperations).toBe(0);
+});
