@@ -80,7 +80,7 @@ export async function checkInstant(hub: TestHub, original: ReadonlyMap<string, M
     later: countOf(later),
     soon: countOf(soon),
     jobs: countOf(jobs),
-    config: hub.broker.hub.topics.get('config')!.config.retentionMs - CONFIG_BASE,
+    config: hub.broker.hub.topics.get('config')!.config.maxMessageBytes - CONFIG_BASE,
   };
   const writes = Object.values(counts).reduce((sum, count) => sum + count);
   expect(counts).toEqual(

@@ -36,7 +36,7 @@ export const PARTS = [
   'config',
 ] as const;
 export const COMPACTED_KEYS = 5;
-export const CONFIG_BASE = 1_000_000_000;
+export const CONFIG_BASE = 1_000_000;
 export const OFFLINE_SESSION = { clientId: 'offline', clean: false };
 export const QUEUE_FILTER = '$queue/workers/jobs/#';
 /** The worker acknowledges a job only when the chain is this many steps further. */
@@ -53,7 +53,7 @@ const TOPICS = [
     config: { ...SMALL_SEGMENTS, 'retention.bytes': '20000', 'compression.type': 'uncompressed' },
   },
   ...['plant', 'later', 'soon', 'jobs'].map((topic) => ({ topic })),
-  { topic: 'config', config: { 'retention.ms': `${CONFIG_BASE}` } },
+  { topic: 'config', config: { 'max.message.bytes': `${CONFIG_BASE}` } },
 ];
 const PADDING = ' '.repeat(2000);
 
@@ -158,7 +158,7 @@ export class Workload {
         jobs: () => this.#publish('jobs/x', { payload: value }).then(() => this.#work()),
         config: () =>
           callApi(this.#nextNode(), 'PATCH /topics/config', {
-            config: { 'retention.ms': `${CONFIG_BASE + step + 1}` },
+            config: { 'max.message.bytes': `${CONFIG_BASE + step + 1}` },
           }),
       };
       for (const part of PARTS) {

@@ -24,8 +24,15 @@ export async function open(settings: readonly string[], toml = '') {
   return cluster;
 }
 
-export async function polylog({ directory }: TestCluster, command: string, input = ''): Promise<string> {
-  const { exitCode, out, err } = await captureCommand(command, input, { workingDirectory: directory });
+export async function polylog(
+  { directory }: TestCluster,
+  command: string,
+  environment = {},
+): Promise<string> {
+  const { exitCode, out, err } = await captureCommand(command, '', {
+    workingDirectory: directory,
+    environment,
+  });
   expect(exitCode, `${command}: ${err}`).toBe(0);
   return out;
 }
@@ -61,10 +68,7 @@ export const takePoint = (node) => node.broker.continuousBackup.takePoint();
 /** Gives one node a `[backup]` section, and returns its status after an attempt. Tests take all later points themselves. */
 export async function enableBackup(cluster: TestCluster, node, name = 'nas') {
   mkdirSync(join(cluster.directory, name), { recursive: true });
-  await node.broker.continuousBackup.configure({
-    url: targetOf(cluster, name),
-    intervalMs: 3_600_000,
-    keepMs: 86_400_000,
-  });
+  const config = { url: targetOf(cluster, name), intervalMs: 3_600_000, keepMs: 86_400_000 };
+  await node.broker.continuousBackup.prepare(config)();
   return takePoint(node);
 }
