@@ -23,10 +23,9 @@ const countOf = (values: Iterable<number>) => Math.max(-1, ...values) + 1;
 
 /** The committed values of a topic, by `partition:offset`. */
 export async function readTopic(hub: Ports, topic: string): Promise<Map<string, number>> {
-  const lines = (await callApi(hub, `GET /topics/${topic}/records?from=earliest&limit=10000`))
-    .trim()
-    .split('\n');
-  expect(JSON.parse(lines.pop()!).end.records).toBeLessThan(10_000);
+  const lines = (await callApi(hub, `GET /topics/${topic}/records?from=earliest`)).trim().split('\n');
+  const { end } = JSON.parse(lines.pop()!);
+  expect([end.next, end.error]).toEqual([null, undefined]);
   const records = lines.map((line) => JSON.parse(line));
   return new Map(records.map(({ partition, offset, value }) => [`${partition}:${offset}`, Number(value)]));
 }
@@ -109,7 +108,6 @@ export async function checkInstant(hub: TestHub, original: ReadonlyMap<string, M
   expect(hub.logged.filter((line) => line.startsWith('error'))).toEqual([]);
   return {
     writes,
-    wasCompacted: distinct(compacted).length < counts.compacted,
     hadExpired: expiring[0] > 0,
     hadFinishedJobs: counts.jobs > 0 && !redelivered.includes(0),
   };

@@ -109,10 +109,6 @@ export class Workload {
     this.#nodes = nodes;
   }
 
-  get steps(): number {
-    return this.#step;
-  }
-
   async start(): Promise<void> {
     for (const topic of TOPICS) await callApi(this.#nodes[0]!, 'POST /topics', topic);
     await until('the session is stored', async () => {
