@@ -14,14 +14,13 @@ const versionOf = async (hub: HubNode) =>
   (await hub.request<{ version: string }>('GET', '/api/v1/info')).version;
 
 /** The placed admin operations that the last release lacks. */
-const NEW_OPERATIONS = ['getClock'];
+const NEW_OPERATIONS = ['getClock', 'getBackups'];
 /** The same for version 0.2.0. */
 const OPERATIONS_ABOVE_LEVEL_2 = [
   ...NEW_OPERATIONS,
   'listVolumes',
   'getTopicVolumes',
   'getScrub',
-  'getBackups',
   'listSinks',
   'listProblems',
   'listMqttDevices',
