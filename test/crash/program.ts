@@ -584,7 +584,8 @@ class Program {
     });
     this.#inBackground(tracked.append([this.#record(), this.#record()], false));
     for (let ticks = 0; this.#files.isArmed && ticks < 1000; ticks++) await turns(1);
-    this.#clock.jump(60_000);
+    // The first jump counts as a pause, which the watchdog excuses.
+    for (let count = 0; count < 2; count++) this.#clock.jump(60_000);
     await turns(1);
     check(
       tracked.log?.failed !== undefined || events.named('journal.failed').length > journalFailures,

@@ -257,7 +257,7 @@ describe('preallocated space', () => {
     await turns(20);
     const { flushed } = append(log, [record('waits')]);
     await turns(10);
-    clock.jump(30_000);
+    clock.advance(30_000);
     expect((await flushed)?.code).toBe('io');
     files.releaseHanging();
   });

@@ -332,7 +332,7 @@ describe('failures with deferred flushing', () => {
     machine.files.arm({ kind: 'datasync-hangs' });
     clock.jump(1000);
     while (machine.files.isArmed) await nextTurn();
-    clock.jump(30_000);
+    clock.advance(30_000);
     expect((await flushed)?.message).toContain('timed out after 30000 ms');
     await store.closePartition(partition);
     expect(await codeOf(store.openPartition({ ...PARTITION, leaderEpoch: 2 }))).toBe('sticky');
