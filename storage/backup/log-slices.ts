@@ -1,7 +1,15 @@
 // Reads a log for a restore point as a consumer would, so that no file is held and no lock is taken.
+import type { RecordRange } from '../base/log-types.ts';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { StorageError } from '../errors.ts';
-import { BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt, batchByteLengthAt, viewOf } from '../format/frame.ts';
+import { emptyBatch } from '../format/empty-batch.ts';
+import {
+  BATCH_LEADER_EPOCH_AT,
+  batchBaseOffsetAt,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  viewOf,
+} from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { encodeProducerSnapshot } from '../producers/snapshot.ts';
 import { type EpochStart, epochStarts } from '../segments/leader-epochs.ts';
@@ -58,13 +66,22 @@ export function describeBatch(bytes: Buffer): { readonly baseOffset: number; rea
   };
 }
 
-/** The length of the batches that share the first one's leader epoch. A merged segment can hold several epochs. */
-function firstEpochBytes(batches: Buffer): number {
+/**
+ * Copies the batches that share the first one's leader epoch, since a merged segment can hold several epochs. A restore
+ * ends a segment there, so an empty batch covers the offsets that compaction has removed from the epoch's end.
+ */
+function copyFirstEpoch(log: PartitionLog, range: RecordRange): Pick<LogSlice, 'bytes' | 'nextOffset'> {
+  const batches = range.bytes.subarray(range.start, range.end);
   const view = viewOf(batches);
   const epochAt = (at: number) => view.getUint32(at + BATCH_LEADER_EPOCH_AT);
-  let at = 0;
-  while (at < batches.length && epochAt(at) === epochAt(0)) at += batchByteLengthAt(view, at);
-  return at;
+  let [at, offset] = [0, 0];
+  for (; at < batches.length && epochAt(at) === epochAt(0); at += batchByteLengthAt(view, at))
+    offset = batchLastOffsetAt(view, at) + 1;
+  if (at === batches.length) return { bytes: Buffer.from(batches), nextOffset: range.nextOffset };
+  const epochEnd = log.endOfEpoch(epochAt(at) - 1)?.endOffset ?? offset;
+  const nextOffset = Math.max(offset, Math.min(epochEnd, batchBaseOffsetAt(view, at)));
+  const gap = nextOffset > offset ? [emptyBatch(offset, epochAt(0), nextOffset - offset)] : [];
+  return { bytes: Buffer.concat([batches.subarray(0, at), ...gap]), nextOffset };
 }
 
 export class LogSlices {
@@ -145,12 +162,9 @@ export class LogSlices {
     endOffset: number,
   ): Promise<Pick<LogSlice, 'bytes' | 'nextOffset' | 'isDamaged' | 'startsSegment' | 'appendedAtMs'>> {
     const range = offset < endOffset ? await log.read(offset, SLICE_BYTES, endOffset) : undefined;
-    const batches = range?.bytes.subarray(range.start, range.end) ?? Buffer.alloc(0);
-    const bytes = Buffer.from(batches.subarray(0, firstEpochBytes(batches)));
-    const nextOffset =
-      bytes.length < batches.length
-        ? describeBatch(batches.subarray(bytes.length)).baseOffset
-        : (range?.nextOffset ?? endOffset);
+    const { bytes, nextOffset } = range
+      ? copyFirstEpoch(log, range)
+      : { bytes: Buffer.alloc(0), nextOffset: endOffset };
     range?.release?.();
     const { segments } = log.compacted;
     const segment = segments.at(segments.floorIndex(offset));

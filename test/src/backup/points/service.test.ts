@@ -116,6 +116,31 @@ describe('uploads', () => {
     expect(await restored.records('a')).toEqual(await node.records('a'));
   });
 
+  it('restores a merged segment without damage after compaction has removed the ends of its epochs', async () => {
+    new MemoryTarget();
+    const node = await new BackedUpHub('').start();
+    const config = { 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': '0' };
+    await node.api('POST /topics', { topic: 'a', config });
+    const appendKeys = async (keys: string[]) => {
+      for (const key of keys) await node.append('a', [{ key, value: 'v' }]);
+      await node.restart();
+    };
+    const days = Array.from({ length: 9 }, (_, day) => day);
+    for (const day of days) await appendKeys([`replaced${day}`, `kept${day}`, `removed${day}`]);
+    await node.store.maintain();
+    await appendKeys(days.flatMap((day) => [`replaced${day}`, `removed${day}`]));
+    await node.store.maintain();
+    expect(await node.records('a')).toHaveLength(27);
+    node.toml = backupToml();
+    await node.restart();
+    const restored = await restoreHub();
+    expect(await restored.records('a')).toEqual(await node.records('a'));
+    await restored.store.maintain();
+    expect(restored.log('a').damagedSegments).toEqual([]);
+    const epochEnds = (hub) => days.map((epoch) => hub.log('a').endOfEpoch(epoch));
+    expect(epochEnds(restored)).toEqual(epochEnds(node));
+  });
+
   it('reports offsets that were deleted before their upload', async () => {
     new MemoryTarget();
     const node = await new BackedUpHub().start();
