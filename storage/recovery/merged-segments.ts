@@ -1,5 +1,7 @@
 // Recovers what merging adds to a log: an interrupted merge, and the leader epochs that start inside a segment.
 import { join } from 'node:path';
+import { statSegment } from '../compressed/either-form.ts';
+import { errorCodeOf } from '../errors.ts';
 import { LEADER_EPOCHS_FILE, parseMergeMarkerName, parseSegmentFileName } from '../files/file-names.ts';
 import {
   BATCH_LEADER_EPOCH_AT,
@@ -35,7 +37,13 @@ export async function finishMerges(
   )) {
     // A merge never includes the newest segment, so the log was truncated if the successor is gone.
     if (!remaining.has(segmentName) || !names.some((name) => baseOf(name) === endOffset)) continue;
-    if ((await fileSystem.stat(join(directory, segmentName))).size !== byteSize) continue;
+    // The result may have been compressed since. If it is unreadable, its sources must stay.
+    const result = await statSegment(fileSystem, join(directory, segmentName), byteSize).catch(
+      (error: unknown) => {
+        if (errorCodeOf(error) !== 'EIO') throw error;
+      },
+    );
+    if (result?.size !== byteSize) continue;
     // A killed process may not have flushed the rename, or its last deletion.
     await fileSystem.syncDirectory(directory);
     for (const name of [...remaining].sort()) {

@@ -332,6 +332,18 @@ describe('an interrupted merge', () => {
     }
   });
 
+  it('deletes the remaining sources at a start, although the result has been compressed', async () => {
+    const aged = await new AgedLog().open();
+    for (const value of readings(9)) await aged.day(value);
+    await aged.store.close();
+    await aged.open({ compression: 'zstd' });
+    aged.disk.arm({ kind: 'unlink-fails', files: /\.log$/, after: 2 });
+    await aged.store.maintain();
+    expect([aged.forms[0], aged.files.length]).toEqual(['zstd', 7]);
+    await aged.reopen();
+    expect([aged.files.length, await aged.values(), await aged.verify()]).toEqual([2, readings(9), []]);
+  });
+
   it.each<Fault>([
     { kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: /\.cleaned$/ },
     { kind: 'datasync-fails', files: /\.cleaned$/ },
