@@ -1,4 +1,5 @@
 // Runs one query over its partitions.
+import type { Partition } from '../../protocols/port/index.ts';
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { SeriesEngine } from './engine.ts';
 import { PartitionScan, type Piece, ScanError } from './partition-scan.ts';
@@ -22,6 +23,9 @@ export async function runQuery(engine: SeriesEngine, options: QueryOptions): Pro
   await mapConcurrently(plans.flat(), engine.threads.countMax, ({ scan, piece }) =>
     guard(query, scan, scan.scan(piece)),
   );
+  const unconfirmed = options.partitions.find((partition) => options.unconfirmed.has(partition));
+  if (unconfirmed !== undefined)
+    markUnavailable(query, unconfirmed, 'its leader has not reported its newest records');
   const { result } = query;
   engine.counters[options.isAbandoned() ? 'abandoned' : result.partial ? 'partial' : 'complete']++;
   return result;
@@ -40,17 +44,20 @@ async function guard<Value>(
       query.hasFailed = true;
       throw error;
     }
-    const message = query.engine.hub.access.allows(
-      query.options.principal,
-      'describe',
-      'topic',
-      partition.topic,
-    )
-      ? `${partition.topic}-${partition.partition} cannot be read: ${error.message}`
-      : 'a partition cannot be read';
-    query.result.markPartial('unavailable', message);
+    markUnavailable(query, partition, error.message);
     return undefined;
   }
+}
+
+function markUnavailable(
+  { engine, options, result }: RunningQuery,
+  partition: Partition,
+  cause: string,
+): void {
+  const message = engine.hub.access.allows(options.principal, 'describe', 'topic', partition.topic)
+    ? `${partition.topic}-${partition.partition} cannot be read: ${cause}`
+    : 'a partition cannot be read';
+  result.markPartial('unavailable', message);
 }
 
 /** Compaction can leave far more offsets than records, so the number of pieces is limited too. */

@@ -19,6 +19,8 @@ export interface QueryOptions extends ResultLimits {
   readonly selection: Selection;
   readonly range: TimeRange;
   readonly partitions: readonly Partition[];
+  /** These may have acknowledged records that this node does not know of. */
+  readonly unconfirmed: ReadonlySet<Partition>;
   readonly principal: Principal;
   /** See `MqttMappingAdmin.routing`. */
   readonly routing: string;

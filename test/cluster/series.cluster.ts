@@ -1,12 +1,13 @@
 // Series through every node of a cluster.
 import { expect, test } from 'vitest';
-import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
+import { ProcessCluster } from './harness/process-cluster.ts';
 import { until } from './harness/until.ts';
 
 test('every node gives the same series, whether it leads, follows or has no replica, also after a failover', async (context) => {
   const cluster = await ProcessCluster.start({
     etcdMembers: 1,
-    cluster: NO_FALSE_EVICTIONS,
+    // A paused node must remain the leader of its partitions.
+    cluster: { suspect_after: '60s', lease_ttl: '30s' },
     listeners: { mqtt: {} },
   });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
@@ -80,6 +81,7 @@ test('every node gives the same series, whether it leads, follows or has no repl
     replicationFactor: 1,
     config,
   });
+  await cluster.createTopic('copied', 3);
   await whenInSync();
   await expectEverywhere(cluster.hubs, 0, 5);
   expect(await scannedBytes()).toEqual(before);
@@ -95,4 +97,12 @@ test('every node gives the same series, whether it leads, follows or has no repl
     isPartial: true,
     partialReason: 'unavailable',
   });
+
+  await first.request('POST', '/api/v1/topics/copied/records', { key: 'copied/7', value: '1', partition: 0 });
+  const queryCopies = () => first.request('GET', '/api/v1/series?filter=copied/%23');
+  const series = [{ topic: 'copied/7' }];
+  expect(await queryCopies()).toMatchObject({ series, isPartial: false });
+  cluster.hubs[1]!.process.pause();
+  expect(await queryCopies()).toMatchObject({ series, isPartial: true, partialReason: 'unavailable' });
+  cluster.hubs[1]!.process.resume();
 });

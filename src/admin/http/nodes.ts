@@ -1,6 +1,6 @@
 // Asks every node of a cluster, and reports those that do not respond.
 import * as z from 'zod';
-import type { Hub } from '../../../protocols/port/index.ts';
+import type { Hub, Partition } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 
 const NODE_TIMEOUT_MS = 3000;
@@ -45,10 +45,21 @@ export async function askOtherNodes<Reply>(
   return { replies, coverage: unavailableNodes.length === 0 ? {} : { unavailableNodes } };
 }
 
-/** Updates this node's metadata and offsets. It gives up early, because the API must answer during an outage. */
-export async function refreshView({ cluster, clock }: Hub, topic?: string): Promise<void> {
-  if (cluster.multiNode !== undefined)
-    await withDeadline(clock, REFRESH_TIMEOUT_MS, cluster.multiNode.dataPlane.refreshOffsets(topic));
+/**
+ * Updates this node's metadata and offsets, and returns the partitions for which that failed. It gives up early, with
+ * undefined, because the API must answer during an outage.
+ */
+export async function refreshView(
+  { cluster, clock }: Hub,
+  topic?: string,
+): Promise<readonly Partition[] | undefined> {
+  if (cluster.multiNode === undefined) return [];
+  const stale = await withDeadline(
+    clock,
+    REFRESH_TIMEOUT_MS,
+    cluster.multiNode.dataPlane.refreshOffsets(topic),
+  );
+  return stale === 'deadline' ? undefined : stale;
 }
 
 /**

@@ -6,6 +6,7 @@ import type { ReadQuota } from '../../../protocols/net/read-quota.ts';
 import { resourceOwner } from '../../../protocols/owners.ts';
 import type { MessagingDirectory, Partition, Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { SeriesEngine } from '../../series/engine.ts';
 import type { SeriesResult } from '../../series/result.ts';
 import { runQuery } from '../../series/run-query.ts';
@@ -23,6 +24,7 @@ import { RecordReader } from '../records/reader.ts';
 
 /** Grafana gives up after 30 s. */
 const TIMEOUT_MS = 25_000;
+const CONFIRMATION_WAIT_MS = 3000;
 const SERIES_MAX = 1000;
 const POINTS_MAX = 500_000;
 /** A result may take a third of the memory for requests, at about 200 bytes per point. */
@@ -48,6 +50,7 @@ export class SeriesRequest {
   readonly #request: FastifyRequest;
   readonly #reply: FastifyReply;
   readonly #quota: ReadQuota;
+  readonly #unconfirmed = new Set<Partition>();
 
   /** @throws AdminError not_found, quota_exceeded, too_many_requests */
   constructor(context: SeriesContext, request: FastifyRequest, reply: FastifyReply) {
@@ -66,9 +69,28 @@ export class SeriesRequest {
    * @throws AdminError invalid_request, forbidden, not_found
    */
   async partitionsOf(filters: readonly string[], kafkaTopic?: string): Promise<Partition[]> {
+    const stale = await refreshView(this.#context.target.hub);
+    const partitions = this.#select(filters, kafkaTopic);
+    for (const partition of stale ?? (await this.#confirm(partitions))) this.#unconfirmed.add(partition);
+    return partitions;
+  }
+
+  /** Waits longer, but only for these partitions' topics. Returns the partitions whose ends may be outdated. */
+  async #confirm(partitions: readonly Partition[]): Promise<Partition[]> {
+    const { cluster, clock } = this.#context.target.hub;
+    const { dataPlane } = cluster.multiNode!;
+    const stale = [...new Set(partitions.map(({ topic }) => topic))].map(async (name) => {
+      const result = await withDeadline(clock, CONFIRMATION_WAIT_MS, dataPlane.refreshOffsets(name));
+      return result === 'deadline'
+        ? partitions.filter(({ topic, isLeader }) => topic === name && !isLeader)
+        : result;
+    });
+    return (await Promise.all(stale)).flat();
+  }
+
+  #select(filters: readonly string[], kafkaTopic: string | undefined): Partition[] {
     const { hub } = this.#context.target;
     const { principal } = this;
-    await refreshView(hub);
     const names = new Set<string>();
     for (const filter of filters) {
       const mapping = filter.startsWith('$share/')
@@ -119,6 +141,7 @@ export class SeriesRequest {
       pointsMax: Math.min(POINTS_MAX, Math.floor(hub.memory.buffers.bytesMax / BUDGET_BYTES_PER_POINT)),
       timeoutMs: TIMEOUT_MS,
       ...query,
+      unconfirmed: this.#unconfirmed,
       principal: request.principal,
       routing: mappings.routing(),
       topicOf: records.topicOf,
