@@ -4,7 +4,7 @@ import { BucketTable, type PackedBuckets } from './buckets.ts';
 import type { TimeRange } from './query.ts';
 
 /** A query rescans the block in which its range starts, so blocks should be small. */
-const SCANNED_BYTES_MIN = 512 * 1024;
+const SCANNED_BYTES_MIN = 896 * 1024;
 export const SCANNED_BYTES_MAX = 16 * 1024 * 1024;
 /** A block with many series grows until its buckets are this many times smaller than its records. */
 const REDUCTION = 64;

@@ -3,6 +3,7 @@ import { DECODED_HEADERS_MAX } from '../../protocols/decoded-headers.ts';
 import type { RecordCursor, RecordRange } from '../../protocols/port/index.ts';
 import { isSchemaHeader } from '../../protocols/schema-attribute.ts';
 import { readSchemaId } from '../../protocols/schemas/formats/wire.ts';
+import { AttributeFilter, type BatchCursor } from '../../storage/read/index.ts';
 import { type Block, BUCKET_BYTES_MAX, isFullSize, SCANNED_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { FieldReader, type OnReading } from './fields.ts';
@@ -19,6 +20,9 @@ const MAGIC_BYTE_MAX = 1;
 const JSON_CONTAINER = /^\s*[{[]/;
 
 export interface RecordSelector {
+  /** A record is not selected if its first attribute has this name, but its value lacks the prefix. */
+  readonly attributeName: Buffer;
+  readonly prefix: Buffer;
   /** The MQTT topic of the cursor's record, if the query selects it. */
   select(cursor: RecordCursor): string | undefined;
 }
@@ -27,7 +31,8 @@ export class Scanner {
   readonly blocks: Block[] = [];
   encoded: EncodedRecords | undefined;
   readonly #job: ScanJob;
-  readonly #cursor: RecordCursor;
+  readonly #cursor: BatchCursor;
+  readonly #filter: AttributeFilter;
   readonly #selector: RecordSelector;
   readonly #fields: FieldReader;
   /** The state of the open block. */
@@ -40,8 +45,9 @@ export class Scanner {
   #topic = '';
   #bucketStartMs = 0;
 
-  constructor(job: ScanJob, cursor: RecordCursor, selector: RecordSelector) {
+  constructor(job: ScanJob, cursor: BatchCursor, selector: RecordSelector) {
     this.#job = job;
+    this.#filter = new AttributeFilter(selector.attributeName, selector.prefix);
     this.#cursor = cursor;
     this.#selector = selector;
     this.#fields = new FieldReader(job.selection.fields);
@@ -107,7 +113,10 @@ export class Scanner {
     let minMs = this.#minMs;
     let maxMs = this.#maxMs;
     const encodedTopics = new Map<number, string>();
-    for (cursor.reset(range); cursor.nextBatch() && cursor.batchBaseOffset < end; ) {
+    const filter = this.#filter;
+    filter.minMs = minMs;
+    filter.maxMs = maxMs;
+    for (cursor.reset(range); cursor.nextBatchFor(filter, end) && cursor.batchBaseOffset < end; ) {
       while (cursor.nextRecord() && cursor.offset < end) {
         const { timestampMs, offset } = cursor;
         if (offset < start) continue;
@@ -121,8 +130,8 @@ export class Scanner {
       }
     }
     this.#end = end;
-    this.#minMs = minMs;
-    this.#maxMs = maxMs;
+    this.#minMs = Math.min(minMs, filter.minMs);
+    this.#maxMs = Math.max(maxMs, filter.maxMs);
     this.#scannedBytes += range.end - range.start;
     if (encodedTopics.size > 0)
       this.encoded = {

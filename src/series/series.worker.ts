@@ -7,10 +7,13 @@ import type { ScanJob, ScanReply } from './scan-job.ts';
 import { Scanner } from './scanner.ts';
 
 /** The main thread reads larger batches. */
-const READ_BYTES = 1024 * 1024;
+const READ_BYTES_MAX = 1024 * 1024;
+/** The zstd library's larger buffers come from the kernel each time, and their page faults double its cost. */
+const READ_BYTES = 256 * 1024;
 
 const cursor = new BatchCursor();
-const buffer = Buffer.allocUnsafeSlow(READ_BYTES);
+const largeBuffer = Buffer.allocUnsafeSlow(READ_BYTES_MAX);
+const buffer = largeBuffer.subarray(0, READ_BYTES);
 /** Kept for the next job, which usually belongs to the same query. */
 let lastSelector: { readonly key: string; readonly selector: TopicSelector } | undefined;
 
@@ -35,7 +38,7 @@ async function run(job: ScanJob): Promise<ScanReply> {
     await scanner.run(async () => {
       // Node releases the zstd library's buffers only between turns of the event loop.
       await nextTurn();
-      return reader?.next(buffer, 0);
+      return reader?.next(buffer, 0) ?? reader?.next(largeBuffer, 0);
     });
   } else {
     const { bytes, nextOffset, aborted } = source.batches;

@@ -16,6 +16,7 @@ import {
 } from '../base/plain-records.ts';
 import { StorageError } from '../errors.ts';
 import { AbortedBatches } from './aborted-batches.ts';
+import type { AttributeFilter } from './attribute-filter.ts';
 import { type ControlRecord, decodeControlRecord } from './control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -145,6 +146,12 @@ export class BatchCursor {
       if (!isAborted) return true;
     }
     return false;
+  }
+
+  /** Like {@link nextBatch}, but first passes over the batches below `endOffset` that the filter rejects. */
+  nextBatchFor(filter: AttributeFilter, endOffset: number): boolean {
+    this.#batchEnd = filter.skip(this.#view, this.#batchEnd, this.#end, endOffset);
+    return this.nextBatch();
   }
 
   #stepBatch(): boolean {

@@ -7,10 +7,16 @@ export const processCpuSeconds = (pid: number): number => cpuSeconds(read(pid, '
 
 export const mainThreadCpuSeconds = (pid: number): number => cpuSeconds(read(pid, `task/${pid}/stat`));
 
-function cpuSeconds(stat: string): number {
+/** The time of the children that have exited. */
+export const childrenCpuSeconds = (pid: number): number => cpuSeconds(read(pid, 'stat'), 13);
+
+export const parentOf = (pid: number): number =>
+  Number(/^PPid:\s*(\d+)/m.exec(read(pid, 'status'))?.[1] ?? 0);
+
+function cpuSeconds(stat: string, userField = 11): number {
   // The command name in parentheses may contain any character, so count fields from its end.
   const fields = stat.split(') ').at(-1)?.split(' ') ?? [];
-  return (Number(fields[11] ?? 0) + Number(fields[12] ?? 0)) / 100;
+  return (Number(fields[userField] ?? 0) + Number(fields[userField + 1] ?? 0)) / 100;
 }
 
 export function cpuSecondsOf(hubs: readonly HubNode[]): number {

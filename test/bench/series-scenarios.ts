@@ -11,7 +11,7 @@ import { startHub } from '../helpers/hub.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { preparePostgres, startPostgres } from '../interop/postgres-server.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
-import { peakResidentMiB, processCpuSeconds } from './process-usage.ts';
+import { childrenCpuSeconds, parentOf, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
 import { printLine } from './report.ts';
 import type { Result } from './scenario.ts';
 import { percentile } from './statistics.ts';
@@ -91,13 +91,16 @@ async function openPostgres(scale: number): Promise<{ query: Runner; close(): Pr
     FROM (SELECT time, (value->>'celsius')::float8 AS c FROM readings
       WHERE mqtt_topic = '${DEVICE}' AND time >= to_timestamp(${startSeconds})) AS device
     GROUP BY bucket ORDER BY bucket`;
+  const { pid } = (await client.query('SELECT pg_backend_pid() AS pid')).rows[0];
+  // Parallel workers are children of the server, and have exited when the query returns.
+  const cpuSeconds = (): number => processCpuSeconds(pid) + childrenCpuSeconds(parentOf(pid));
   return {
     async query() {
-      const startedAtMs = performance.now();
+      const [startedAtMs, cpuBefore] = [performance.now(), cpuSeconds()];
       const { rows } = await client.query(text);
       const ms = performance.now() - startedAtMs;
       requireCount(rows, readingsOf(scale) / DEVICES);
-      return { ms };
+      return { ms, cpuMs: 1000 * (cpuSeconds() - cpuBefore) };
     },
     close: () => client.end().then(server.stop),
   };

@@ -4,6 +4,7 @@ import { ByteKeyedCache, keyEquals } from '../byte-keyed-cache.ts';
 import { type CopiedHeaders, Mappings } from '../mapping/mappings.ts';
 import type { KafkaTopicName } from '../mapping/reverse-mapping.ts';
 import type { MappingRule } from '../mapping/rule.ts';
+import { ATTRIBUTE } from '../records/record-mapping.ts';
 import { isTopicField } from '../records/routing-headers.ts';
 import { MatchCache } from './deliveries.ts';
 import { RecordTopics } from './record-topic.ts';
@@ -36,9 +37,11 @@ export function describeRouting(mappings: Mappings, topicLevelsMax: number): str
 }
 
 export class TopicSelector {
-  readonly #filters: readonly string[];
+  /** If a record's first attribute has this name, its value is the record's topic. */
+  readonly attributeName = Buffer.from(ATTRIBUTE.TOPIC);
   /** Every selected topic starts with these bytes. */
-  readonly #prefix: Buffer;
+  readonly prefix: Buffer;
+  readonly #filters: readonly string[];
   readonly #topics: RecordTopics<unknown>;
   readonly #name: KafkaTopicName;
   readonly #selections = new ByteKeyedCache<Selection>(CACHED_TOPICS, CACHED_TOPIC_BYTES_MAX);
@@ -51,9 +54,7 @@ export class TopicSelector {
     this.#topics = new RecordTopics(matches, () => topicLevelsMax, mappings);
     this.#name = this.#topics.nameOf(kafkaTopic);
     this.#filters = filters;
-    this.#prefix = filters
-      .map((filter) => Buffer.from(filter.replace(/\/?[+#].*/s, '')))
-      .reduce(commonPrefix);
+    this.prefix = filters.map((filter) => Buffer.from(filter.replace(/\/?[+#].*/s, ''))).reduce(commonPrefix);
   }
 
   /** The MQTT topic of the cursor's record, if a filter matches it. */
@@ -65,8 +66,8 @@ export class TopicSelector {
   }
 
   #selectPublished(bytes: Buffer, start: number, end: number): string | undefined {
-    const prefixEnd = start + this.#prefix.length;
-    if (prefixEnd > end || !keyEquals(this.#prefix, bytes, start, prefixEnd)) return undefined;
+    const prefixEnd = start + this.prefix.length;
+    if (prefixEnd > end || !keyEquals(this.prefix, bytes, start, prefixEnd)) return undefined;
     const known = this.#selections.get(bytes, start, end, 0);
     if (known !== undefined) return known.topic;
     const topic = this.#ifMatching(bytes.toString('utf8', start, end));
