@@ -27,7 +27,7 @@ const RUNS = Number(process.env['POLYLOG_BACKUP_RUNS'] ?? 2);
 const FIRST = Number(process.env['POLYLOG_BACKUP_FIRST'] ?? 1);
 const STEPS = 150;
 /** Small enough for a short program to merge packs, rewrite groups and replace chains. */
-const LIMITS = { packs: 6, deadBytes: 2000, chainLength: 4 };
+const LIMITS = { packs: 6, deadBytes: 2000, chainLength: 4, splitsPerLog: 0.3 };
 const CONFIGS = {
   plain: { 'segment.bytes': '16384', 'retention.ms': '-1' },
   quiet: { 'retention.ms': '-1' },

@@ -32,6 +32,14 @@ export function* splitBlocks(section: Buffer): Generator<Block> {
   }
 }
 
+/** Returns a copy of the block that belongs at `position` of another run. */
+export function moveBlock({ bytes }: Block, runId: number, position: number): Buffer {
+  const moved = Buffer.from(bytes);
+  moved.writeUInt32BE(runId, 0);
+  moved.writeUInt32BE(position, 4);
+  return moved;
+}
+
 /** @throws BackupError */
 export async function contentOf({ bytes }: Block): Promise<Buffer> {
   const content = await decompress(bytes.subarray(HEADER_BYTES), bytes.readUInt32BE(8));

@@ -32,6 +32,11 @@ class Table<Key, Value> {
     return this.#entries.get(key);
   }
 
+  /** The value that the key had in the last point. */
+  getStored(key: Key): Value | undefined {
+    return this.#changed.point.has(key) ? this.#changed.point.get(key) : this.#entries.get(key);
+  }
+
   /** Undefined removes the entry. */
   set(key: Key, value: Value | undefined): void {
     const previous = this.#entries.get(key);

@@ -58,6 +58,8 @@ const runSchema = z.object({
   byteSize: count,
   storedBytes: count,
   appendedAtMs: z.number(),
+  /** Set if the run continues the previous run's segment, which is in another group. */
+  isSplit: z.literal(true).optional(),
 });
 /** Consecutive batches of one log and leader epoch, whose blocks are in one group of packs. It is restored as a segment. */
 export type Run = z.infer<typeof runSchema>;

@@ -1,5 +1,6 @@
 // Writes the points of one generation. A generation has one writer at a time: a hub continues it only while its newest
 // point is the hub's own, and otherwise starts a new one. Packs are never shared between generations.
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import * as z from 'zod';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
 import { BackupError } from '../format.ts';
@@ -23,6 +24,8 @@ import { collectPacks, deletePoints, expiredPoints, isForked } from './pruning.t
 import type { ListedPoint, Repository } from './repository.ts';
 
 const GAPS_MAX = 100;
+/** Comparing an unchanged log with the catalog needs no I/O, so thousands of them would block the event loop. */
+const LOGS_PER_TURN = 200;
 
 export interface GenerationLimits extends GroupLimits {
   /** The number of catalog changes that a restore reads at most. */
@@ -99,7 +102,10 @@ export class Generation {
     this.#uploader = new LogUploader(catalog, this.#groups, repository.signal);
   }
 
-  /** Continues the generation that the cursor names if possible, and otherwise starts one. */
+  /**
+   * Continues the generation that the cursor names. Starts one if there is none, or if the target or the key has changed.
+   * @throws GenerationEnded
+   */
   static async open(context: GenerationContext): Promise<Generation> {
     const { repository, source, clusterId } = context;
     const { data: cursor } = cursorSchema.safeParse(await source.loadCursor());
@@ -107,19 +113,20 @@ export class Generation {
       return Generation.start(context, 'the hub has no generation yet');
     const points = await repository.listPoints(cursor.generation);
     const name = points.at(-1);
-    if (isForked(points) || !cursor.points.includes(name?.key ?? ''))
-      return Generation.start(
-        context,
-        `the newest point of generation ${cursor.generation} is not this hub's`,
-      );
-    if (name === undefined) return new Generation(context, cursor.generation);
+    if (name === undefined) {
+      if (cursor.points.includes('')) return new Generation(context, cursor.generation);
+      return Generation.start(context, `the target has no point of generation ${cursor.generation}`);
+    }
+    if (isForked(points) || !cursor.points.includes(name.key))
+      throw new GenerationEnded(`the newest point of generation ${cursor.generation} is not this hub's`);
     try {
       const manifest = await repository.readManifest(name);
       const catalog = await repository.readCatalog(name.generation, manifest.catalog);
       return new Generation(context, name.generation, { name, manifest }, catalog);
     } catch (error) {
       if (!(error instanceof BackupError)) throw error;
-      return Generation.start(context, error.code === 'key' ? 'backup.key_file has changed' : error.message);
+      if (error.code === 'key') return Generation.start(context, 'backup.key_file has changed');
+      throw new GenerationEnded(error.message);
     }
   }
 
@@ -144,7 +151,8 @@ export class Generation {
     this.#uploader.removeOthers(logs);
     let outcome: UploadOutcome = 'complete';
     // Compacted logs come first, which leaves compaction the least time to overtake the instant.
-    for (const log of logs.toSorted((a, b) => Number(b.compacts) - Number(a.compacts))) {
+    for (const [index, log] of logs.toSorted((a, b) => Number(b.compacts) - Number(a.compacts)).entries()) {
+      if ((index + 1) % LOGS_PER_TURN === 0) await yieldToEventLoop();
       const result = await this.#uploader.upload(log, volumes.get(logIdOf(log)));
       const isTolerated = result === 'retention' && toleratesRetention && !log.topic.startsWith('__');
       if (result !== 'complete' && !isTolerated) outcome = result;
@@ -153,15 +161,18 @@ export class Generation {
   }
 
   /** Makes a point of a completely uploaded capture, unless it equals the newest one. {@link publish} completes it. */
-  async seal({ hub }: Capture, keepMs: number): Promise<void> {
+  async seal({ hub, logs }: Capture, keepMs: number): Promise<void> {
     if (this.head !== undefined && !this.#catalog.isChanged) return;
-    await this.#groups.consolidate(this.#context.repository, this.id).catch((error: unknown) => {
-      throw error instanceof BackupError ? new GenerationEnded(error.message) : error;
-    });
+    const isRewritten = await this.#groups
+      .consolidate(this.#context.repository, this.id)
+      .catch((error: unknown) => {
+        throw error instanceof BackupError ? new GenerationEnded(error.message) : error;
+      });
+    if (isRewritten) this.#uploader.reloadRuns();
+    const gaps = [...this.#uploader.deletedRanges(logs), ...this.#damagedRanges()].slice(0, GAPS_MAX);
     const catalog = await this.#storeCatalog();
     const { createdAt, clusterId, nodeId, clock } = hub;
-    const { logBytes, deleted } = this.#uploader;
-    const gaps = [...this.#damagedRanges(), ...deleted.splice(0)].slice(0, GAPS_MAX);
+    const { logBytes } = this.#uploader;
     const { nextId } = this.#groups;
     const timeMs = Math.max(0, Date.parse(createdAt));
     const sequence = this.#packs.sequence++;

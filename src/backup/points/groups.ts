@@ -1,9 +1,10 @@
 // Groups of packs, the unit in which space is reclaimed. The catalog knows how many bytes of a group are live, but not
 // where they are, so its size does not depend on the number of blocks.
-import { splitBlocks } from './blocks.ts';
+import { moveBlock, splitBlocks } from './blocks.ts';
 import type { Catalog } from './catalog.ts';
 import type { PackWriter } from './pack-writer.ts';
 import type { Repository } from './repository.ts';
+import { joinRuns } from './split-runs.ts';
 
 const MIB = 1024 * 1024;
 const GROUP_BYTES_MIN = 16 * MIB;
@@ -18,16 +19,21 @@ export interface GroupLimits {
   readonly packs: number;
   /** Dead bytes that are tolerated beyond half of the live bytes. */
   readonly deadBytes: number;
+  /** The number of split runs per log above which consecutive groups are merged. */
+  readonly splitsPerLog: number;
 }
 
 /** Merging uploads a block again, so the limit allows a day of one-minute points without it. */
-export const GROUP_LIMITS: GroupLimits = { packs: 1500, deadBytes: MIB };
+export const GROUP_LIMITS: GroupLimits = { packs: 1500, deadBytes: MIB, splitsPerLog: 64 };
 
 interface Group {
   readonly id: number;
   readonly packs: string[];
   bytes: number;
   liveBytes: number;
+  splitRuns: number;
+  /** Orders the groups by the age of their records. */
+  firstRunId: number;
 }
 
 export class Groups {
@@ -50,7 +56,10 @@ export class Groups {
   /** Makes room for a new block, and returns its group. */
   async prepare(): Promise<number> {
     if (this.#open !== undefined && this.#open.bytes >= this.#groupBytesMax) this.#close();
-    this.#open ??= { id: this.nextId++, bytes: 0, points: 0 };
+    if (this.#open === undefined) {
+      this.#open = { id: this.nextId++, bytes: 0, points: 0 };
+      this.#scaleGroups(sum(this.#catalog.runs.entries.values(), (run) => run.storedBytes));
+    }
     await this.#packs.makeRoom(this.#open.id);
     return this.#open.id;
   }
@@ -64,16 +73,20 @@ export class Groups {
     this.#isReviewDue = true;
   }
 
-  /** Retires dead groups, and rewrites at most about one group's size of sparse or fragmented ones. Call once per point. */
-  async consolidate(repository: Repository, generation: string): Promise<void> {
+  /**
+   * Retires dead groups, and rewrites at most about one group's size of sparse or fragmented ones. Call once per point.
+   * Resolves to whether it has rewritten any, which can join runs.
+   */
+  async consolidate(repository: Repository, generation: string): Promise<boolean> {
     if (this.#open !== undefined && ++this.#open.points >= this.#mergedPacks) this.#close();
-    if (!this.#isReviewDue) return;
+    if (!this.#isReviewDue) return false;
     await this.#packs.closePack();
     const groups = this.#measure();
     for (const group of groups) if (group.liveBytes === 0) this.#retire(group);
     const victims = this.#chooseVictims(groups.filter(({ liveBytes }) => liveBytes > 0));
     if (victims.length > 0) await this.#rewrite(victims, repository, generation);
     else this.#isReviewDue = false;
+    return victims.length > 0;
   }
 
   get #mergedPacks(): number {
@@ -85,27 +98,45 @@ export class Groups {
     this.#isReviewDue = true;
   }
 
+  #scaleGroups(liveBytes: number): void {
+    this.#groupBytesMax = Math.min(Math.max(liveBytes * GROUP_SHARE, GROUP_BYTES_MIN), GROUP_BYTES_MAX);
+  }
+
   #measure(): Group[] {
     const groups = new Map<number, Group>();
     for (const [name, { group: id, length }] of this.#catalog.packs.entries) {
-      const group = groups.get(id) ?? { id, packs: [], bytes: 0, liveBytes: 0 };
+      const group = groups.get(id) ?? {
+        id,
+        packs: [],
+        bytes: 0,
+        liveBytes: 0,
+        splitRuns: 0,
+        firstRunId: this.nextId,
+      };
       groups.set(id, group);
       group.packs.push(name);
       group.bytes += length;
     }
-    for (const run of this.#catalog.runs.entries.values())
-      groups.get(run.group)!.liveBytes += run.storedBytes;
+    for (const [id, run] of this.#catalog.runs.entries) {
+      const group = groups.get(run.group)!;
+      group.liveBytes += run.storedBytes;
+      group.firstRunId = Math.min(group.firstRunId, id);
+      if (run.isSplit) group.splitRuns++;
+    }
     return [...groups.values()];
   }
 
   #chooseVictims(groups: readonly Group[]): Group[] {
-    const sum = (of: readonly Group[], size: (group: Group) => number) =>
-      of.reduce((total, group) => total + size(group), 0);
     const liveBytes = sum(groups, (group) => group.liveBytes);
-    this.#groupBytesMax = Math.min(Math.max(liveBytes * GROUP_SHARE, GROUP_BYTES_MIN), GROUP_BYTES_MAX);
+    this.#scaleGroups(liveBytes);
     if (sum(groups, ({ bytes }) => bytes) - liveBytes > liveBytes / 2 + this.#limits.deadBytes) {
       const deadShare = (group: Group) => 1 - group.liveBytes / group.bytes;
       return groups.toSorted((a, b) => deadShare(b) - deadShare(a)).slice(0, 1);
+    }
+    const splitsMax = this.#limits.splitsPerLog * this.#catalog.logs.entries.size;
+    if (sum(groups, ({ splitRuns }) => splitRuns) > splitsMax) {
+      const series = this.#longestSeries(groups);
+      if (series.length > 1) return series;
     }
     const packCount = sum(groups, ({ packs }) => packs.length);
     if (packCount <= this.#limits.packs + liveBytes / BYTES_PER_PACK) return [];
@@ -121,25 +152,38 @@ export class Groups {
     return victims;
   }
 
+  /** The most consecutive groups that fit into one. */
+  #longestSeries(groups: readonly Group[]): Group[] {
+    const ordered = groups.toSorted((a, b) => a.firstRunId - b.firstRunId);
+    let [longest, start, bytes] = [{ start: 0, end: 0 }, 0, 0];
+    for (const [index, { liveBytes }] of ordered.entries()) {
+      bytes += liveBytes;
+      while (bytes > this.#groupBytesMax) bytes -= ordered[start++]!.liveBytes;
+      if (index + 1 - start > longest.end - longest.start) longest = { start, end: index + 1 };
+    }
+    return ordered.slice(longest.start, longest.end);
+  }
+
   /**
    * Copies the live blocks from the target, because the hub's own copy may have been compacted or damaged since. After a
    * failure, the new group has no runs, and is retired like any other.
    */
   async #rewrite(victims: readonly Group[], repository: Repository, generation: string): Promise<void> {
     const { runs, packs } = this.#catalog;
-    const victimIds = new Set(victims.map(({ id }) => id));
     const group = this.nextId++;
+    const joined = joinRuns(this.#catalog, new Set(victims.map(({ id }) => id)), group);
     await this.#packs.flush();
     for (const pack of victims.flatMap((victim) => victim.packs)) {
       const section = await repository.readSection(generation, { ...packs.get(pack)!, pack, position: 0 });
-      for (const { runId, bytes } of splitBlocks(section)) {
-        if (runs.get(runId) === undefined) continue;
+      for (const block of splitBlocks(section)) {
+        const place = joined.places.get(block.runId);
+        if (place === undefined) continue;
         await this.#packs.makeRoom(group);
-        this.#packs.add(Buffer.from(bytes));
+        this.#packs.add(moveBlock(block, place.runId, place.position + block.position));
       }
     }
     await this.#packs.closePack();
-    for (const [id, run] of runs.entries) if (victimIds.has(run.group)) runs.set(id, { ...run, group });
+    for (const id of joined.places.keys()) runs.set(id, joined.runs.get(id));
     for (const victim of victims) this.#retire(victim);
   }
 
@@ -150,4 +194,10 @@ export class Groups {
       this.#catalog.retired.set(name, this.#packs.sequence);
     }
   }
+}
+
+function sum<Item>(items: Iterable<Item>, size: (item: Item) => number): number {
+  let total = 0;
+  for (const item of items) total += size(item);
+  return total;
 }

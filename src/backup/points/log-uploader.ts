@@ -9,9 +9,9 @@ import { encodeBlock } from './blocks.ts';
 import type { Catalog } from './catalog.ts';
 import type { Gap, Run, StoredLog } from './documents.ts';
 import type { Groups } from './groups.ts';
+import { RUN_BYTES_MAX } from './split-runs.ts';
 
 const BLOCK_BYTES = 512 * 1024;
-const RUN_BYTES_MAX = 512 * 1024 * 1024;
 /** A compacted log is uploaded again once its copy is twice its size plus this. */
 const SUPERSEDED_BYTES_MIN = 256 * 1024;
 const DAMAGED_RANGES_MAX = 16;
@@ -20,14 +20,12 @@ const DAMAGED_RANGES_MAX = 16;
 export type UploadOutcome = 'complete' | 'retention' | 'compaction';
 
 export class LogUploader {
-  /** Offsets that the hub deleted before they were uploaded. The caller takes them. */
-  readonly deleted: Gap[] = [];
   /** The uncompressed size of all runs. */
   logBytes = 0;
   readonly #catalog: Catalog;
   readonly #groups: Groups;
   readonly #signal: AbortSignal;
-  readonly #runIds: Map<string, number[]>;
+  #runIds: Map<string, number[]>;
 
   constructor(catalog: Catalog, groups: Groups, signal: AbortSignal) {
     this.#catalog = catalog;
@@ -35,6 +33,25 @@ export class LogUploader {
     this.#signal = signal;
     this.#runIds = catalog.runIdsByLog();
     for (const { byteSize } of catalog.runs.entries.values()) this.logBytes += byteSize;
+  }
+
+  /** Call after runs have been joined. */
+  reloadRuns(): void {
+    this.#runIds = this.#catalog.runIdsByLog();
+  }
+
+  /** The offsets that neither the last point nor the uploaded state of these logs has. */
+  *deletedRanges(logs: readonly CapturedLog[]): Generator<Gap> {
+    const { logs: table, chain } = this.#catalog;
+    for (const log of logs) {
+      const id = logIdOf(log);
+      const endOffset = table.get(id)!.startOffset;
+      // A log that the last point lacks was created since.
+      const heldOffset = table.getStored(id)?.endOffset ?? (chain.length > 0 ? 0 : endOffset);
+      const offset = heldOffset < endOffset ? heldOffset : log.startOffset;
+      if (offset < endOffset)
+        yield { topic: log.topic, partition: log.partition, offset, endOffset, reason: 'deleted' };
+    }
   }
 
   removeOthers(logs: readonly CapturedLog[]): void {
@@ -52,8 +69,6 @@ export class LogUploader {
     const id = logIdOf(log);
     const { startOffset, endOffset, leaderEpoch, usedEndOffset, producers } = log;
     const previous = this.#catalog.logs.get(id);
-    if (previous !== undefined && previous.endOffset < startOffset)
-      this.#noteDeleted(log, previous.endOffset, startOffset);
     if (previous === undefined || !(await this.#canContinue(log, previous))) this.#restart(log, startOffset);
     this.#removeRunsBelow(id, startOffset);
     this.#update(id, { startOffset, leaderEpoch, usedEndOffset, volume });
@@ -96,7 +111,6 @@ export class LogUploader {
       this.#signal.throwIfAborted();
       const slice = await log.read(offset, this.#signal);
       if (slice.offset > offset) {
-        this.#noteDeleted(log, stored.endOffset, slice.offset);
         this.#restart(log, slice.offset);
         return 'retention';
       }
@@ -137,11 +151,9 @@ export class LogUploader {
     const group = await this.#groups.prepare();
     const runIds = this.#runIds.get(id) ?? [];
     const open = runs.get(runIds.at(-1) ?? -1);
-    const continues =
-      open?.group === group &&
-      open.leaderEpoch === leaderEpoch &&
-      open.byteSize < RUN_BYTES_MAX &&
-      !first.startsSegment;
+    const isSameSegment =
+      open?.leaderEpoch === leaderEpoch && open.byteSize < RUN_BYTES_MAX && !first.startsSegment;
+    const continues = isSameSegment && open.group === group;
     const runId = continues ? runIds.at(-1)! : this.#groups.nextId++;
     const run: Omit<Run, 'endOffset' | 'appendedAtMs'> = continues
       ? open
@@ -152,6 +164,7 @@ export class LogUploader {
           leaderEpoch,
           byteSize: 0,
           storedBytes: 0,
+          ...(isSameSegment && { isSplit: true }),
         };
     const block = await encodeBlock(runId, run.byteSize, content);
     this.#groups.add(block);
@@ -199,13 +212,6 @@ export class LogUploader {
       this.#catalog.runs.set(runId, undefined);
       this.#groups.onRunRemoved();
     }
-  }
-
-  #noteDeleted({ topic, partition }: CapturedLog, offset: number, endOffset: number): void {
-    const gap: Gap = { topic, partition, offset, endOffset, reason: 'deleted' };
-    const index = this.deleted.findIndex((other) => other.topic === topic && other.partition === partition);
-    if (index < 0) this.deleted.push(gap);
-    else this.deleted[index] = { ...gap, offset: Math.min(offset, this.deleted[index]!.offset) };
   }
 }
 

@@ -5,7 +5,7 @@ import type { Gap } from '../../backup/points/documents.ts';
 import { GENERATION_PATTERN, type PointName, pointId } from '../../backup/points/object-names.ts';
 import { deleteGeneration } from '../../backup/points/pruning.ts';
 import type { Repository } from '../../backup/points/repository.ts';
-import { namedPoints } from '../../backup/points/selection.ts';
+import { namedPoints, oldestFirst } from '../../backup/points/selection.ts';
 import { CONCURRENT_DOWNLOADS, Verification } from '../../backup/points/verification.ts';
 import { formatByteCount, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
@@ -22,7 +22,7 @@ export function describeGap({ topic, partition, offset, endOffset, reason }: Gap
 
 export async function listPoints(repository: Repository, flags: TargetFlags, io: CliIo): Promise<number> {
   const listed = await repository.listPoints();
-  const points = flags.from === undefined ? listed : namedPoints(listed, flags.from);
+  const points = oldestFirst(flags.from === undefined ? listed : namedPoints(listed, flags.from));
   const progress = new Progress(io);
   let count = 0;
   const rows = await mapConcurrently(points, CONCURRENT_DOWNLOADS, async (point) => {
@@ -38,7 +38,7 @@ export async function listPoints(repository: Repository, flags: TargetFlags, io:
       progress.update(() => `read ${count} of ${points.length} points`);
     }
   }).finally(() => progress.end());
-  const items = rows.flat().sort((a, b) => a.createdAt.localeCompare(b.createdAt));
+  const items = rows.flat();
   const cells = items.map((item) => {
     if ('error' in item) return [item.id, item.createdAt, null, item.error];
     const [gap, ...others] = item.gaps;
@@ -50,7 +50,7 @@ export async function listPoints(repository: Repository, flags: TargetFlags, io:
 }
 
 export async function verifyPoints(repository: Repository, flags: TargetFlags, io: CliIo): Promise<number> {
-  const points = namedPoints(await repository.listPoints(), flags.from);
+  const points = oldestFirst(namedPoints(await repository.listPoints(), flags.from));
   const progress = new Progress(io);
   const items: { id: string; createdAt: string; error?: string }[] = [];
   let bytes = 0;
@@ -72,9 +72,7 @@ export async function verifyPoints(repository: Repository, flags: TargetFlags, i
     progress.end();
   }
   const failed = items.filter(({ error }) => error !== undefined);
-  const newest = items
-    .toSorted((a, b) => a.createdAt.localeCompare(b.createdAt))
-    .findLast(({ error }) => !error);
+  const newest = items.findLast(({ error }) => !error);
   print(io, flags, { items, bytes }, () =>
     [
       ...failed.map(({ id, error }) => `${id}: ${error}`),

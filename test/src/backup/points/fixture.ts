@@ -28,7 +28,7 @@ export const backupToml = (settings = ''): string =>
   `[backup]\nurl = "${URL}"\ninterval = "1d"\n${settings}\n`;
 
 /** By default, a mebibyte of dead blocks may stay. */
-export const FEW_DEAD_BYTES = { packs: 1500, deadBytes: 1000, chainLength: 256 };
+export const FEW_DEAD_BYTES = { packs: 1500, deadBytes: 1000, chainLength: 256, splitsPerLog: 64 };
 
 export function spyOn(object, method) {
   const spy = vi.spyOn(object, method);

@@ -3,6 +3,7 @@ import fs from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { pointName } from '../../../../src/backup/points/object-names.ts';
 import { expiredPoints } from '../../../../src/backup/points/pruning.ts';
+import { polylog } from '../../../helpers/volume-pool.ts';
 import {
   BackedUpHub,
   backupToml,
@@ -76,7 +77,7 @@ describe('old points', () => {
   });
 
   it('bounds the objects that a restore reads and that the target holds', async () => {
-    const target = new MemoryTarget({ packs: 12, deadBytes: 1000, chainLength: 6 });
+    const target = new MemoryTarget({ ...FEW_DEAD_BYTES, packs: 12, chainLength: 6 });
     const node = await new BackedUpHub(KEEP_A_DAY).start();
     const values = Array.from({ length: 100 }, (_, index) => `v${index}`);
     for (const value of values) {
@@ -89,6 +90,26 @@ describe('old points', () => {
     const gets = target.calls.get;
     expect(await restoredValues('a')).toEqual(values);
     expect(target.calls.get - gets).toBeLessThanOrEqual(1 + 6 + 12 + 3);
+  });
+
+  it('restores a segment that grew for a long time as few files', async () => {
+    // A group closes after five points.
+    new MemoryTarget({ ...FEW_DEAD_BYTES, packs: 30, splitsPerLog: 1 });
+    const node = await new BackedUpHub().start();
+    await node.api('POST /topics', { topic: 'a', partitions: 10 });
+    for (let round = 0; round < 40; round++) {
+      await node.append(
+        'a',
+        Array.from({ length: 10 }, (_, partition) => ({ partition, value: `v${round}` })),
+      );
+      await node.point();
+    }
+    await succeed(`backups verify ${URL}`);
+    const restored = await restoreHub();
+    expect(restored.log('a', 9).segments.filter(({ byteSize }) => byteSize > 0).length).toBeLessThan(4);
+    const ordered = async (hub) =>
+      (await hub.records('a')).sort((a, b) => a.partition - b.partition || a.offset - b.offset);
+    expect(await ordered(restored)).toEqual(await ordered(node));
   });
 });
 
@@ -115,6 +136,21 @@ describe('generations', () => {
     await succeed(`backups delete ${URL} ${generation} --yes`);
     expect(target.keys().filter((key) => key.includes(generation))).toEqual([]);
     await succeed(`backups verify ${URL}`);
+  });
+
+  it('makes the user choose if a wrong clock hides the newest generation', async () => {
+    const target = new MemoryTarget();
+    const ahead = new BackedUpHub();
+    ahead.clock.skewMs = 400 * DAY_MS;
+    await write(await ahead.start(), 'old');
+    await ahead.stop();
+    const restored = await restoreHub('', backupToml());
+    await polylog(restored.hub, 'clock accept');
+    target.clock.skip(2 * HOUR_MS);
+    await write(restored, 'new');
+    const { exitCode, err } = await run(`restore ${URL} --verify-only`);
+    expect([exitCode, err]).toEqual([1, expect.stringContaining('disagree about the newest generation')]);
+    expect(err).toContain(restored.status.generation);
   });
 
   it('keeps two hubs with one URL apart, and makes the user choose', async () => {
@@ -163,16 +199,25 @@ describe('generations', () => {
       expect(await restoredValues('a', `--from ${hub.status.generation}`)).toEqual(await hub.values('a'));
   });
 
-  it.for(['packs/', 'points/'])('starts again when the target has lost %s', async (prefix) => {
+  it.for([
+    ['packs/', 'runs'],
+    ['points/', 'runs'],
+    ['packs/', 'is stopped'],
+    ['points/', 'is stopped'],
+  ])('starts again and warns if the target loses %s while the hub %s', async ([prefix, state]) => {
     const target = new MemoryTarget();
     const node = await new BackedUpHub().start();
-    await write(node, 'x');
+    for (const value of ['x', 'y']) await write(node, value);
     const { generation } = node.status;
-    target.objects.delete(target.keys(prefix).at(-1)!);
+    if (state === 'is stopped') await node.stop();
+    // The first point remains, so the target is still the same one.
+    for (const key of target.keys(prefix).filter((key) => !key.includes('/0000000001-')))
+      target.objects.delete(key);
+    if (state === 'is stopped') await node.start();
     node.clock.skip(HOUR_MS);
     await node.point();
     expect(node.status.generation).not.toBe(generation);
     expect(await node.problems()).toEqual(['backup-at-risk']);
-    expect(await restoredValues('a')).toEqual(['x']);
+    expect(await restoredValues('a')).toEqual(['x', 'y']);
   });
 });

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { Progress } from '../../../../src/cli/terminal/progress.ts';
 import { readBackupKey } from '../../../../src/config/backup.ts';
+import { polylog } from '../../../helpers/volume-pool.ts';
 import { configErrors, LISTENER } from '../../config/fixtures.ts';
 import {
   BackedUpHub,
@@ -54,6 +55,20 @@ it('restores the newest point, or the one that a time or an ID selects', async (
     const result = await run(`restore ${URL} --verify-only ${flags}`);
     expect(result).toMatchObject({ exitCode, err: expect.stringContaining(message) });
   }
+});
+
+it('lists, verifies and restores points in their order, although the clock has stepped back', async () => {
+  new MemoryTarget();
+  const node = await new BackedUpHub().start();
+  node.clock.skewMs = -5 * HOUR_MS;
+  await polylog(node.hub, 'clock accept');
+  await node.api('POST /topics', { topic: 'plant' });
+  const id = await node.point();
+  await node.stop();
+  const [first, last] = await listPoints();
+  expect([last.id, last.createdAt < first.createdAt]).toEqual([id, true]);
+  expect(await succeed(`backups verify ${URL}`)).toContain(`newest complete point is ${id},`);
+  expect(await succeed(`restore ${URL} --verify-only`)).toContain(`(point ${id})`);
 });
 
 it('shows the progress of listing, verifying and restoring', async () => {

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { METRICS } from '../../../../src/metrics/definitions.ts';
+import { LogSlices } from '../../../../storage/backup/index.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { polylog, segmentsUnder } from '../../../helpers/volume-pool.ts';
 import { startReloadable } from '../../lifecycle/reloadable-hub.ts';
@@ -22,6 +23,7 @@ import {
   restoredValues,
   restoreHub,
   run,
+  spyOn,
   succeed,
   URL,
   writeKey,
@@ -156,6 +158,40 @@ describe('uploads', () => {
     expect(await node.problems()).toEqual(['backup-at-risk']);
     expect(await succeed(`backups list ${URL}`)).toContain('offsets 1 to 2 of a-0 were deleted');
     expect(await restoredValues('a')).toEqual(['v3']);
+  });
+
+  it('reports the deleted offsets of a topic that no point has seen', async () => {
+    new MemoryTarget();
+    const node = await new BackedUpHub().start();
+    await node.append('a', ['v0', 'v1', 'v2']);
+    await node.log('a').deleteRecords(2);
+    await node.point();
+    await node.append('a', ['v3']);
+    await node.point();
+    expect(node.status).toMatchObject({
+      missedOffsets: 2,
+      warning: expect.stringContaining('0 to 1 of a-0'),
+    });
+  });
+
+  it('reports deleted offsets that only an abandoned point had uploaded', async () => {
+    new MemoryTarget();
+    const node = await new BackedUpHub().start();
+    for (const topic of ['a', 'b']) await node.append(topic, ['v0']);
+    await node.point();
+    for (const topic of ['a', 'b']) await node.append(topic, ['v1', 'v2']);
+    const { read } = LogSlices.prototype;
+    const failing = spyOn(LogSlices.prototype, 'read').mockImplementation(function (log, ...rest) {
+      return log.topic === 'b' ? Promise.reject(new Error('injected')) : read.call(this, log, ...rest);
+    });
+    expect((await node.attempt()).error).toBe('injected');
+    failing.mockRestore();
+    await node.log('a').deleteRecords(2);
+    await node.point();
+    expect(node.status).toMatchObject({
+      missedOffsets: 1,
+      warning: expect.stringContaining('1 to 1 of a-0'),
+    });
   });
 });
 
