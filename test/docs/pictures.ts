@@ -10,7 +10,7 @@ const PICTURES = [
   { name: 'plot', page: 'plots?filter=plant/%2B/temp&from=-24h', height: 780, text: 'plant/6/temp' },
   { name: 'devices', page: 'devices', height: 900, text: 'yard-sensor' },
   { name: 'record', page: 'records?topic=jobs&record=0:1', height: 760, text: 'MQTT message' },
-  { name: 'overview', page: 'overview', height: 820, text: 'analytics', waitMs: 45_000 },
+  { name: 'overview', page: 'overview', height: 850, text: 'analytics', waitMs: 45_000 },
 ];
 
 const [directory = 'docs/images', colorScheme = 'light'] = process.argv.slice(2);
