@@ -102,7 +102,7 @@ export function addQueueCommands(cli: CommandLine): void {
         print(io, options, reply, ({ settings }, columns) =>
           table(
             ['SETTING', 'VALUE', 'SOURCE'],
-            settings.map((setting) => [setting.name, setting.value, setting.isSet ? 'queue' : 'default']),
+            settings.map(({ name, value, isSet }) => [name, value || null, isSet ? 'queue' : 'default']),
             columns,
           ),
         );
