@@ -4,6 +4,7 @@ import { basename, dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { KeyedMutex } from './base/keyed-mutex.ts';
+import { LruList } from './base/lru-list.ts';
 import { Semaphore } from './base/semaphore.ts';
 import { withDeadline } from './base/timeout.ts';
 import { BufferPool } from './cache/buffer-pool.ts';
@@ -79,6 +80,7 @@ import { limitTotalSize } from './total-retention.ts';
 import { FlushScheduler } from './write/flush-scheduler.ts';
 import { JournalWriter } from './write/journal-writer.ts';
 import { GatheredWrites } from './write/segment-writes.ts';
+import type { PendingWrite } from './write/write-group.ts';
 
 /** Buffer memory and its limit, for one purpose. */
 export interface BufferUse {
@@ -206,7 +208,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     if (volume === undefined) await placement.open();
     if (journalContents !== undefined) await journal.replay(journalContents);
     const scheduler = new FlushScheduler();
-    const pendingWrites = new Set<object>();
+    const pendingWrites = new LruList<PendingWrite>();
     logDirs.main.overwritesInPlace = await overwriteCheck;
     const maintenance = {
       moveBytesPerSecond: options.moveBytesPerSecond ?? STORE_DEFAULTS.moveBytesPerSecond,

@@ -2,6 +2,7 @@
 
 import type { Clock, Logger } from './base/environment.ts';
 import type { KeyedMutex } from './base/keyed-mutex.ts';
+import type { LruList } from './base/lru-list.ts';
 import type { Semaphore } from './base/semaphore.ts';
 import type { BufferPool } from './cache/buffer-pool.ts';
 import type { ReadAheadBudget } from './cache/read-ahead.ts';
@@ -23,6 +24,7 @@ import type { SharedVolume } from './volume/shared-volume.ts';
 import type { FlushScheduler } from './write/flush-scheduler.ts';
 import type { JournalWriter } from './write/journal-writer.ts';
 import type { GatheredWrites } from './write/segment-writes.ts';
+import type { PendingWrite } from './write/write-group.ts';
 
 export interface StoreContext {
   readonly fileSystem: FileSystem;
@@ -59,7 +61,7 @@ export interface StoreContext {
   readonly checkpointBytes: number;
   readonly flushTimeoutMs: number;
   /** One token for each write of a log or the journal that the disk has not completed, even after its timeout; oldest first. */
-  readonly pendingWrites: Set<object>;
+  readonly pendingWrites: LruList<PendingWrite>;
   readonly concurrentFlushBytes: number;
   readonly preallocateAfterBytes: number;
   /** Number of preallocation writes in flight across all logs. */

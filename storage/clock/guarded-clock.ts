@@ -115,7 +115,7 @@ export class GuardedClock implements Clock, ClockGuard {
   }
 
   get isCertain(): boolean {
-    return !this.#isBehind && this.#oldestPending === undefined;
+    return !this.#isBehind() && this.#oldestPending === undefined;
   }
 
   status(): ClockStatus {
@@ -175,14 +175,14 @@ export class GuardedClock implements Clock, ClockGuard {
   report(): ClockReport {
     const timeMs = this.now();
     const isTrusted = this.#peerOffsetMs === 0 && this.isCertain;
-    const provisionalFromMs = this.#isBehind ? this.#provisionalFromMs : undefined;
+    const provisionalFromMs = this.#isBehind() ? this.#provisionalFromMs : undefined;
     return { timeMs, isTrusted, ...(provisionalFromMs !== undefined && { provisionalFromMs }) };
   }
 
   onPeerReport(nodeId: number, report: ClockReport, nodeCount: number): void {
     // Nodes that start together in 1970 count on from different stored times, and read each other's stamps.
     if (
-      this.#isBehind &&
+      this.#isBehind() &&
       (report.provisionalFromMs ?? Number.POSITIVE_INFINITY) < (this.#provisionalFromMs ?? 0)
     ) {
       this.#provisionalFromMs = report.provisionalFromMs;
@@ -192,7 +192,7 @@ export class GuardedClock implements Clock, ClockGuard {
     this.#observe(this.#system.now());
   }
 
-  get #isBehind(): boolean {
+  #isBehind(): boolean {
     return this.#leadMs > 0 || this.#timeMs < EARLIEST_MS;
   }
 
@@ -201,7 +201,7 @@ export class GuardedClock implements Clock, ClockGuard {
   }
 
   get #state(): ClockState {
-    if (this.#isBehind) return 'behind';
+    if (this.#isBehind()) return 'behind';
     if (this.#oldestPending !== undefined) return 'ahead';
     const isSkewed = this.#peerOffsetMs !== 0 || this.#peers.contests(this.#timeMs, this.#monotonicMs);
     return isSkewed ? 'skewed' : 'trusted';
@@ -236,7 +236,7 @@ export class GuardedClock implements Clock, ClockGuard {
     if (Math.abs(sourceMs + this.#leadMs - expectedMs) > TOLERANCE_MS) this.#onJump(expectedMs, sourceMs);
     else this.#timeMs = sourceMs + this.#leadMs;
     if (majorityOffsetMs !== undefined) this.#acceptAll();
-    if (this.#isBehind || this.#peerOffsetMs > 0) {
+    if (this.#isBehind() || this.#peerOffsetMs > 0) {
       const highestMs = Math.max(systemMs + UNSAVED_MS, this.#lastBehind?.systemMs ?? 0);
       this.#lastBehind = { systemMs: highestMs, stampMs: this.#timeMs };
     }
@@ -260,7 +260,7 @@ export class GuardedClock implements Clock, ClockGuard {
     this.#timeMs = sourceMs + this.#leadMs;
     if (gapMs > TOLERANCE_MS) this.#onJumpForward(baseMs, sourceMs);
     this.#runFromMs = Math.min(this.#runFromMs, this.#timeMs);
-    if (!this.#isBehind) {
+    if (!this.#isBehind()) {
       this.#provisionalFromMs = undefined;
       this.#isDowntimeKnown = true;
     } else if (!this.#isDowntimeKnown) {

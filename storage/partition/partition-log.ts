@@ -266,10 +266,9 @@ export class PartitionLog implements FlusherHost {
   }
 
   setHighWatermark(offset: number): void {
-    assert(
-      offset <= this.logEndOffset,
-      `high watermark ${offset} is at most the log end ${this.logEndOffset}`,
-    );
+    // This runs for every flush, so the message is built only on failure.
+    if (offset > this.logEndOffset)
+      assert(false, `high watermark ${offset} is at most the log end ${this.logEndOffset}`);
     this.#highWatermark = offset;
     this.#appender.producers?.onHighWatermark(offset);
     this.replica?.onHighWatermark(offset);

@@ -9,6 +9,7 @@
 // fdatasync would prove nothing.
 
 import type { Clock } from '../base/environment.ts';
+import type { LruList } from '../base/lru-list.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import type { Journal } from '../journal/journal.ts';
@@ -27,7 +28,7 @@ import { FlushWatchdog } from './flush-watchdog.ts';
 import { JournalBacklog } from './journal-backlog.ts';
 import type { JournalClient, JournalWriter } from './journal-writer.ts';
 import { toSegmentWrites } from './segment-writes.ts';
-import type { InFlightWrite, LazyOutcome, WriteGroup } from './write-group.ts';
+import type { InFlightWrite, LazyOutcome, PendingWrite, WriteGroup } from './write-group.ts';
 
 /** The operations that a flusher needs from its log. */
 export interface FlusherHost {
@@ -72,7 +73,7 @@ interface FlusherContext extends ActiveFileContext {
   readonly scheduler: FlushScheduler;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
-  readonly pendingWrites: Set<object>;
+  readonly pendingWrites: LruList<PendingWrite>;
   /** Minimum pending bytes to start a second concurrent flush. */
   readonly concurrentFlushBytes: number;
 }
@@ -330,7 +331,7 @@ export class Flusher implements JournalClient {
     this.#store.pendingWrites.add(write);
     this.#lastWriteDone = this.#write(write).then(
       () => {
-        this.#store.pendingWrites.delete(write);
+        this.#store.pendingWrites.remove(write);
         try {
           this.#finish(write);
         } catch (error) {
@@ -340,7 +341,7 @@ export class Flusher implements JournalClient {
         return this.#settle();
       },
       (error: unknown) => {
-        this.#store.pendingWrites.delete(write);
+        this.#store.pendingWrites.remove(write);
         this.#fail(toStorageError(error, `writing ${this.#name}`));
         return this.#settle();
       },
@@ -429,6 +430,8 @@ export class Flusher implements JournalClient {
       isJournaled: false,
       usesSecondDescriptor,
       previous,
+      older: undefined,
+      newer: undefined,
     };
   }
 

@@ -1,7 +1,9 @@
 // Group commit across partitions: the small commits of all logs share one journal block and one flush. Logs queue in
 // order of first append and keep collecting batches until their block starts. If the journal is full or has failed, they
 // flush their own segments.
+
 import type { Clock } from '../base/environment.ts';
+import type { LruList } from '../base/lru-list.ts';
 import type { TailCache } from '../cache/tail-cache.ts';
 import { StorageError } from '../errors.ts';
 import type { Journal } from '../journal/journal.ts';
@@ -16,7 +18,7 @@ import type { StoreCounters } from '../store-counters.ts';
 import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';
 import type { JournalBacklog } from './journal-backlog.ts';
-import type { InFlightWrite } from './write-group.ts';
+import type { InFlightWrite, PendingWrite } from './write-group.ts';
 
 /** The operations that the writer needs from a log's flusher. None of them throws. */
 export interface JournalClient {
@@ -36,7 +38,7 @@ interface JournalWriterOptions {
   readonly clock: Clock;
   readonly counters: StoreCounters;
   readonly flushTimeoutMs: number;
-  readonly pendingWrites: Set<object>;
+  readonly pendingWrites: LruList<PendingWrite>;
   readonly journalBytes: number;
   readonly partitionsMin: number;
 }
@@ -125,8 +127,9 @@ export class JournalWriter {
       journal.commitInFlight = new Promise<void>((resolve, reject) => {
         this.#failBlock = reject;
         const write = journal.append(journal.activeFile, block);
-        const forget = () => pendingWrites.delete(write);
-        pendingWrites.add(write);
+        const pending: PendingWrite = { older: undefined, newer: undefined };
+        const forget = () => pendingWrites.remove(pending);
+        pendingWrites.add(pending);
         write.then(forget, forget);
         write.then(resolve, reject);
       }).then(

@@ -1,5 +1,6 @@
 // Append results. Batches that share a write or flush share its promise.
 
+import type { LruNode } from '../base/lru-list.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
 import type { StoredBatch } from '../producers/producer-state.ts';
@@ -52,7 +53,10 @@ export class WriteGroup implements WriteProgress {
   }
 }
 
-export interface InFlightWrite {
+/** A write that the disk has not completed. */
+export interface PendingWrite extends LruNode<PendingWrite> {}
+
+export interface InFlightWrite extends PendingWrite {
   readonly group: WriteGroup | undefined;
   readonly ranges: readonly DirtyRange[];
   readonly byteLength: number;

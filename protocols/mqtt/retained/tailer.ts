@@ -116,18 +116,18 @@ export class RetainedTailer {
 
   /** Whether subscribers may have received records that the table does not reflect yet. */
   get isBehind(): boolean {
-    return !this.#closed && !this.partition.deleted && this.#processedOffset < this.#readableEndOffset;
+    return !this.#closed && !this.partition.deleted && this.#processedOffset() < this.#readableEndOffset();
   }
 
   /** Whether recovery has stopped although the records are readable, because the tailer is closed or cannot write. */
   get isRecoveryBlocked(): boolean {
-    const isRecovering = this.#processedOffset < Math.min(this.recoveryEnd, this.#readableEndOffset);
+    const isRecovering = this.#processedOffset() < Math.min(this.recoveryEnd, this.#readableEndOffset());
     return isRecovering && (this.#closed || this.#failure !== undefined);
   }
 
   /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
   waitForOffset(offset: number): Promise<Published | AppendRejected> {
-    if (offset < this.#processedOffset) return Promise.resolve(SUCCESS);
+    if (offset < this.#processedOffset()) return Promise.resolve(SUCCESS);
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
     if (this.#closed) return Promise.resolve(PARTITION_CLOSED);
     return new Promise((resolve) => this.#waiters.push({ offset, resolve }));
@@ -135,10 +135,10 @@ export class RetainedTailer {
 
   /** Resolves when all currently readable records have been processed, or on failure. */
   settled(): Promise<Published | AppendRejected> {
-    return this.waitForOffset(this.#readableEndOffset - 1);
+    return this.waitForOffset(this.#readableEndOffset() - 1);
   }
 
-  get #readableEndOffset(): number {
+  #readableEndOffset(): number {
     const { lastStableOffset, highWatermark } = this.partition;
     return this.#canLookAhead() || this.#visibility === 'highWatermark' ? highWatermark : lastStableOffset;
   }
@@ -148,7 +148,7 @@ export class RetainedTailer {
   }
 
   /** All readable records below this offset have been processed. */
-  get #processedOffset(): number {
+  #processedOffset(): number {
     const position = this.#position;
     return position < this.partition.lastStableOffset ? position : Math.max(position, this.#lookAheadOffset);
   }
@@ -354,7 +354,7 @@ export class RetainedTailer {
 
   #resolveWaiters(): void {
     if (this.#waiters.length === 0) return;
-    const end = this.#processedOffset;
+    const end = this.#processedOffset();
     const readyWaiters = this.#waiters.filter(({ offset }) => offset < end);
     this.#waiters = this.#waiters.filter(({ offset }) => offset >= end);
     for (const { resolve } of readyWaiters) resolve(SUCCESS);

@@ -78,7 +78,7 @@ export class NodeHealth {
   /** Half of `replica_lag_max` leaves the other half for the handover. */
   #checkWrites(): void {
     const { store, config } = this.#options;
-    const [oldest] = store.context.pendingWrites;
+    const { oldest } = store.context.pendingWrites;
     if (oldest !== this.#oldestWrite) this.#oldestWriteSinceMs = this.#nowMs;
     this.#oldestWrite = oldest;
     const limitMs = Math.max(STALL_MIN_MS, config().replicaLagMaxMs / 2);
