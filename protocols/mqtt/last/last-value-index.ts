@@ -19,12 +19,15 @@ const CLIENT_ID_NAME = Buffer.from(ATTRIBUTE.CLIENT_ID);
 /** The work of a removal or of a matching name, in units of one visited row. */
 const STEPS_PER_HIT = 16;
 const STEPS_PER_SLICE = 32_768;
+/** A timestamp further ahead than this comes from a wrong clock. */
+const CLOCK_SKEW_MS_MAX = 3_600_000;
 
 export interface IndexOptions {
   readonly mappings: Mappings;
   readonly topics: Pick<RecordTopics<unknown>, 'match'>;
   readonly bytesMax: number;
   readonly seed: number;
+  now(): number;
   /** The user of a client, if this node knows it. */
   userOf(clientId: string): string | undefined;
 }
@@ -192,12 +195,18 @@ export class LastValueIndex {
       if (source === undefined || !allows(topic, source.partition.topic)) continue;
       const state = this.cuts.stateOf(this.table, row, source, cut);
       if (state === 'unknown') return undefined;
-      if (state === undefined || state.timestampMs < (newest?.timestampMs ?? Number.NEGATIVE_INFINITY))
-        continue;
+      if (state === undefined || (newest !== undefined && this.#isOlder(state, newest))) continue;
       const { offset, timestampMs, valueBytes } = state;
       newest = { topic, partition: source.partition, offset, timestampMs, valueBytes };
     }
     return newest !== undefined && newest.valueBytes >= 0 ? newest : undefined;
+  }
+
+  /** A timestamp in the future loses, or it would hide the other partitions' values until that time. */
+  #isOlder({ timestampMs }: RowState, { timestampMs: otherMs }: RowState): boolean {
+    const limitMs = this.#options.now() + CLOCK_SKEW_MS_MAX;
+    const isAhead = timestampMs > limitMs;
+    return isAhead === otherMs > limitMs ? timestampMs < otherMs : isAhead;
   }
 
   #matchRow(source: Source, cursor: RecordCursor): number {

@@ -81,7 +81,8 @@ export class LastValues implements MqttLastValues {
     void this.close();
     if (routing === undefined) return;
     const bytesMax = options.lastValueBytesMax;
-    const index = new LastValueIndex({ ...this.#options, bytesMax, seed: hub.random.below(2 ** 31) });
+    const seed = hub.random.below(2 ** 31);
+    const index = new LastValueIndex({ ...this.#options, bytesMax, seed, now: () => hub.clock.now() });
     this.#cutBytes.limit = bytesMax * CUTS_FRACTION;
     this.#indexer = new Indexer(hub, index, routing);
   }

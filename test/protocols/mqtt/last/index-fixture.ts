@@ -11,6 +11,7 @@ export function indexedPartition(
     topics: undefined,
     bytesMax,
     seed: 1,
+    now: () => 1,
     userOf,
   });
   const partition = { topic: 't', topicId: 'id', partition: 0, logStartOffset: 0, compactionCount: 0 };

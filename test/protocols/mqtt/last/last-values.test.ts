@@ -152,6 +152,21 @@ test('timestamps decide between partitions, and offsets within one', async () =>
   expect(await hub.values()).toEqual({ 'a/x': 'older' });
 });
 
+test.each([0, 1])(
+  'a timestamp from a wrong clock in partition %i does not hide a later value',
+  async (wrong) => {
+    const hub = await start();
+    await hub.createTopic('a', 2, { 'message.timestamp.after.max.ms': '9223372036854775807' });
+    const producer = await hub.producer();
+    const send = (partition: number, timeMs: number, value: string) =>
+      producer.send({ topic: 'a', messages: [{ key: 'a/x', partition, value, timestamp: String(timeMs) }] });
+    await send(wrong, Date.UTC(2099, 0), 'wrong');
+    expect(await hub.values()).toEqual({ 'a/x': 'wrong' });
+    await send(1 - wrong, Date.now(), 'later');
+    expect(await hub.values()).toEqual({ 'a/x': 'later' });
+  },
+);
+
 test('single messages cause no read until someone asks', async () => {
   const hub = await start();
   await hub.publish({ 'a/1': '0' });
