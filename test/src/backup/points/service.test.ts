@@ -4,10 +4,13 @@ import fs from 'node:fs';
 import { createServer } from 'node:https';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
+import { connectAsync } from 'mqtt';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { METRICS } from '../../../../src/metrics/definitions.ts';
 import { LogSlices } from '../../../../storage/backup/index.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
+import { startHub } from '../../../helpers/hub.ts';
 import { polylog, segmentsUnder } from '../../../helpers/volume-pool.ts';
 import { startReloadable } from '../../lifecycle/reloadable-hub.ts';
 import {
@@ -54,6 +57,48 @@ describe('uploads', () => {
     }
     expect(target.calls).toEqual({ ...before, list: before.list + 3 });
     expect(node.status).toMatchObject({ lastPoint: { id }, isOverdue: false });
+  });
+
+  it('uploads nothing for $SYS messages and connected clients that only listen', async () => {
+    const target = new MemoryTarget();
+    const clock = new SkippingClock();
+    const hub = await startHub(newDirectory(), backupToml(), { clock });
+    onTestFinished(() => hub.stop());
+    const options = { clientId: 'listener', clean: false, keepalive: 0, reconnectPeriod: 0 };
+    const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, options);
+    onTestFinished(() => client.endAsync(true));
+    await client.subscribeAsync(['plant/#', '$SYS/broker/uptime'], { qos: 1 });
+    const pointsAfter = async (minutes: number) => {
+      for (let minute = 0; minute < minutes; minute++) {
+        const message = once(client, 'message');
+        clock.skip(MINUTE_MS);
+        await message;
+        expect((await hub.broker.continuousBackup!.takePoint()).state).toBe('ok');
+      }
+      return target.keys('points/');
+    };
+    const settled = await pointsAfter(15);
+    expect(await pointsAfter(45)).toEqual(settled);
+  });
+
+  it.for([0, 1, 2])('reports batch %d as unreadable, and keeps the records around it', async (damaged) => {
+    new MemoryTarget();
+    const node = await new BackedUpHub('').start();
+    const values = ['value-0', 'value-1', 'value-2'];
+    for (const value of values) await node.append('a', [value]);
+    await node.restart();
+    await node.append('a', ['later']);
+    const { path } = node.log('a').segments[0]!;
+    await node.stop();
+    const bytes = fs.readFileSync(path);
+    bytes[bytes.indexOf(values[damaged]!)]! ^= 1;
+    fs.writeFileSync(path, bytes);
+    node.toml = backupToml();
+    await node.start();
+    await node.point();
+    expect(node.status.warning).toContain(`offsets ${damaged} to ${damaged} of a-0 (unreadable`);
+    expect(await succeed(`backups list ${URL}`)).toContain('were unreadable on the hub');
+    expect(await restoredValues('a')).toEqual([...values.toSpliced(damaged, 1), 'later']);
   });
 
   it('packs the new records of all partitions into one object per point', async () => {
@@ -258,6 +303,24 @@ describe('a failing target', () => {
     target.around = around;
     await node.start();
     expect(await restoredValues('a')).toEqual(await node.values('a'));
+  });
+
+  it('gets the instant of the capture while it is slow, and the rest with the next point', async () => {
+    const target = new MemoryTarget();
+    const node = await new BackedUpHub().start();
+    await node.append('a', ['captured']);
+    const { around } = target;
+    const during: string[] = [];
+    target.around = async (method, _key, perform) => {
+      during.push(`during ${method}`);
+      await node.append('a', during.slice(-1));
+      return perform();
+    };
+    const id = await node.point();
+    target.around = around;
+    await node.point();
+    expect(await restoredValues('a', `--from ${id}`)).toEqual(['captured']);
+    expect(await restoredValues('a')).toEqual(['captured', 'during put', ...during.slice(1)]);
   });
 
   it('is pruned while it is full', async () => {
