@@ -86,6 +86,7 @@ export class PointTaker {
     const nowMs = this.#environment.clock.monotonic();
     const ageMs = Math.round(nowMs - this.#coveredAtMs);
     const head = this.#generation?.head;
+    const recentWarning = this.#warning && nowMs < this.#warning.untilMs ? this.#warning.text : undefined;
     return {
       ...settings,
       generation: this.#generation?.id,
@@ -97,7 +98,7 @@ export class PointTaker {
       ageMs,
       isOverdue: ageMs > 3 * intervalMs + OVERDUE_GRACE_MS,
       error: this.#error,
-      warning: this.#warning && nowMs < this.#warning.untilMs ? this.#warning.text : this.#sharedDiskWarning,
+      warning: [recentWarning, this.#sharedDiskWarning].filter(Boolean).join('; ') || undefined,
       storedBytes: this.#storedBytes,
       pauseMs: this.#pauseMs,
       ...(this.#state === 'standby' && this.#standby),

@@ -13,6 +13,8 @@ export interface DirectorySettings {
   readonly root: string;
   readonly localDirectories: readonly string[];
   readonly localReserveBytes: number;
+  /** Whether an object has been written to a disk that holds none of `localDirectories`. */
+  readonly wasOnOtherDisk?: boolean;
 }
 
 let hasRemovedAbandoned = false;
@@ -40,10 +42,11 @@ export const directoryFiles = {
     return sharedWith;
   },
 
-  async get({ root }: DirectorySettings, key: string, range: ByteRange | undefined): Promise<Buffer> {
+  async get(settings: DirectorySettings, key: string, range: ByteRange | undefined): Promise<Buffer> {
+    const { root } = settings;
     const file = await fs.open(join(root, key)).catch(ignoring('ENOENT', 'ENOTDIR'));
     if (file === undefined) {
-      await checkRoot(root);
+      await checkRoot(settings);
       throw new TargetError('missing', `object ${key} does not exist in ${root}`);
     }
     try {
@@ -61,10 +64,11 @@ export const directoryFiles = {
   },
 
   /** Lists the one directory that `prefix` points into. The key of a subdirectory ends with `/`. */
-  async entries({ root }: DirectorySettings, prefix: string): Promise<StoredObject[]> {
+  async entries(settings: DirectorySettings, prefix: string): Promise<StoredObject[]> {
+    const { root } = settings;
     const parent = prefix.slice(0, prefix.lastIndexOf('/') + 1);
     const names = await fs.readdir(join(root, parent)).catch(ignoring('ENOENT', 'ENOTDIR'));
-    if (!names?.length) await checkRoot(root);
+    if (!names?.length) await checkRoot(settings);
     const entries: StoredObject[] = [];
     for (const key of (names ?? []).map((name) => parent + name)) {
       if (!key.startsWith(prefix) || key === 'lost+found') continue;
@@ -79,8 +83,9 @@ export const directoryFiles = {
     return entries.sort((a, b) => (a.key < b.key ? -1 : 1));
   },
 
-  async delete({ root }: DirectorySettings, key: string): Promise<void> {
-    await checkRoot(root);
+  async delete(settings: DirectorySettings, key: string): Promise<void> {
+    const { root } = settings;
+    await checkRoot(settings);
     await fs.unlink(join(root, key)).catch(ignoring('ENOENT', 'ENOTDIR'));
     // Pruning deletes a manifest before the objects that it names, and a power loss must not reorder that.
     await syncDirectory(dirname(join(root, key))).catch(ignoring('ENOENT', 'ENOTDIR'));
@@ -109,8 +114,12 @@ export function missingMount(path: string, fstab: string, mounts: string): strin
   return mountPoints(fstab).find((point) => `${path}/`.startsWith(`${point}/`) && !mounted.includes(point));
 }
 
-/** The root is never created: below a missing mount, that would put the backups on the hub's own disk. */
-async function checkRoot(root: string): Promise<number> {
+/**
+ * Returns the local directory that is on the root's disk, if any. The root is never created: below a missing mount, that
+ * would put the backups on the hub's own disk.
+ */
+async function checkRoot(settings: DirectorySettings): Promise<string | undefined> {
+  const { root, localDirectories, wasOnOtherDisk } = settings;
   const status = await fs.stat(root).catch(ignoring('ENOENT', 'ENOTDIR'));
   if (!status?.isDirectory())
     throw new TargetError(
@@ -128,22 +137,27 @@ async function checkRoot(root: string): Promise<number> {
         `backup directory ${root} is on ${point}, which is in /etc/fstab but is not mounted`,
       );
   }
-  return status.dev;
-}
-
-async function checkDisk(settings: DirectorySettings, byteSize: number): Promise<string | undefined> {
-  const { root, localDirectories, localReserveBytes } = settings;
-  const device = await checkRoot(root);
   for (const directory of localDirectories) {
-    if ((await fs.stat(directory).catch(() => undefined))?.dev !== device) continue;
-    const { bavail, bsize } = await fs.statfs(root);
-    if (bavail * bsize - byteSize >= localReserveBytes) return directory;
+    if ((await fs.stat(directory).catch(() => undefined))?.dev !== status.dev) continue;
+    if (!wasOnOtherDisk) return directory;
     throw new TargetError(
-      'full',
-      `backup directory ${root} is on the same disk as ${directory}, where ${localReserveBytes} bytes must stay free; check that its file system is mounted`,
+      'unavailable',
+      `backup directory ${root} is now on the same disk as ${directory}; mount its file system again, or restart the hub to accept this`,
     );
   }
   return undefined;
+}
+
+async function checkDisk(settings: DirectorySettings, byteSize: number): Promise<string | undefined> {
+  const { root, localReserveBytes } = settings;
+  const directory = await checkRoot(settings);
+  if (directory === undefined) return undefined;
+  const { bavail, bsize } = await fs.statfs(root);
+  if (bavail * bsize - byteSize >= localReserveBytes) return directory;
+  throw new TargetError(
+    'full',
+    `backup directory ${root} is on the same disk as ${directory}, where ${localReserveBytes} bytes must stay free; check that its file system is mounted`,
+  );
 }
 
 async function makeDirectories(root: string, names: readonly string[]): Promise<void> {

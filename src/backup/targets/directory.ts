@@ -26,7 +26,7 @@ type ParametersOf<Method extends keyof Files> =
   Parameters<Files[Method]> extends [unknown, ...infer Rest] ? Rest : never;
 
 export class DirectoryTarget implements BackupTarget {
-  readonly #settings: DirectorySettings;
+  #settings: DirectorySettings;
   readonly #timeoutMs: number;
   readonly #pending = new Map<number, { settle(reply: Omit<FileReply, 'id'>): void; byteSize: number }>();
   #onSharedDisk: TargetOptions['onSharedDisk'];
@@ -48,7 +48,10 @@ export class DirectoryTarget implements BackupTarget {
     checkKey(key);
     checkSize(key, bytes.length);
     const sharedWith = await this.#call('put', [key, bytes], signal, bytes.length);
-    if (sharedWith === undefined) return;
+    if (sharedWith === undefined) {
+      this.#settings = { ...this.#settings, wasOnOtherDisk: true };
+      return;
+    }
     this.#onSharedDisk?.(sharedWith);
     this.#onSharedDisk = undefined;
   }

@@ -28,6 +28,10 @@ const URL_HELP = 'file:///DIRECTORY or s3://BUCKET/PREFIX';
 
 function parseInstant(text: string): number {
   const time = parseTimeSpec(text, Date.now());
+  if ('isLocal' in time && time.isLocal)
+    throw new InvalidArgumentError(
+      `It is ambiguous without a time zone. Write ${text}Z for UTC, or add an offset such as +02:00.`,
+    );
   if ('timestampMs' in time) return time.timestampMs;
   const reason = 'message' in time ? `${time.message}. ` : '';
   throw new InvalidArgumentError(`${reason}Use an age such as -2h, or an ISO 8601 time.`);

@@ -53,6 +53,7 @@ export async function verifyPoints(repository: Repository, flags: TargetFlags, i
   const points = oldestFirst(namedPoints(await repository.listPoints(), flags.from));
   const progress = new Progress(io);
   const items: { id: string; createdAt: string; error?: string }[] = [];
+  const keyProblems: BackupError[] = [];
   let bytes = 0;
   const verification = new Verification(repository, (read) => {
     bytes += read;
@@ -62,6 +63,7 @@ export async function verifyPoints(repository: Repository, flags: TargetFlags, i
     for (const point of points) {
       const problem = await verification.check(point);
       if (problem !== undefined && (await isPruned(repository, point, problem))) continue;
+      if (problem?.code === 'key') keyProblems.push(problem);
       items.push({
         id: pointId(point),
         createdAt: isoTime(point),
@@ -71,6 +73,8 @@ export async function verifyPoints(repository: Repository, flags: TargetFlags, i
   } finally {
     progress.end();
   }
+  // A wrong key says nothing about the state of the points.
+  if (keyProblems.length > 0 && keyProblems.length === items.length) throw keyProblems.at(-1);
   const failed = items.filter(({ error }) => error !== undefined);
   const newest = items.findLast(({ error }) => !error);
   print(io, flags, { items, bytes }, () =>

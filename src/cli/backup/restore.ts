@@ -1,6 +1,7 @@
 // `polylog restore`. It needs no running hub and no configuration.
 import fs from 'node:fs/promises';
 import path from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { readArchive } from '../../backup/archive.ts';
 import { type RestoreOptions, restoreBackup } from '../../backup/restore.ts';
 import { overlappingVolumes } from '../../config/volumes.ts';
@@ -72,13 +73,18 @@ export async function restore(
         .then(report),
     );
   }
+  const source = path.resolve(io.workingDirectory, file);
+  if (file !== '-' && (await fs.stat(source).catch(() => undefined))?.isDirectory()) {
+    io.err(`polylog: ${file} is a directory; if it holds restore points, write ${pathToFileURL(source)}\n`);
+    return EXIT.failed;
+  }
   if ((flags.at ?? flags.from ?? flags.keyFile) !== undefined) {
     io.err('polylog: --at, --from and --key-file need a file:// or s3:// URL, not an archive\n');
     return EXIT.usage;
   }
   let handle: fs.FileHandle | undefined;
   try {
-    if (file !== '-') handle = await fs.open(path.resolve(io.workingDirectory, file));
+    if (file !== '-') handle = await fs.open(source);
     const input = withProgress(handle?.createReadStream() ?? io.input, progress);
     const work =
       directory === undefined

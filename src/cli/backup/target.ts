@@ -1,4 +1,5 @@
 // Opens the target of `polylog backups` and `polylog restore URL`.
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { openRepository } from '../../backup/open-repository.ts';
 import type { Repository } from '../../backup/points/repository.ts';
@@ -37,6 +38,10 @@ export async function withRepository(
       secretAccessKey: variable('SECRET_ACCESS_KEY'),
       sessionToken: variable('SESSION_TOKEN'),
     };
+    if (location.keyFile && !existsSync(location.keyFile)) {
+      io.err(`polylog: the key file ${location.keyFile} does not exist\n`);
+      return EXIT.failed;
+    }
     if (/^s3:/i.test(url) && !(location.accessKeyId && location.secretAccessKey)) {
       io.err(
         'polylog: an s3:// URL needs POLYLOG_BACKUP_ACCESS_KEY_ID and POLYLOG_BACKUP_SECRET_ACCESS_KEY\n',

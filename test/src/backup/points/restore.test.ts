@@ -50,11 +50,15 @@ it('restores the newest point, or the one that a time or an ID selects', async (
   for (const [flags, exitCode, message] of [
     ['--at -9h', 1, 'the oldest is from'],
     ['--at 2h', 2, 'Use an age such as -2h'],
+    ['--at 2026-09-01T10:00', 2, 'ambiguous without a time zone'],
+    ['--key-file none', 1, 'the key file /none does not exist'],
     ['--from nothing', 1, 'no restore point in "nothing"'],
   ]) {
     const result = await run(`restore ${URL} --verify-only ${flags}`);
     expect(result).toMatchObject({ exitCode, err: expect.stringContaining(message) });
   }
+  const directory = newDirectory();
+  expect((await run('restore . data', directory)).err).toContain(`write file://${directory}`);
 });
 
 it('lists, verifies and restores points in their order, although the clock has stepped back', async () => {
@@ -137,6 +141,7 @@ describe('encryption', () => {
       ]) {
         const { exitCode, out, err } = await run(command + flag, newDirectory());
         expect([exitCode, out + err]).toEqual([1, expect.stringContaining(message)]);
+        expect(out).not.toContain('complete');
       }
     }
     expect(await restoredValues('plant', `--key-file ${key}`)).toHaveLength(3);

@@ -66,6 +66,21 @@ test("reports that it shares the hub's disk, and leaves the reserve free", async
   await expect(directoryFiles.put(settings, 'c', Buffer.alloc(1))).rejects.toMatchObject({ code: 'full' });
 });
 
+test("refuses a mount point that has fallen back to the hub's disk", async () => {
+  // The hub's directory appears on the target's disk only after the first write.
+  const [root, local] = [await newRoot(), join(await newRoot(), 'data')];
+  const target = open(root, { localDirectories: [local], localReserveBytes: 0 });
+  await target.put('a/b', Buffer.alloc(1));
+  await fs.mkdir(local);
+  for (const call of [() => target.put('a/c', Buffer.alloc(1)), () => keysOf(target, 'empty/')])
+    await expect(call()).rejects.toMatchObject({
+      code: 'unavailable',
+      message: expect.stringMatching(/mount its file system again/),
+    });
+  await fs.rmdir(local);
+  await target.put('a/c', Buffer.alloc(1));
+});
+
 test('publishes without overwriting on a file system that has no hard links', async () => {
   vi.spyOn(fs, 'link').mockRejectedValue(Object.assign(new Error('not permitted'), { code: 'EPERM' }));
   const settings = { root: await newRoot(), localDirectories: [], localReserveBytes: 0 };
