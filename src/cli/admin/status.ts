@@ -60,10 +60,14 @@ function totalLines({
     `Topics:  ${topics}`,
     `Records: ${records}`,
     `Disk:    ${formatByteCount(logBytes)} used${disk ? `, ${formatByteCount(disk.usableBytes)} free` : ''}`,
-    ...(flushedBytesPerDay === undefined || flushedBytesPerDay === null
-      ? []
-      : [`Writes:  about ${formatByteCount(flushedBytesPerDay)} per day`]),
+    ...(flushedBytesPerDay === undefined ? [] : [`Writes:  ${describeWrites(flushedBytesPerDay)}`]),
   ];
+}
+
+function describeWrites(bytesPerDay: number | null): string {
+  return bytesPerDay === null
+    ? 'estimated 10 minutes after a start'
+    : `about ${formatByteCount(bytesPerDay)} per day`;
 }
 
 function problemLines({ items, unavailableNodes }: Problems, baseUrl: string): string[] {

@@ -136,7 +136,9 @@ it('shows the writes per day in the status and the metrics only once there is an
     (await run('status')).out + (await admin.call({ path: '/metrics', headers: basic('admin') })).text;
   const estimate = vi.spyOn(History.prototype, 'flushedBytesPerDay').mockReturnValue(null);
   onTestFinished(() => estimate.mockRestore());
-  expect(await shown()).not.toMatch(/^(Writes:|polylog_log_flushed_bytes_per_day )/m);
+  const early = await shown();
+  expect(early).toMatch(/^Writes: {2}estimated 10 minutes after a start$/m);
+  expect(early).not.toMatch(/^polylog_log_flushed_bytes_per_day /m);
   estimate.mockReturnValue(3 * 2 ** 30);
   expect(await shown()).toMatch(
     /^Writes: {2}about 3(\.0)? GiB per day$.*^polylog_log_flushed_bytes_per_day 3221225472$/ms,
