@@ -1,10 +1,11 @@
-// A hub with a shipped configuration and no traffic writes nothing and seldom wakes up. Its time is virtual.
+// A hub with a shipped configuration writes nothing and seldom wakes up without traffic, and does little for a lone
+// message. Its time is virtual.
 import { createHook } from 'node:async_hooks';
 import { mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 // The hub loads these on demand, which would count towards the first test's time limit.
 import '../../protocols/kafka/front-end.ts';
 import '../../protocols/mqtt/front-end.ts';
@@ -14,6 +15,7 @@ import '../../src/backup/point-taker.ts';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { packageFile } from '../../src/package-files.ts';
+import { timers } from '../../storage/base/timers.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
@@ -51,18 +53,19 @@ class CountingClock extends TestClock {
 
 /** Observes the operations on files and LevelDB, and the timers that bypass the hub's clock. */
 function observeProcess() {
-  const timers = [];
+  const realTimers = [];
   const databaseOperations = new Set();
   const observed = {
     fileOperations: 0,
     isBusy: () =>
       databaseOperations.size > 0 ||
       process.getActiveResourcesInfo().some((type) => /^(FSReq|CloseReq)/.test(type)),
-    realTimerDelaysMs: () => timers.filter((timer) => !timer._destroyed).map((timer) => timer._idleTimeout),
+    realTimerDelaysMs: () =>
+      realTimers.filter((timer) => !timer._destroyed).map((timer) => timer._idleTimeout),
   };
   const hook = createHook({
     init(id, type, _trigger, resource) {
-      if (type === 'Timeout') timers.push(resource);
+      if (type === 'Timeout') realTimers.push(resource);
       if (type.startsWith('classic_level.')) databaseOperations.add(id);
       if (type.startsWith('FSREQ') || databaseOperations.has(id)) observed.fileOperations++;
     },
@@ -79,15 +82,10 @@ function describeFiles(directory: string) {
   });
 }
 
-it.each([
-  ['polylog.toml', 'no backups'],
-  ['polylog.toml', 'backups'],
-  ['examples/edge.toml', 'no backups'],
-])('writes nothing and seldom wakes up with %s and %s', async (file, backups) => {
+async function startShippedHub(file: string, hasBackups: boolean) {
   const directory = temporaryDirectory();
   onTestFinished(directory.remove);
   const toml = readFileSync(packageFile('config', file), 'utf8').replace(/127\.0\.0\.1:\d+/g, '127.0.0.1:0');
-  const hasBackups = backups === 'backups';
   const settings = [`server.data_dir=${join(directory.path, 'data')}`];
   const target = join(directory.path, 'target');
   mkdirSync(target);
@@ -99,6 +97,16 @@ it.each([
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
   });
   onTestFinished(() => broker.stop());
+  return { broker, clock, log, observed, directory };
+}
+
+it.each([
+  ['polylog.toml', 'no backups'],
+  ['polylog.toml', 'backups'],
+  ['examples/edge.toml', 'no backups'],
+])('writes nothing and seldom wakes up with %s and %s', async (file, backups) => {
+  const hasBackups = backups === 'backups';
+  const { broker, clock, log, observed, directory } = await startShippedHub(file, hasBackups);
 
   // The hub has records, a retained message and a connected client with a persistent session.
   const device = await rawMqtt(broker.listeners().find(({ name }) => name === 'mqtt').port, 4);
@@ -145,4 +153,29 @@ it.each([
     `wake-ups per minute, by timer delay: ${rates.map(([delayMs, perMinute]) => `${delayMs} ms: ${perMinute}`).join(', ')}`,
   ).toBeLessThanOrEqual(WAKE_UPS_PER_MINUTE_MAX);
   expect(observed.fileOperations).toBe(0);
+});
+
+it('stores and delivers a lone message with one file operation and two deferred steps', async () => {
+  const { broker, clock, observed } = await startShippedHub('polylog.toml', false);
+  const client = await rawMqtt(broker.listeners().find(({ name }) => name === 'mqtt').port, 4);
+  client.send({ cmd: 'connect', clientId: 'sensor', keepalive: 0 });
+  await client.expect('connack');
+  client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: 'site/#', qos: 0 }] });
+  await client.expect('suback');
+  const publish = async () => {
+    client.send({ cmd: 'publish', topic: 'site/power', payload: '{"watts":1}', qos: 1, messageId: 2 });
+    const received = [await client.next(), await client.next()];
+    expect(received.map(({ cmd }) => cmd).sort()).toEqual(['puback', 'publish']);
+  };
+  await publish();
+  await clock.elapse(0.1, observed.isBusy);
+  await publish();
+
+  observed.fileOperations = 0;
+  const defer = vi.spyOn(timers, 'setImmediate');
+  onTestFinished(() => defer.mockRestore());
+  for (let count = 0; count < 10; count++) await publish();
+  // Without O_DSYNC, the flush is a second operation.
+  expect(observed.fileOperations).toBe(process.platform === 'linux' ? 10 : 20);
+  expect(defer).toHaveBeenCalledTimes(20);
 });
