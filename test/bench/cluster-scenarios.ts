@@ -179,7 +179,42 @@ async function saturate(bench: Bench, cluster: ProcessCluster): Promise<Result> 
   return { recordsPerSecond: records / seconds, evictions, peakResidentMiB: peakOf(brokers) };
 }
 
+/** Takes ten restore points a second under load. Reports the bound of the histogram bucket that holds the p99. */
+async function timeBackupPauses(bench: Bench, cluster: ProcessCluster): Promise<Result> {
+  const brokers = brokersOf(cluster);
+  await prepareTopic(brokers, 'paused', 30);
+  const untilMs = performance.now() + 20_000 * bench.scale;
+  const write = async () => {
+    while (performance.now() < untilMs) await writeEveryPartition(brokers, 'paused', 30);
+  };
+  await Promise.all([write(), write(), write(), write()]);
+  const bounds = cluster.hubs.map(async (hub) => {
+    const metrics = await hub.requestText('GET', '/metrics');
+    const buckets = [
+      ...metrics.matchAll(/^polylog_cluster_backup_pause_seconds_bucket\{le="(.+)"\} (\d+)$/gm),
+    ];
+    const total = Number(buckets.at(-1)?.[2]);
+    ok(total > 0, `node ${hub.nodeId} has not paused`);
+    return (
+      1000 *
+      Number(buckets.find(([, , count]) => Number(count) >= 0.99 * total)![1]!.replace('Inf', 'Infinity'))
+    );
+  });
+  return { p99Ms: Math.max(...(await Promise.all(bounds))) };
+}
+
 export const clusterScenarios: readonly Probe[] = [
+  {
+    name: 'pause of appends for a restore point',
+    metric: 'p99Ms',
+    targets: [{ metric: 'p99Ms', atMost: 100 }],
+    isOnce: true,
+    async open(bench) {
+      const toml = `[backup]\nurl = "file://${bench.directory}"\ninterval = "100ms"\n`;
+      const hub = () => withHubs((cluster) => timeBackupPauses(bench, cluster), { toml });
+      return { runners: { hub }, close: async () => {} };
+    },
+  },
   failover('acknowledgements resume after the leader is killed', 1, kill, 1500),
   failover('acknowledgements resume after the leader is paused', 1, pause, 3000),
   {

@@ -20,11 +20,11 @@ export interface TestHub {
   stop(): Promise<void>;
 }
 
-export function brokerConfigOf(directory: string, extraToml: string) {
+export function brokerConfigOf(directory: string, extraToml: string, settings: string[] = []) {
   const { config, issues } = readConfig(hubConfigText(join(directory, 'data'), extraToml), {
     file: 'test.toml',
     environment: {},
-    settings: [],
+    settings,
     workingDirectory: directory,
   });
   if (config === undefined)
@@ -37,10 +37,11 @@ export async function startHub(
   directory: string,
   extraToml = '',
   options: BrokerOptions = {},
+  settings: string[] = [],
 ): Promise<TestHub> {
   const logged: string[] = [];
   const log = recordingLogger(logged);
-  const broker = await startBroker(brokerConfigOf(directory, extraToml), log, {
+  const broker = await startBroker(brokerConfigOf(directory, extraToml, settings), log, {
     ...options,
     defaultIoThreads: TEST_IO_THREADS,
     startAdmin: (target, listeners) => startAdmin({ target, listeners, version: 'test', log }),
