@@ -179,10 +179,13 @@ export class LogUploader {
     if (!continues) runIds.push(runId);
     this.#runIds.set(id, runIds);
     const { damaged = [], cleanedOffset } = logs.get(id)!;
-    const isCompacted = last.compactedOffset > 0 && cleanedOffset === undefined;
+    // A replica that has copied a compacted log knows only its purged offset.
+    const isCompacted = cleanedOffset !== undefined || last.compactedOffset > 0 || last.purgedOffset > 0;
+    // The copy is only as clean as the least compacted replica that has served a part of it.
+    const cleanedBefore = cleanedOffset ?? (open === undefined ? Number.POSITIVE_INFINITY : 0);
     this.#update(id, {
       endOffset: last.nextOffset,
-      ...(isCompacted && { cleanedOffset: open === undefined ? cleanedOffsetOf(first) : 0 }),
+      ...(isCompacted && { cleanedOffset: Math.min(cleanedBefore, cleanedOffsetOf(first)) }),
       ...(first.isDamaged && { damaged: withRange(damaged, first.offset, first.nextOffset) }),
     });
   }
