@@ -51,6 +51,7 @@ export class ContinuousBackup {
       this.#taker = new PointTaker(
         { ...this.#environment, source: this.#source },
         next.config,
+        next.key,
         this.#counters,
       );
     });

@@ -30,11 +30,17 @@ export interface Capture {
   release?(): Promise<void>;
 }
 
+/** The coordinator's answer to the other nodes. */
+export interface CoordinatorStatus extends TakerStatus {
+  /** Identifies its encryption key, if it has one. */
+  readonly keyId?: string | undefined;
+}
+
 export type Role =
   /** This node takes the points. Another may have written some since an earlier term. */
   | { readonly term: number }
   /** The node that takes the points, and its status. */
-  | { readonly coordinator: number; readonly status: TakerStatus };
+  | { readonly coordinator: number; readonly status: CoordinatorStatus };
 
 /** Chooses the one node of a cluster that takes the points. */
 export interface Election {
@@ -42,7 +48,7 @@ export interface Election {
    * Takes the role if it is vacant. Called before every attempt.
    * @param status answers the other nodes until {@link resign}
    */
-  campaign(status: () => TakerStatus): Promise<Role>;
+  campaign(status: () => CoordinatorStatus): Promise<Role>;
   resign(): void;
 }
 

@@ -3,7 +3,8 @@ import { type Clock, type Logger, type Random, StorageError, type Timer } from '
 import type { BackupConfig } from '../config/backup.ts';
 import { BackupError } from './format.ts';
 import { openRepository } from './open-repository.ts';
-import type { PointSource } from './point-source.ts';
+import type { CoordinatorStatus, PointSource } from './point-source.ts';
+import { Encryption } from './points/encryption.ts';
 import { Generation, GenerationEnded, lastPointTimeMs, type Point } from './points/generation.ts';
 import { pointId } from './points/object-names.ts';
 import { pruneEarlierGenerations } from './points/pruning.ts';
@@ -33,6 +34,7 @@ export interface TakerEnvironment {
 export class PointTaker {
   readonly #environment: TakerEnvironment;
   readonly #config: BackupConfig;
+  readonly #keyId: string | undefined;
   readonly #counters: BackupCounters;
   readonly #stopping = new AbortController();
   readonly #finishedGenerations = new Set<string>();
@@ -56,9 +58,15 @@ export class PointTaker {
   #term: number | undefined;
   #standby: { readonly coordinator: number; readonly warning: string | undefined } | undefined;
 
-  constructor(environment: TakerEnvironment, config: BackupConfig, counters: BackupCounters) {
+  constructor(
+    environment: TakerEnvironment,
+    config: BackupConfig,
+    key: Buffer | undefined,
+    counters: BackupCounters,
+  ) {
     this.#environment = environment;
     this.#config = config;
+    this.#keyId = key && new Encryption(key).keyId.toString('hex');
     this.#counters = counters;
     this.#coveredAtMs = environment.clock.monotonic();
     this.#timer = environment.clock.setTimer(0, () => void this.takeNow());
@@ -140,7 +148,7 @@ export class PointTaker {
   /** Resolves to whether this node takes the points. */
   async #campaign(): Promise<boolean> {
     const { source, log } = this.#environment;
-    const role = await source.election?.campaign(() => this.status());
+    const role = await source.election?.campaign(() => ({ ...this.status(), keyId: this.#keyId }));
     if (role === undefined) return true;
     const term = 'term' in role ? role.term : undefined;
     if (term !== this.#term) {
@@ -157,13 +165,13 @@ export class PointTaker {
   }
 
   /** Follows the coordinator's age, so that every node reports an overdue backup, and a failover does not hide one. */
-  #standBy(coordinator: number, { state, ageMs = 0, error, url, isEncrypted }: TakerStatus): void {
+  #standBy(coordinator: number, { state, ageMs = 0, error, url, keyId }: CoordinatorStatus): void {
     const coveredAtMs = this.#environment.clock.monotonic() - ageMs;
     // A coordinator that has not succeeded yet counts from its own start.
     this.#coveredAtMs = state === 'ok' ? coveredAtMs : Math.min(coveredAtMs, this.#coveredAtMs);
     this.#state = 'standby';
     this.#error = error && `node ${coordinator}: ${error}`;
-    const isSame = url === this.#config.url && isEncrypted === (this.#config.keyFile !== undefined);
+    const isSame = url === this.#config.url && keyId === this.#keyId;
     const warning = `node ${coordinator} takes the points, and its backup.url or backup.key_file differs from this node's`;
     this.#standby = { coordinator, warning: isSame ? undefined : warning };
   }

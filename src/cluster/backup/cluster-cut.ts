@@ -123,7 +123,9 @@ export class ClusterCut {
       this.#nodes.set(record.leader, record.leaderBrokerEpoch);
     }
     this.#scheduleRenewal();
-    await Promise.all(Array.from(this.#nodes.keys(), (nodeId) => this.call(nodeId, 'prepare', { kind })));
+    // In one order, so that two backups never wait for each other on different nodes.
+    for (const nodeId of [...this.#nodes.keys()].sort((a, b) => a - b))
+      await this.call(nodeId, 'prepare', { kind });
 
     const version = contentVersion(metadata.cachedList(''));
     this.atMs = clock.now();

@@ -2,8 +2,7 @@
 // keeps it until its registration ends or it stops taking points.
 import type { MetaEntry, MetaTransaction } from '../../../storage/index.ts';
 import { BackupError } from '../../backup/format.ts';
-import type { Election, Role } from '../../backup/point-source.ts';
-import type { TakerStatus } from '../../backup/status.ts';
+import type { CoordinatorStatus, Election, Role } from '../../backup/point-source.ts';
 import { BACKUP_COORDINATOR_KEY, unchanged } from '../metadata/cluster-records.ts';
 import { liveKey } from '../metadata/records.ts';
 import { requireFeatureLevel } from './cluster-cut.ts';
@@ -29,7 +28,7 @@ export class CoordinatorElection implements Election {
     this.#parts = parts;
   }
 
-  async campaign(status: () => TakerStatus): Promise<Role> {
+  async campaign(status: () => CoordinatorStatus): Promise<Role> {
     const { peers, context } = this.#parts;
     const { nodeId, metadata, view } = context;
     requireFeatureLevel(metadata);
@@ -42,7 +41,7 @@ export class CoordinatorElection implements Election {
           this.#term = entry!.revision;
           return { term: this.#term };
         }
-        const result = await peers.request<object, TakerStatus>(
+        const result = await peers.request<object, CoordinatorStatus>(
           claim.nodeId,
           STATUS_METHOD,
           {},

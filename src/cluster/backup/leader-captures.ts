@@ -52,7 +52,11 @@ export class LeaderCaptures {
         handler(request, () => view.live.get(from.nodeId) !== from.brokerEpoch).catch(toRefusal),
       );
     this.#stopSteps = [
-      handle('prepare', async ({ id, kind }, isOrphan) => this.#open(id, isOrphan).prepare(kind)),
+      handle('prepare', async ({ id, kind }, isOrphan) => {
+        // A leader has one pause at a time, so the backups take turns.
+        const turn = Promise.all(Array.from(this.#captures.values(), ({ capture }) => capture.whenDone()));
+        return this.#open(id, isOrphan).prepare(kind, turn);
+      }),
       handle('slice', async ({ id, index, offset }) => this.#renew(id).slice(index, offset)),
       handle('pause', async ({ id }) => this.#renew(id).pause()),
       handle('resume', async ({ id }) => this.#renew(id).resume()),
@@ -72,10 +76,8 @@ export class LeaderCaptures {
   }
 
   #open(id: string, isOrphan: () => boolean): LeaderCapture {
-    // Two backups that locked logs on different nodes would wait for each other.
-    const isTaking = [...this.#captures.values()].some(({ capture }) => capture.isTaking);
-    if (isTaking || this.#captures.size >= CAPTURES_MAX)
-      throw new StorageError('busy', 'another backup is in progress');
+    if (this.#captures.size >= CAPTURES_MAX)
+      throw new StorageError('busy', `${CAPTURES_MAX} other backups are in progress`);
     const capture = new LeaderCapture(this.#parts, this.pauseSeconds, () => this.#openSlices());
     this.#captures.set(id, { capture, timer: this.#expire(id), isOrphan });
     return capture;
@@ -114,8 +116,6 @@ export class LeaderCaptures {
 }
 
 class LeaderCapture {
-  /** Whether it may hold segment locks or pause appends. */
-  isTaking = true;
   readonly #parts: NodeParts;
   readonly #pauseSeconds: Histogram;
   readonly #releasing = new AbortController();
@@ -141,19 +141,23 @@ class LeaderCapture {
     this.#released.catch(() => {}); // reported by the step that waits
   }
 
-  async prepare(kind: BackupKind): Promise<object> {
+  /** Resolves once it can no longer pause appends. Never rejects. */
+  whenDone(): Promise<unknown> {
+    return Promise.race([this.#released, this.#taken]).catch(() => {}); // reported to its own coordinator
+  }
+
+  async prepare(kind: BackupKind, turn: Promise<unknown>): Promise<object> {
     const locked = new Latch<void>();
     const whenRequested = async (): Promise<void> => {
       locked.resolve();
       await Promise.race([this.#released, this.#pauseRequested.promise]);
       this.#sinceMs = this.#parts.context.clock.monotonic();
     };
-    const taking =
-      kind === 'archive' ? this.#takeSnapshot(whenRequested) : this.#takePositions(whenRequested);
-    this.#taken = taking.finally(() => {
-      this.#pause?.end();
-      this.isTaking = false;
-    });
+    this.#taken = Promise.race([this.#released, turn])
+      .then(() =>
+        kind === 'archive' ? this.#takeSnapshot(whenRequested) : this.#takePositions(whenRequested),
+      )
+      .finally(() => this.#pause?.end());
     await Promise.race([locked.promise, this.#taken]);
     return {};
   }

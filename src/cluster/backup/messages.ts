@@ -25,7 +25,10 @@ export type BackupKind = 'archive' | 'point';
 export type FilePiece = Omit<SnapshotFile, 'chunks'> | Buffer;
 
 export interface BackupRequests {
-  /** For an archive, locks the segment lists of the node's leaders, so that the pause need not wait for them. */
+  /**
+   * Waits until earlier backups have noted their log ends. For an archive, it then locks the segment lists of the node's
+   * leaders, so that the pause need not wait for them.
+   */
   prepare: { request: { readonly kind: BackupKind }; reply: object };
   /** Notes the log ends and pauses appends. */
   pause: { request: object; reply: { readonly logs: readonly NotedLog[] } };

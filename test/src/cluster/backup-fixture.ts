@@ -66,9 +66,9 @@ export const targetOf = ({ directory }: TestCluster, name = 'nas') => `file://${
 export const takePoint = (node) => node.broker.continuousBackup.takePoint();
 
 /** Gives one node a `[backup]` section, and returns its status after an attempt. Tests take all later points themselves. */
-export async function enableBackup(cluster: TestCluster, node, name = 'nas') {
+export async function enableBackup(cluster: TestCluster, node, name = 'nas', keyFile?: string) {
   mkdirSync(join(cluster.directory, name), { recursive: true });
-  const config = { url: targetOf(cluster, name), intervalMs: 3_600_000, keepMs: 86_400_000 };
+  const config = { url: targetOf(cluster, name), intervalMs: 3_600_000, keepMs: 86_400_000, keyFile };
   await node.broker.continuousBackup.prepare(config)();
   return takePoint(node);
 }

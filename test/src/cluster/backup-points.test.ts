@@ -1,10 +1,11 @@
 // Which node takes a cluster's restore points, what it uploads, and what the others report.
 import fs from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { readTopic } from '../../cluster/backups/instant.ts';
 import { callApi } from '../../cluster/backups/workload.ts';
 import { connect, publish, subscribe } from '../../helpers/mqtt-operations.ts';
+import { writeKey } from '../backup/points/fixture.ts';
 import {
   append,
   enableBackup,
@@ -94,6 +95,68 @@ describe.for(MODES)('a %s cluster', ([, settings]) => {
   });
 });
 
+it('continues a log from a replica with other segment boundaries', async () => {
+  const cluster = await open([]);
+  const leader = cluster.leaderOf('orders');
+  const coordinator = cluster.nodes.find((node) => node !== leader);
+  const logOf = (node) => node.broker.hub.topics.partition('orders', 0).log;
+  const basesOf = (node) => logOf(node).segments.map(({ baseOffset }) => baseOffset);
+  await enableBackup(cluster, coordinator);
+  for (let offset = 0; offset < 5; offset++) {
+    await append(leader, 0, offset < 3 ? noise() : offset);
+    if (offset % 2 === 1) await logOf(leader).sealActiveSegment();
+    if (offset === 2) await takePoint(coordinator);
+  }
+  const { uploadedBytes } = coordinator.broker.continuousBackup.status();
+  expect(basesOf(leader)).toEqual([0, 2, 4]);
+  await leader.stop();
+  await cluster.settled();
+  const successor = cluster.leaderOf('orders');
+  expect(basesOf(successor)).toEqual([0]);
+  await append(successor, 0, 5);
+  await successor.broker.hub.topics.partition('orders', 0).deleteRecords(1);
+  expect((await takePoint(coordinator)).uploadedBytes - uploadedBytes).toBeLessThan(30_000);
+  const hub = await restoreNewest(cluster);
+  expect(await readTopic(hub, 'orders')).toEqual(await readTopic(successor, 'orders'));
+  await hub.stop();
+  await polylog(cluster, 'log verify data');
+});
+
+it('reads a log from a replica that has copied it compacted, and has never compacted it itself', async () => {
+  const cluster = await open(['storage.check_interval=1s']);
+  const config = {
+    'cleanup.policy': 'compact',
+    'segment.bytes': '16384',
+    'min.cleanable.dirty.ratio': '0.01',
+    'delete.retention.ms': '0',
+  };
+  await callApi(cluster.node(1), 'PATCH /topics/orders', { config });
+  const { nodeId } = cluster.leaderOf('orders');
+  await cluster.node(nodeId).stop();
+  await cluster.settled();
+  const leader = cluster.leaderOf('orders');
+  const logOf = (node) => node.broker.hub.topics.partition('orders', 0).log;
+  const write = (key: string, value: string | null) =>
+    callApi(leader, 'POST /topics/orders/records', { partition: 0, key, value });
+  const PADDED = '1'.padEnd(10_000);
+  for (const key of ['gone', 'a', 'b', 'c']) await write(key, PADDED);
+  await write('gone', null);
+  await expect
+    .poll(() => write('filler', PADDED).then(() => logOf(leader).replica.purgedOffset), { interval: 200 })
+    .toBeGreaterThan(4);
+  await callApi(leader, 'PATCH /topics/orders', { config: { 'cleanup.policy': 'delete' } });
+  const copy = await cluster.start(nodeId);
+  await cluster.settled();
+  await cluster.electPreferred();
+  expect([logOf(copy).replica.purgedOffset > 4, logOf(copy).compactionCount]).toEqual([true, 0]);
+
+  expect(await enableBackup(cluster, leader)).toMatchObject({ state: 'ok' });
+  const hub = await restoreNewest(cluster);
+  expect(await readTopic(hub, 'orders')).toEqual(await readTopic(copy, 'orders'));
+  await hub.stop();
+  await polylog(cluster, 'log verify data');
+});
+
 it('hands the role over when a reload removes [backup], and warns of a node with another target', async () => {
   const cluster = await open([]);
   await enableBackup(cluster, cluster.node(1));
@@ -101,6 +164,55 @@ it('hands the role over when a reload removes [backup], and warns of a node with
   expect(other).toMatchObject({ state: 'standby', warning: expect.stringMatching(/node 1 .*backup.url/) });
   await cluster.node(1).broker.reconfigure(cluster.configOf(1));
   expect(await takePoint(cluster.node(2))).toMatchObject({ state: 'ok', points: 1 });
+});
+
+it('warns of a node with another key, whose points the first key could not restore', async () => {
+  const cluster = await open([]);
+  const warnings = [];
+  for (const [index, byte] of ['5a', '5a', '6b'].entries())
+    warnings.push(
+      (await enableBackup(cluster, cluster.nodes[index], 'nas', writeKey(byte.repeat(32)))).warning,
+    );
+  expect(warnings.slice(1)).toEqual([undefined, expect.stringMatching(/node 1 .*backup.key_file/)]);
+});
+
+it('lets a point and two archives from different nodes take turns', async () => {
+  const cluster = await open([]);
+  await enableBackup(cluster, cluster.node(1));
+  await append(cluster.node(1), 0, 1);
+  const spies = [2, 3].map((nodeId) => vi.spyOn(peersOf(cluster.node(nodeId)), 'request'));
+  const preparesOf = ({ mock }) =>
+    mock.calls.flatMap(([, method], index) =>
+      method === 'backup/prepare' ? [mock.results[index].value] : [],
+    );
+  let archives: Promise<unknown> | undefined;
+  intercept(cluster.node(1), 'prepare', 3, async () => {
+    archives = Promise.all(
+      [2, 3].map((id) => polylog(cluster, `backup ${id}.tar --admin ${cluster.node(id).adminUrl}`)),
+    );
+    await expect.poll(() => spies.every((spy) => preparesOf(spy).length > 0)).toBe(true);
+  });
+  expect(await takePoint(cluster.node(1))).toMatchObject({ state: 'ok', points: 2 });
+  await archives;
+  for (const result of await Promise.all(spies.flatMap(preparesOf))) expect(result).toEqual({ reply: {} });
+  expect(await valuesOf(await restore(cluster, '', 'restore 3.tar data'))).toEqual([1]);
+});
+
+it('writes nothing before the cluster is upgraded, and then starts by itself', async () => {
+  const cluster = await open([]);
+  const node = cluster.node(1);
+  const key = '/polylog/test/cluster';
+  const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 3 });
+  cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
+  await cluster.settled();
+  const advice = /run `polylog cluster upgrade`/;
+  expect(await enableBackup(cluster, node)).toMatchObject({ error: expect.stringMatching(advice) });
+  expect(await problemsOf(cluster.node(2), 'backup-failing')).toHaveLength(1);
+  await expect(callApi(node, 'POST /backup')).rejects.toThrow(advice);
+  expect([...cluster.etcd.entries.keys()].filter((name) => name.includes('backup'))).toEqual([]);
+  await polylog(cluster, `cluster upgrade --admin ${node.adminUrl}`);
+  await cluster.settled();
+  expect(await takePoint(node)).toMatchObject({ state: 'ok', points: 1 });
 });
 
 it('keeps a deposed coordinator from writing a point or starting a generation', async () => {
