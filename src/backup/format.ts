@@ -17,6 +17,8 @@ export const descriptionSchema = z.object({
   createdAt: z.iso.datetime(),
   clusterId: z.string(),
   nodeId: z.int(),
+  /** Set in the backup of a cluster. `nodeId` is then the ID of the node that it restores into. */
+  nodeCount: z.int().optional(),
   metadata: z.array(z.object({ key: z.string().regex(/^[!-~]{1,512}$/), value: z.unknown() })),
   /** The partitions that were on pool volumes. A release that ignores this restores them to the data directory. */
   placements: z

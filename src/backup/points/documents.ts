@@ -21,7 +21,7 @@ const gapSchema = z.object({
 export type Gap = z.infer<typeof gapSchema>;
 
 export const manifestSchema = descriptionSchema
-  .pick({ createdAt: true, clusterId: true, nodeId: true, clock: true })
+  .pick({ createdAt: true, clusterId: true, nodeId: true, nodeCount: true, clock: true })
   .extend({
     keepMs: count,
     /** The next unused ID of a run or group. */

@@ -171,14 +171,14 @@ export class Generation {
     if (isRewritten) this.#uploader.reloadRuns();
     const gaps = [...this.#uploader.deletedRanges(logs), ...this.#damagedRanges()].slice(0, GAPS_MAX);
     const catalog = await this.#storeCatalog();
-    const { createdAt, clusterId, nodeId, clock } = hub;
+    const { createdAt, clusterId, nodeId, nodeCount, clock } = hub;
     const { logBytes } = this.#uploader;
     const { nextId } = this.#groups;
     const timeMs = Math.max(0, Date.parse(createdAt));
     const sequence = this.#packs.sequence++;
     this.#pending = {
       name: pointName({ generation: this.id, sequence, timeMs, uptimeMs: this.uptimeMs }, this.#writer),
-      manifest: { createdAt, clusterId, nodeId, clock, keepMs, nextId, logBytes, gaps, catalog },
+      manifest: { createdAt, clusterId, nodeId, nodeCount, clock, keepMs, nextId, logBytes, gaps, catalog },
     };
   }
 

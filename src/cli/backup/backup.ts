@@ -10,6 +10,7 @@ import { CommandError } from '../command-error.ts';
 import { formatByteCount, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
+import { describeBackup } from './describe.ts';
 
 type Write = (chunk: Buffer) => Promise<void>;
 
@@ -28,8 +29,7 @@ export async function backup(
       io,
       options,
       { file, ...saved },
-      ({ nodeId, createdAt, bytes }) =>
-        `Saved node ${nodeId} as of ${createdAt} to ${file} (${formatByteCount(bytes)}).\n`,
+      () => `Saved ${describeBackup(saved)} to ${file} (${formatByteCount(saved.bytes)}).\n`,
     );
   } catch (error) {
     if (io.interrupted?.aborted) throw new CommandError('The backup was interrupted.');
@@ -58,8 +58,10 @@ async function download(admin: AdminClient, io: CliIo, write: Write) {
       yield chunk;
     }
   }
-  const { clusterId, nodeId, createdAt } = await readArchive(saveChunks()).finally(() => progress.end());
-  return { clusterId, nodeId, createdAt, bytes };
+  const { clusterId, nodeId, nodeCount, createdAt } = await readArchive(saveChunks()).finally(() =>
+    progress.end(),
+  );
+  return { clusterId, nodeId, nodeCount, createdAt, bytes };
 }
 
 async function createFile<Result>(

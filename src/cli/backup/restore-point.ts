@@ -30,7 +30,7 @@ export async function restoreFromTarget(
   try {
     const problem = directory === undefined ? await verification.check(point) : undefined;
     if (problem !== undefined) throw problem;
-    const { clusterId, nodeId, createdAt, gaps } = await (directory === undefined
+    const { clusterId, nodeId, nodeCount, createdAt, gaps } = await (directory === undefined
       ? repository.readManifest(point)
       : restorePoint(repository, point, directory, {
           ...options,
@@ -39,7 +39,7 @@ export async function restoreFromTarget(
         }));
     progress.end();
     for (const gap of gaps) io.err(`warning: ${describeGap(gap)}\n`);
-    return { clusterId, nodeId, createdAt, point: pointId(point) };
+    return { clusterId, nodeId, nodeCount, createdAt, point: pointId(point) };
   } catch (error) {
     if (!(error instanceof BackupError && error.code === 'damaged')) throw error;
     const candidates = query.from === pointId(point) ? olderInGeneration(listed, point) : older;

@@ -9,6 +9,7 @@ import { CommandError } from '../command-error.ts';
 import { formatByteCount, print } from '../subcommands.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
+import { describeBackup } from './describe.ts';
 import { restoreFromTarget } from './restore-point.ts';
 import { type TargetFlags, withRepository } from './target.ts';
 
@@ -54,14 +55,15 @@ export async function restore(
   const report = (backup: {
     clusterId: string;
     nodeId: number;
+    nodeCount?: number | undefined;
     createdAt: string;
     point?: string;
   }): number => {
-    const name = `node ${backup.nodeId} as of ${backup.createdAt}${backup.point ? ` (point ${backup.point})` : ''}`;
+    const name = `${describeBackup(backup)}${backup.point ? ` (point ${backup.point})` : ''}`;
     print(io, flags, { ...backup, directory }, () =>
       directory === undefined
         ? `The backup of ${name} matches its checksums.\n`
-        : `Restored ${name} to ${directory}.\n`,
+        : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n`,
     );
     return EXIT.done;
   };
@@ -90,8 +92,8 @@ export async function restore(
       directory === undefined
         ? readArchive(input)
         : restoreBackup(input, path.resolve(io.workingDirectory, directory), options);
-    const { clusterId, nodeId, createdAt } = await work.finally(() => progress.end());
-    return report({ clusterId, nodeId, createdAt });
+    const { clusterId, nodeId, nodeCount, createdAt } = await work.finally(() => progress.end());
+    return report({ clusterId, nodeId, nodeCount, createdAt });
   } catch (error) {
     if (!(error instanceof Error && 'code' in error)) throw error;
     io.err(`polylog: ${error.message}\n`);

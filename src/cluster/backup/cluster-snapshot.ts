@@ -28,6 +28,7 @@ export function describeCut({ context, store }: NodeParts, cut: ClusterCut): Hub
     createdAt: new Date(cut.atMs).toISOString(),
     clusterId: store.identity.clusterId,
     nodeId,
+    nodeCount: context.view.nodes.size,
     metadata: singleNodeMetadata(cut.metadata, nodeId),
     clock: store.clockKeeper?.record,
     ...(placements.length > 0 && { placements }),

@@ -38,7 +38,7 @@ export async function polylog(
 }
 
 export async function restore(cluster: TestCluster, toml = '', command = 'restore hub.tar data') {
-  await polylog(cluster, command);
+  expect(await polylog(cluster, command)).toMatch(/^Restored the 3-node cluster as of .*, as node 1\.$/m);
   const hub = await startHub(cluster.directory, toml);
   onTestFinished(() => hub.stop());
   return hub;

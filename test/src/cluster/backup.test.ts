@@ -18,6 +18,7 @@ import { avro, registryAt } from '../../helpers/schema-registry.ts';
 import { SinkEndpoint } from '../../helpers/sink-endpoint.ts';
 import {
   append,
+  enableBackup,
   intercept,
   MODES,
   MQTT_LISTENER,
@@ -25,67 +26,80 @@ import {
   peersOf,
   polylog,
   restore,
+  targetOf,
   valuesOf,
 } from './backup-fixture.ts';
 
 describe.for(MODES)('a %s cluster', ([, settings]) => {
-  it('restores into one node with its state, which becomes a cluster again', async () => {
-    const endpoint = await SinkEndpoint.start();
-    onTestFinished(() => endpoint.close());
-    const toml = `[[sink]]\nname = "out"\ntopics = ["orders"]\nurl = "${endpoint.url}"\n`;
-    const cluster = await open(settings, toml);
-    const node = cluster.node(2);
-    for (const topic of ['Orders', 'gone']) await callApi(node, 'POST /topics', { topic, partitions: 3 });
-    await callApi(node, 'DELETE /topics/gone');
-    for (const value of [0, 1, 2]) {
-      await append(node, value, value);
-      await append(node, value, value + 3, 'Orders');
-    }
-    const schema = await registryAt(node.adminUrl)('POST /subjects/a/versions', avro('A', 'x'));
-    expect(schema.status).toBe(200);
-    // A connected session, with a QoS 2 publish that only the log knows.
-    const session = { clientId: 'pump', clean: false };
-    const client = await connect(node.mqttPort, session, 4);
-    await publish(client, 'plant/level', { payload: '1', retain: true });
-    const unreleased = publishPacket('plant/flow', { payload: '2', qos: 2, messageId: 7 });
-    client.send(unreleased);
-    await client.expect('pubrec');
-    await expect.poll(async () => JSON.parse(await callApi(node, 'GET /sinks')).items[0].lag).toBe(0);
-    await polylog(cluster, `backup hub.tar --admin ${node.adminUrl}`);
-    const original = await readTopic(node, 'orders');
-    await Promise.all(cluster.nodes.map((running) => running.stop()));
+  it.for(['an archive', 'a point'])(
+    'restores %s into one node, which becomes a cluster again',
+    async (kind) => {
+      const endpoint = await SinkEndpoint.start();
+      onTestFinished(() => endpoint.close());
+      const toml = `[[sink]]\nname = "out"\ntopics = ["orders"]\nurl = "${endpoint.url}"\n`;
+      const cluster = await open(settings, toml);
+      const node = cluster.node(2);
+      for (const topic of ['Orders', 'gone']) await callApi(node, 'POST /topics', { topic, partitions: 3 });
+      await callApi(node, 'DELETE /topics/gone');
+      for (const value of [0, 1, 2]) {
+        await append(node, value, value);
+        await append(node, value, value + 3, 'Orders');
+      }
+      const schema = await registryAt(node.adminUrl)('POST /subjects/a/versions', avro('A', 'x'));
+      expect(schema.status).toBe(200);
+      // A connected session, with a QoS 2 publish that only the log knows.
+      const session = { clientId: 'pump', clean: false };
+      const client = await connect(node.mqttPort, session, 4);
+      await publish(client, 'plant/level', { payload: '1', retain: true });
+      const unreleased = publishPacket('plant/flow', { payload: '2', qos: 2, messageId: 7 });
+      client.send(unreleased);
+      await client.expect('pubrec');
+      await expect.poll(async () => JSON.parse(await callApi(node, 'GET /sinks')).items[0].lag).toBe(0);
+      const saved = await polylog(cluster, `backup hub.tar --admin ${node.adminUrl}`);
+      expect(saved).toMatch(/^Saved the 3-node cluster as of /);
+      const { generation } = await enableBackup(cluster, node);
+      const original = await readTopic(node, 'orders');
+      await Promise.all(cluster.nodes.map((running) => running.stop()));
 
-    const hub = await restore(cluster, toml);
-    expect(await readTopic(hub, 'orders')).toEqual(original);
-    expect(await valuesOf(hub, 'Orders')).toEqual([3, 4, 5]);
-    expect(hub.broker.hub.topics.get('gone')).toBeUndefined();
-    expect((await registryAt(hub.adminUrl)('GET /subjects')).body).toEqual(['a']);
-    const resumed = await connect(hub.mqttPort, session, 4);
-    expect(resumed.connack.sessionPresent).toBe(true);
-    resumed.send({ ...unreleased, dup: true });
-    await resumed.expect('pubrec');
-    expect(await valuesOf(hub, 'plant')).toEqual([1, 2]);
-    await subscribe(resumed, { topic: 'plant/level', qos: 0 });
-    expect(await resumed.expect('publish')).toMatchObject({ retain: true, payload: Buffer.from('1') });
-    await append(hub, 0, 9);
-    await expect.poll(() => endpoint.values.toSorted()).toEqual(['0', '1', '2', '9']);
-    expect(hub.logged.filter((line) => line.startsWith('error'))).toEqual([]);
-    await hub.stop();
+      const hub = await restore(
+        cluster,
+        toml,
+        `restore ${kind === 'a point' ? targetOf(cluster) : 'hub.tar'} data`,
+      );
+      expect(await readTopic(hub, 'orders')).toEqual(original);
+      expect(await valuesOf(hub, 'Orders')).toEqual([3, 4, 5]);
+      expect(hub.broker.hub.topics.get('gone')).toBeUndefined();
+      expect((await registryAt(hub.adminUrl)('GET /subjects')).body).toEqual(['a']);
+      const resumed = await connect(hub.mqttPort, session, 4);
+      expect(resumed.connack.sessionPresent).toBe(true);
+      resumed.send({ ...unreleased, dup: true });
+      await resumed.expect('pubrec');
+      expect(await valuesOf(hub, 'plant')).toEqual([1, 2]);
+      await subscribe(resumed, { topic: 'plant/level', qos: 0 });
+      expect(await resumed.expect('publish')).toMatchObject({ retain: true, payload: Buffer.from('1') });
+      await append(hub, 0, 9);
+      await expect.poll(() => endpoint.values.toSorted()).toEqual(['0', '1', '2', '9']);
+      expect(hub.logged.filter((line) => line.startsWith('error'))).toEqual([]);
+      await hub.stop();
 
-    const next = new TestCluster(fs.mkdtempSync(join(cluster.directory, 'next-')), { toml: MQTT_LISTENER });
-    onTestFinished(() => next.stop());
-    const config = next.configOf(1);
-    fs.renameSync(join(cluster.directory, 'data'), config.dataDirectory);
-    const environment = { clock: SYSTEM_CLOCK, random: SYSTEM_RANDOM, log: recordingLogger([]) };
-    const metadata = await connectMetadata(config.cluster, environment, next.etcd.connect());
-    await migrateToCluster({ ...environment, config, metadata, fileSystem: nodeFileSystem });
-    await metadata.close();
-    await Promise.all([1, 2, 3].map((nodeId) => next.start(nodeId)));
-    await next.settled();
-    expect(await valuesOf(next.node(3))).toEqual([0, 1, 2, 9]);
-    expect(next.node(1).broker.hub.topics.get(SESSIONS_TOPIC)).toBeDefined();
-    expect((await connect(next.node(3).mqttPort, session, 4)).connack.sessionPresent).toBe(true);
-  });
+      const next = new TestCluster(fs.mkdtempSync(join(cluster.directory, 'next-')), { toml: MQTT_LISTENER });
+      onTestFinished(() => next.stop());
+      const config = next.configOf(1);
+      fs.renameSync(join(cluster.directory, 'data'), config.dataDirectory);
+      const environment = { clock: SYSTEM_CLOCK, random: SYSTEM_RANDOM, log: recordingLogger([]) };
+      const metadata = await connectMetadata(config.cluster, environment, next.etcd.connect());
+      await migrateToCluster({ ...environment, config, metadata, fileSystem: nodeFileSystem });
+      await metadata.close();
+      await Promise.all([1, 2, 3].map((nodeId) => next.start(nodeId)));
+      await next.settled();
+      expect(await valuesOf(next.node(3))).toEqual([0, 1, 2, 9]);
+      expect(next.node(1).broker.hub.topics.get(SESSIONS_TOPIC)).toBeDefined();
+      expect((await connect(next.node(3).mqttPort, session, 4)).connack.sessionPresent).toBe(true);
+      const resumedBackup = await enableBackup(cluster, next.node(2));
+      expect([resumedBackup.state, resumedBackup.generation === generation]).toEqual(['ok', false]);
+      await polylog(cluster, `backups verify ${targetOf(cluster)}`);
+    },
+  );
 
   it.for([1, -1])('acknowledges nothing with acks=%d between the first and the last note', async (acks) => {
     const cluster = await open(settings);
