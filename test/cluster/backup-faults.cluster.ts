@@ -192,8 +192,13 @@ test.for(SEEDS.flatMap((seed) => CASES.map((row) => [seed, ...row] as const)))(
     await untilNewPoint();
     await workload.stop();
     const original = new Map();
-    for (const topic of COMPLETE_TOPICS)
-      original.set(topic, await until(`${topic} is readable`, () => readTopic(nodes[0]!, topic)));
+    for (const topic of COMPLETE_TOPICS) {
+      // A transaction's records become visible after its commit is acknowledged.
+      await until(`${topic} has every step`, async () => {
+        original.set(topic, await readTopic(nodes[0]!, topic));
+        expect(original.get(topic).size).toBeGreaterThanOrEqual(topic === 'relay' ? 1 : workload.steps);
+      });
+    }
     // A running hub could prune a point between its listing and its restore.
     await stop();
 

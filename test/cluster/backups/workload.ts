@@ -109,6 +109,11 @@ export class Workload {
     this.#nodes = nodes;
   }
 
+  /** The number of completed steps of the main chain. */
+  get steps(): number {
+    return this.#step;
+  }
+
   async start(): Promise<void> {
     for (const topic of TOPICS) await callApi(this.#nodes[0]!, 'POST /topics', topic);
     await until('the session is stored', async () => {
