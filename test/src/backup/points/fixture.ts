@@ -20,6 +20,7 @@ partitions = 1
 [storage]
 check_interval = "365d"
 scrub_interval = "0s"
+flush_timeout = "1d"
 [mqtt]
 sys_interval = "0s"
 `;

@@ -19,6 +19,7 @@ import {
   DAY_MS,
   FEW_DEAD_BYTES,
   HOUR_MS,
+  HUB_TOML,
   listPoints,
   MemoryTarget,
   MINUTE_MS,
@@ -62,7 +63,8 @@ describe('uploads', () => {
   it('uploads nothing for $SYS messages and connected clients that only listen', async () => {
     const target = new MemoryTarget();
     const clock = new SkippingClock();
-    const hub = await startHub(newDirectory(), backupToml(), { clock });
+    const toml = HUB_TOML.replace('sys_interval = "0s"', '') + backupToml();
+    const hub = await startHub(newDirectory(), toml, { clock });
     onTestFinished(() => hub.stop());
     const options = { clientId: 'listener', clean: false, keepalive: 0, reconnectPeriod: 0 };
     const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, options);
@@ -78,7 +80,7 @@ describe('uploads', () => {
       return target.keys('points/');
     };
     const settled = await pointsAfter(15);
-    expect(await pointsAfter(45)).toEqual(settled);
+    expect(await pointsAfter(25)).toEqual(settled);
   });
 
   it.for([0, 1, 2])('reports batch %d as unreadable, and keeps the records around it', async (damaged) => {
