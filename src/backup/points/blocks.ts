@@ -46,19 +46,3 @@ export async function contentOf({ bytes }: Block): Promise<Buffer> {
   if (content === undefined) throw new BackupError('damaged', 'a block cannot be decompressed');
   return content;
 }
-
-/** A JSON document is stored as one block of run 0. */
-export function encodeDocument(value: object): Promise<Buffer> {
-  return encodeBlock(0, 0, Buffer.from(JSON.stringify(value)));
-}
-
-/** Returns undefined for invalid JSON. @throws BackupError */
-export async function decodeDocument(bytes: Buffer): Promise<unknown> {
-  const [block] = splitBlocks(bytes);
-  const text = block === undefined ? '' : (await contentOf(block)).toString();
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
-}

@@ -1,7 +1,18 @@
 // The JSON documents of a target: manifests and catalog changes. See docs/storage-format.md.
+import { constants } from 'node:buffer';
+import { promisify } from 'node:util';
+import { deflateRaw, inflateRaw } from 'node:zlib';
 import * as z from 'zod';
 import { descriptionSchema } from '../format.ts';
 import { PACK_NAME_PATTERN } from './object-names.ts';
+
+/**
+ * The preset dictionary of all documents, and part of the stored format. Without it, the field names would be a tenth of
+ * what a quiet hub uploads.
+ */
+const DICTIONARY = Buffer.from(
+  '{"createdAt":"","clusterId":"","nodeId":1,"clock":{"timeMs":,"corrections":[]},"keepMs":604800000,"nextId":,"logBytes":,"gaps":[],"catalog":{"parent":{"pack":"000000","position":,"length":,"sha256":""},"logs":[["]]],"runs":[[]]],"packs":[["000000",{"group":,"length":,"sha256":""}]]}',
+);
 
 const count = z.int().min(0);
 const packName = z.string().regex(PACK_NAME_PATTERN);
@@ -84,3 +95,17 @@ export const changesSchema = z.object({
   retired: changesOf(packName, count),
 });
 export type CatalogChanges = z.infer<typeof changesSchema>;
+
+export function encodeDocument(value: object): Promise<Buffer> {
+  return promisify(deflateRaw)(JSON.stringify(value), { dictionary: DICTIONARY });
+}
+
+/** Returns undefined unless `bytes` is a document. */
+export async function decodeDocument(bytes: Buffer): Promise<unknown> {
+  const options = { dictionary: DICTIONARY, maxOutputLength: constants.MAX_STRING_LENGTH };
+  try {
+    return JSON.parse((await promisify(inflateRaw)(bytes, options)).toString());
+  } catch {
+    return undefined;
+  }
+}

@@ -5,9 +5,8 @@ import * as z from 'zod';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
 import { BackupError } from '../format.ts';
 import type { Capture, PointSource } from '../point-source.ts';
-import { encodeDocument } from './blocks.ts';
 import { type Baseline, Catalog } from './catalog.ts';
-import type { Gap, Manifest, Section } from './documents.ts';
+import { encodeDocument, type Gap, type Manifest, type Section } from './documents.ts';
 import { GROUP_LIMITS, type GroupLimits, Groups } from './groups.ts';
 import { LogUploader, logIdOf, type UploadOutcome } from './log-uploader.ts';
 import {

@@ -2,11 +2,12 @@
 import { createHash, subtle } from 'node:crypto';
 import { BackupError } from '../format.ts';
 import { type BackupTarget, type ByteRange, TargetError } from '../targets/target.ts';
-import { decodeDocument, encodeDocument } from './blocks.ts';
 import { Catalog } from './catalog.ts';
 import {
   type CatalogChanges,
   changesSchema,
+  decodeDocument,
+  encodeDocument,
   type Manifest,
   manifestSchema,
   type Section,
