@@ -9,6 +9,8 @@ import { DeviceRecord } from './device-record.ts';
 /** Evicting down to this part of the limit amortises the scan. */
 const EVICTION_TARGET = 0.9;
 const EXPIRY_INTERVAL_MS = 3_600_000;
+/** The form of the IDs that handlers/connect.ts assigns. */
+const ASSIGNED_CLIENT_ID = /^auto-[0-9a-f-]{36}$/;
 
 export class DeviceHistory {
   /** Estimated memory of the offline devices' records. */
@@ -40,8 +42,12 @@ export class DeviceHistory {
   }
 
   disconnected(clientId: string, departure: Departure): void {
-    if (this.#records.get(clientId)?.isConnected)
-      this.#change(clientId, 0, (record) => record.disconnect(departure, this.#clock.now()));
+    const record = this.#records.get(clientId);
+    if (!record?.isConnected) return;
+    this.#change(clientId, 0, () => record.disconnect(departure, this.#clock.now()));
+    // Each call of a tool such as mosquitto_pub would otherwise be listed as a dead device for months.
+    if (this.keepsStates && isOneOff(record) && ASSIGNED_CLIENT_ID.test(clientId))
+      this.#remove(clientId, record);
   }
 
   refused(clientId: string, refusal: DeviceRefusal, partition = 0): void {

@@ -15,6 +15,11 @@ interface LastItem {
   readonly valueEncoding: string;
 }
 
+interface LastPage {
+  readonly items: readonly LastItem[];
+  readonly partialReason: string | null;
+}
+
 const WARNINGS: Readonly<Record<string, string>> = {
   indexing: 'the hub is still indexing older records; repeat the command later',
   unavailable: 'a partition cannot be read; see `polylog status`',
@@ -37,9 +42,13 @@ export function addLastCommand(cli: CommandLine): void {
     .action(
       adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
         const reasons = new Set<string>();
-        const items = admin.items<LastItem, { readonly partialReason: string | null }>(
+        let isEmpty = true;
+        const items = admin.items<LastItem, LastPage>(
           `/api/v1/mqtt/last-values${queryString({ filter })}`,
-          ({ partialReason }) => partialReason && reasons.add(partialReason),
+          (page) => {
+            isEmpty &&= page.items.length === 0;
+            if (page.partialReason !== null) reasons.add(page.partialReason);
+          },
         );
         await printItems(
           io,
@@ -53,6 +62,8 @@ export function addLastCommand(cli: CommandLine): void {
             valueEncoding === 'utf8' ? value : `${valueEncoding}:${value}`,
           ],
         );
+        if (isEmpty && !filter.endsWith('#'))
+          io.err(`No topic matches '${filter}'. For the topics below it, use '${filter}/#'.\n`);
         for (const reason of reasons)
           io.err(`warning: values may be missing or outdated: ${WARNINGS[reason] ?? reason}\n`);
       }),

@@ -45,7 +45,7 @@ export function addSeriesCommand(cli: CommandLine): void {
       "a field such as air.celsius, or '*' for all; repeatable (default: the payload)",
       collect,
     )
-    .option('--from <time>', 'the start: -24h, 2026-09-01, 2026-09-01T08:00:00Z or earliest', '-1h')
+    .option('--from <time>', 'the start: -24h, today, 2026-09-01, 2026-09-01T08:00:00Z or earliest', '-1h')
     .option('--to <time>', 'the end, which is excluded (default: now)')
     .option('--step <duration>', 'the width of a bucket, such as 5m (default: chosen from the range)')
     .option('--kafka-topic <topic>', 'search this Kafka topic instead of those that the filters map to')
@@ -54,7 +54,9 @@ export function addSeriesCommand(cli: CommandLine): void {
     .action(
       adminAction(cli, async (admin, options: SeriesOptions, filters: string[]) => {
         const format = options.chart ? 'chart' : (options.format ?? (options.output as Format));
-        const { from, to, step, kafkaTopic } = options;
+        const { to, step, kafkaTopic } = options;
+        // Only the caller knows its time zone.
+        const from = options.from === 'today' ? String(new Date().setHours(0, 0, 0, 0)) : options.from;
         const query = new URLSearchParams({ points: String(POINTS[format]) });
         for (const [name, values] of Object.entries({
           filter: filters,

@@ -163,7 +163,14 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
             {plural(topics, 'topic')}
           </small>
         )}
-        <small class="optional">{plural(recentMessages, 'recent message')}</small>
+        {recentMessages > 0 && (
+          <small
+            class="optional"
+            title="Counted in a sample of the newest records, which differs for each level"
+          >
+            {plural(recentMessages, 'recent message')}
+          </small>
+        )}
         {latest && (
           <small class="age" title={formatTime(latest.timestampMs)}>
             {formatAge(latest.timestampMs)}

@@ -1,10 +1,10 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { runCommand } from '../cli/run-command.ts';
-import { appendReadings, HOUR, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
+import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
 
 let hub: SeriesHub;
 beforeAll(async () => {
-  hub = await openSeriesHub();
+  hub = await openSeriesHub(hubToml('[mqtt]\nlast_values = true\n'));
   const [partition] = await hub.createTopic('plant');
   await appendReadings(partition, [
     ...Array.from({ length: 600 }, (_, at) => ({
@@ -48,4 +48,17 @@ it('explains an empty result, and fails for a partial one', async () => {
     exitCode: 1,
     err: expect.stringContaining('more than 1000 series'),
   });
+});
+
+it('starts at local midnight with --from today', async () => {
+  const midnights = [new Date().setHours(0, 0, 0, 0)];
+  const { out } = await runCommand(hub, 'series plant/a --from today -o json');
+  expect([...midnights, new Date().setHours(0, 0, 0, 0)]).toContain(JSON.parse(out).fromMs);
+});
+
+it('suggests a wildcard when `last` finds no topic', async () => {
+  expect(await runCommand(hub, 'last plant')).toMatchObject({
+    err: expect.stringContaining("use 'plant/#'"),
+  });
+  expect(await runCommand(hub, 'last plant/a')).toMatchObject({ err: '' });
 });

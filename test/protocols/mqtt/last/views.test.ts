@@ -107,6 +107,20 @@ test('devices keep their last state, time and reason across a restart and a cras
   expect([await device('dropped'), await device('crashed')]).toEqual([before, crashed]);
 });
 
+test('a client without an ID is kept only if it drops', async () => {
+  const hub = await start();
+  const listed = async () => (await hub.get('mqtt/devices')).items;
+  const tool = await hub.connect({ clientId: '' });
+  const device = await hub.connect({ clientId: '' });
+  expect(await listed()).toHaveLength(2);
+  tool.socket.end(Buffer.of(0xe0, 0));
+  device.socket.destroy();
+  await vi.waitUntil(async () => (await listed()).every(({ connected }) => !connected));
+  expect(await listed()).toMatchObject([{ disconnectReason: 'connection-lost' }]);
+  await hub.restart();
+  expect(await listed()).toMatchObject([{ disconnectReason: 'connection-lost' }]);
+});
+
 test('without the setting, a device loses its outdated record', async () => {
   const hub = await start();
   for (const clientId of ['kept', 'changed']) await hub.connect({ clientId });
