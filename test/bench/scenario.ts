@@ -27,6 +27,7 @@ export const METRICS = {
   idleConnectionKiB: 'KiB/connection',
   partitionKiB: 'KiB/partition',
   openFiles: 'files',
+  segmentFiles: 'segment files',
   megabytes: 'MB',
   cpuPercent: '% CPU',
   mainThreadMicrosecondsPerRecord: 'µs of the main thread/record',
