@@ -11,6 +11,7 @@ import { avro } from '../helpers/schema-registry.ts';
 import { ADMIN } from './node.ts';
 import { DAY_MS, type Site } from './site.ts';
 
+export const WEEK = 7;
 const KEPT_DAYS = 2;
 const KEPT_SECONDS = (KEPT_DAYS * DAY_MS) / 1000;
 const KEPT = `${KEPT_DAYS}d`;
@@ -100,12 +101,17 @@ export class Day {
     await this.#delete(`/api/v1/users/${old}`);
   }
 
+  /** A week's subjects come on one day, because starting the schema worker costs as much as the rest of a day. */
   async #schemas(): Promise<void> {
-    const subject = this.#name('subject');
-    await this.#create(`/subjects/${subject}/versions`, avro('Reading', `field${subject.slice(-5)}`));
-    await this.#request(`PUT /config/${subject}`, { compatibility: 'FULL' });
-    await this.#delete(`/subjects/${this.#oldName('subject')}`);
-    await this.#delete(`/subjects/${this.#oldName('subject')}?permanent=true`);
+    if (this.#day % WEEK !== 1) return;
+    for (let day = this.#day; day < this.#day + WEEK; day++) {
+      const subject = nameOf('subject', day);
+      const old = nameOf('subject', Math.max(0, day - WEEK));
+      await this.#create(`/subjects/${subject}/versions`, avro('Reading', `field${subject.slice(-5)}`));
+      await this.#request(`PUT /config/${subject}`, { compatibility: 'FULL' });
+      await this.#delete(`/subjects/${old}`);
+      await this.#delete(`/subjects/${old}?permanent=true`);
+    }
   }
 
   async #sinks(sinkUrl: string): Promise<void> {

@@ -31,6 +31,10 @@ export async function measure(site: Site): Promise<Figures> {
     for (const [name] of (await node.request('GET /metrics')).matchAll(/^\w+/gm))
       add(figures['metric series'], name, 1);
   }
+  for (const [, size] of filesUnder(site.backupDirectory)) {
+    add(figures.files, 'backup', 1);
+    add(figures.bytes, 'backup', size);
+  }
   return { ...figures, ...(site.etcd && (await measureEtcd(site))) };
 }
 

@@ -57,6 +57,7 @@ const commands = {
   skipTo: (ms) => clock.skipTo(ms),
   release: () => clock.release(),
   maintain: () => store.maintain(),
+  takePoint: () => broker.continuousBackup.takePoint(),
   descriptors: () => readdirSync('/dev/fd').length,
   writeHeap: (path) => writeHeapSnapshot(path),
 };

@@ -26,6 +26,10 @@ const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, 
   ['bytes', /^journal\//, 'journal', 2048 * KIB],
   ['bytes', /\.cut$/, 'truncated tails', 256 * KIB],
   ['files', /\.cut$/, 'truncated tails', 60],
+  // The target keeps up to 1,500 small packs and 256 catalog changes, and 256 KiB of superseded records per compacted log.
+  ['files', /^backup$/, 'the backup target', 1800],
+  ['bytes', /^backup$/, 'the backup target', 10_240 * KIB],
+  ['memory', /^(?:Table|Catalog|LogUploader)\./, "the backup's catalog", 2048 * KIB],
   ['memory', /^History\./, "the dashboard's history", 2048 * KIB],
   [
     'memory',

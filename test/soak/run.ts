@@ -3,7 +3,7 @@ import { ok } from 'node:assert/strict';
 import { parseArgs } from 'node:util';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
-import { Day, settingsOf } from './churn.ts';
+import { Day, settingsOf, WEEK } from './churn.ts';
 import { measure, measureMemory } from './figures.ts';
 import { combine, compare, type Figures } from './level.ts';
 import { Site } from './site.ts';
@@ -20,8 +20,6 @@ const MODES: Record<string, Mode> = {
   uptime: { nodes: 1, restarted: [] },
   cluster: { nodes: 3, restarted: [1, 2] },
 };
-/** Segments roll weekly, so each figure covers the week up to its day. */
-const WEEK = 7;
 /** One restart in this many is a kill -9. */
 const CRASH_PERIOD = 14;
 const CRASH_DAY = 3;
@@ -47,7 +45,8 @@ const print = (line: string) => process.stdout.write(`${line}\n`);
 const median = (values: number[]) => values.toSorted((a, b) => a - b)[values.length >> 1]!;
 
 /** Returns the figures of the baseline and of the last day. */
-async function soak({ nodes, restarted }: Mode, directory: string): Promise<Figures[]> {
+async function soak(mode: string, directory: string): Promise<Figures[]> {
+  const { nodes, restarted } = MODES[mode]!;
   const endpoint = await SinkEndpoint.start();
   const site = new Site();
   const results: Figures[] = [];
@@ -57,6 +56,7 @@ async function soak({ nodes, restarted }: Mode, directory: string): Promise<Figu
     for (let day = 1; day <= days; day++) {
       await new Day(site, day).run(endpoint.url);
       await site.skipDay();
+      // Segments roll weekly, so each figure covers the week up to its day.
       const isMeasured = [baseline, days].some((last) => day <= last && day > last - WEEK);
       if (isMeasured) week.push(await measure(site));
       if (day === baseline || day === days) {
@@ -76,7 +76,7 @@ async function soak({ nodes, restarted }: Mode, directory: string): Promise<Figu
           });
       }
       if (options.verbose || day % (4 * WEEK) === 0)
-        print(`day ${day} after ${process.uptime().toFixed(1)} s`);
+        print(`${mode}: day ${day} after ${process.uptime().toFixed(1)} s`);
     }
     ok(endpoint.accepted.length > 0, 'The sinks have sent nothing.');
     return results;
@@ -85,25 +85,30 @@ async function soak({ nodes, restarted }: Mode, directory: string): Promise<Figu
   }
 }
 
-let [passed, failed] = [0, 0];
-for (const mode of modes) {
-  print(`\n${mode}: day ${baseline} and day ${days}`);
+const verdicts: boolean[] = [];
+
+async function runMode(mode: string): Promise<void> {
   const directory = temporaryDirectory();
-  const failedBefore = failed;
-  try {
-    const [before, after] = await soak(MODES[mode]!, directory.path);
-    for (const [figure, parts] of Object.entries(after!)) {
-      const { isLevel, lines } = compare(figure, before![figure]!, parts, days - baseline, options.verbose);
-      for (const line of lines) print(line);
-      if (isLevel) passed++;
-      else failed++;
-    }
-  } catch (error) {
-    print(`${(error as Error).stack}`);
-    failed++;
+  const results = await soak(mode, directory.path).then(
+    ([before, after]) =>
+      Object.entries(after!).map(([figure, parts]) =>
+        compare(figure, before![figure]!, parts, days - baseline, options.verbose),
+      ),
+    (error: Error) => [{ isLevel: false, lines: [`${error.stack}`] }],
+  );
+  print(`\n${mode}: day ${baseline} and day ${days}`);
+  for (const { isLevel, lines } of results) {
+    for (const line of lines) print(line);
+    verdicts.push(isLevel);
   }
-  if (options.keep || failed > failedBefore) print(`Logs and data are kept in ${directory.path}`);
+  if (options.keep || results.some(({ isLevel }) => !isLevel))
+    print(`Logs and data are kept in ${directory.path}`);
   else directory.remove();
 }
-print(`\n${passed} passed, ${failed} failed`);
+
+// Modes that run together would disturb each other's start times.
+if (options.untimed) await Promise.all(modes.map(runMode));
+else for (const mode of modes) await runMode(mode);
+const failed = verdicts.filter((isLevel) => !isLevel).length;
+print(`\n${verdicts.length - failed} passed, ${failed} failed`);
 process.exit(failed === 0 ? 0 : 1);

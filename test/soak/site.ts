@@ -1,8 +1,12 @@
 // The hubs of one soak, with their etcd and their simulated time.
 import { ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
 import type { ClusterStatus } from '../../src/admin/node/cluster.ts';
+import type { BackupStatus } from '../../src/backup/status.ts';
 import { EtcdCluster } from '../cluster/harness/etcd-cluster.ts';
 import { NO_FALSE_EVICTIONS } from '../cluster/harness/process-cluster.ts';
 import { until } from '../cluster/harness/until.ts';
@@ -20,10 +24,13 @@ const SINGLE_SECONDS = 10;
 export class Site {
   readonly nodes: SoakNode[] = [];
   etcd: EtcdCluster | undefined;
+  backupDirectory = '';
   readonly #secret = randomBytes(32).toString('base64');
   #skippedMs = 0;
 
   async start(directory: string, nodeCount: number, settings: object): Promise<void> {
+    this.backupDirectory = join(directory, 'backup');
+    mkdirSync(this.backupDirectory);
     if (nodeCount > 1) this.etcd = await EtcdCluster.start(directory, { members: 1 });
     const protocols = ['kafka', 'mqtt', 'http', ...(this.etcd ? ['peer'] : [])];
     for (let nodeId = 1; nodeId <= nodeCount; nodeId++)
@@ -44,7 +51,7 @@ export class Site {
     await Promise.all(this.nodes.map((node) => node.request('POST /api/v1/config:reload')));
   }
 
-  /** Lets a day pass on all nodes at once, and waits for the maintenance that it makes due. */
+  /** Lets a day pass on all nodes at once, and waits for the maintenance and the restore point that it makes due. */
   async skipDay(): Promise<void> {
     await this.#callAll('skipSeconds', SINGLE_SECONDS);
     this.#skippedMs += DAY_MS;
@@ -53,6 +60,13 @@ export class Site {
     await this.#callAll('skipTo', this.#skippedMs);
     await this.#callAll('release');
     await this.#callAll('maintain');
+    await until('a restore point is taken', async () => {
+      const statuses = await this.#callAll<BackupStatus>('takePoint');
+      ok(
+        statuses.some(({ state }) => state === 'ok'),
+        JSON.stringify(statuses),
+      );
+    });
   }
 
   async restart(node: SoakNode, isCrash: boolean): Promise<Start> {
@@ -73,11 +87,12 @@ export class Site {
       etcd: { endpoints: this.etcd.members.map(({ port }) => addressOf(port)) },
       ...NO_FALSE_EVICTIONS,
     };
-    for (const node of this.nodes) node.configure({ ...settings, ...(cluster && { cluster }) });
+    const backup = { url: pathToFileURL(this.backupDirectory).href, interval: '1d', keep: '2d' };
+    for (const node of this.nodes) node.configure({ ...settings, backup, ...(cluster && { cluster }) });
   }
 
-  async #callAll(command: string, argument?: unknown): Promise<void> {
-    await Promise.all(this.nodes.map((node) => node.call(command, argument)));
+  #callAll<Result>(command: string, argument?: unknown): Promise<Result[]> {
+    return Promise.all(this.nodes.map((node) => node.call<Result>(command, argument)));
   }
 
   async #awaitHealth(): Promise<void> {
