@@ -14,6 +14,8 @@ import { RUN_BYTES_MAX } from './split-runs.ts';
 const BLOCK_BYTES = 512 * 1024;
 /** A compacted log is uploaded again once its copy is twice its size plus this. */
 const SUPERSEDED_BYTES_MIN = 256 * 1024;
+/** A leader epoch that only the copy still has counts as this size, because its runs cost memory and restored files. */
+const SUPERSEDED_EPOCH_BYTES = 32 * 1024;
 const DAMAGED_RANGES_MAX = 16;
 
 /** `retention` and `compaction` have removed records that belong to the instant. */
@@ -98,7 +100,9 @@ export class LogUploader {
     }
     if (!log.compacts) return true;
     const storedBytes = runIds.reduce((bytes, runId) => bytes + runs.get(runId)!.byteSize, 0);
-    return storedBytes <= 2 * log.byteSize + SUPERSEDED_BYTES_MIN;
+    const epochCount = new Set(runIds.map((runId) => runs.get(runId)!.leaderEpoch)).size;
+    const epochBytes = Math.max(0, epochCount - log.epochs.length) * SUPERSEDED_EPOCH_BYTES;
+    return storedBytes + epochBytes <= 2 * log.byteSize + SUPERSEDED_BYTES_MIN;
   }
 
   /** Reads slices of one segment until they fill a block, and stores it. */

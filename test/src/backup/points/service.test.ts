@@ -190,6 +190,22 @@ describe('uploads', () => {
     expect(epochEnds(restored)).toEqual(epochEnds(node));
   });
 
+  it('keeps no file for every restart in the copy of a compacted log', async () => {
+    new MemoryTarget();
+    const node = await new BackedUpHub().start();
+    const config = { 'cleanup.policy': 'compact', 'min.cleanable.dirty.ratio': '0' };
+    await node.api('POST /topics', { topic: 'a', config });
+    for (let day = 0; day < 20; day++) {
+      await node.append('a', [{ key: 'state', value: `v${day}` }]);
+      await node.restart();
+      await node.store.maintain();
+    }
+    await node.point();
+    const restored = await restoreHub();
+    expect(restored.log('a').segmentCount).toBeLessThan(16);
+    expect((await restored.values('a')).at(-1)).toBe('v19');
+  });
+
   it('reports offsets that were deleted before their upload', async () => {
     new MemoryTarget();
     const node = await new BackedUpHub().start();
