@@ -63,6 +63,7 @@ test.each([
         await hub.admin('partitions elect');
         await awaitProgress(workloads);
         await checkPlacedRoutes(cluster, hub, isLevel2 ? OPERATIONS_ABOVE_LEVEL_2 : NEW_OPERATIONS);
+        await expect(hub.request('POST', '/api/v1/backup')).rejects.toThrow('polylog cluster upgrade');
       }
       const configureQueue = () =>
         cluster.hubs[1]!.request('PATCH', '/api/v1/queues/g/settings', {
@@ -78,6 +79,7 @@ test.each([
       await cluster.hubs[0]!.admin('cluster upgrade');
       await until('validation can be enabled', validate);
       await configureQueue();
+      await until('a backup succeeds', () => cluster.hubs[0]!.admin(`backup ${cluster.directory}/hub.tar`));
     },
     NO_FALSE_EVICTIONS,
     { program: await releasedProgram(release), isSharedVolume: mode === 'shared-volume', toml },

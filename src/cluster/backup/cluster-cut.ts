@@ -2,6 +2,7 @@
 import type { Timer } from '../../../protocols/port/index.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { type MetaEntry, StorageError } from '../../../storage/index.ts';
+import { BackupError } from '../../backup/format.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import { metadataAllows } from '../metadata/cluster-records.ts';
 import { hasLiveLeader } from '../metadata/view.ts';
@@ -181,6 +182,11 @@ export function requireFeatureLevel(metadata: ClusterStore): void {
       'busy',
       'upgrade every node and run `polylog cluster upgrade` to back up a cluster',
     );
+}
+
+/** Reports an abandoned backup as one to try again, not as a fault of this node's storage. */
+export function throwAsBusy(error: unknown): never {
+  throw error instanceof StorageError ? new BackupError('busy', error.message) : error;
 }
 
 function abandoned(reason: string): StorageError {

@@ -5,14 +5,14 @@ import { DEFAULT_LOG_DIR } from '../../../storage/index.ts';
 import type { Snapshot } from '../../backup/backups.ts';
 import { formatOf } from '../../backup/format.ts';
 import type { HubDescription } from '../../backup/point-source.ts';
-import { ClusterCut } from './cluster-cut.ts';
+import { ClusterCut, throwAsBusy } from './cluster-cut.ts';
 import type { NodeParts } from './leader-captures.ts';
 import type { FilePiece } from './messages.ts';
 import { singleNodeMetadata } from './single-node-metadata.ts';
 
-/** @throws StorageError busy, or the signal's reason */
+/** @throws BackupError busy, or the signal's reason */
 export async function takeClusterSnapshot(parts: NodeParts, signal: AbortSignal): Promise<Snapshot> {
-  const cut = await ClusterCut.take(parts, 'archive', signal);
+  const cut = await ClusterCut.take(parts, 'archive', signal).catch(throwAsBusy);
   const features = [...cut.captures.values()].flatMap((capture) => capture.features);
   const description = { ...formatOf(features), ...describeCut(parts, cut) };
   return { description, files: () => filesOf(cut), release: () => cut.release() };

@@ -1,9 +1,7 @@
 // The source of a cluster's restore points. One node takes them, and reads each log from its leader.
-import { StorageError } from '../../../storage/index.ts';
-import { BackupError } from '../../backup/format.ts';
 import type { CapturedLog, PointSource } from '../../backup/point-source.ts';
 import { BACKUP_KEY } from '../metadata/cluster-records.ts';
-import { ClusterCut } from './cluster-cut.ts';
+import { ClusterCut, throwAsBusy } from './cluster-cut.ts';
 import { describeCut } from './cluster-snapshot.ts';
 import { CoordinatorElection } from './coordinator-election.ts';
 import type { NodeParts } from './leader-captures.ts';
@@ -19,7 +17,7 @@ export function clusterSource(parts: NodeParts): PointSource {
         positions.map(
           (position, index): CapturedLog => ({
             ...position,
-            read: (offset) => cut.call(leader, 'slice', { index, offset }).catch(captureAgain),
+            read: (offset) => cut.call(leader, 'slice', { index, offset }).catch(throwAsBusy),
           }),
         ),
       );
@@ -29,8 +27,4 @@ export function clusterSource(parts: NodeParts): PointSource {
     // The cursor is saved before each point, so a deposed coordinator cannot write one.
     saveCursor: (value) => election.write([{ key: BACKUP_KEY, value }]),
   };
-}
-
-function captureAgain(error: unknown): never {
-  throw error instanceof StorageError ? new BackupError('busy', error.message) : error;
 }

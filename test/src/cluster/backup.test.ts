@@ -197,7 +197,9 @@ it('refuses while a partition has no leader, and names it', async () => {
   const cluster = await open([]);
   await callApi(cluster.node(1), 'POST /topics', { topic: 'single', partitions: 3, replicationFactor: 1 });
   await cluster.node(3).stop();
-  await expect(callApi(cluster.node(1), 'POST /backup')).rejects.toThrow(/partition single-\d has no leader/);
+  await expect(callApi(cluster.node(1), 'POST /backup')).rejects.toThrow(
+    /409 .*partition single-\d has no leader/,
+  );
 });
 
 it('restores the first retained message of a partition, which only the log had at the instant', async () => {
