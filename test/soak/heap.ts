@@ -13,6 +13,8 @@ interface Snapshot {
 const EDGE_FIELDS = 3;
 /** Compiled code and its feedback grow while the process warms up, and hold no data. */
 const CODE_TYPES = new Set(['code', 'object shape']);
+/** Small buffers of many fields share a slab, so the field that reaches it first is a matter of chance. */
+const SLABS_PART = "slabs of Node's buffer pool";
 const CONTAINERS =
   /^(?:Object|Array|Map|Set|WeakMap|WeakSet|Promise|Buffer|\w+Array|ArrayBuffer|system \/ .*)$/;
 
@@ -35,7 +37,9 @@ export function heapByField(path: string): Record<string, number> {
     const type = node_types[0][typeOf!(node)]!;
     const name = strings[nameOf!(node)]!;
     if (CODE_TYPES.has(type)) continue;
-    bytes[label] = (bytes[label] ?? 0) + sizeOf!(node);
+    const isSlab = type === 'native' && sizeOf!(node) === Buffer.poolSize;
+    const part = isSlab ? SLABS_PART : label;
+    bytes[part] = (bytes[part] ?? 0) + sizeOf!(node);
     const isInstance = type === 'object' && !CONTAINERS.test(name);
     for (let edge = firstEdges[node]!; edge < firstEdges[node + 1]!; edge += EDGE_FIELDS) {
       const edgeType = edge_types[0][edges[edge]!];
