@@ -2,11 +2,15 @@
 import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import { dirname, join, sep } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { type ByteRange, checkSize, type StoredObject, TargetError } from './target.ts';
 
 /** No key starts with a dot, so listings never show it. */
 const TEMPORARY_DIRECTORY = '.incomplete';
 const ABANDONED_AFTER_MS = 60 * 60_000;
+/** Well below the timeout of a call. */
+const LOCK_ABANDONED_AFTER_MS = 20_000;
+const LOCK_POLL_MS = 50;
 const UNSUPPORTED = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL', 'EISDIR', 'EACCES'];
 
 export interface DirectorySettings {
@@ -176,14 +180,23 @@ async function publish(temporary: string, root: string, key: string): Promise<vo
   }
   // Without hard links, only rename is atomic. It overwrites, so a lock file excludes other writers of this key.
   const lock = join(dirname(temporary), `${key.replaceAll('/', ',').slice(-240)}.lock`);
-  await fs.writeFile(lock, '', { flag: 'wx' }).catch((error: unknown) => {
-    throw codeOf(error) === 'EEXIST' ? exists : error;
-  });
+  await takeLock(lock, temporary);
   try {
     if (await fs.lstat(path).catch(ignoring('ENOENT'))) throw exists;
     await fs.rename(temporary, path);
   } finally {
-    await fs.unlink(lock);
+    await fs.unlink(lock).catch(ignoring('ENOENT'));
+  }
+}
+
+/** Waits for the lock's holder, or takes over from one that has failed. A lock does not mean that its object exists. */
+async function takeLock(lock: string, newFile: string): Promise<void> {
+  const create = () => fs.writeFile(lock, '', { flag: 'wx' }).then(() => true, ignoring('EEXIST'));
+  for (let waitedMs = 0; !(await create()); waitedMs += LOCK_POLL_MS) {
+    const status = await fs.stat(lock).catch(ignoring('ENOENT'));
+    const ageMs = status ? Math.max(0, (await fs.stat(newFile)).mtimeMs - status.mtimeMs) : 0;
+    if (ageMs + waitedMs > LOCK_ABANDONED_AFTER_MS) return;
+    await delay(LOCK_POLL_MS);
   }
 }
 

@@ -96,6 +96,21 @@ test('publishes without overwriting on a file system that has no hard links', as
   expect(await fs.readdir(join(settings.root, '.incomplete'))).toEqual([]);
 });
 
+test('does not take the lock of a failed write for its object', async () => {
+  const failure = (code) => Object.assign(new Error(code), { code });
+  vi.spyOn(fs, 'link').mockRejectedValue(failure('EPERM'));
+  const settings = { root: await newRoot(), localDirectories: [], localReserveBytes: 0 };
+  const put = () => directoryFiles.put(settings, 'a/b', Buffer.from('x'));
+  // The mount fails while the lock is held, and returns a minute later.
+  const outage = ['rename', 'unlink'].map((method) => vi.spyOn(fs, method).mockRejectedValue(failure('EIO')));
+  await expect(put()).rejects.toThrow('EIO');
+  for (const spy of outage) spy.mockRestore();
+  const earlier = new Date(Date.now() - 60_000);
+  await fs.utimes(join(settings.root, '.incomplete/a,b.lock'), earlier, earlier);
+  await put();
+  expect(await fs.readFile(join(settings.root, 'a/b'), 'utf8')).toBe('x');
+});
+
 test('hides the files of killed writers, and removes the old ones', async () => {
   const root = await newRoot();
   await fs.mkdir(join(root, '.incomplete'));
