@@ -13,7 +13,7 @@ const SLOW = [
   'test/release/data.test.ts',
   'test/src/{admin/contract,admin/cluster/routes,cli/demo,cli/server/start,lifecycle/reloadable-keys,security/http-logins/rule-memory}.test.ts',
   'test/storage/{compaction/crash,inspect/inspection,merging/merging}.test.ts',
-  'test/src/backup/points/{pruning,service}.test.ts',
+  'test/src/backup/points/{pruning,service,views}.test.ts',
   'test/src/series/{property,scanning,segments}.test.ts',
 ];
 const part = process.env['POLYLOG_TESTS'];
