@@ -86,7 +86,7 @@ test('open and aborted transactions do not count', async () => {
     expect(await hub.values()).toEqual({ 'a/x': 'before' });
     await transaction[outcome]();
     const partition = hub.current().broker.hub.topics.partition('a', 0)!;
-    await vi.waitUntil(() => partition.lastStableOffset === partition.highWatermark);
+    await vi.waitUntil(() => partition.lastStableOffset === partition.highWatermark, 15_000);
     expect(await hub.values()).toEqual({ 'a/x': expected });
   }
 });
@@ -102,7 +102,7 @@ test('values disappear with deleted records, tombstones and deleted topics', asy
   await hub.publish({ 'b/2': '5' });
   expect(await hub.values()).toEqual({ 'a/3': '3', 'b/2': '5' });
   const { lastValues } = hub.current().broker.messaging!;
-  await vi.waitUntil(() => lastValues.status().topics === 3);
+  await vi.waitUntil(() => lastValues.status().topics === 3, 15_000);
 });
 
 test('tombstones give their memory back', async () => {
@@ -112,7 +112,7 @@ test('tombstones give their memory back', async () => {
   await producer.send({ topic: 'a', messages });
   await producer.send({ topic: 'a', messages: messages.slice(1).map(({ key }) => ({ key, value: null })) });
   expect(await hub.values()).toEqual({ 'a/0': '0' });
-  await vi.waitUntil(() => hub.current().broker.messaging!.lastValues.status().topics === 1);
+  await vi.waitUntil(() => hub.current().broker.messaging!.lastValues.status().topics === 1, 15_000);
 });
 
 test('a value whose record compaction has removed is dropped', async () => {

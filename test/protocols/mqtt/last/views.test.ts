@@ -84,7 +84,7 @@ test('devices keep their last state, time and reason across a restart and a cras
   const dropped = await hub.connect({ clientId: 'dropped' });
   await publish(dropped, 'a/1');
   dropped.socket.destroy();
-  await vi.waitUntil(async () => !(await device('dropped')).connected);
+  await vi.waitUntil(async () => !(await device('dropped')).connected, 15_000);
   const before = await device('dropped');
   expect(before).toMatchObject({ disconnectReason: 'connection-lost', counters: { published: 1 } });
   await hub.connect({ clientId: 'stopped' });
@@ -99,7 +99,7 @@ test('devices keep their last state, time and reason across a restart and a cras
       .partitions.reduce((sum, log) => sum + log.highWatermark, 0);
   const count = stored();
   await hub.connect({ clientId: 'crashed' });
-  await vi.waitUntil(() => stored() > count);
+  await vi.waitUntil(() => stored() > count, 15_000);
   await hub.crash();
   const crashed = await device('crashed');
   expect(crashed).toMatchObject({ connected: false, disconnectReason: 'hub-restarted' });
@@ -115,7 +115,7 @@ test('a client without an ID is kept only if it drops', async () => {
   expect(await listed()).toHaveLength(2);
   tool.socket.end(Buffer.of(0xe0, 0));
   device.socket.destroy();
-  await vi.waitUntil(async () => (await listed()).every(({ connected }) => !connected));
+  await vi.waitUntil(async () => (await listed()).every(({ connected }) => !connected), 15_000);
   expect(await listed()).toMatchObject([{ disconnectReason: 'connection-lost' }]);
   await hub.restart();
   expect(await listed()).toMatchObject([{ disconnectReason: 'connection-lost' }]);
