@@ -43,7 +43,7 @@ beforeAll(async () => {
 
 it("counts topics, and returns from a topic's history to the same page of the open tree", async () => {
   await ui.open('mqtt');
-  await ui.sees('fleet 60 topics 300 recent messages');
+  await ui.sees('fleet 60 topics at least 300 recent messages');
   for (const name of ['fleet', HTML, 'a-long-building-name', 'Next', 'sensor-7']) await ui.click(name);
   await ui.sees('sensor-7 5 700 702 704 704');
   await ui.page.goBack();

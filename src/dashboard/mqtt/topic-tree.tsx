@@ -168,7 +168,7 @@ function Branch({ node, isSearch }: { node: TreeNode; isSearch: boolean }) {
             class="optional"
             title="Counted in a sample of the newest records, which differs for each level"
           >
-            {plural(recentMessages, 'recent message')}
+            at least {plural(recentMessages, 'recent message')}
           </small>
         )}
         {latest && (
