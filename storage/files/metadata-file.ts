@@ -82,15 +82,14 @@ export async function readJsonFile(
 ): Promise<unknown> {
   const file = await openIfExists(fileSystem, path);
   if (file === undefined) return undefined;
+  // Parsed after the close, so that a large result does not wait for I/O and reach the old generation.
+  const bytes = await readToEnd(file, bytesMax).finally(() => file.close());
   try {
-    const bytes = await readToEnd(file, bytesMax);
     const text = bytes?.toString('utf8');
     return text === undefined || isCorrupt(text) ? UNREADABLE : JSON.parse(text);
   } catch (error) {
     if (error instanceof SyntaxError) return UNREADABLE;
     throw error;
-  } finally {
-    await file.close();
   }
 }
 

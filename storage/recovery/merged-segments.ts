@@ -97,7 +97,8 @@ export async function recoverMergedEpochs(
     const starts = stored?.starts ?? (await scanEpochs(store, recovery, file.name, part));
     const laterEpochs = laterEpochsOf(starts, file, endOffset);
     const isMerged = laterEpochs !== undefined && laterEpochs.at(-2)! <= lastEpoch;
-    files.push(isMerged ? { ...file, laterEpochs, lastEpoch: laterEpochs.at(-2)! } : file);
+    // Properties after a spread would give each object its own hidden class.
+    files.push(isMerged ? { laterEpochs, lastEpoch: laterEpochs.at(-2)!, ...file } : file);
   }
   // The partition may have been restored or copied from another directory, or `node.json` recreated.
   if (!isListed && features.allows('merged-epochs') && hasMergedEpochs(files))

@@ -355,7 +355,8 @@ async function classifySegmentFiles(
         return store.fileSystem.stat(path);
       });
       const { size: byteSize, mtimeMs, compressed } = status;
-      return { name, ...parseSegmentFileName(name)!, byteSize, mtimeMs, compressed };
+      const { leaderEpoch, baseOffset } = parseSegmentFileName(name)!;
+      return { name, leaderEpoch, baseOffset, byteSize, mtimeMs, compressed };
     },
   );
   files.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
