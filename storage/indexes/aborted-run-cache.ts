@@ -38,9 +38,8 @@ export class AbortedRunCache {
     this.#bySegment.set(segment, runs);
     this.#lru.add(entry);
     this.#bytes += entryBytes(entry);
-    while (this.#bytes > this.#bytesMax) {
-      const { oldest } = this.#lru;
-      if (oldest === undefined) return;
+    for (let { oldest } = this.#lru; oldest !== undefined; { oldest } = this.#lru) {
+      if (this.#bytes <= this.#bytesMax && !oldest.segment.isRemoved) return;
       this.#lru.remove(oldest);
       this.#bytes -= entryBytes(oldest);
       this.#bySegment.get(oldest.segment)?.delete(oldest.runIndex);

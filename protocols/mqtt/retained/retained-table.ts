@@ -120,8 +120,11 @@ export class RetainedTable {
     const table = new RetainedTable(hub.clock, cacheBytesMax, cacheCountMax);
     table.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
-      for (const { topicId, partition } of topic.partitions)
-        table.#sources.delete(sourceKey({ topicId, partition }));
+      for (const { topicId, partition } of topic.partitions) {
+        // A source with a checkpoint stays until the checkpoint's tombstone, which must find the same object.
+        const source = table.internSource(topicId, partition);
+        if (!table.positions.has(source)) table.#sources.delete(sourceKey(source));
+      }
     });
     table.#table = await hub.stateTable({
       topic: RETAINED_TABLE,

@@ -4,6 +4,8 @@ import { TokenBucket } from '../../../protocols/net/token-bucket.ts';
 
 const BUDGETS_MAX = 50_000;
 const SWEEP_INTERVAL_MS = 1000;
+/** Applies below the size limit, so that the budgets of departed clients do not add up to it. */
+const SLOW_SWEEP_INTERVAL_MS = 3_600_000;
 /** The time in which an empty token bucket fills. */
 const REFILL_MS = 1000;
 
@@ -71,7 +73,8 @@ export class Budgets {
   }
 
   #hasCapacity(nowMs: number): boolean {
-    if (this.size >= this.#sizeMax && nowMs - this.#sweptAtMs >= SWEEP_INTERVAL_MS) this.#sweep(nowMs);
+    const intervalMs = this.size >= this.#sizeMax ? SWEEP_INTERVAL_MS : SLOW_SWEEP_INTERVAL_MS;
+    if (this.size > 0 && nowMs - this.#sweptAtMs >= intervalMs) this.#sweep(nowMs);
     return this.size < this.#sizeMax;
   }
 

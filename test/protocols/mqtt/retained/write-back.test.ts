@@ -1,5 +1,6 @@
 // Messages that the index holds in memory until they are written back to the table.
 import { expect, it } from 'vitest';
+import { checkpointRecord } from '../../../../protocols/mqtt/retained/indexing.ts';
 import { encodeRetained } from '../../../../protocols/mqtt/retained/retained-record.ts';
 import {
   RETAINED_TABLE,
@@ -157,4 +158,16 @@ it('a scan returns the message of its snapshot, although that was never written'
       payloads.push(stored!.message.bytes.toString('utf8', stored!.message.payloadStart));
   }
   expect(payloads).toEqual(['unwritten']);
+});
+
+it('forgets the checkpoint of a deleted topic', async () => {
+  const hub = new FakeHub();
+  const table = await RetainedTable.open(hub, 0);
+  await hub.topics.ensure('plant');
+  const source = table.internSource(hub.topics.get('plant')!.topicId, 0);
+  await table.writeInternal([checkpointRecord(source, 5)]);
+  expect(table.positions.size).toBe(1);
+  await hub.topics.delete('plant');
+  await table.writeInternal([checkpointRecord(source, null)]);
+  expect(table.positions.size).toBe(0);
 });

@@ -75,3 +75,12 @@ test('a flood of client ids neither grows the table nor clears a debt', () => {
   idle.charge(KEY, 1999);
   expect(meter('u', 'idle').throttle([KEY])).toBe(1000);
 });
+
+test('drops the budgets of departed clients long before the size limit', () => {
+  const { meter, clock, usage } = setUp([{ clientId: '*', rates }]);
+  for (let day = 0; day < 10; day++) {
+    meter('u', `client-${day}`).charge(KEY, 1);
+    clock.advance(86_400_000);
+  }
+  expect(usage[KEY].budgets.size).toBe(1);
+});
