@@ -1,5 +1,9 @@
 // A hub with a shipped configuration writes nothing and seldom wakes up without traffic, and does little for a lone
 // message. Its time is virtual.
+//
+// These tests observe the whole process, so they must not see what other files have left in a shared worker. Vitest
+// shares a worker only between files with equal environment options.
+// @vitest-environment-options { "worker": "idle" }
 import { createHook } from 'node:async_hooks';
 import { mkdirSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
