@@ -30,6 +30,16 @@ import {
   valuesOf,
 } from './backup-fixture.ts';
 
+async function storedSinkOffsets(node) {
+  const lines = await callApi(node, 'GET /topics/__sink_cursors/records?from=earliest');
+  const records = lines
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line))
+    .filter(({ key }) => key?.startsWith('out/'));
+  return [...new Map(records.map(({ key, value }) => [key, JSON.parse(value).offset])).values()];
+}
+
 describe.for(MODES)('a %s cluster', ([, settings]) => {
   it.for(['an archive', 'a point'])(
     'restores %s into one node, which becomes a cluster again',
@@ -54,7 +64,8 @@ describe.for(MODES)('a %s cluster', ([, settings]) => {
       const unreleased = publishPacket('plant/flow', { payload: '2', qos: 2, messageId: 7 });
       client.send(unreleased);
       await client.expect('pubrec');
-      await expect.poll(async () => JSON.parse(await callApi(node, 'GET /sinks')).items[0].lag).toBe(0);
+      // The sink's lag reaches 0 before its cursors are stored, and a restore resumes at the stored ones.
+      await expect.poll(() => storedSinkOffsets(node)).toEqual([1, 1, 1]);
       const saved = await polylog(cluster, `backup hub.tar --admin ${node.adminUrl}`);
       expect(saved).toMatch(/^Saved the 3-node cluster as of /);
       const { generation } = await enableBackup(cluster, node);
