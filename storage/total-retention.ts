@@ -1,6 +1,7 @@
 // Limits the total size of all logs. The largest log loses its oldest segment first, so that a busy topic cannot push out
 // the history of quiet ones.
 import type { Logger } from './base/environment.ts';
+import { sum } from './base/sum.ts';
 import type { PartitionLog } from './partition/partition-log.ts';
 import type { RetainedSize } from './partition/retained-sizes.ts';
 import type { Segment } from './segments/segment.ts';
@@ -84,8 +85,4 @@ async function closeLargestSegments(
     if (log.isCompressing) await log.sealActiveSegment();
     excessBytes -= bytes;
   }
-}
-
-function sum<Item>(items: readonly Item[], bytesOf: (item: Item) => number): number {
-  return items.reduce((bytes, item) => bytes + bytesOf(item), 0);
 }

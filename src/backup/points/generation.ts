@@ -1,7 +1,7 @@
 // Writes the points of one generation. A generation has one writer at a time: a hub continues it only while its newest
 // point is the hub's own, and otherwise starts a new one. Packs are never shared between generations.
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import * as z from 'zod';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
 import { BackupError } from '../format.ts';
 import type { Capture, PointSource } from '../point-source.ts';
@@ -151,7 +151,7 @@ export class Generation {
     let outcome: UploadOutcome = 'complete';
     // Compacted logs come first, which leaves compaction the least time to overtake the instant.
     for (const [index, log] of logs.toSorted((a, b) => Number(b.compacts) - Number(a.compacts)).entries()) {
-      if ((index + 1) % LOGS_PER_TURN === 0) await yieldToEventLoop();
+      if ((index + 1) % LOGS_PER_TURN === 0) await nextTurn();
       const result = await this.#uploader.upload(log, volumes.get(logIdOf(log)));
       const isTolerated = result === 'retention' && toleratesRetention && !log.topic.startsWith('__');
       if (result !== 'complete' && !isTolerated) outcome = result;

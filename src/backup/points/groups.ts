@@ -1,5 +1,6 @@
 // Groups of packs, the unit in which space is reclaimed. The catalog knows how many bytes of a group are live, but not
 // where they are, so its size does not depend on the number of blocks.
+import { sum } from '../../../storage/base/sum.ts';
 import { moveBlock, splitBlocks } from './blocks.ts';
 import type { Catalog } from './catalog.ts';
 import type { PackWriter } from './pack-writer.ts';
@@ -194,10 +195,4 @@ export class Groups {
       this.#catalog.retired.set(name, this.#packs.sequence);
     }
   }
-}
-
-function sum<Item>(items: Iterable<Item>, size: (item: Item) => number): number {
-  let total = 0;
-  for (const item of items) total += size(item);
-  return total;
 }

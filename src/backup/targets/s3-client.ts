@@ -2,8 +2,9 @@
 import { createHash } from 'node:crypto';
 import http from 'node:http';
 import https from 'node:https';
-import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import aws4 from 'aws4';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { DEFAULT_TIMEOUT_MS, OBJECT_BYTES_MAX, TargetError, type TargetOptions } from './target.ts';
 
 const RETRY_DELAYS_MS = [50, 500];
