@@ -3,6 +3,7 @@
 
 import { pollSockets } from '../../storage/base/event-loop.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
+import { readChunks } from '../net/direct-reads.ts';
 import type { ClientStream } from '../net/socket-source.ts';
 import type { Timer } from '../port/index.ts';
 import type {
@@ -147,7 +148,7 @@ export class Connection implements Client, AuthChannel {
       this.#resolveClosed = resolve;
     });
     this.#setConnectDeadline(context.options.connectTimeoutMs);
-    socket.on('data', (chunk) => this.#receive(chunk));
+    readChunks(socket, this.#receive.bind(this));
     // Buffered packets must still be handled after the client closes its side.
     socket.allowHalfOpen = true;
     socket.on('end', () => this.#read());

@@ -1,25 +1,18 @@
 // Direct writes keep a socket's order, backpressure and errors, and never reach a closed descriptor.
 import { once } from 'node:events';
-import { connect, createServer, Socket } from 'node:net';
+import { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it } from 'vitest';
 import {
   DIRECT_WRITE_BYTES_MAX,
   enableDirectWrites,
   totalBytesWritten,
 } from '../../protocols/net/direct-writes.ts';
+import { socketPair } from './socket-pair.ts';
 
 async function connectedPair() {
-  const server = createServer({ allowHalfOpen: true }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const client = connect(server.address().port, '127.0.0.1');
-  const [[socket]] = await Promise.all([once(server, 'connection'), once(client, 'connect')]);
-  server.close();
-  onTestFinished(() => {
-    client.destroy();
-    socket.destroy();
-  });
+  const { client, socket } = await socketPair();
   enableDirectWrites(socket);
   return { client, socket };
 }

@@ -1,0 +1,71 @@
+// Reads all TCP sockets of a thread into one buffer, and passes copies straight to their protocol. Node's stream allocates
+// an ArrayBuffer for each read.
+//
+// This is the `onread` option of `net.Socket`, which Node does not offer for accepted sockets. It is therefore set through
+// the socket's internal fields; if they are missing, the socket stays an ordinary stream.
+import { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+
+const READ_BYTES = 64 * 1024;
+/** A chunk up to this size is a view of a slab, which it keeps alive. A larger one has its own memory. */
+export const SLAB_CHUNK_BYTES_MAX = 1024;
+const SLAB_BYTES = 8 * 1024;
+/** Below this length, a loop is faster than a native call. */
+const LOOP_BYTES_MAX = 32;
+
+interface DirectSocket extends Socket {
+  readonly _handle?: { readonly fd?: number; useUserBuffer?(buffer: Buffer): void } | null;
+  onChunk(chunk: Buffer): void;
+  [field: symbol]: unknown;
+}
+
+const FIELDS = Object.getOwnPropertySymbols(new Socket());
+const BUFFER_FIELD = FIELDS.find(({ description }) => description === 'kBuffer');
+const CALLBACK_FIELD = FIELDS.find(({ description }) => description === 'kBufferCb');
+
+const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
+/** Separate from Node's pool, where short-lived input would fill the slabs that cached values keep alive. */
+let slab = new ArrayBuffer(0);
+let slabUsedBytes = SLAB_BYTES;
+
+/**
+ * Like `stream.on('data', onChunk)`, but `onChunk` must be the only consumer, and cannot be removed. A chunk is never
+ * overwritten. Its ArrayBuffer may hold other connections' input, so it must not be transferred.
+ */
+export function readChunks(stream: Duplex, onChunk: (chunk: Buffer) => void): void {
+  stream.on('data', onChunk);
+  if (Object.getPrototypeOf(stream) !== Socket.prototype || !BUFFER_FIELD || !CALLBACK_FIELD) return;
+  const socket = stream as DirectSocket;
+  const handle = socket._handle;
+  // A socket without a descriptor, as on Windows, may complete its reads in the background.
+  if (handle?.useUserBuffer === undefined || (handle.fd ?? -1) < 0) return;
+  socket.onChunk = onChunk;
+  socket[BUFFER_FIELD] = readBuffer;
+  socket[CALLBACK_FIELD] = onRead;
+  // With `onread`, Socket's own methods start and stop reading regardless of the stream's buffer. A paused socket would
+  // not notice a reset, and `read` would defeat backpressure.
+  stream.pause = Duplex.prototype.pause;
+  stream.resume = Duplex.prototype.resume;
+  stream.read = Duplex.prototype.read;
+  handle.useUserBuffer(readBuffer);
+}
+
+/** Returns false to stop reading, until the stream asks for more. */
+function onRead(this: DirectSocket, length: number): boolean {
+  const chunk = allocate(length);
+  if (length < LOOP_BYTES_MAX) for (let at = 0; at < length; at++) chunk[at] = readBuffer[at]!;
+  else readBuffer.copy(chunk, 0, 0, length);
+  if (this.readableFlowing !== true || this.readableLength > 0) return this.push(chunk);
+  this.onChunk(chunk);
+  return true;
+}
+
+function allocate(length: number): Buffer {
+  if (length > SLAB_CHUNK_BYTES_MAX) return Buffer.allocUnsafeSlow(length);
+  if (slabUsedBytes + length > SLAB_BYTES) {
+    slab = new ArrayBuffer(SLAB_BYTES);
+    slabUsedBytes = 0;
+  }
+  slabUsedBytes += length;
+  return Buffer.from(slab, slabUsedBytes - length, length);
+}
