@@ -248,7 +248,9 @@ export class LogAppender {
       this.#isInFillCallback = false;
     }
     const baseOffset = this.#logEndOffset;
-    return new GroupedAppend(baseOffset, this.#addFinishedBatch(writer, options.defersFlush));
+    const group = this.#addFinishedBatch(writer, options.defersFlush);
+    this.#store.scheduler.onAppended(writer.byteLength);
+    return new GroupedAppend(baseOffset, group);
   }
 
   /** Updates producer state with the batch just accepted. */
