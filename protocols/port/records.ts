@@ -30,6 +30,11 @@ export interface RecordWriter {
     attributes: SourceAttributes | null,
   ): void;
   /**
+   * Writes the table's first `count` records, at least one, with consecutive offsets. Their slices must be in order.
+   * @param shift the result of {@link stage}, for the bytes that the table's positions refer to
+   */
+  plainRecords(table: PlainRecords, count: number, shift: number): void;
+  /**
    * Fast path for a record with a non-null value and the same key and attributes as the previous record; neither may
    * have headers. Key and attributes are compared by identity and must not have been modified.
    * @returns false, without writing, if the batch has no matching previous record

@@ -4,6 +4,15 @@
 
 import { assert } from '../base/assert.ts';
 import type { BatchOptions } from '../base/log-types.ts';
+import {
+  KEY_LENGTH,
+  KEY_START,
+  PLAIN_RECORD_FIELDS,
+  type PlainRecords,
+  TIMESTAMP_DELTA,
+  VALUE_LENGTH,
+  VALUE_START,
+} from '../base/plain-records.ts';
 import type { Chunk } from '../cache/tail-cache.ts';
 import { StorageError } from '../errors.ts';
 import { NO_OPTIONS, writeBatchFrame } from '../format/batch-frame.ts';
@@ -170,6 +179,48 @@ export class BatchWriter {
     this.#lastRecordDelta = recordAt - this.#batchAt;
     this.#recordCount++;
     return true;
+  }
+
+  plainRecords({ baseTimestampMs, entries }: PlainRecords, count: number, shift: number): void {
+    assert(this.#recordAt < 0 && count > 0, 'plainRecords is called between records, with at least one');
+    const last = (count - 1) * PLAIN_RECORD_FIELDS;
+    const sourceBytes = entries[last + VALUE_START]! + entries[last + VALUE_LENGTH]! - entries[KEY_START]!;
+    const requiredBytes = sourceBytes + count * RECORD_FIXED_BYTES_MAX;
+    if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
+    const view = this.#view;
+    const bytes = this.#bytes;
+    const source = this.#staged;
+    const firstOffset = this.nextOffset;
+    let at = this.#at | 0;
+    let maxDelta = 0;
+    for (let index = 0; index < count; index++) {
+      const entry = index * PLAIN_RECORD_FIELDS;
+      const timestampDelta = entries[entry + TIMESTAMP_DELTA]!;
+      const keyLength = entries[entry + KEY_LENGTH]!;
+      const valueStart = entries[entry + VALUE_START]! + shift;
+      const valueLength = entries[entry + VALUE_LENGTH]!;
+      const recordAt = at;
+      at = writeRecordHead(view, at, firstOffset + index, baseTimestampMs + timestampDelta);
+      if (keyLength < 0) {
+        bytes[at++] = MSGPACK_NIL;
+      } else {
+        const keyStart = entries[entry + KEY_START]! + shift;
+        at = writeBinPrefix(bytes, view, at, keyLength);
+        this.#copy(source, keyStart, keyStart + keyLength, at);
+        at += keyLength;
+      }
+      at = writeArrayPrefix(bytes, view, at, 0);
+      writeRecordLengths(view, recordAt, at, 0, valueLength);
+      this.#copy(source, valueStart, valueStart + valueLength, at + 8);
+      at += 8 + valueLength;
+      if (timestampDelta > maxDelta) maxDelta = timestampDelta;
+    }
+    if (this.#recordCount === 0) this.#firstTimestampMs = baseTimestampMs + entries[TIMESTAMP_DELTA]!;
+    if (this.#recordCount === 0 || baseTimestampMs + maxDelta > this.#maxTimestampMs)
+      this.#maxTimestampMs = baseTimestampMs + maxDelta;
+    this.#lastKey = undefined;
+    this.#at = at;
+    this.#recordCount += count;
   }
 
   header(source: Uint8Array, nameStart: number, nameEnd: number, valueStart: number, valueEnd: number): void {

@@ -3,6 +3,7 @@
 // Produce: validateBatch → decompressBatch (may go to the thread pool) → writeRecords inside `Partition.append`.
 // Fetch: encodeBatches, from a range of stored batches to uncompressed v2 batches.
 
+import { PLAIN_LIMIT, PLAIN_RECORDS_MAX, PlainRecords } from '../../../storage/base/plain-records.ts';
 import type { Acks, BatchOptions, RecordCursor, RecordRange, RecordWriter } from '../../port/index.ts';
 import { recordAttributes } from '../../schema-attribute.ts';
 import { type BatchEncoder, OFFSET_DELTA_MAX } from './batch-encoder.ts';
@@ -96,6 +97,7 @@ export function toBatchOptions(
 
 /** Safe to share, because a batch is always read synchronously. */
 const recordReader = new RecordReader();
+const plainRecords = new PlainRecords();
 const NO_ERRORS: readonly InvalidRecord[] = [];
 
 /** Positions a reader, by default the shared one, before the first record of `section`, the result of {@link decompressBatch}. */
@@ -144,7 +146,15 @@ export function writeRecords(
   const source = writer.staged;
   let keyErrors: readonly InvalidRecord[] = NO_ERRORS;
   let timestampErrors: readonly InvalidRecord[] = NO_ERRORS;
-  for (let index = 0; reader.next(); index++) {
+  const acceptsPlainTimes =
+    logAppendTimeMs < 0 &&
+    baseTimestampMs >= Math.max(0, earliestTimestampMs) &&
+    baseTimestampMs + PLAIN_LIMIT <= Math.min(latestTimestampMs, Number.MAX_SAFE_INTEGER);
+  const plainCount =
+    acceptsPlainTimes && !hasAttributes
+      ? writePlainRecords(writer, reader, baseTimestampMs, sourceBase, requireKeys)
+      : 0;
+  for (let index = plainCount; reader.next(); index++) {
     if (reader.offsetDelta !== index)
       throw invalidRecord(`Record ${index} has invalid offset delta ${reader.offsetDelta}`);
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : baseTimestampMs + reader.timestampDelta;
@@ -196,6 +206,23 @@ export function writeRecords(
     throw new RecordsError('invalid-record', 'Compacted topic cannot accept message without key', {
       recordErrors: keyErrors,
     });
+}
+
+/** Writes the plain records at the start of a staged batch, which usually has no others. Returns their number. */
+function writePlainRecords(
+  writer: RecordWriter,
+  reader: RecordReader,
+  baseTimestampMs: number,
+  sourceBase: number,
+  requiresKey: boolean,
+): number {
+  plainRecords.baseTimestampMs = baseTimestampMs;
+  for (let total = 0; ; ) {
+    const count = reader.nextPlainRecords(plainRecords, total, requiresKey);
+    if (count > 0) writer.plainRecords(plainRecords, count, sourceBase);
+    total += count;
+    if (count < PLAIN_RECORDS_MAX) return total;
+  }
 }
 
 /** Batches without a producer id are merged up to this encoded size. */

@@ -7,6 +7,16 @@
 // A length of −1 is null (a name cannot be). Malformed input throws RecordsError 'invalid-record'. So does a record with
 // too many headers, which every pass over a produced batch therefore refuses before it reads them.
 
+import {
+  KEY_LENGTH,
+  KEY_START,
+  PLAIN_RECORD_FIELDS,
+  PLAIN_RECORDS_MAX,
+  type PlainRecords,
+  TIMESTAMP_DELTA,
+  VALUE_LENGTH,
+  VALUE_START,
+} from '../../../storage/base/plain-records.ts';
 import { checkHeaderCount } from '../../writes/topic-rules.ts';
 import { invalidRecord, refusedRecords, tooLarge } from './errors.ts';
 
@@ -103,6 +113,49 @@ export class RecordReader {
     this.headerCount = headerCount;
     this.#headersLeft = headerCount;
     return true;
+  }
+
+  /**
+   * Reads a run of plain records into the table, and returns their number. Stops before any other record, including an
+   * invalid one, which `next` then reports. Valid only if `next` has not been called.
+   * @param index the offset delta that the first must have; the table gets no offsets
+   */
+  nextPlainRecords({ entries }: PlainRecords, index: number, requiresKey: boolean): number {
+    const bytes = this.#bytes;
+    const end = this.#end | 0;
+    const countMax = Math.min(this.#recordsLeft, PLAIN_RECORDS_MAX) | 0;
+    let start = this.#position | 0;
+    let count = 0;
+    for (; count < countMax; count++) {
+      // Each field is a zigzag varint, in which the lowest bit is the sign.
+      const length = shortVarint(bytes, start, end);
+      const bodyStart = start + sizeOf(length);
+      const timestampDelta = shortVarint(bytes, bodyStart + 1, end);
+      let at = bodyStart + 1 + sizeOf(timestampDelta);
+      const offsetDelta = shortVarint(bytes, at, end);
+      at += sizeOf(offsetDelta);
+      const keyLength = shortVarint(bytes, at, end);
+      const isKeyNull = keyLength === 1;
+      if (isKeyNull ? requiresKey : (keyLength & 1) !== 0) break;
+      const keyStart = at + sizeOf(keyLength);
+      at = keyStart + (keyLength >> 1);
+      const valueLength = shortVarint(bytes, at, end);
+      if (((length | timestampDelta | valueLength) & 1) !== 0 || offsetDelta !== 2 * (index + count)) break;
+      const valueStart = at + sizeOf(valueLength);
+      const headersAt = valueStart + (valueLength >> 1);
+      if (headersAt >= end || headersAt + 1 !== bodyStart + (length >> 1) || bytes[headersAt] !== 0) break;
+      const entry = count * PLAIN_RECORD_FIELDS;
+      entries[entry + TIMESTAMP_DELTA] = timestampDelta >> 1;
+      entries[entry + KEY_START] = keyStart;
+      entries[entry + KEY_LENGTH] = isKeyNull ? -1 : keyLength >> 1;
+      entries[entry + VALUE_START] = valueStart;
+      entries[entry + VALUE_LENGTH] = valueLength >> 1;
+      start = headersAt + 1;
+    }
+    this.#position = start;
+    this.#recordEnd = start;
+    this.#recordsLeft -= count;
+    return count;
   }
 
   #startHeaders(count: number): void {
@@ -218,4 +271,17 @@ export class RecordReader {
     }
     throw invalidRecord('Varlong exceeds 10 bytes');
   }
+}
+
+/** Reads an unsigned varint. Returns −1 if it has over two bytes or a needless second one, or starts at the last byte. */
+function shortVarint(bytes: Buffer, at: number, end: number): number {
+  if (at + 1 >= end) return -1;
+  const first = bytes[at]!;
+  if (first < 0x80) return first;
+  const second = bytes[at + 1]!;
+  return second > 0 && second < 0x80 ? (first & 0x7f) | (second << 7) : -1;
+}
+
+function sizeOf(varint: number): number {
+  return varint < 0x80 ? 1 : 2;
 }

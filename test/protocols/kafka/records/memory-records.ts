@@ -1,6 +1,7 @@
 // In-memory implementations of RecordWriter and RecordCursor.
 
 import type { RecordCursor, RecordRange, RecordWriter } from '../../../../protocols/port/index.ts';
+import { PLAIN_RECORD_FIELDS } from '../../../../storage/base/plain-records.ts';
 
 export interface MemoryRecord {
   readonly offset: number;
@@ -46,6 +47,15 @@ export class CollectingWriter implements RecordWriter {
     const shift = 11;
     this.staged = Buffer.concat([Buffer.alloc(shift, 0xee), bytes]);
     return shift;
+  }
+
+  plainRecords({ baseTimestampMs, entries }, count, shift) {
+    for (let entry = 0; entry < count * PLAIN_RECORD_FIELDS; entry += PLAIN_RECORD_FIELDS) {
+      const [, delta, keyAt, keyLength, valueAt, valueLength] = entries.subarray(entry);
+      const keyEnd = keyLength < 0 ? -1 : shift + keyAt + keyLength;
+      this.startRecord(baseTimestampMs + delta, this.staged, shift + keyAt, keyEnd, 0);
+      this.endRecord(this.staged, shift + valueAt, shift + valueAt + valueLength, null);
+    }
   }
 
   repeatRecord(): boolean {
