@@ -177,10 +177,6 @@ export const RENAMES_MAX = 2;
 /** Concurrent background metadata writes, which must not saturate libuv's four threads. */
 export const METADATA_WRITES_MAX = 2;
 
-/** Range of buffer sizes that the pool reuses. */
-export const POOLED_BUFFER_BYTES_MIN = 2 * 1024;
-export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
-
 /** Maximum total size of the free buffers kept in the pool: enough for eight file readers. */
 export const POOL_BYTES_MAX = 8 * 1024 * 1024;
 

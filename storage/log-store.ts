@@ -2,12 +2,12 @@
 
 import { basename, dirname, join } from 'node:path';
 import { assert } from './base/assert.ts';
+import { BufferPool } from './base/buffer-pool.ts';
 import { nextTurn } from './base/event-loop.ts';
 import { KeyedMutex } from './base/keyed-mutex.ts';
 import { LruList } from './base/lru-list.ts';
 import { Semaphore } from './base/semaphore.ts';
 import { withDeadline } from './base/timeout.ts';
-import { BufferPool } from './cache/buffer-pool.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
 import { ClockKeeper } from './clock/clock-keeper.ts';

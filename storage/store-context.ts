@@ -1,10 +1,10 @@
 // Resources and settings shared by all partitions of a store.
 
+import type { BufferPool } from './base/buffer-pool.ts';
 import type { Clock, Logger } from './base/environment.ts';
 import type { KeyedMutex } from './base/keyed-mutex.ts';
 import type { LruList } from './base/lru-list.ts';
 import type { Semaphore } from './base/semaphore.ts';
-import type { BufferPool } from './cache/buffer-pool.ts';
 import type { ReadAheadBudget } from './cache/read-ahead.ts';
 import type { TailCache } from './cache/tail-cache.ts';
 import type { DiskSpace } from './files/disk-space.ts';

@@ -86,6 +86,8 @@ export interface DeferredResponseOptions {
   readonly heldBytes?: number;
   /** Called after the response has been sent. */
   readonly onSent?: () => void;
+  /** Promises that nothing reads the request's bytes after the response is built, so that their buffer can be reused. */
+  readonly releasesRequest?: boolean;
 }
 
 /** The pending response to a request that has taken effect. The connection can process further requests meanwhile. */
@@ -97,6 +99,7 @@ export class DeferredResponse<Response> {
   readonly settled: Promise<unknown>;
   readonly heldBytes: number;
   readonly onSent: (() => void) | undefined;
+  readonly releasesRequest: boolean;
 
   private constructor(
     ready: Promise<unknown>,
@@ -108,6 +111,7 @@ export class DeferredResponse<Response> {
     this.settled = options.settled ?? ready;
     this.heldBytes = options.heldBytes ?? 0;
     this.onSent = options.onSent;
+    this.releasesRequest = options.releasesRequest === true;
   }
 
   /** @param build called once, just before the write, so that large responses are never queued as bytes */

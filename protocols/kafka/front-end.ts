@@ -1,5 +1,6 @@
 // The Kafka front end: its listeners, connections and coordinators.
 
+import { BufferPool } from '../../storage/base/buffer-pool.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import { Listener, type Peer } from '../net/listener.ts';
 import type { ClientSocket, SocketSource } from '../net/socket-source.ts';
@@ -44,6 +45,8 @@ import { type TransactionStatistics, transactionStatistics } from './transaction
 import { createTransactionAdmin } from './transactions/transaction-admin.ts';
 import { WireWriter } from './wire/writer.ts';
 
+/** Free buffers for requests. As garbage, they would cause a full collection for every 64 MiB produced. */
+const FRAME_POOL_BYTES_MAX = 8 * 1024 * 1024;
 /** Number of idle checks per idle timeout. */
 const IDLE_CHECKS_PER_TIMEOUT = 4;
 
@@ -97,6 +100,7 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly transactions: TransactionAdmin;
   readonly #kafka: KafkaContext;
   readonly #apis: ApiIndex;
+  readonly #framePool = new BufferPool(FRAME_POOL_BYTES_MAX);
   readonly #writer = new WireWriter();
   readonly #turns: TurnScheduler;
   readonly #responseTurns: TurnScheduler;
@@ -244,6 +248,7 @@ export class KafkaFrontEnd implements FrontEnd {
       kafka: this.#kafka,
       apis: this.#apis,
       writer: this.#writer,
+      framePool: this.#framePool,
       turns: this.#turns,
       responseTurns: this.#responseTurns,
       onClosed: (closed) => connections.delete(closed),

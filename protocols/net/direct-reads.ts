@@ -16,6 +16,7 @@ const LOOP_BYTES_MAX = 32;
 interface DirectSocket extends Socket {
   readonly _handle?: { readonly fd?: number; useUserBuffer?(buffer: Buffer): void } | null;
   onChunk(chunk: Buffer): void;
+  onLentChunk: ((chunk: Buffer) => void) | undefined;
   [field: symbol]: unknown;
 }
 
@@ -31,8 +32,13 @@ let slabUsedBytes = SLAB_BYTES;
 /**
  * Like `stream.on('data', onChunk)`, but `onChunk` must be the only consumer, and cannot be removed. A chunk is never
  * overwritten. Its ArrayBuffer may hold other connections' input, so it must not be transferred.
+ * @param onLentChunk may receive large chunks instead, without a copy. They are overwritten after it returns.
  */
-export function readChunks(stream: Duplex, onChunk: (chunk: Buffer) => void): void {
+export function readChunks(
+  stream: Duplex,
+  onChunk: (chunk: Buffer) => void,
+  onLentChunk?: (chunk: Buffer) => void,
+): void {
   stream.on('data', onChunk);
   if (Object.getPrototypeOf(stream) !== Socket.prototype || !BUFFER_FIELD || !CALLBACK_FIELD) return;
   const socket = stream as DirectSocket;
@@ -40,6 +46,7 @@ export function readChunks(stream: Duplex, onChunk: (chunk: Buffer) => void): vo
   // A socket without a descriptor, as on Windows, may complete its reads in the background.
   if (handle?.useUserBuffer === undefined || (handle.fd ?? -1) < 0) return;
   socket.onChunk = onChunk;
+  socket.onLentChunk = onLentChunk;
   socket[BUFFER_FIELD] = readBuffer;
   socket[CALLBACK_FIELD] = onRead;
   // With `onread`, Socket's own methods start and stop reading regardless of the stream's buffer. A paused socket would
@@ -52,10 +59,15 @@ export function readChunks(stream: Duplex, onChunk: (chunk: Buffer) => void): vo
 
 /** Returns false to stop reading, until the stream asks for more. */
 function onRead(this: DirectSocket, length: number): boolean {
+  const isFlowing = this.readableFlowing === true && this.readableLength === 0;
+  if (length > SLAB_CHUNK_BYTES_MAX && isFlowing && this.onLentChunk !== undefined) {
+    this.onLentChunk(readBuffer.subarray(0, length));
+    return true;
+  }
   const chunk = allocate(length);
   if (length < LOOP_BYTES_MAX) for (let at = 0; at < length; at++) chunk[at] = readBuffer[at]!;
   else readBuffer.copy(chunk, 0, 0, length);
-  if (this.readableFlowing !== true || this.readableLength > 0) return this.push(chunk);
+  if (!isFlowing) return this.push(chunk);
   this.onChunk(chunk);
   return true;
 }

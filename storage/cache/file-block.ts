@@ -2,6 +2,7 @@
 // once, and readers are served from the verified memory. The loader, read-ahead and each FileRange hold a reference;
 // the last release returns the buffer to the pool.
 
+import { type BufferPool, POOLED_BUFFER_BYTES_MAX } from '../base/buffer-pool.ts';
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import {
@@ -14,10 +15,8 @@ import {
   verifyBatch,
   viewOf,
 } from '../format/frame.ts';
-import { POOLED_BUFFER_BYTES_MAX } from '../limits.ts';
 import { UnexpectedEofError } from '../segments/batch-scan.ts';
 import type { RangeLocation, Segment } from '../segments/segment.ts';
-import type { BufferPool } from './buffer-pool.ts';
 
 export class FileBlock {
   readonly segment: Segment;

@@ -2,6 +2,7 @@
 // by blocks per log, bytes per store and reads in flight (appends share libuv's four threads). At a limit, prefetching
 // is skipped.
 
+import type { BufferPool } from '../base/buffer-pool.ts';
 import type { Clock } from '../base/environment.ts';
 import {
   READ_AHEAD_BLOCK_BYTES,
@@ -14,7 +15,6 @@ import {
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentFiles } from '../segments/segment-files.ts';
 import type { StoreCounters } from '../store-counters.ts';
-import type { BufferPool } from './buffer-pool.ts';
 import { FileBlock } from './file-block.ts';
 
 interface ReadAheadOptions {

@@ -7,12 +7,12 @@
 //
 // Bytes below `filledBytes` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
 
+import type { BufferPool } from '../base/buffer-pool.ts';
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { LruList, type LruNode } from '../base/lru-list.ts';
 import { viewOf } from '../format/frame.ts';
 import { CHUNK_BYTES_MAX, CHUNK_BYTES_MIN } from '../limits.ts';
 import type { RangeLocation, Segment } from '../segments/segment.ts';
-import type { BufferPool } from './buffer-pool.ts';
 
 export class Chunk implements LruNode<Chunk> {
   readonly bytes: Buffer;

@@ -3,6 +3,7 @@
 // read restarts. A log without another replica reads its damaged ranges as empty batches (damage-gaps.ts).
 
 import { assert } from '../base/assert.ts';
+import { POOLED_BUFFER_BYTES_MAX } from '../base/buffer-pool.ts';
 import type { RecordRange, SpanProgress, SpanRead, SpanResult } from '../base/log-types.ts';
 import { FileBlock, FileRange } from '../cache/file-block.ts';
 import { ReadAhead } from '../cache/read-ahead.ts';
@@ -14,7 +15,6 @@ import type { OffsetIndex } from '../indexes/offset-index.ts';
 import {
   BATCH_BYTES_MAX,
   FILE_READ_BYTES_MAX,
-  POOLED_BUFFER_BYTES_MAX,
   READ_AHEAD_BLOCK_BYTES,
   READ_BYTES_MIN,
   SCAN_BYTES,

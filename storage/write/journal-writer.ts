@@ -2,18 +2,14 @@
 // order of first append and keep collecting batches until their block starts. If the journal is full or has failed, they
 // flush their own segments.
 
+import { POOLED_BUFFER_BYTES_MIN } from '../base/buffer-pool.ts';
 import type { Clock } from '../base/environment.ts';
 import type { LruList } from '../base/lru-list.ts';
 import type { TailCache } from '../cache/tail-cache.ts';
 import { StorageError } from '../errors.ts';
 import type { Journal } from '../journal/journal.ts';
 import { BlockWriter, ENTRY_HEADER_BYTES } from '../journal/journal-format.ts';
-import {
-  CHUNK_BYTES_MAX,
-  JOURNAL_BLOCK_BYTES_MAX,
-  JOURNAL_COMMIT_BYTES_MAX,
-  POOLED_BUFFER_BYTES_MIN,
-} from '../limits.ts';
+import { CHUNK_BYTES_MAX, JOURNAL_BLOCK_BYTES_MAX, JOURNAL_COMMIT_BYTES_MAX } from '../limits.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';

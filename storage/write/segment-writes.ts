@@ -1,6 +1,7 @@
 // Groups dirty ranges into writes to segment files.
+
+import type { BufferPool } from '../base/buffer-pool.ts';
 import { Semaphore } from '../base/semaphore.ts';
-import type { BufferPool } from '../cache/buffer-pool.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { GATHERED_WRITE_BYTES_MAX, GATHERED_WRITES_MAX } from '../limits.ts';

@@ -165,6 +165,8 @@ interface ProduceState {
   unchargedBytes: number;
   /** The previous item has stored delayed records or rejects, which can be far larger than the request. */
   hasStoredCopies: boolean;
+  /** Validation or the delay queue has received views of the request, and may keep them. */
+  hasSharedViews: boolean;
   throttleTimeMs: number;
 }
 
@@ -207,6 +209,7 @@ function handleProduce(
     appendedRecords: 0,
     unchargedBytes: 0,
     hasStoredCopies: false,
+    hasSharedViews: false,
     throttleTimeMs: 0,
   };
   const pendingAdd = checkTransaction(state);
@@ -367,6 +370,7 @@ function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise
   const { state, rules, batch } = checkedItem;
   const { kafka, principal, clientId, resources } = state.call;
   const producer = { hub: kafka.hub, principal, clientId: clientId ?? undefined, resources };
+  state.hasSharedViews = true;
   const schemaCheck = new SchemaCheck(producer, rules.topic, batch, recordBytes);
   const fail = (error: unknown): never => {
     const kept = schemaCheck.reject();
@@ -667,7 +671,7 @@ function respondWhenAcknowledged(state: ProduceState): Outcome<ProduceResponse> 
   const [first] = acknowledgements;
   if (first === undefined) return respond(state, []);
   const settled = visibilityWaits.length > 1 ? Promise.all(visibilityWaits) : visibilityWaits[0];
-  const options = { settled, heldBytes: appendedBytes };
+  const options = { settled, heldBytes: appendedBytes, releasesRequest: !state.hasSharedViews };
   return acknowledgements.length === 1
     ? DeferredResponse.of(first, (ack) => respond(state, [ack]), options)
     : DeferredResponse.of(Promise.all(acknowledgements), (acks) => respond(state, acks), options);

@@ -5,8 +5,10 @@
 // their responses. Pending requests, unread responses and read-ahead bytes are bounded. At a limit the connection stops
 // dispatching requests and then pauses the socket. They also count towards the owner's share of the memory budget.
 
+import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import { plainAddress } from '../../net/address-list.ts';
+import { readChunks } from '../../net/direct-reads.ts';
 import { enableDirectWrites } from '../../net/direct-writes.ts';
 import type { Peer } from '../../net/listener.ts';
 import type { ClientSocket } from '../../net/socket-source.ts';
@@ -66,6 +68,7 @@ export interface ConnectionOptions {
   readonly apis: ApiIndex;
   /** Shared by all connections, which is safe because responses are encoded and written synchronously. */
   readonly writer: WireWriter;
+  readonly framePool: BufferPool;
   readonly turns: TurnScheduler;
   readonly responseTurns: TurnScheduler;
   readonly security: ListenerSecurity;
@@ -77,6 +80,7 @@ interface Request {
   readonly api: Api;
   readonly body: WireReader;
   readonly frameBytes: number;
+  readonly pooledBuffer: Buffer | undefined;
 }
 
 /** An entry in the response queue. */
@@ -91,6 +95,8 @@ interface ResponseSlot {
   isReady: boolean;
   result: unknown;
   onSent: (() => void) | undefined;
+  /** Holds the request, and returns to the pool once the response is encoded. */
+  pooledBuffer: Buffer | undefined;
 }
 
 /** Deferred responses that await the same promises, such as produce requests covered by one flush. */
@@ -109,7 +115,7 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #hub: Hub;
   /** Each frame gets the current limit, which a reload can change. */
-  readonly #frames = new FrameReader(Number.POSITIVE_INFINITY);
+  readonly #frames: FrameReader;
   readonly #authentication: Authentication;
   readonly #throttle: Throttle;
   readonly #resources: ConnectionResources;
@@ -135,6 +141,7 @@ export class Connection {
   #isFirstRequest = true;
   #isFlushScheduled = false;
   #isDraining = false;
+  #discardsInput = false;
   #isClosed = false;
   #lastActivityMs: number;
 
@@ -143,6 +150,7 @@ export class Connection {
     enableDirectWrites(socket);
     this.#socket = socket;
     this.#options = options;
+    this.#frames = new FrameReader(Number.POSITIVE_INFINITY, options.framePool);
     this.#hub = kafka.hub;
     this.#authentication = new Authentication({
       hub: kafka.hub,
@@ -170,11 +178,11 @@ export class Connection {
     });
     this.#localEndpoint = { host: plainAddress(socket.localAddress), port: socket.localPort ?? 0 };
     this.#lastActivityMs = kafka.hub.clock.monotonic();
-    socket.on('data', (chunk: Buffer) => {
-      this.#lastActivityMs = this.#hub.clock.monotonic();
-      this.#frames.push(chunk);
-      this.#dispatchRequests();
-    });
+    readChunks(
+      socket,
+      (chunk) => this.#receive(chunk, false),
+      (chunk) => this.#receive(chunk, true),
+    );
     socket.on('drain', () => {
       this.#runSentCallbacks();
       this.#lastActivityMs = this.#hub.clock.monotonic();
@@ -214,6 +222,18 @@ export class Connection {
     const close = (): void => this.abort('login revoked');
     if (this.#isHandlerRunning) this.#hub.clock.setTimer(REVOCATION_GRACE_MS, close);
     else close();
+  }
+
+  #receive(chunk: Buffer, isLent: boolean): void {
+    if (this.#discardsInput) return;
+    this.#lastActivityMs = this.#hub.clock.monotonic();
+    if (isLent) this.#frames.pushLent(chunk);
+    else this.#frames.push(chunk);
+    try {
+      this.#dispatchRequests();
+    } finally {
+      this.#frames.returnLent();
+    }
   }
 
   #dispatchRequests(): void {
@@ -321,15 +341,16 @@ export class Connection {
       return undefined;
     }
     const body = new WireReader(frame);
-    const frameBytes = frame.length;
+    const pooledBuffer = this.#frames.takePooledBuffer();
+    const frameBytes = (pooledBuffer ?? frame).length;
     body.limitBudget(this.#options.kafka.settings.decodedBytesMax);
     if (this.#authentication.expectsRawToken)
-      return { header: RAW_TOKEN_HEADER, api: rawSaslToken, body, frameBytes };
+      return { header: RAW_TOKEN_HEADER, api: rawSaslToken, body, frameBytes, pooledBuffer };
     try {
       const header = readRequestHeader(body);
       const { apiKey, apiVersion } = header;
       const api = this.#options.apis.find(apiKey, apiVersion);
-      if (api !== undefined) return { header, api, body, frameBytes };
+      if (api !== undefined) return { header, api, body, frameBytes, pooledBuffer };
       this.#fail(
         this.#options.apis.has(apiKey)
           ? `unsupported version ${apiVersion} for API key ${apiKey}`
@@ -364,7 +385,7 @@ export class Connection {
     this.#resources.setOwner(resourceOwner(this.#hub.access, this.#authentication.principal));
   }
 
-  #dispatch({ header, api, body, frameBytes }: Request, nowMs: number): void {
+  #dispatch({ header, api, body, frameBytes, pooledBuffer }: Request, nowMs: number): void {
     if (hasStaleSecurity(this.#hub)) {
       this.abort(STALE_SECURITY_MESSAGE);
       return;
@@ -384,6 +405,7 @@ export class Connection {
       isReady: false,
       result: undefined,
       onSent: undefined,
+      pooledBuffer,
     };
     this.#responseQueue.push(slot);
     try {
@@ -415,6 +437,7 @@ export class Connection {
   /** Records a handler's immediate or deferred response. */
   #onHandled(api: Api, slot: ResponseSlot, { write, deferred }: WritableOutcome): void {
     slot.write = write;
+    if (deferred?.releasesRequest !== true) slot.pooledBuffer = undefined;
     if (deferred === undefined) {
       slot.isReady = true;
       this.#scheduleFlush();
@@ -474,7 +497,7 @@ export class Connection {
       return;
     }
     if (this.#defersFlush()) return;
-    const { writer } = this.#options;
+    const { writer, framePool } = this.#options;
     let writtenCount = 0;
     let shouldClose = false;
     try {
@@ -488,6 +511,7 @@ export class Connection {
         timings.observe((nowMs - startedAtMs) / 1000);
         if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);
         slot.resources.end();
+        if (slot.pooledBuffer !== undefined) framePool.release(slot.pooledBuffer);
         writtenCount++;
         if (writer.length >= FLUSH_BYTES_MAX) {
           this.#scheduleFlush();
@@ -557,7 +581,7 @@ export class Connection {
     this.#socket.end(() => this.#hub.clock.setTimer(DRAIN_LINGER_MS, () => this.#socket.destroy()));
     // Discard further input. Closing with unread bytes would reset the connection, and the client would lose the last
     // responses.
-    this.#socket.removeAllListeners('data');
+    this.#discardsInput = true;
     this.#socket.resume();
   }
 
@@ -565,7 +589,7 @@ export class Connection {
   #closeAfterWrites(reason: string): void {
     this.#log('kafka-connection-closed', { reason });
     this.#isClosed = true;
-    this.#socket.removeAllListeners('data');
+    this.#discardsInput = true;
     this.#socket.destroySoon();
   }
 

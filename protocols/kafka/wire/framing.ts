@@ -2,7 +2,8 @@
 // provides backpressure.
 //
 // A frame within one chunk is returned as a view. Other frames are reassembled in a buffer that grows with the bytes
-// received, so a large length prefix alone cannot cause a large allocation.
+// received, so a large length prefix alone cannot cause a large allocation. So are the frames of a lent chunk.
+import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 
 export type FramingError = 'negative-length' | 'too-large';
 
@@ -11,13 +12,19 @@ const LENGTH_BYTES = 4;
 /** Initial capacity of the reassembly buffer. */
 const REASSEMBLY_BYTES_INITIAL = 64 * 1024;
 
+/** The pool rounds sizes up to a power of two, which would waste too much outside this range. */
+const POOLED_BYTES_MIN = 512;
+const POOLED_BYTES_MAX = 1024 * 1024;
+
 const EMPTY = Buffer.alloc(0);
 
 export class FrameReader {
   readonly #frameBytesMax: number;
+  readonly #pool: BufferPool | undefined;
   /** Unread input starts at #position. */
   #chunk: Buffer = EMPTY;
   #position = 0;
+  #isChunkLent = false;
   /** Holds a length prefix that spans chunks. */
   readonly #prefixBuffer = Buffer.alloc(LENGTH_BYTES);
   #prefixBytesRead = 0;
@@ -26,9 +33,11 @@ export class FrameReader {
   #reassembledBytes = 0;
   #frameLength = -1;
   #error: FramingError | undefined;
+  #pooledBuffer: Buffer | undefined;
 
   /** @param frameBytesMax maximum frame size, excluding the length prefix */
-  constructor(frameBytesMax: number) {
+  constructor(frameBytesMax: number, pool?: BufferPool) {
+    this.#pool = pool;
     this.#frameBytesMax = frameBytesMax;
   }
 
@@ -52,6 +61,28 @@ export class FrameReader {
     return this.#chunk.length - this.#position + this.#reassemblyBuffer.length;
   }
 
+  /** Hands over the pool's buffer that holds the last frame, if any. The caller may release it after the frame's last use. */
+  takePooledBuffer(): Buffer | undefined {
+    const buffer = this.#pooledBuffer;
+    this.#pooledBuffer = undefined;
+    return buffer;
+  }
+
+  /** Like {@link push}, for a chunk that is valid only until {@link returnLent}. */
+  pushLent(chunk: Buffer): void {
+    this.push(chunk);
+    this.#isChunkLent = this.#chunk === chunk;
+  }
+
+  /** Copies the unread part of a lent chunk. */
+  returnLent(): void {
+    if (!this.#isChunkLent) return;
+    this.#isChunkLent = false;
+    this.#chunk =
+      this.#position < this.#chunk.length ? Buffer.from(this.#chunk.subarray(this.#position)) : EMPTY;
+    this.#position = 0;
+  }
+
   push(chunk: Buffer): void {
     // Concatenation is rare, because a blocked connection pauses its socket.
     this.#chunk =
@@ -69,12 +100,13 @@ export class FrameReader {
     if (this.#error !== undefined) return undefined;
     if (this.#frameLength < 0 && !this.#readLength(Math.min(bytesMax, this.#frameBytesMax))) return undefined;
     const availableBytes = this.#chunk.length - this.#position;
-    if (this.#reassembledBytes === 0 && availableBytes >= this.#frameLength) {
+    const isPooled = this.#isChunkLent && this.#poolFor(this.#frameLength) !== undefined;
+    if (this.#reassembledBytes === 0 && availableBytes >= this.#frameLength && !isPooled) {
       const frame = this.#chunk.subarray(this.#position, this.#position + this.#frameLength);
       this.#position += this.#frameLength;
       this.#frameLength = -1;
       this.#dropConsumedChunk();
-      return frame;
+      return this.#isChunkLent ? Buffer.from(frame) : frame;
     }
     return this.#reassemble(Math.min(availableBytes, this.#frameLength - this.#reassembledBytes));
   }
@@ -106,12 +138,19 @@ export class FrameReader {
     return this.#error === undefined;
   }
 
+  #poolFor(bytes: number): BufferPool | undefined {
+    return bytes >= POOLED_BYTES_MIN && bytes <= POOLED_BYTES_MAX ? this.#pool : undefined;
+  }
+
   #reassemble(bytes: number): Buffer | undefined {
     const requiredBytes = this.#reassembledBytes + bytes;
     if (requiredBytes > this.#reassemblyBuffer.length) {
       const capacity = Math.min(this.#frameLength, Math.max(REASSEMBLY_BYTES_INITIAL, 2 * requiredBytes));
-      const newBuffer = Buffer.allocUnsafeSlow(capacity);
-      this.#reassemblyBuffer.copy(newBuffer, 0, 0, this.#reassembledBytes);
+      const newBuffer = this.#poolFor(capacity)?.take(capacity) ?? Buffer.allocUnsafeSlow(capacity);
+      if (this.#reassembledBytes > 0) {
+        this.#reassemblyBuffer.copy(newBuffer, 0, 0, this.#reassembledBytes);
+        this.#poolFor(this.#reassemblyBuffer.length)?.release(this.#reassemblyBuffer);
+      }
       this.#reassemblyBuffer = newBuffer;
     }
     this.#chunk.copy(this.#reassemblyBuffer, this.#reassembledBytes, this.#position, this.#position + bytes);
@@ -120,6 +159,7 @@ export class FrameReader {
     this.#dropConsumedChunk();
     if (requiredBytes < this.#frameLength) return undefined;
     const frame = this.#reassemblyBuffer.subarray(0, requiredBytes);
+    if (this.#poolFor(requiredBytes) !== undefined) this.#pooledBuffer = this.#reassemblyBuffer;
     this.#reassemblyBuffer = EMPTY;
     this.#reassembledBytes = 0;
     this.#frameLength = -1;

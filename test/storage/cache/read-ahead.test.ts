@@ -1,7 +1,7 @@
 // Prefetching for sequential readers, and reads that race with segment removal.
 
 import { describe, expect, it } from 'vitest';
-import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
+import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { ReadAheadBudget } from '../../../storage/cache/read-ahead.ts';
 import { PartitionTail, TailCache } from '../../../storage/cache/tail-cache.ts';
 import type { FileSystem, OpenFile } from '../../../storage/files/file-system.ts';

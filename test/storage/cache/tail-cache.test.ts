@@ -1,6 +1,6 @@
 // Buffer reuse after eviction from the tail cache.
 import { expect, it } from 'vitest';
-import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
+import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { type Chunk, ChunkRange, PartitionTail, TailCache } from '../../../storage/cache/tail-cache.ts';
 import { CHUNK_BYTES_MIN } from '../../../storage/limits.ts';
 

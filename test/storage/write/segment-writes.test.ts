@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
+import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
 import { GATHERED_WRITES_MAX } from '../../../storage/limits.ts';
 import { GatheredWrites } from '../../../storage/write/segment-writes.ts';
 

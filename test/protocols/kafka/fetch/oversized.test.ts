@@ -1,8 +1,8 @@
 // A batch above 16 MiB is charged to the memory budget before it is read.
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { holdWhenRoom } from '../../../../protocols/kafka/fetch/wait-for-room.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 import { STALL_MS } from '../../../../storage/base/client-buffers.ts';
-import { BufferPool } from '../../../../storage/cache/buffer-pool.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { openKafka, openTestKafka } from '../kafka-fixture.ts';

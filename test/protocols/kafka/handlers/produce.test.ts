@@ -4,6 +4,7 @@ import { gzipSync } from 'node:zlib';
 import { crc32c } from '@node-rs/crc32';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 import type { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../../helpers/raw-kafka.ts';
 import { FaultyFileSystem } from '../../../src/hub/hub-fixture.ts';
@@ -272,3 +273,20 @@ test('timestamps are kept to the millisecond', async () => {
     expect(topics[0]?.partitions[0]).toMatchObject({ offset, timestamp });
   }
 });
+
+test.skipIf(process.platform === 'win32')(
+  'consecutive requests share one buffer, and each stores its own value',
+  async () => {
+    const { name, partition, client } = await topicOf();
+    const release = vi.spyOn(BufferPool.prototype, 'release');
+    onTestFinished(() => release.mockRestore());
+    const values = ['a', 'b', 'c'].map((letter) => letter.repeat(3000));
+    for (const value of values) await produce(client, name, batch(value));
+    const released = release.mock.calls.flat().filter((buffer) => buffer.includes(name));
+    expect([released.length, new Set(released).size]).toEqual([3, 1]);
+    for (const [offset, value] of values.entries()) {
+      const { bytes, start, end } = await partition.read({ offset, maxBytes: 1, upTo: 'highWatermark' });
+      expect(bytes.toString('latin1', start, end)).toContain(value);
+    }
+  },
+);

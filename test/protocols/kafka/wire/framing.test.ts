@@ -3,6 +3,7 @@
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
 import { FrameReader } from '../../../../protocols/kafka/wire/framing.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 
 const FRAME_BYTES_MAX = 1 << 20;
 
@@ -101,4 +102,41 @@ describe('framing', () => {
     const body = Buffer.alloc(64);
     expect(takeAll(new FrameReader(64), [framed(body)])).toEqual([body.toString('hex')]);
   });
+});
+
+describe('with a pool', () => {
+  const sizes = fc.array(fc.constantFrom(0, 9, 511, 512, 2048, 5000, 140_000), {
+    minLength: 1,
+    maxLength: 8,
+  });
+
+  property.prop([sizes, fc.array(fc.nat()), fc.infiniteStream(fc.boolean())])(
+    'frames survive the reuse of lent chunks and of released buffers',
+    (lengths, cuts, choices) => {
+      const pool = new BufferPool(1 << 20);
+      const reader = new FrameReader(FRAME_BYTES_MAX, pool);
+      const bodies = lengths.map((length, index) => Buffer.alloc(length, `frame ${index}`));
+      const frames = [];
+      const choose = () => choices.next().value;
+      const take = () => {
+        const frame = reader.next();
+        const buffer = reader.takePooledBuffer();
+        if (frame === undefined) return false;
+        const isReleased = buffer !== undefined && choose();
+        frames.push(isReleased ? Buffer.from(frame) : frame);
+        if (isReleased) pool.release(buffer.fill(0xee));
+        return true;
+      };
+      for (const chunk of cutAt(Buffer.concat(bodies.map(framed)), cuts)) {
+        const isLent = choose();
+        if (isLent) reader.pushLent(chunk);
+        else reader.push(chunk);
+        while ((choose() || choose()) && take());
+        reader.returnLent();
+        if (isLent) chunk.fill(0xdd);
+      }
+      while (take());
+      expect(frames.map((frame, index) => frame.equals(bodies[index]))).toEqual(bodies.map(() => true));
+    },
+  );
 });

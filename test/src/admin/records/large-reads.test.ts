@@ -4,8 +4,8 @@ import { connect, type Socket } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
 import { LargeReads } from '../../../../src/admin/http/large-reads.ts';
+import { BufferPool } from '../../../../storage/base/buffer-pool.ts';
 import { ClientBuffers, STALL_MS } from '../../../../storage/base/client-buffers.ts';
-import { BufferPool } from '../../../../storage/cache/buffer-pool.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { type AdminFixture, openAdmin, withOverrides } from '../admin-fixture.ts';
 

@@ -1,6 +1,6 @@
 // Buffer reuse and eviction.
 import { expect, it } from 'vitest';
-import { BufferPool } from '../../../storage/cache/buffer-pool.ts';
+import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 
 const KIB = 1024;
 

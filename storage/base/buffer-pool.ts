@@ -1,8 +1,11 @@
 // A pool of large buffers. On a virtual machine, first touching a fresh MiB costs 300 to 900 µs in page faults, more
 // than encoding its records. Buffers that are never released are garbage collected. A full pool evicts from the least
 // recently used size class.
-import { Semaphore } from '../base/semaphore.ts';
-import { POOLED_BUFFER_BYTES_MAX, POOLED_BUFFER_BYTES_MIN } from '../limits.ts';
+import { Semaphore } from './semaphore.ts';
+
+/** Range of buffer sizes that the pool reuses. */
+export const POOLED_BUFFER_BYTES_MIN = 2 * 1024;
+export const POOLED_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 
 interface SizeClass {
   readonly size: number;
