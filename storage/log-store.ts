@@ -77,6 +77,7 @@ import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
 import { type LogStoreOptions, STORE_DEFAULTS } from './store-options.ts';
 import { limitTotalSize } from './total-retention.ts';
+import { FlushLinger } from './write/flush-linger.ts';
 import { FlushScheduler } from './write/flush-scheduler.ts';
 import { JournalWriter } from './write/journal-writer.ts';
 import { GatheredWrites } from './write/segment-writes.ts';
@@ -248,6 +249,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
         onSizeChange: (bytes) => cache.chargeExternalBytes(bytes),
       }),
       scheduler,
+      linger: new FlushLinger(options.clock, options.flushLingerMs ?? STORE_DEFAULTS.flushLingerMs),
       journal,
       journalWriter: new JournalWriter({
         journal,

@@ -21,6 +21,7 @@ import type { CompressedSizes } from './segments/compressed-sizes.ts';
 import type { SegmentFiles } from './segments/segment-files.ts';
 import type { StoreCounters } from './store-counters.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
+import type { FlushLinger } from './write/flush-linger.ts';
 import type { FlushScheduler } from './write/flush-scheduler.ts';
 import type { JournalWriter } from './write/journal-writer.ts';
 import type { GatheredWrites } from './write/segment-writes.ts';
@@ -42,6 +43,7 @@ export interface StoreContext {
   readonly pool: BufferPool;
   readonly gatheredWrites: GatheredWrites;
   readonly scheduler: FlushScheduler;
+  readonly linger: FlushLinger;
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;
   readonly index: IndexDatabase;

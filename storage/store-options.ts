@@ -40,6 +40,8 @@ export interface LogStoreOptions {
   readonly checkpointBytes?: number;
   /** Time limit for one flush. If it is exceeded, the partition rejects appends until it is reopened. */
   readonly flushTimeoutMs?: number;
+  /** Time for which a flush waits for more records of sporadic publishers. 0 disables the wait. */
+  readonly flushLingerMs?: number;
   /** Minimum pending bytes to start a second concurrent flush. */
   readonly concurrentFlushBytes?: number;
   /** Size limit of the journal. 0 disables it, but an existing journal is still replayed. */
@@ -80,6 +82,7 @@ export const STORE_DEFAULTS = {
   tailCacheBytes: 40 * 1024 * 1024,
   checkpointBytes: 64 * 1024 * 1024,
   flushTimeoutMs: 30_000,
+  flushLingerMs: 0,
   concurrentFlushBytes: 32 * 1024,
   journalBytes: 64 * 1024 * 1024,
   journalPartitionsMin: 2,

@@ -76,6 +76,8 @@ export interface Client extends SessionClient {
   readonly authentication: Authentication;
   /** Arrival time of the bytes being handled, in epoch milliseconds. */
   readonly receivedAtMs: number;
+  /** Time between the previous input and those bytes. */
+  readonly pauseMs: number;
   readonly will: WillPacket | undefined;
   /** The error from auto-creating the current publish's topic. Cleared when read. */
   topicError: PublishRejection | undefined;

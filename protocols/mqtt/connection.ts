@@ -100,6 +100,7 @@ export class Connection implements Client, AuthChannel {
   readonly closed: Promise<void>;
   announced = NOTHING_ANNOUNCED;
   receivedAtMs = 0;
+  pauseMs = 0;
   aliasBytes = 0;
   topicError: PublishRejection | undefined;
 
@@ -352,7 +353,9 @@ export class Connection implements Client, AuthChannel {
 
   #receive(chunk: Buffer): void {
     if (this.#state === 'ending' || this.#state === 'closed') return;
-    this.receivedAtMs = this.context.hub.clock.now();
+    const nowMs = this.context.hub.clock.now();
+    this.pauseMs = nowMs - this.receivedAtMs;
+    this.receivedAtMs = nowMs;
     this.context.counters.bytesReceived += chunk.length;
     this.#input.push(chunk);
     const bufferedBytes = this.#input.length;

@@ -57,6 +57,11 @@ export interface RecordWriter {
    * advances past it. Writing a header sets the flag automatically.
    */
   isMarked: boolean;
+  /**
+   * With {@link Hub.publish}, the time since the client's previous input. After a long pause, the record's flush may wait
+   * for others (`storage.flush_linger`). Default: 0.
+   */
+  clientPauseMs: number;
   /** Offset of the next record. */
   readonly nextOffset: number;
 }

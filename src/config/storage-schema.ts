@@ -13,6 +13,11 @@ export const storageSchema = z
       .meta({
         description: 'Maximum time that records remain unflushed when `flush_messages` is above 1.',
       }),
+    flush_linger: duration(0, 200).prefault('1ms').meta({
+      restart: true,
+      description:
+        'Time for which a flush waits for more messages while many MQTT devices publish sporadically. It saves CPU time and flash wear, and adds latency. Messages are still acknowledged after their flush. "0ms": never wait. Ignored in a cluster.',
+    }),
     flush_timeout: duration(100, DAY_MS).prefault('30s').meta({
       restart: true,
       description: 'If a flush takes longer than this, the partition rejects appends until it is reopened.',
@@ -92,6 +97,7 @@ export const storageSchema = z
 /** The log store's options. `flush_messages` and `flush_interval` become topic defaults instead. */
 export function resolveStorage(storage: z.output<typeof storageSchema>) {
   return {
+    flushLingerMs: storage.flush_linger,
     flushTimeoutMs: storage.flush_timeout,
     journalBytes: storage.journal_size,
     ...(storage.retention_size && { retentionBytes: storage.retention_size }),

@@ -278,6 +278,7 @@ export class LogAppender {
     assert(!this.#isInFillCallback, 'fill does not append recursively');
     const writer = this.#hasSharedBatch && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
     const { recordCount, byteLength, maxTimestampMs } = writer;
+    writer.clientPauseMs = 0;
     this.#isInFillCallback = true;
     try {
       fill(writer);
@@ -291,7 +292,7 @@ export class LogAppender {
       this.#isInFillCallback = false;
     }
     this.#hasSharedBatch = true;
-    const group = this.#flusher.join();
+    const group = this.#flusher.join(false, this.#store.linger.admits(writer.clientPauseMs));
     this.#logEndOffset++;
     if (writer.byteLength >= SHARED_BATCH_BYTES_MAX || writer.recordCount >= SHARED_BATCH_RECORDS_MAX) {
       this.sealShared();

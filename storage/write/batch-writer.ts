@@ -60,6 +60,8 @@ export class BatchWriter {
    * Whether this batch advances the log's `markedEnd` offset. Set when a record has headers; callers may also set it.
    */
   isMarked = false;
+  /** For a single record, the time since its client's previous input. */
+  clientPauseMs = 0;
   #recordAt = -1;
   #headersLeft = 0;
   /** The previous record, for {@link repeatRecord}. `#lastRecordDelta` is its position relative to the batch. */

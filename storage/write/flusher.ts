@@ -22,6 +22,7 @@ import {
 } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
 import { ActiveFile, type ActiveFileContext } from './active-file.ts';
+import type { FlushLinger } from './flush-linger.ts';
 import { type FlushPolicy, FlushTrigger } from './flush-policy.ts';
 import type { FlushScheduler } from './flush-scheduler.ts';
 import { FlushWatchdog } from './flush-watchdog.ts';
@@ -71,6 +72,7 @@ interface FlusherContext extends ActiveFileContext {
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;
   readonly scheduler: FlushScheduler;
+  readonly linger: FlushLinger;
   readonly clock: Clock;
   readonly flushTimeoutMs: number;
   readonly pendingWrites: LruList<PendingWrite>;
@@ -95,6 +97,8 @@ export class Flusher implements JournalClient {
   #unsettledWriteCount = 0;
   #acknowledgedOffset = 0;
   #isScheduled = false;
+  /** Whether every record of the open group may wait for the store's linger, which starts when no write is in flight. */
+  #isLingering = false;
   #failure: StorageError | undefined;
   /** Created on first use. */
   #watchdog: FlushWatchdog | undefined;
@@ -123,14 +127,17 @@ export class Flusher implements JournalClient {
     });
   }
 
-  /** Returns the open group and schedules its write. */
-  join(defersFlush = false): WriteGroup {
+  /** Returns the open group and schedules its write. @param mayLinger see {@link FlushLinger.admits} */
+  join(defersFlush = false, mayLinger = false): WriteGroup {
     if (this.#openGroup === undefined) {
       this.#openGroup = this.#trigger.newGroup(defersFlush);
       if (this.#store.volume !== undefined) this.#openGroup.durable = true;
       this.#setCommitting(this.#openGroup.durable);
-      this.#schedule();
-    } else if (this.#firstWrite?.isJournaled === false) {
+      this.#isLingering = mayLinger && this.#openGroup.durable;
+      if (!this.#isLingering) this.#schedule();
+      else if (this.#firstWrite === undefined) this.#store.linger.wait(this);
+    } else if (this.#isLingering ? !mayLinger : this.#firstWrite?.isJournaled === false) {
+      this.#isLingering = false;
       this.#schedule();
     }
     if (!this.#openGroup.durable && !defersFlush) this.#openGroup.durable = this.#trigger.isStrict;
@@ -208,7 +215,12 @@ export class Flusher implements JournalClient {
   start(): void {
     this.#isScheduled = false;
     if (this.#isBlocked() || !this.#hasPendingWrite()) return;
-    const { journalWriter } = this.#store;
+    const { journalWriter, linger } = this.#store;
+    if (this.#isLingering && !this.#trigger.isRequested && this.#backlog?.isWriteBackDue !== true) {
+      linger.wait(this);
+      return;
+    }
+    this.#isLingering = false;
     if (
       this.#mayJournal() &&
       (this.#isQueuedForJournal ||
@@ -223,8 +235,15 @@ export class Flusher implements JournalClient {
     if (write !== undefined) this.#writeDirectly(write);
   }
 
+  endLinger(): void {
+    if (!this.#isLingering) return;
+    this.#isLingering = false;
+    this.start();
+  }
+
   onJournalReady(): void {
     this.#isQueuedForJournal = false;
+    this.#isLingering = false;
     if (this.#isBlocked() || !this.#mayJournal()) {
       this.start();
       return;

@@ -20,6 +20,7 @@ import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { packageFile } from '../../src/package-files.ts';
 import { timers } from '../../storage/base/timers.ts';
+import { FlushLinger } from '../../storage/write/flush-linger.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
@@ -182,4 +183,28 @@ it('stores and delivers a lone message with one file operation and two deferred 
   // Without O_DSYNC, the flush is a second operation.
   expect(observed.fileOperations).toBe(process.platform === 'linux' ? 10 : 20);
   expect(defer).toHaveBeenCalledTimes(20);
+});
+
+it('lets flushes linger for many sporadic devices, but not for one busy device at the same rate', async () => {
+  const { broker, clock } = await startShippedHub('polylog.toml', false);
+  const devices = [];
+  while (devices.length < 60) {
+    const device = await rawMqtt(broker.listeners().find(({ name }) => name === 'mqtt').port, 4);
+    device.send({ cmd: 'connect', clientId: `sensor-${devices.push(device)}`, keepalive: 0 });
+    await device.expect('connack');
+  }
+  const wait = vi.spyOn(FlushLinger.prototype, 'wait');
+  onTestFinished(() => wait.mockRestore());
+  const countLingers = async (publishers) => {
+    wait.mockClear();
+    for (const device of publishers) {
+      clock.advance(1);
+      device.send({ cmd: 'publish', topic: 'site/power', payload: '1', qos: 1, messageId: 1 });
+      await device.expect('puback');
+    }
+    return wait.mock.calls.length;
+  };
+  await countLingers([...devices, ...devices, ...devices]);
+  expect(await countLingers(devices)).toBe(devices.length);
+  expect(await countLingers(Array(10).fill(devices.at(-1)))).toBe(0);
 });

@@ -360,6 +360,7 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
   const withProperties = bounds.propertiesEnd > bounds.propertiesStart;
   record.key = route.recordKey;
   record.timestampMs = client.receivedAtMs;
+  record.clientPauseMs = client.pauseMs;
   record.payload = bytes;
   record.payloadStart = bounds.payloadStart;
   record.payloadEnd = bounds.payloadEnd;

@@ -6,6 +6,7 @@ import { isReservedName } from './record-mapping.ts';
 export class PublishRecordWriter {
   key: Buffer = EMPTY;
   timestampMs = 0;
+  clientPauseMs = 0;
   attributes: Uint8Array = EMPTY;
   /** The payload buffer stays unchanged until the record is stored. */
   isPayloadStable = false;
@@ -24,6 +25,7 @@ export class PublishRecordWriter {
   /** Writes the record. An arrow function, so that passing it as a callback allocates no closure per publish. */
   readonly fill = (writer: RecordWriter): void => {
     this.offset = writer.nextOffset;
+    writer.clientPauseMs = this.clientPauseMs;
     const { properties, key, timestampMs, payload, payloadStart, payloadEnd, attributes } = this;
     const headerCount = properties === undefined ? 0 : this.#countHeaders(properties);
     if (this.isPayloadStable) writer.lastingSource = payload;

@@ -87,6 +87,7 @@ describe('keys', () => {
       'cluster.etcd.tls.key',
       'listener.*.protocol',
       'listener.*.bind',
+      'storage.flush_linger',
       'storage.flush_timeout',
       'storage.journal_size',
       'storage.checkpoint_size',
