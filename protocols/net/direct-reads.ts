@@ -11,7 +11,7 @@ const READ_BYTES = 64 * 1024;
 export const SLAB_CHUNK_BYTES_MAX = 1024;
 const SLAB_BYTES = 8 * 1024;
 /** Below this length, a loop is faster than a native call. */
-const LOOP_BYTES_MAX = 32;
+const LOOP_BYTES_MAX = 128;
 
 interface DirectSocket extends Socket {
   readonly _handle?: { readonly fd?: number; useUserBuffer?(buffer: Buffer): void } | null;
@@ -23,6 +23,12 @@ interface DirectSocket extends Socket {
 const FIELDS = Object.getOwnPropertySymbols(new Socket());
 const BUFFER_FIELD = FIELDS.find(({ description }) => description === 'kBuffer');
 const CALLBACK_FIELD = FIELDS.find(({ description }) => description === 'kBufferCb');
+
+/** `Buffer.from` and `subarray` each make a native call before they reach this constructor. */
+const BufferView: new (memory: ArrayBuffer, start: number, length: number) => Buffer = Reflect.get(
+  Buffer,
+  Symbol.species,
+);
 
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 /** Separate from Node's pool, where short-lived input would fill the slabs that cached values keep alive. */
@@ -79,5 +85,5 @@ function allocate(length: number): Buffer {
     slabUsedBytes = 0;
   }
   slabUsedBytes += length;
-  return Buffer.from(slab, slabUsedBytes - length, length);
+  return new BufferView(slab, slabUsedBytes - length, length);
 }

@@ -7,8 +7,13 @@ import type { ClientSocket } from './socket-source.ts';
 /** Above this size, the stream's overhead does not matter, and partial writes become likely. */
 export const DIRECT_WRITE_BYTES_MAX = 16 * 1024;
 
+export interface DirectWriter {
+  /** Passes bytes to the kernel unless earlier output is pending. Returns how many it took; the rest needs `write`. */
+  tryWrite(bytes: Uint8Array, start: number, length: number): number;
+}
+
 /** Gets own properties instead of a subclass, because `setPrototypeOf` gives each socket its own hidden class. */
-interface DirectSocket extends Socket {
+interface DirectSocket extends Socket, DirectWriter {
   descriptor: number;
   directBytes: number;
 }
@@ -24,6 +29,7 @@ export function enableDirectWrites(socket: ClientSocket): void {
   const direct = socket as DirectSocket;
   direct.descriptor = descriptor;
   direct.directBytes = 0;
+  direct.tryWrite = tryWrite;
   direct.write = write;
 }
 
@@ -34,11 +40,10 @@ export function totalBytesWritten(socket: ClientSocket & { readonly directBytes?
 function write(this: DirectSocket, chunk: Uint8Array | string, encoding?: unknown, done?: unknown): boolean {
   let rest = chunk;
   const isPlain = typeof chunk !== 'string' && encoding === undefined && done === undefined;
-  if (isPlain && chunk.length <= DIRECT_WRITE_BYTES_MAX && isIdle(this)) {
-    const count = tryWrite(this.descriptor, chunk);
-    this.directBytes += count;
-    if (count === chunk.length) return true;
-    rest = chunk.subarray(count);
+  if (isPlain && chunk.length <= DIRECT_WRITE_BYTES_MAX) {
+    const count = this.tryWrite(chunk, 0, chunk.length);
+    if (count > 0 && count === chunk.length) return true;
+    if (count > 0) rest = chunk.subarray(count);
   }
   return Socket.prototype.write.call(this, rest, encoding as BufferEncoding, done as () => void);
 }
@@ -48,10 +53,13 @@ function isIdle(socket: Socket): boolean {
   return socket.writable && socket.writableLength === 0 && socket.writableCorked === 0;
 }
 
-/** Returns the number of bytes written. The descriptor is non-blocking. */
-function tryWrite(descriptor: number, bytes: Uint8Array): number {
+/** The descriptor is non-blocking. */
+function tryWrite(this: DirectSocket, bytes: Uint8Array, start: number, length: number): number {
+  if (!isIdle(this)) return 0;
   try {
-    return writeSync(descriptor, bytes, 0, bytes.length);
+    const count = writeSync(this.descriptor, bytes, start, length);
+    this.directBytes += count;
+    return count;
   } catch {
     // The stream repeats the write, and then waits for a full socket or reports a broken one.
     return 0;

@@ -25,7 +25,7 @@ describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
 
   it('keeps chunks intact while it and another socket read more', async () => {
     const pairs = [await socketPair(), await socketPair()];
-    const sizes = [1, 31, 32, ...Array(20).fill(SLAB_CHUNK_BYTES_MAX), SLAB_CHUNK_BYTES_MAX + 1, 200_000];
+    const sizes = [1, 127, 128, ...Array(20).fill(SLAB_CHUNK_BYTES_MAX), SLAB_CHUNK_BYTES_MAX + 1, 200_000];
     const transfers = pairs.map(async ({ client, socket }) => {
       const input = collect(socket);
       const sent = sizes.map((size) => randomBytes(size));

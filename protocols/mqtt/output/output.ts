@@ -1,5 +1,6 @@
 // Output buffering for one client. Packets produced in one event-loop iteration are coalesced into one write. A packet
 // shared by many clients is referenced instead of copied if nothing else is pending.
+import type { DirectWriter } from '../../net/direct-writes.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 
 /** Buffer size classes. The two larger ones are pooled. */
@@ -17,6 +18,9 @@ const WINDOW_BYTES = 16 * 1024;
 const LARGE_BUFFER_BYTES = LARGE_CAPACITY + WINDOW_BYTES;
 /** Payloads above this size bypass the window, because copying them twice costs more than allocating a subarray. */
 const WINDOWED_BYTES_MAX = 1024;
+
+/** Holds the small packets that are their client's only output in an iteration, which then need no buffer of their own. */
+export const STAGING_BYTES = 256 * 1024;
 
 /** A buffer pool shared by all connections. */
 export class OutputBuffers {
@@ -64,7 +68,7 @@ interface Chunk {
 }
 
 /** The part of a socket that an output needs. */
-export interface Sink {
+export interface Sink extends Partial<DirectWriter> {
   readonly writableLength: number;
   readonly writableNeedDrain?: boolean;
   write(chunk: Buffer, onWritten?: OnWritten): boolean;
@@ -74,6 +78,9 @@ export interface Sink {
 
 /** Flushes each pending output once per event-loop iteration. */
 export class FlushQueue {
+  /** Allocated on first use. */
+  staging: Buffer = EMPTY;
+  #stagedBytes = 0;
   readonly #schedule: (flush: () => void) => void;
   #pendingOutputs: Output[] = [];
   #isScheduled = false;
@@ -81,6 +88,15 @@ export class FlushQueue {
   /** @param schedule runs a function at the end of the current iteration. */
   constructor(schedule: (flush: () => void) => void) {
     this.#schedule = schedule;
+  }
+
+  /** Reserves space in `staging` until the next flush has ended. Returns its position, or −1 if there is none. */
+  stage(length: number): number {
+    const at = this.#stagedBytes;
+    if (length > BUFFER_BYTES[0] || at + length > STAGING_BYTES) return -1;
+    if (this.staging === EMPTY) this.staging = Buffer.allocUnsafeSlow(STAGING_BYTES);
+    this.#stagedBytes += length;
+    return at;
   }
 
   add(output: Output): void {
@@ -95,6 +111,7 @@ export class FlushQueue {
     const outputs = this.#pendingOutputs;
     this.#pendingOutputs = [];
     for (const output of outputs) output.flushUnlessBacklogged();
+    if (!this.#isScheduled) this.#stagedBytes = 0;
   };
 }
 
@@ -102,6 +119,10 @@ export class Output {
   readonly #sink: Sink;
   readonly #buffers: OutputBuffers;
   readonly #queue: FlushQueue;
+  /** Whether the sink has `tryWrite`, and held no output when it was last asked. Only this class writes to it. */
+  #isSinkIdle = false;
+  /** The position of the only pending packet if `bytes` is the queue's staging buffer, or else −1. */
+  #stagedAt = -1;
   #isQueued = false;
   #closed = false;
   /** The buffer for the next packet; valid between `reserve` and `commit`. */
@@ -129,16 +150,38 @@ export class Output {
 
   /** Bytes not yet passed to the kernel. */
   get pendingBytes(): number {
-    return (
-      this.#writePosition + this.#chunkBytes + (this.#sharedPacket?.length ?? 0) + this.#sink.writableLength
-    );
+    return this.#writePosition + this.#chunkBytes + (this.#sharedPacket?.length ?? 0) + this.#sinkBytes();
+  }
+
+  /** With many clients, asking an idle socket would cost several CPU cache misses per packet. */
+  #sinkBytes(): number {
+    if (this.#isSinkIdle) return 0;
+    const { writableLength } = this.#sink;
+    this.#isSinkIdle = writableLength === 0 && this.#sink.tryWrite !== undefined;
+    return writableLength;
   }
 
   /** Reserves space for a packet and returns its position in `bytes`. */
   reserve(length: number): number {
+    if (!this.#isQueued && this.#stage(length)) return this.#stagedAt;
     if (this.#sharedPacket !== undefined) this.#copyShared(length);
     if (this.#writePosition + length > this.#capacity) this.#grow(length);
     return this.#writePosition;
+  }
+
+  #stage(length: number): boolean {
+    if (!this.#isSinkIdle || this.#closed) return false;
+    this.#stagedAt = this.#queue.stage(length);
+    if (this.#stagedAt < 0) return false;
+    this.bytes = this.#queue.staging;
+    return true;
+  }
+
+  /** Moves the staged packet to a buffer of its own. */
+  #unstage(): void {
+    const buffer = this.#buffers.take(this.#writePosition);
+    copyBytes(this.bytes, this.#stagedAt, this.#stagedAt + this.#writePosition, buffer, 0);
+    this.#setBuffer(buffer);
   }
 
   /** Marks `length` reserved bytes as written. */
@@ -191,7 +234,7 @@ export class Output {
   /** Writes an immutable packet, by reference if it is large or nothing else is pending. */
   writeShared(packet: Buffer): void {
     if (this.#closed) return;
-    if (this.#writePosition === 0 && this.#chunks.length === 0 && this.#sharedPacket === undefined) {
+    if (this.#writePosition === 0 && this.#chunkBytes === 0 && this.#sharedPacket === undefined) {
       this.#sharedPacket = packet;
       this.#enqueue();
     } else if (packet.length > COPY_BYTES_MAX) {
@@ -217,7 +260,7 @@ export class Output {
    * packet. The connection flushes when the socket drains.
    */
   flushUnlessBacklogged(): void {
-    if (this.#closed || this.#sink.writableNeedDrain !== true) this.flush();
+    if (this.#closed || this.#isSinkIdle || this.#sink.writableNeedDrain !== true) this.flush();
   }
 
   flush(): void {
@@ -229,13 +272,12 @@ export class Output {
     const sharedPacket = this.#sharedPacket;
     if (sharedPacket !== undefined) {
       this.#sharedPacket = undefined;
-      this.#sink.write(sharedPacket);
+      this.#writeToSink(sharedPacket, undefined);
       return;
     }
     this.#expectsLargeWrite = this.#writePosition + this.#chunkBytes > BUFFER_BYTES[1];
     if (this.#chunkBytes === 0) {
-      const chunk = this.#takeChunk();
-      if (chunk !== undefined) this.#sink.write(chunk.bytes, chunk.onWritten);
+      if (this.#writePosition > 0) this.#flushBuffer();
       return;
     }
     this.#finishChunk();
@@ -243,8 +285,28 @@ export class Output {
     this.#chunks = [];
     this.#chunkBytes = 0;
     if (chunks.length > 1) this.#sink.cork();
-    for (const { bytes, onWritten } of chunks) this.#sink.write(bytes, onWritten);
+    for (const { bytes, onWritten } of chunks) this.#writeToSink(bytes, onWritten);
     if (chunks.length > 1) this.#sink.uncork();
+  }
+
+  #flushBuffer(): void {
+    const { bytes } = this;
+    const isStaged = this.#stagedAt >= 0;
+    const length = this.#writePosition;
+    const count = this.#sink.tryWrite?.(bytes, isStaged ? this.#stagedAt : 0, length) ?? 0;
+    if (count < length) {
+      const chunk = this.#takeChunk()!;
+      this.#writeToSink(count === 0 ? chunk.bytes : chunk.bytes.subarray(count), chunk.onWritten);
+      return;
+    }
+    if (!isStaged) this.#buffers.release(bytes);
+    this.#setBuffer(EMPTY);
+    this.#writePosition = 0;
+  }
+
+  #writeToSink(bytes: Buffer, onWritten: OnWritten | undefined): void {
+    this.#isSinkIdle = false;
+    this.#sink.write(bytes, onWritten);
   }
 
   /** Discards pending and future output. */
@@ -264,6 +326,10 @@ export class Output {
   }
 
   #grow(length: number): void {
+    if (this.#stagedAt >= 0) {
+      this.#unstage();
+      if (this.#writePosition + length <= this.#capacity) return;
+    }
     const isLargest = this.bytes.length >= LARGE_CAPACITY;
     const neededBytes = isLargest
       ? length
@@ -283,6 +349,7 @@ export class Output {
     this.bytes = bytes;
     this.#capacity = bytes.length === LARGE_BUFFER_BYTES ? LARGE_CAPACITY : bytes.length;
     this.#windowRange = 0;
+    this.#stagedAt = -1;
   }
 
   #finishChunk(): void {
@@ -294,6 +361,7 @@ export class Output {
 
   /** Detaches the current buffer. Returns undefined if it is empty. */
   #takeChunk(): Chunk | undefined {
+    if (this.#stagedAt >= 0) this.#unstage();
     const { bytes } = this;
     const length = this.#writePosition;
     this.#setBuffer(EMPTY);

@@ -1,7 +1,12 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
-import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
+import {
+  FlushQueue,
+  Output,
+  OutputBuffers,
+  STAGING_BYTES,
+} from '../../../../protocols/mqtt/output/output.ts';
 
 /** A socket that records writes and completes them on request. */
 class FakeSink implements Sink {
@@ -37,15 +42,41 @@ class FakeSink implements Sink {
   }
 }
 
-function createOutput() {
-  const sink = new FakeSink();
+/** A socket whose kernel takes up to `bytesMax` of a direct write. */
+class DirectSink extends FakeSink {
+  #pendingBytes = 0;
+  bytesMax = Number.POSITIVE_INFINITY;
+
+  override get writableLength(): number {
+    return this.#pendingBytes;
+  }
+
+  tryWrite(bytes: Uint8Array, start: number, length: number): number {
+    const count = this.#pendingBytes > 0 ? 0 : Math.min(length, this.bytesMax);
+    this.writes.push(Buffer.from(bytes.subarray(start, start + count)));
+    return count;
+  }
+
+  override write(chunk: Buffer, written?: () => void): boolean {
+    this.#pendingBytes += chunk.length;
+    return super.write(chunk, written);
+  }
+
+  override completeWrites(): void {
+    this.#pendingBytes = 0;
+    super.completeWrites();
+  }
+}
+
+function createOutput(sink = new FakeSink()) {
   const flushes: (() => void)[] = [];
   const buffers = new OutputBuffers();
-  const output = new Output(sink, buffers, new FlushQueue((flush) => flushes.push(flush)));
+  const queue = new FlushQueue((flush) => flushes.push(flush));
+  const output = new Output(sink, buffers, queue);
   const endTurn = () => {
     for (const flush of flushes.splice(0)) flush();
   };
-  return { sink, output, endTurn, buffers };
+  return { sink, output, endTurn, buffers, queue };
 }
 
 describe('Output', () => {
@@ -89,6 +120,24 @@ describe('Output', () => {
     expect(output.pendingBytes).toBeLessThan(65_536);
   });
 
+  it('stages the lone packets of idle sockets while there is space, and keeps clients apart', () => {
+    const { queue, buffers, endTurn } = createOutput();
+    const sinks = Array.from({ length: 300 }, () => new DirectSink());
+    const outputs = sinks.map((sink) => new Output(sink, buffers, queue));
+    const packet = (index: number, turn: number) => Buffer.alloc(1024, `${index}.${turn},`);
+    sinks[0].bytesMax = 24;
+    for (const turn of [0, 1]) {
+      for (const [index, output] of outputs.entries()) {
+        expect(output.pendingBytes).toBe(index === 0 ? turn * 1000 : 0);
+        output.write(packet(index, turn));
+      }
+      expect(outputs.filter(({ bytes }) => bytes === queue.staging)).toHaveLength(STAGING_BYTES / 1024);
+      endTurn();
+    }
+    for (const [index, { text }] of sinks.entries())
+      expect(text).toBe(`${packet(index, 0)}${packet(index, 1)}`);
+  });
+
   const steps = fc.array(
     fc.oneof(
       fc.record({ kind: fc.constant('write' as const), length: fc.nat(3000) }),
@@ -101,51 +150,59 @@ describe('Output', () => {
     { maxLength: 60 },
   );
 
-  it('preserves byte order across write methods and reuses no buffer too early', () => {
-    fc.assert(
-      fc.property(steps, (sequence) => {
-        const { sink, output, endTurn } = createOutput();
-        let expected = '';
-        let seen = '';
-        // Consecutive ranges reuse one buffer.
-        const range = Buffer.alloc(64 * 1024);
-        let rangeNumber = 0;
-        const writeRange = (length: number) => {
-          for (let offset = 0; offset < range.length; offset += 4)
-            range.writeUInt32BE(offset * 16 + rangeNumber, offset);
-          rangeNumber++;
-          const source = { payload: range, rangeBytes: range, rangeEnd: 60_000, rangeNumber };
-          // The last payloads lie beyond rangeEnd.
-          for (let start = 0; start + length <= range.length; start += length + 500) {
-            const offset = output.reserve(length);
-            output.copy({ ...source, payloadStart: start, payloadEnd: start + length }, offset);
-            output.commit(length);
-            expected += range.toString('latin1', start, start + length);
+  it.each([0, 100, 100_000])(
+    'preserves byte order and reuses no buffer too early, with direct writes of %i bytes',
+    (bytesMax) => {
+      fc.assert(
+        fc.property(steps, (sequence) => {
+          const { sink, output, endTurn } = createOutput(
+            bytesMax > 0 ? Object.assign(new DirectSink(), { bytesMax }) : undefined,
+          );
+          let expected = '';
+          let seen = '';
+          // Consecutive ranges reuse one buffer.
+          const range = Buffer.alloc(64 * 1024);
+          let rangeNumber = 0;
+          const writeRange = (length: number) => {
+            for (let offset = 0; offset < range.length; offset += 4)
+              range.writeUInt32BE(offset * 16 + rangeNumber, offset);
+            rangeNumber++;
+            const source = { payload: range, rangeBytes: range, rangeEnd: 60_000, rangeNumber };
+            // The last payloads lie beyond rangeEnd.
+            for (let start = 0; start + length <= range.length; start += length + 500) {
+              const offset = output.reserve(length);
+              output.copy({ ...source, payloadStart: start, payloadEnd: start + length }, offset);
+              output.commit(length);
+              expected += range.toString('latin1', start, start + length);
+            }
+          };
+          // Inspect the bytes as late as possible: just before the writes complete.
+          const drainSink = () => {
+            seen += sink.text;
+            sink.writes.length = 0;
+            sink.completeWrites();
+          };
+          for (const [index, { kind, length }] of sequence.entries()) {
+            expect(output.pendingBytes - sink.writableLength).toBe(
+              expected.length - seen.length - sink.writes.reduce((sum, chunk) => sum + chunk.length, 0),
+            );
+            if (kind === 'turn') endTurn();
+            if (kind === 'written') drainSink();
+            if (kind === 'range') writeRange(length);
+            if (kind === 'turn' || kind === 'written' || kind === 'range') continue;
+            const bytes = Buffer.alloc(length, 97 + (index % 26));
+            expected += bytes.toString('latin1');
+            if (kind === 'write') output.write(bytes);
+            else if (kind === 'shared') output.writeShared(bytes);
+            else output.writeReference(bytes);
           }
-        };
-        // Inspect the bytes as late as possible: just before the writes complete.
-        const drainSink = () => {
-          seen += sink.text;
-          sink.writes.length = 0;
-          sink.completeWrites();
-        };
-        for (const [index, { kind, length }] of sequence.entries()) {
-          if (kind === 'turn') endTurn();
-          if (kind === 'written') drainSink();
-          if (kind === 'range') writeRange(length);
-          if (kind === 'turn' || kind === 'written' || kind === 'range') continue;
-          const bytes = Buffer.alloc(length, 97 + (index % 26));
-          expected += bytes.toString('latin1');
-          if (kind === 'write') output.write(bytes);
-          else if (kind === 'shared') output.writeShared(bytes);
-          else output.writeReference(bytes);
-        }
-        endTurn();
-        drainSink();
-        expect(seen.length).toBe(expected.length);
-        expect(seen === expected).toBe(true);
-        expect(sink.corked).toBe(0);
-      }),
-    );
-  });
+          endTurn();
+          drainSink();
+          expect(seen.length).toBe(expected.length);
+          expect(seen === expected).toBe(true);
+          expect(sink.corked).toBe(0);
+        }),
+      );
+    },
+  );
 });
