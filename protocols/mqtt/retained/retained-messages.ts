@@ -36,6 +36,7 @@ const SWEEP_INTERVAL_MS = 30_000;
 const SWEEP_TOPICS_MAX = 1000;
 /** Recovery compares the records of further topics only with the table. */
 const REPLAYED_TOPICS_MAX = 100_000;
+const NO_PROPERTIES = Buffer.alloc(0);
 
 type RetainedLimits = Pick<MqttOptions, Extract<keyof MqttOptions, `retained${string}`>>;
 
@@ -59,6 +60,8 @@ export interface RetainedPublish {
 interface PublishBatch {
   readonly stored: Promise<Published | AppendRejected>;
   readonly topics: TopicCount[];
+  /** The topics that are not in `topics` yet. Only a topic without a message needs the counts. */
+  readonly uncountedTopics: string[];
   /** Held until the index has the messages. */
   readonly charges: RetainedCharge[];
   lastOffset: number;
@@ -79,6 +82,7 @@ export class RetainedMessages {
   readonly #message = new MessageView();
   /** Pending publishes by topic. They count towards the limits before they are indexed. */
   readonly #pendingByTopic = new TopicCounts();
+  readonly #uncountedBatches = new Set<PublishBatch>();
   /** The most recent batch, which the next publish may join. */
   #batch: PublishBatch | undefined;
   /** During recovery, each topic's latest change. The table shows neither a write in flight nor when it was cleared. */
@@ -165,7 +169,7 @@ export class RetainedMessages {
       fill(writer);
     });
     const batch = this.#batch?.stored === stored ? this.#batch : this.#startBatch(partition, stored);
-    batch.topics.push(this.#pendingByTopic.add(publish.topic));
+    if (batch.uncountedTopics.push(publish.topic) === 1) this.#uncountedBatches.add(batch);
     batch.lastOffset = offset;
     if (charge !== undefined) {
       this.#table.index.usage.add(charge);
@@ -213,11 +217,12 @@ export class RetainedMessages {
         result.refused === undefined
           ? await this.#indexing.waitForOffset(partition, (result.baseOffset ?? 0) + batch.lastOffset)
           : result;
+      this.#uncountedBatches.delete(batch);
       this.#pendingByTopic.remove(topics);
       for (const charge of charges) this.#table.index.usage.add(charge, -1);
       return tableResult.refused === undefined ? result : tableResult;
     });
-    const batch: PublishBatch = { stored, topics, charges, lastOffset: -1, retained };
+    const batch: PublishBatch = { stored, topics, uncountedTopics: [], charges, lastOffset: -1, retained };
     this.#batch = batch;
     return batch;
   }
@@ -296,7 +301,11 @@ export class RetainedMessages {
   }
 
   #isKnown(topic: string): boolean {
-    return this.#table.hasMessageOrWrite(topic) || this.#pendingByTopic.has(topic);
+    if (this.#table.hasMessageOrWrite(topic)) return true;
+    for (const { topics, uncountedTopics } of this.#uncountedBatches)
+      for (const pending of uncountedTopics.splice(0)) topics.push(this.#pendingByTopic.add(pending));
+    this.#uncountedBatches.clear();
+    return this.#pendingByTopic.has(topic);
   }
 
   /** The node of an MQTT publisher has checked its user's share. Other records name no user, and share one. */
@@ -321,7 +330,9 @@ export class RetainedMessages {
     if (message.payloadStart === message.payloadEnd || message.remainingMs <= 0)
       return { topic, value: null, defersFlush };
     message.buildProperties(cursor);
-    const properties = message.properties.subarray(0, message.propertiesLength);
+    const { propertiesLength } = message;
+    const properties =
+      propertiesLength === 0 ? NO_PROPERTIES : message.properties.subarray(0, propertiesLength);
     if (message.expiryAt >= 0) properties.writeUInt32BE(message.expirySeconds, message.expiryAt);
     const payload = message.payload.subarray(message.payloadStart, message.payloadEnd);
     const { clientId } = message;

@@ -75,8 +75,8 @@ export class RetainedTailer {
   #lookAheadTailer: TailerHandle | undefined;
   /** All non-transactional records below this offset have been processed. */
   #lookAheadOffset = 0;
-  /** Topics cleared by look-ahead, with the offset of the clearing record. */
-  readonly #clearedByLookAhead = new Map<string, number>();
+  /** Topics cleared by look-ahead, with the offset of the clearing record. Created on first use. */
+  #clearedByLookAhead: Map<string, number> | undefined;
   /** Set while table writes are failing. */
   #failure: AppendRejected | undefined;
   #cancelRetryDelay: (() => void) | undefined;
@@ -144,7 +144,7 @@ export class RetainedTailer {
   }
 
   #canLookAhead(): boolean {
-    return this.#visibility === 'lastStable' && this.#clearedByLookAhead.size < LOOK_AHEAD_CLEARS_MAX;
+    return this.#visibility === 'lastStable' && (this.#clearedByLookAhead?.size ?? 0) < LOOK_AHEAD_CLEARS_MAX;
   }
 
   /** All readable records below this offset have been processed. */
@@ -192,8 +192,7 @@ export class RetainedTailer {
     this.#tailer?.close();
     this.#tailer = undefined;
     this.#stopLookAhead();
-    for (const [topic, offset] of this.#clearedByLookAhead)
-      if (offset >= logEndOffset) this.#clearedByLookAhead.delete(topic);
+    this.#keepClears(0, logEndOffset);
     for (const { offset, resolve } of this.#waiters) if (offset >= logEndOffset) resolve(RECORD_LOST);
     this.#waiters = this.#waiters.filter(({ offset }) => offset < logEndOffset);
     this.recoveryEnd = Math.min(this.recoveryEnd, logEndOffset);
@@ -286,10 +285,15 @@ export class RetainedTailer {
         // The acknowledgement of a replaced change depends on its replacement.
         const mustFlush = change.defersFlush && changes.get(change.topic)?.defersFlush === false;
         changes.set(change.topic, mustFlush ? { ...change, defersFlush: false } : change);
-        if (isLookAhead && change.value === null) this.#clearedByLookAhead.set(change.topic, cursor.offset);
+        if (isLookAhead && change.value === null) this.#noteClear(change.topic, cursor.offset);
       }
     }
     return [...changes.values()];
+  }
+
+  #noteClear(topic: string, offset: number): void {
+    this.#clearedByLookAhead ??= new Map();
+    this.#clearedByLookAhead.set(topic, offset);
   }
 
   /** Whether look-ahead applied a later record for the topic while this record's transaction was open. */
@@ -297,7 +301,7 @@ export class RetainedTailer {
     if (offset >= this.#lookAheadOffset) return false;
     const entry = this.#options.retainedFrom(topic);
     const isLater = entry?.source === this.source && entry.sourceOffset > offset;
-    return isLater || (this.#clearedByLookAhead.get(topic) ?? -1) > offset;
+    return isLater || (this.#clearedByLookAhead?.get(topic) ?? -1) > offset;
   }
 
   /** Retries until the write succeeds. No further range is read in the meantime. */
@@ -332,11 +336,18 @@ export class RetainedTailer {
 
   #moveTo(position: number, bytes: number): void {
     this.#position = position;
-    for (const [topic, offset] of this.#clearedByLookAhead)
-      if (offset < position) this.#clearedByLookAhead.delete(topic);
+    this.#keepClears(position, Number.POSITIVE_INFINITY);
     if (position >= this.#lookAheadOffset && position >= this.partition.highWatermark) this.#stopLookAhead();
     this.#options.onMoved(this, bytes);
     this.#resolveWaiters();
+  }
+
+  /** Forgets the topics that look-ahead cleared outside `[startOffset, endOffset)`. */
+  #keepClears(startOffset: number, endOffset: number): void {
+    const clears = this.#clearedByLookAhead;
+    if (clears === undefined) return;
+    for (const [topic, offset] of clears)
+      if (offset < startOffset || offset >= endOffset) clears.delete(topic);
   }
 
   #moveLookAheadTo(position: number): void {

@@ -262,7 +262,7 @@ export class RetainedTailers implements RetainedIndexing {
   }
 
   #onMoved(tailer: RetainedTailer, bytes: number): void {
-    if (!tailer.isBehind) this.#laggingTailers.delete(tailer);
+    if (this.#laggingTailers.size > 0 && !tailer.isBehind) this.#laggingTailers.delete(tailer);
     this.#advancedTailers.add(tailer);
     this.#bytesSinceCheckpoint += bytes;
     if (this.#bytesSinceCheckpoint >= CHECKPOINT_BYTES) this.#checkpointUnlessRunning();

@@ -312,6 +312,32 @@ describe('limits', () => {
     expect((await publisher.expect('puback')).reasonCode).toBe(0x97);
   });
 
+  it('retained_count_max counts the unflushed messages of one topic once', async () => {
+    const { hub, publisher } = await serveWithPublisher({ retainedCountMax: 1 });
+    const [partition] = hub.topics.getOrCreate('a').partitions;
+    hub.flushMode = 'manual';
+    for (const messageId of [1, 2, 3])
+      publisher.send({
+        cmd: 'publish',
+        topic: 'a',
+        payload: 'x',
+        qos: 1,
+        messageId,
+        dup: false,
+        retain: true,
+      });
+    publisher.send({ cmd: 'pingreq' });
+    await publisher.expect('pingresp');
+    hub.flushMode = 'immediate';
+    partition.flush();
+    for (let count = 0; count < 3; count++)
+      expect((await publisher.expect('puback')).reasonCode ?? 0).toBe(0);
+    // The finished publishes no longer reserve the topic.
+    expect(await retain(publisher, 'a', '')).toBe(0);
+    expect(await retain(publisher, 'b', 'x')).toBe(0);
+    expect(await retain(publisher, 'a', 'x')).toBe(0x97);
+  });
+
   it('retained_size_max rejects with 0x97 and keeps the previous message', async () => {
     const { client, publisher } = await serveWithPublisher({ retainedSizeMax: 10 });
     await retain(publisher, 'a', 'short');
