@@ -84,6 +84,9 @@ type State = 'awaiting-connect' | 'connected' | 'draining' | 'ending' | 'closed'
 
 export class Connection implements Client, AuthChannel {
   readonly context: Context;
+  /** Both are set by {@link accept}. */
+  session: Session | undefined;
+  publishes: PublishFlow | undefined;
   readonly listener: string;
   readonly remoteAddress: string;
   readonly rejection: ConnectRejection | undefined;
@@ -162,14 +165,6 @@ export class Connection implements Client, AuthChannel {
     socket.on('close', () => this.#onSocketClosed());
   }
 
-  get session(): Session | undefined {
-    return this.#accepted?.session;
-  }
-
-  get publishes(): PublishFlow | undefined {
-    return this.#accepted?.publishes;
-  }
-
   get will(): WillPacket | undefined {
     return this.#will;
   }
@@ -220,6 +215,8 @@ export class Connection implements Client, AuthChannel {
   accept(accepted: AcceptedConnection): void {
     this.#state = 'connected';
     this.#accepted = accepted;
+    this.session = accepted.session;
+    this.publishes = accepted.publishes;
     this.announced = accepted.announced;
     this.#verification = undefined;
     this.#will = accepted.will;
@@ -372,7 +369,8 @@ export class Connection implements Client, AuthChannel {
     // One check per chunk is enough, because responses are not much larger than requests.
     const { pendingBytes } = this.output;
     this.#isAwaitingDrain =
-      pendingBytes > this.context.options.unreadBytesMax || !this.buffers.mayHoldOutput(pendingBytes);
+      pendingBytes > 0 &&
+      (pendingBytes > this.context.options.unreadBytesMax || !this.buffers.mayHoldOutput(pendingBytes));
     const input = this.#input;
     const unreadBytes = input.length;
     try {
@@ -416,6 +414,7 @@ export class Connection implements Client, AuthChannel {
 
   #pause(): void {
     this.#socket.pause();
+    if (this.#isThrottled) this.publishes?.watchProgress();
     const { unstored } = this.context;
     if (this.#isThrottled && unstored.isFull)
       unstored.waitForCapacity(this.session?.owner, this.#continueReading);
@@ -585,8 +584,8 @@ export class Connection implements Client, AuthChannel {
   }
 
   #disconnectWhenAcknowledged(): void {
-    if (this.publishes?.isEmpty === false) return;
-    this.#end(this.#disconnectPacket(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'));
+    if (this.publishes?.isEmpty === false) this.publishes.watchProgress();
+    else this.#end(this.#disconnectPacket(REASON.SERVER_SHUTTING_DOWN, 'The server is shutting down'));
   }
 
   #end(lastPacket: Buffer | undefined): void {

@@ -47,6 +47,8 @@ export class CatchUp implements Lag {
   readonly #limits: LagLimits | undefined;
   readonly #sender: BacklogSender;
   readonly #cursors = new Map<LogSource, LagCursor>();
+  /** Whether `#cursors` is empty. In a large fan-out, asking the map would cost CPU cache misses for each delivery. */
+  #isLive = true;
   /** The cursors being merged: all except those of unreadable partitions, which wait for `#retryTimer`. */
   readonly #merged = new StampHeap<LagCursor>();
   /** Restored cursors that were ahead of their dispatchers. The session is live there, but must not store a lower one. */
@@ -82,7 +84,7 @@ export class CatchUp implements Lag {
   }
 
   defers(source: LogSource, offset: number): boolean {
-    if (this.#cursors.size === 0) return false;
+    if (this.#isLive) return false;
     if (this.#cursors.has(source)) return true;
     if (this.#merged.size === 0) return false;
     this.begin(source, offset);
@@ -112,6 +114,7 @@ export class CatchUp implements Lag {
     if (previous !== undefined) this.#merged.delete(previous);
     const cursor = new LagCursor(source, offset, this.#options.hub.clock.now());
     this.#cursors.set(source, cursor);
+    this.#isLive = false;
     this.#merged.set(cursor);
     return cursor;
   }
@@ -172,6 +175,7 @@ export class CatchUp implements Lag {
   }
 
   readonly resume = (): void => {
+    if (this.#isLive && this.#onQueueSent === undefined) return;
     if (this.#merged.size === 0) this.#yieldToRetained();
     if (this.#isPaused || this.#merged.size === 0) return;
     if (this.#session.retained?.isSending && !this.#sender.isQueueFirst) return;
@@ -185,6 +189,7 @@ export class CatchUp implements Lag {
     this.#retryTimer?.cancel();
     for (const cursor of this.#cursors.values()) this.#merged.delete(cursor);
     this.#cursors.clear();
+    this.#isLive = true;
     if (!this.#isRunning) this.#openRanges?.closeAll();
   }
 
@@ -333,6 +338,7 @@ export class CatchUp implements Lag {
   #goLive(cursor: LagCursor): void {
     const { source } = cursor;
     this.#cursors.delete(source);
+    this.#isLive = this.#cursors.size === 0;
     this.#merged.delete(cursor);
     this.#sender.noteOnTime(cursor);
     if (this.#cursors.size === 0) this.#query = undefined;

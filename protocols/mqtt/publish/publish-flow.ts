@@ -89,7 +89,7 @@ interface PublishFlowOptions extends PublishCallbacks {
 }
 
 export interface PublishCallbacks {
-  /** Called after one or more publishes have completed. */
+  /** Called once after {@link PublishFlow.watchProgress}, when one or more publishes have completed. */
   onProgress(): void;
   /** MQTT 3 has no negative acknowledgement, so a rejected publish must close the connection [MQTT-3.3.5-2]. */
   onFatalRejection(reasonCode: number, message: string): void;
@@ -99,6 +99,12 @@ export interface PublishCallbacks {
 
 export class PublishFlow {
   readonly #options: PublishFlowOptions;
+  // Copied from the options, which would be a CPU cache miss for each publish of a fleet.
+  readonly #session: Session;
+  readonly #unstored: UnstoredBytes;
+  readonly #publishesMax: number;
+  readonly #bytesMax: number;
+  #isWatched = false;
   /** A linked queue, because an array that empties after each publish reallocates its elements every time. */
   #firstBatch: PublishBatch | undefined;
   #lastBatch: PublishBatch | undefined;
@@ -115,12 +121,15 @@ export class PublishFlow {
 
   constructor(options: PublishFlowOptions) {
     this.#options = options;
+    this.#session = options.session;
+    this.#unstored = options.unstored;
+    this.#publishesMax = options.publishesMax;
+    this.#bytesMax = options.bytesMax;
   }
 
   /** Whether the next publish has to wait. */
   get isFull(): boolean {
-    const { publishesMax, bytesMax, unstored } = this.#options;
-    return this.#count >= publishesMax || this.#bytes >= bytesMax || unstored.isFull;
+    return this.#count >= this.#publishesMax || this.#bytes >= this.#bytesMax || this.#unstored.isFull;
   }
 
   get isEmpty(): boolean {
@@ -137,6 +146,10 @@ export class PublishFlow {
     this.#hasRetained = true;
   }
 
+  watchProgress(): void {
+    this.#isWatched = true;
+  }
+
   /** Resolves when no publishes are pending. */
   settled(): Promise<void> {
     if (this.isEmpty) return Promise.resolve();
@@ -149,8 +162,8 @@ export class PublishFlow {
   /** Tracks a publish that has been appended to the log. */
   add(logWrite: Promise<Published | AppendRejected>, qos: QoS, packetId: number, bytes: number): void {
     this.#bytes += bytes;
-    this.#options.unstored.add(bytes);
-    if (qos === 2) this.#options.session.received.set(packetId, 'storing');
+    this.#unstored.add(bytes);
+    if (qos === 2) this.#session.received.set(packetId, 'storing');
     const lastBatch = this.#lastBatch;
     if (lastBatch === undefined || lastBatch.logWrite !== logWrite) {
       this.#startBatch(logWrite, packEntry(qos, packetId), bytes);
@@ -234,8 +247,7 @@ export class PublishFlow {
     packetId: number,
     confirm?: () => Promise<Published | AppendRejected> | undefined,
   ): void {
-    const { session } = this.#options;
-    if (session.received.get(packetId) !== 'stored') return;
+    if (this.#session.received.get(packetId) !== 'stored') return;
     const confirmation = confirm?.();
     const entry = packEntry(QOS_2_DUPLICATE, packetId);
     if (confirmation === undefined) this.#addCompleted(entry, REASON.SUCCESS, '');
@@ -256,6 +268,8 @@ export class PublishFlow {
       if (this.#emptyWaiters !== undefined) for (const resolve of this.#emptyWaiters) resolve();
       this.#emptyWaiters = undefined;
     }
+    if (!this.#isWatched) return;
+    this.#isWatched = false;
     this.#options.onProgress();
   }
 
@@ -274,7 +288,7 @@ export class PublishFlow {
         hasCompletedAny = true;
         this.#bytes -= batch.bytes;
         this.#completeBatch(batch, batch.reasonCode);
-        this.#options.unstored.remove(batch.bytes);
+        this.#unstored.remove(batch.bytes);
       }
     } finally {
       this.#isCompleting = false;
@@ -296,12 +310,12 @@ export class PublishFlow {
       // A publish of unknown outcome stays pending in its session until a scan of the log decides.
       if (entry >> 16 === 2 && reasonCode !== OUTCOME_UNKNOWN) this.#noteReceived(entry & 0xffff, hasFailed);
       if (this.#closed || isFatal) continue;
-      if (hasFailed && (this.#options.session.version < 5 || reasonCode === OUTCOME_UNKNOWN)) {
+      if (hasFailed && (this.#session.version < 5 || reasonCode === OUTCOME_UNKNOWN)) {
         isFatal = true;
         this.#options.onFatalRejection(reasonCode, batch.message);
       } else if (hasFailed) {
         const qos = (entry >> 16) as QoS;
-        this.#options.session.rejectPublish(qos, entry & 0xffff, reasonCode, batch.message);
+        this.#session.rejectPublish(qos, entry & 0xffff, reasonCode, batch.message);
       } else {
         this.#acknowledge(entry >> 16, entry & 0xffff, reasonCode);
       }
@@ -310,7 +324,7 @@ export class PublishFlow {
 
   /** A rejection ends the QoS 2 flow (section 4.3.3). An early PUBREL may have ended it already. */
   #noteReceived(packetId: number, hasFailed: boolean): void {
-    const { received, durable } = this.#options.session;
+    const { received, durable } = this.#session;
     if (hasFailed) {
       received.delete(packetId);
       durable?.received.refused(packetId);
@@ -322,7 +336,7 @@ export class PublishFlow {
 
   #acknowledge(qos: number, packetId: number, reasonCode: number): void {
     const firstByte = qos === 1 ? ACKNOWLEDGEMENT.PUBACK : ACKNOWLEDGEMENT.PUBREC;
-    this.#options.session.acknowledge(firstByte, packetId, reasonCode);
+    this.#session.acknowledge(firstByte, packetId, reasonCode);
   }
 
   #push(entry: number): void {

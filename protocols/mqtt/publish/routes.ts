@@ -45,7 +45,7 @@ export class Route {
   /** `key` as a string. */
   readonly mqttTopic: string;
   /** The mapped Kafka topic. Access rules apply to this name even if the route overflows. */
-  readonly kafkaTopic: string;
+  kafkaTopic: string;
   /** The reason code for rejecting publishes to this topic; 0 if they are allowed. */
   readonly rejectionCode: number;
   /** Valid after {@link partition}, because the overflow topic is always keyed by the MQTT topic. */
@@ -121,6 +121,8 @@ export class Route {
     const topic = topics.get(this.kafkaTopic) ?? topics.get(this.storageTopic(owner));
     if (topic !== this.#topic) {
       this.#topic = topic;
+      // With the topic's own string, the lookup above compares only pointers.
+      if (topic?.name === this.kafkaTopic) this.kafkaTopic = topic.name;
       this.rules = topic && topicRules(this.#hub.settings, topic, 'client');
       this.validatedTopic = this.rules?.isValidated ? topic : undefined;
       this.recordKey = topic?.name === OVERFLOW_TOPIC ? this.key : this.#mappedKey;

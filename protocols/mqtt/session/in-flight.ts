@@ -18,6 +18,12 @@ const SLOTS_MIN = 16;
 const SLOTS_KEPT_MAX = 4096;
 
 export class InFlightMessages {
+  /**
+   * The only message in flight, while the table is empty; 0 if there is none. In a large fan-out, each of the table's
+   * arrays would cost CPU cache misses.
+   */
+  #soleId = 0;
+  #soleAwaiting: Awaiting = AWAIT.PUBACK;
   /** Packet IDs, with linear probing and a load factor of at most 1/2. 0 marks a free slot. */
   #ids = new Uint16Array(0);
   #awaiting = new Uint8Array(0);
@@ -27,7 +33,7 @@ export class InFlightMessages {
   #nextSendOrder = 0;
   #lastPacketId = 0;
   /** Packet IDs restored from the previous connection and not yet resent. */
-  readonly #idsAwaitingResend = new Set<number>();
+  #idsAwaitingResend: Set<number> | undefined;
 
   get size(): number {
     return this.#size;
@@ -35,7 +41,7 @@ export class InFlightMessages {
 
   /** The number of messages that count towards the client's Receive Maximum. */
   get activeCount(): number {
-    return this.#size - this.#idsAwaitingResend.size;
+    return this.#size - (this.#idsAwaitingResend?.size ?? 0);
   }
 
   get lastPacketId(): number {
@@ -43,28 +49,34 @@ export class InFlightMessages {
   }
 
   get(packetId: number): Awaiting | undefined {
+    if (this.#soleId !== 0) return packetId === this.#soleId ? this.#soleAwaiting : undefined;
     const slot = this.#findSlot(packetId);
     return slot < 0 ? undefined : (this.#awaiting[slot] as Awaiting);
   }
 
   /** Adds or updates a message. An update keeps its send order. */
   set(packetId: number, awaited: Awaiting): void {
-    const slot = this.#findSlot(packetId);
-    if (slot < 0) this.#add(packetId, awaited);
-    else this.#awaiting[slot] = awaited;
+    if (this.get(packetId) === undefined) this.#add(packetId, awaited);
+    else if (this.#soleId !== 0) this.#soleAwaiting = awaited;
+    else this.#awaiting[this.#findSlot(packetId)] = awaited;
   }
 
   delete(packetId: number): void {
-    const slot = this.#findSlot(packetId);
-    if (slot >= 0) this.#remove(slot);
-    if (this.#idsAwaitingResend.size > 0) this.#idsAwaitingResend.delete(packetId);
+    if (this.#soleId === 0) {
+      const slot = this.#findSlot(packetId);
+      if (slot >= 0) this.#remove(slot);
+    } else if (packetId === this.#soleId) {
+      this.#soleId = 0;
+      this.#size = 0;
+    }
+    if (this.#idsAwaitingResend?.size) this.#idsAwaitingResend.delete(packetId);
   }
 
   /** Allocates the next unused packet ID [MQTT-2.2.1-4]. Fewer than 65,535 must be in use. */
   allocate(awaited: Awaiting): number {
     let packetId = this.#lastPacketId;
     do packetId = packetId === 65_535 ? 1 : packetId + 1;
-    while (this.#findSlot(packetId) >= 0);
+    while (this.get(packetId) !== undefined);
     this.#lastPacketId = packetId;
     this.#add(packetId, awaited);
     return packetId;
@@ -74,6 +86,7 @@ export class InFlightMessages {
   restore(messages: readonly StoredInFlight[], lastPacketId: number): void {
     for (const { packetId, awaited } of messages) {
       this.set(packetId, AWAIT_BY_STORED_NAME[awaited]);
+      this.#idsAwaitingResend ??= new Set();
       this.#idsAwaitingResend.add(packetId);
     }
     this.#lastPacketId = lastPacketId;
@@ -81,13 +94,14 @@ export class InFlightMessages {
 
   /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */
   reactivate(packetId: number): ExpectedAck | undefined {
-    this.#idsAwaitingResend.delete(packetId);
+    this.#idsAwaitingResend?.delete(packetId);
     const awaited = this.get(packetId);
     return awaited && STORED_NAME[awaited];
   }
 
   /** Lists the in-flight messages in original send order. */
   awaited(): (readonly [packetId: number, awaited: ExpectedAck])[] {
+    if (this.#soleId !== 0) return [[this.#soleId, STORED_NAME[this.#soleAwaiting]]];
     const slots: number[] = [];
     for (let slot = 0; slot < this.#ids.length; slot++) if (this.#ids[slot] !== 0) slots.push(slot);
     slots.sort((left, right) => this.#sendOrder[left]! - this.#sendOrder[right]!);
@@ -96,9 +110,9 @@ export class InFlightMessages {
 
   /** Returns −1 if the ID is absent. */
   #findSlot(packetId: number): number {
+    if (this.#size === 0) return -1;
     const ids = this.#ids;
     const mask = ids.length - 1;
-    if (mask < 0) return -1;
     let slot = this.#hashSlot(packetId);
     for (let id = ids[slot]; id !== 0; id = ids[slot]) {
       if (id === packetId) return slot;
@@ -113,8 +127,14 @@ export class InFlightMessages {
   }
 
   #add(packetId: number, awaited: Awaiting): void {
-    if ((this.#size + 1) * 2 > this.#ids.length) this.#grow();
-    this.#size++;
+    if (this.#size++ === 0) {
+      this.#soleId = packetId;
+      this.#soleAwaiting = awaited;
+      return;
+    }
+    if (this.#size * 2 > this.#ids.length) this.#grow();
+    if (this.#soleId !== 0) this.#insert(this.#soleId, this.#soleAwaiting, this.#nextSendOrder++);
+    this.#soleId = 0;
     this.#insert(packetId, awaited, this.#nextSendOrder++);
   }
 

@@ -189,7 +189,7 @@ export class Session {
   #inflightMax: number;
   readonly #outputBytesMax: number;
   readonly inFlight = new InFlightMessages();
-  readonly #capacityWaiters: (() => void)[] = [];
+  #capacityWaiters: (() => void)[] | undefined;
   /** Set after the slow-client warning is logged, to suppress repeats until the socket drains. */
   #isDropping = false;
   #capacityFreed = false; // since delivery last resumed
@@ -263,7 +263,10 @@ export class Session {
   /** Resolves when capacity may be available or the session has closed. The caller must check again. */
   waitForCapacity(): Promise<void> {
     if (this.hasCapacity || this.#closed) return Promise.resolve();
-    return new Promise((resolve) => this.#capacityWaiters.push(resolve));
+    return new Promise((resolve) => {
+      this.#capacityWaiters ??= [];
+      this.#capacityWaiters.push(resolve);
+    });
   }
 
   /** Must be called directly before every delivery. `kafkaTopic` is undefined for `$SYS`. */
@@ -592,7 +595,8 @@ export class Session {
   }
 
   #onCapacity(): void {
-    if (this.#capacityWaiters.length > 0 && (this.hasCapacity || this.canResend)) this.#wakeCapacityWaiters();
+    if (this.#capacityWaiters !== undefined && (this.hasCapacity || this.canResend))
+      this.#wakeCapacityWaiters();
     this.#capacityFreed = true;
     // With half of the window free, a log read is worthwhile without waiting for more acknowledgements.
     if (this.inFlight.size <= this.#inflightMax >> 1) this.#resumeDelivery();
@@ -620,6 +624,7 @@ export class Session {
   }
 
   #wakeCapacityWaiters(): void {
-    for (const resolve of this.#capacityWaiters.splice(0)) resolve();
+    for (const resolve of this.#capacityWaiters ?? []) resolve();
+    this.#capacityWaiters = undefined;
   }
 }

@@ -54,6 +54,10 @@ const OVERLAPS_MAX = 8;
 
 type MatchedTree<Subscriber> = Pick<SubscriptionTree<Subscription<Subscriber>>, 'find' | 'defer' | 'version'>;
 
+interface Merge<Subscriber> extends Pick<Match<Subscriber>, 'deliveries' | 'version'> {
+  readonly subscriptions: readonly Subscription<Subscriber>[];
+}
+
 export class MatchCache<Subscriber> {
   readonly #tree: MatchedTree<Subscriber>;
   readonly #cache = new ByteKeyedCache<Match<Subscriber>>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
@@ -61,6 +65,7 @@ export class MatchCache<Subscriber> {
   readonly #cachedSubscriptionsMax: number;
   #cachedSubscriptions = 0;
   #clearedAtVersion = 0;
+  #lastMerge: Merge<Subscriber> | undefined;
 
   /** @param cachedSubscriptionsMax the cache is cleared when its matches have this many subscriptions in total */
   constructor(
@@ -102,7 +107,7 @@ export class MatchCache<Subscriber> {
       seed: 0,
       topic,
       encodedTopic,
-      deliveries: mergeSubscriptions(subscriptions),
+      deliveries: this.#merge(subscriptions),
       deferred:
         deferred.length === 0
           ? undefined
@@ -120,6 +125,19 @@ export class MatchCache<Subscriber> {
     return match;
   }
 
+  /** A fleet's topics usually match the same subscriptions. They share their deliveries, which then stay in the CPU cache. */
+  #merge(subscriptions: readonly Subscription<Subscriber>[]): readonly Delivery<Subscriber>[] {
+    const last = this.#lastMerge;
+    const { version } = this.#tree;
+    const isSame =
+      last?.version === version &&
+      last.subscriptions.length === subscriptions.length &&
+      subscriptions.every((subscription, index) => subscription === last.subscriptions[index]);
+    if (isSame) return last.deliveries;
+    this.#lastMerge = { version, subscriptions, deliveries: mergeSubscriptions(subscriptions) };
+    return this.#lastMerge.deliveries;
+  }
+
   #deferOverlaps(subscriptions: readonly Subscription<Subscriber>[]): void {
     for (const overlapping of groupBySubscriber(subscriptions).values())
       if (overlapping.length > OVERLAPS_MAX)
@@ -135,6 +153,7 @@ export class MatchCache<Subscriber> {
 
   clear(): void {
     this.#cache.clear();
+    this.#lastMerge = undefined;
     this.#cachedSubscriptions = 0;
     this.#clearedAtVersion = this.#tree.version;
   }
