@@ -2,7 +2,7 @@
 // them in two tight loops is faster than alternating between a cursor and an encoder, which keep their state in fields.
 
 export const PLAIN_RECORDS_MAX = 256;
-/** A plain record's size and its two deltas are from 0 to just below this limit, so that a Kafka varint needs two bytes at most. */
+/** A plain record's size and its two deltas are from 0 to just below this power of two, so that a Kafka varint needs two bytes at most. */
 export const PLAIN_LIMIT = 8192;
 
 /** Positions within a record's entry. */

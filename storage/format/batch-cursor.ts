@@ -227,26 +227,40 @@ export class BatchCursor {
     // `| 0` makes V8 use integer arithmetic.
     const batchEnd = this.#batchEnd | 0;
     const countMax = Math.min(this.#recordsLeft, PLAIN_RECORDS_MAX) | 0;
+    // The deltas come from the low halves of the 64-bit fields. A record whose high half differs takes the general path.
+    const offsetHigh = Math.floor(baseOffset / 2 ** 32) | 0;
+    const timestampHigh = Math.floor(baseTimestampMs / 2 ** 32) | 0;
+    const offsetLow = baseOffset | 0;
+    const timestampLow = baseTimestampMs | 0;
+    if (Math.max(offsetLow >>> 0, timestampLow >>> 0) > 2 ** 32 - PLAIN_LIMIT) return 0;
+    const startMax = (batchEnd - FRAME_FIXED_BYTES - METADATA_BYTES_MIN) | 0;
     let at = this.#nextRecordAt | 0;
     let count = 0;
-    for (; count < countMax && at + FRAME_FIXED_BYTES + METADATA_BYTES_MIN <= batchEnd; count++) {
+    for (; count < countMax && at <= startMax; count++) {
       if (view.getInt32(at + FRAME_METADATA_AT) >>> 8 !== PLAIN_METADATA) break;
-      const keyType = view.getUint8(at + RECORD_KEY_AT);
-      if (keyType !== MSGPACK_NIL && keyType !== MSGPACK_BIN_8) break;
-      const keyLength = keyType === MSGPACK_NIL ? -1 : view.getUint8(at + RECORD_KEY_AT + 1);
+      const keyPrefix = view.getUint16(at + RECORD_KEY_AT);
+      const hasKey = keyPrefix !== ((MSGPACK_NIL << 8) | MSGPACK_EMPTY_ARRAY);
+      const keyLength = hasKey ? keyPrefix & 0xff : -1;
       const headersAt = at + RECORD_KEY_AT + 2 + keyLength;
       const valueStart = headersAt + 1 + 4 + 4;
-      if (valueStart > batchEnd || view.getUint8(headersAt) !== MSGPACK_EMPTY_ARRAY) break;
+      if (
+        hasKey &&
+        (keyPrefix >> 8 !== MSGPACK_BIN_8 ||
+          valueStart > batchEnd ||
+          view.getUint8(headersAt) !== MSGPACK_EMPTY_ARRAY)
+      )
+        break;
       const valueLength = view.getInt32(valueStart - 4);
-      if (view.getInt32(headersAt + 1) !== 0 || valueLength < 0 || valueLength > batchEnd - valueStart) break;
-      if (valueStart + valueLength - at >= PLAIN_LIMIT) break;
-      const metadataLength = headersAt + 1 - at - FRAME_METADATA_AT;
+      const end = (valueStart + valueLength) | 0;
+      if (view.getInt32(headersAt + 1) !== 0 || end > batchEnd) break;
+      const metadataLength = keyLength + (METADATA_BYTES_MIN + 1);
       if (view.getInt32(at + FRAME_METADATA_LEN_AT) !== metadataLength) break;
-      if (view.getInt32(at + FRAME_TOTAL_LEN_AT) !== metadataLength + valueLength) break;
-      const offsetDelta = readInt64(view, at) - baseOffset;
-      const timestampDelta = readInt64(view, at + RECORD_TIMESTAMP_AT) - baseTimestampMs;
-      if (offsetDelta < 0 || offsetDelta >= PLAIN_LIMIT) break;
-      if (timestampDelta < 0 || timestampDelta >= PLAIN_LIMIT) break;
+      if (view.getInt32(at + FRAME_TOTAL_LEN_AT) !== ((metadataLength + valueLength) | 0)) break;
+      if (view.getInt32(at) !== offsetHigh || view.getInt32(at + RECORD_TIMESTAMP_AT) !== timestampHigh)
+        break;
+      const offsetDelta = (view.getInt32(at + 4) - offsetLow) | 0;
+      const timestampDelta = (view.getInt32(at + RECORD_TIMESTAMP_AT + 4) - timestampLow) | 0;
+      if (((offsetDelta | timestampDelta | valueLength | (end - at)) & -PLAIN_LIMIT) !== 0) break;
       const entry = count * PLAIN_RECORD_FIELDS;
       entries[entry + OFFSET_DELTA] = offsetDelta;
       entries[entry + TIMESTAMP_DELTA] = timestampDelta;
@@ -254,7 +268,7 @@ export class BatchCursor {
       entries[entry + KEY_LENGTH] = keyLength;
       entries[entry + VALUE_START] = valueStart;
       entries[entry + VALUE_LENGTH] = valueLength;
-      at = (valueStart + valueLength) | 0;
+      at = end;
     }
     this.#nextRecordAt = at;
     this.#recordsLeft -= count;

@@ -18,6 +18,7 @@ import {
 import type { RecordCursor } from '../../port/index.ts';
 import {
   SHORT_VARINT_LIMIT,
+  shortVarintBits,
   shortVarintByteLength,
   varintByteLength,
   varlongByteLength,
@@ -25,6 +26,7 @@ import {
   writeVarint,
   writeVarlong,
 } from '../wire/varint.ts';
+import { moveBytes } from './move-bytes.ts';
 import {
   ATTRIBUTES_AT,
   BASE_OFFSET_AT,
@@ -52,11 +54,10 @@ export const OFFSET_DELTA_MAX = 0x7fff_ffff;
 const ARENA_BYTES = 256 * 1024;
 /** A larger arena is freed on `reset`, so that one large response does not pin memory. */
 const RETAINED_ARENA_BYTES_MAX = 8 * 1024 * 1024;
-/** Below this size, a copy loop is cheaper than calling `copyWithin`. */
-const LOOP_COPY_BYTES = 64;
 /** A record's attribute byte and six short varints. */
 const SHORT_FIELDS_BYTES_MAX = 1 + 6 * 2;
 const VARINT_BYTES_MAX = 5;
+const NULL_LENGTH_VARINT = 1;
 const CONTROL_VERSION = 0;
 const CONTROL_TYPE_ABORT = 0;
 const CONTROL_TYPE_COMMIT = 1;
@@ -284,22 +285,37 @@ export class BatchEncoder {
       const keyLength = entries[entry + KEY_LENGTH]!;
       const valueLength = entries[entry + VALUE_LENGTH]!;
       if (timestampDelta > maxTimestampDelta) maxTimestampDelta = timestampDelta;
-      const fieldBytes =
-        2 +
-        shortVarintByteLength(timestampDelta) +
-        shortVarintByteLength(offsetDelta) +
-        shortVarintByteLength(keyLength) +
-        shortVarintByteLength(valueLength);
-      position = writeShortVarint(view, position, fieldBytes + Math.max(keyLength, 0) + valueLength);
-      view.setUint8(position++, 0); // record attributes: none are defined
-      position = writeShortVarint(view, position, timestampDelta);
-      position = writeShortVarint(view, position, offsetDelta);
-      position = writeShortVarint(view, position, keyLength);
-      if (keyLength > 0)
-        position = move(arena, view, position, entries[entry + KEY_START]! + sourceBase, keyLength);
-      position = writeShortVarint(view, position, valueLength);
-      position = move(arena, view, position, entries[entry + VALUE_START]! + sourceBase, valueLength);
-      view.setUint8(position++, 0); // header count
+      const timestampBytes = shortVarintByteLength(timestampDelta);
+      const deltaBytes = timestampBytes + shortVarintByteLength(offsetDelta);
+      const keyBytes = keyLength < 0 ? 1 : (shortVarintByteLength(keyLength) + keyLength) | 0;
+      const valueLengthBytes = shortVarintByteLength(valueLength);
+      const byteLength = (2 + deltaBytes + keyBytes + valueLengthBytes + valueLength) | 0;
+      // Each store holds two fields, and the next one overwrites its excess. The attribute byte is zero.
+      view.setInt32(position, shortVarintBits(byteLength), true);
+      position = (position + shortVarintByteLength(byteLength) + 1) | 0;
+      view.setInt32(
+        position,
+        shortVarintBits(timestampDelta) | (shortVarintBits(offsetDelta) << (timestampBytes << 3)),
+        true,
+      );
+      position = (position + deltaBytes) | 0;
+      if (keyLength < 0) view.setUint8(position, NULL_LENGTH_VARINT);
+      else {
+        const keyAt = writeShortVarint(view, position, keyLength);
+        moveBytes(arena, view, keyAt, (entries[entry + KEY_START]! + sourceBase) | 0, keyLength);
+      }
+      position = (position + keyBytes) | 0;
+      view.setUint16(position, shortVarintBits(valueLength), true);
+      position = (position + valueLengthBytes) | 0;
+      position = moveBytes(
+        arena,
+        view,
+        position,
+        (entries[entry + VALUE_START]! + sourceBase) | 0,
+        valueLength,
+      );
+      view.setUint8(position, 0); // header count
+      position = (position + 1) | 0;
     }
     this.#position = position;
     this.#recordCount += count;
@@ -353,7 +369,7 @@ export class BatchEncoder {
 
   /** Appends a copy of earlier output, to reuse a previous record's headers. */
   repeat(start: number, byteLength: number): void {
-    this.#position = move(this.#arena, this.#view, this.#position, start, byteLength);
+    this.#position = moveBytes(this.#arena, this.#view, this.#position, start, byteLength);
   }
 
   /** @param lastOffset the last offset that the batch covers, even if that record was compacted away */
@@ -382,7 +398,7 @@ export class BatchEncoder {
 
   #copySource(position: number, start: number, byteLength: number): number {
     if (this.#borrowedSource === undefined)
-      return move(this.#arena, this.#view, position, start + this.#sourceBase, byteLength);
+      return moveBytes(this.#arena, this.#view, position, start + this.#sourceBase, byteLength);
     return position + this.#borrowedSource.copy(this.#arena, position, start, start + byteLength);
   }
 
@@ -421,21 +437,6 @@ function attributeBits(attributes: BatchAttributes): number {
     (attributes.isTransactional ? TRANSACTIONAL_BIT : 0) |
     (attributes.isControl ? CONTROL_BIT : 0)
   );
-}
-
-/** Cached, because looking the method up on a Buffer costs a quarter as much as moving 100 bytes. */
-const { copyWithin } = Uint8Array.prototype;
-
-function move(arena: Buffer, view: DataView, position: number, from: number, byteLength: number): number {
-  if (byteLength >= LOOP_COPY_BYTES) {
-    copyWithin.call(arena, position, from, from + byteLength);
-    return position + byteLength;
-  }
-  let index = 0;
-  for (; index + 4 <= byteLength; index += 4)
-    view.setInt32(position + index, view.getInt32(from + index, true), true);
-  for (; index < byteLength; index++) view.setUint8(position + index, view.getUint8(from + index));
-  return position + byteLength;
 }
 
 function putInt16(arena: Buffer, position: number, value: number): void {

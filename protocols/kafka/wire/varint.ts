@@ -63,6 +63,11 @@ export function shortVarintByteLength(value: number): number {
   return value < 64 ? 1 : 2;
 }
 
+/** The bytes of a short varint that is not negative, as a little-endian integer. */
+export function shortVarintBits(value: number): number {
+  return value < 64 ? value << 1 : ((value << 1) & 0x7f) | 0x80 | ((value >> 6) << 8);
+}
+
 /** Writes a short varint and returns the next position. */
 export function writeShortVarint(view: DataView, position: number, value: number): number {
   if (value < 64) {

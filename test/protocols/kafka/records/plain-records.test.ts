@@ -128,3 +128,17 @@ it('keeps the attributes of a record between plain ones', () => {
   expect(Buffer.from(encoded.bytes, 'base64').includes('name')).toBe(true);
   expect(encoded).toEqual(encode(new GeneralCursor(), range));
 });
+
+it.each([2 ** 31, 2 ** 32, 420 * 2 ** 32])('encodes offsets and timestamps that cross %d', (boundary) => {
+  const deltas = [-2, -1, 0, 1, 1 - 2 ** 32, 2 ** 32 - 1, -1];
+  const records = deltas.map((delta) => ({
+    timestampMs: Math.max(0, boundary + delta),
+    key: null,
+    value: bytesOf(0),
+  }));
+  for (const range of [store([{ gap: 0, records }]), store([{ gap: boundary - 2, records: plain(5) }])]) {
+    const encoded = encode(new BatchCursor(), range);
+    expect(encoded).toHaveProperty('bytes');
+    expect(encoded).toEqual(encode(new GeneralCursor(), range));
+  }
+});
