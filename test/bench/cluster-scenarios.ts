@@ -239,7 +239,7 @@ export const clusterScenarios: readonly Probe[] = [
   {
     name: 'produce 100 B × 100 with three replicas',
     metric: 'recordsPerSecond',
-    targets: [{ against: 'one replica', metric: 'recordsPerSecond', atLeast: 0.55 }, MEMORY_TARGET],
+    targets: [{ against: 'one replica', metric: 'recordsPerSecond', atLeast: 0.6 }, MEMORY_TARGET],
     async open(bench) {
       const warmUp = async (brokers: Brokers, topic: string, replicas: number): Promise<void> => {
         await prepareTopic(brokers, topic, 1, replicas);

@@ -27,6 +27,7 @@ import { OffsetSource } from './offset-source.ts';
 import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
 import { PeerFilters } from './peer-filters.ts';
 import { RangeCache } from './range-cache.ts';
+import { SendQueue } from './send-queue.ts';
 
 const EPOCH_ENDED: AppendRejected = {
   refused: 'not-leader',
@@ -57,6 +58,7 @@ export class ClusterDataPlane implements DataPlane {
     const context = {
       ...node,
       peers,
+      sends: new SendQueue(),
       counters,
       brokerEpoch: undefined,
       isClosed: false,

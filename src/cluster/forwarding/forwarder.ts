@@ -10,11 +10,12 @@ import type {
   Timer,
 } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
-import { timers } from '../../../storage/base/timers.ts';
 import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/index.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
+import { metadataAllows } from '../metadata/cluster-records.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
 import { NO_LEADER } from '../metadata/records.ts';
+import { toAppendTuple, type WireAppend } from './append-tuple.ts';
 import type { ForwardingContext } from './context.ts';
 import type { LeaderRoute } from './leader-route.ts';
 import {
@@ -71,7 +72,6 @@ export class Forwarder {
   #producerEpoch = 0;
   #nextSequence = 0;
   #isAllocating = false;
-  #isSendDue = false;
   #retryTimer: Timer | undefined;
 
   constructor(
@@ -167,15 +167,10 @@ export class Forwarder {
   }
 
   #sendSoon(): void {
-    if (this.#isSendDue || this.#sentCount === this.#queue.length) return;
-    this.#isSendDue = true;
-    timers.setImmediate(() => {
-      this.#isSendDue = false;
-      this.#sendQueued();
-    });
+    if (this.#sentCount < this.#queue.length) this.#context.sends.add(this);
   }
 
-  #sendQueued(): void {
+  sendQueued(): void {
     if (this.#retryTimer !== undefined || this.#queue.length === 0) return;
     if (this.#route.leader === NO_LEADER) this.#onRefused(this.#noLeader());
     else if (this.#producerEpoch > PRODUCER_EPOCH_MAX) {
@@ -215,9 +210,10 @@ export class Forwarder {
     };
     const attempt = this.#attempt;
     const timeoutMs = Math.max(1, Math.ceil(batch.deadlineMs - context.clock.monotonic()));
+    const encoded = metadataAllows(context.metadata, 'peer-tuples') ? toAppendTuple(request) : request;
     batch.possibleAppends++;
     void context.peers
-      .request<AppendRequest, AppendReply | undefined>(leader, METHOD.APPEND, request, timeoutMs)
+      .request<WireAppend, AppendReply | undefined>(leader, METHOD.APPEND, encoded, timeoutMs)
       .then((result) => {
         const reply = this.#toReply(result);
         if (reply.refused !== undefined && !reply.isUncertain) batch.possibleAppends--;
@@ -269,7 +265,7 @@ export class Forwarder {
     this.#endAttempt();
     this.#retryTimer = clock.setTimer(delayMs, () => {
       this.#retryTimer = undefined;
-      this.#sendQueued();
+      this.sendQueued();
     });
   }
 

@@ -1,7 +1,7 @@
 // The peer protocol's framing. Lengths are big-endian.
 //
 //   u32 message length | u32 payload length | message (MessagePack) | payload (raw bytes)
-import { Packr } from 'msgpackr/pack';
+import { Packr, RESERVE_START_SPACE } from 'msgpackr/pack';
 
 const HEADER_BYTES = 8;
 const MIB = 1024 ** 2;
@@ -42,13 +42,13 @@ export class FrameCodec {
 
   /** The payload is referenced, not copied. @throws Error if the message would make the receiver close the connection */
   encode(message: unknown, payload: readonly Buffer[] = []): Buffer[] {
-    const packed = this.#packr.pack(message);
-    if (packed.length > CHANNEL_LIMITS.messageBytesMax)
-      throw new Error(`message length ${packed.length} exceeds ${CHANNEL_LIMITS.messageBytesMax}`);
-    const header = Buffer.allocUnsafe(HEADER_BYTES);
-    header.writeUInt32BE(packed.length, 0);
-    header.writeUInt32BE(byteLengthOf(payload), 4);
-    return [header, packed, ...payload];
+    const head = this.#packr.pack(message, RESERVE_START_SPACE | HEADER_BYTES);
+    const messageBytes = head.length - HEADER_BYTES;
+    if (messageBytes > CHANNEL_LIMITS.messageBytesMax)
+      throw new Error(`message length ${messageBytes} exceeds ${CHANNEL_LIMITS.messageBytesMax}`);
+    head.writeUInt32BE(messageBytes, 0);
+    head.writeUInt32BE(byteLengthOf(payload), 4);
+    return [head, ...payload];
   }
 
   /** Copies the chunk. */

@@ -8,6 +8,7 @@ import { certificateCredentials, type PeerCredentials, secretCredentials } from 
 import { FrameCodec } from './frames.ts';
 import { rejected, unavailable } from './hello.ts';
 import type { ConnectFailure } from './peer-network.ts';
+import { SocketWriter } from './socket-writer.ts';
 import type { PeerSocket, PeerTransport, SocketAcceptor } from './transport.ts';
 
 const TLS_HANDSHAKE_TIMEOUT_MS = 5000;
@@ -172,25 +173,17 @@ function toFailure(
 }
 
 function toPeerSocket(socket: net.Socket, credentials: PeerCredentials | undefined): PeerSocket {
-  const uncork = () => socket.uncork();
+  const writer = new SocketWriter(socket);
   return {
     remoteAddress: socket.remoteAddress ?? '',
     mayBeNode: (nodeId) =>
       credentials === undefined || credentials.mayBeNode(socket as tls.TLSSocket, nodeId),
-    write(chunks, onWritten) {
-      // All frames of one tick leave in one vectored write.
-      if (socket.writableCorked === 0) {
-        socket.cork();
-        process.nextTick(uncork);
-      }
-      for (const [index, chunk] of chunks.entries())
-        socket.write(chunk, index === chunks.length - 1 ? onWritten : undefined);
-    },
+    write: (chunks, onWritten) => writer.write(chunks, onWritten),
     listen(onData, onClose) {
       socket.on('data', onData).once('end', onClose).once('close', onClose);
     },
     close() {
-      uncork();
+      writer.flush();
       socket.destroy();
     },
   };
