@@ -21,8 +21,8 @@ export class PeerConnection<Message = unknown> implements PeerChannel<Message> {
   readonly #socket: PeerSocket;
   readonly #log: Logger;
   readonly #codec = new FrameCodec();
-  /** The completion callback of each unsent frame. */
-  readonly #unsent = new Set<() => void>();
+  /** The completion callback of each unsent frame. Replaced when empty; see "Garbage collection" in ../README.md. */
+  #unsent = new Set<() => void>();
   #unsentBytes = 0;
   #receiver: Receiver<Message> | undefined;
   #isClosed = false;
@@ -75,6 +75,7 @@ export class PeerConnection<Message = unknown> implements PeerChannel<Message> {
     const bytes = byteLengthOf(chunks);
     const complete = () => {
       if (!this.#unsent.delete(complete)) return;
+      if (this.#unsent.size === 0) this.#unsent = new Set();
       this.#unsentBytes -= bytes;
       onSent?.();
     };

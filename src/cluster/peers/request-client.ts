@@ -11,7 +11,8 @@ const PROBE_TIMEOUT_MS = 2000;
 const PROBE: RequestMessage = [0, '', null];
 
 interface PendingRequest {
-  readonly message: RequestMessage;
+  /** Set only if the request had to wait for a connection. */
+  readonly message: RequestMessage | undefined;
   readonly timer: Timer;
   resolve(result: PeerResult<unknown>): void;
 }
@@ -21,7 +22,8 @@ type Connect = () => Promise<PeerConnection | ConnectFailure>;
 export class RequestClient {
   readonly #connect: Connect;
   readonly #clock: Clock;
-  readonly #pending = new Map<number, PendingRequest>();
+  /** Replaced when empty; see "Garbage collection" in ../README.md. */
+  #pending = new Map<number, PendingRequest>();
   #connection: PeerConnection | undefined;
   #isConnecting = false;
   #probeTimer: Timer | undefined;
@@ -38,13 +40,22 @@ export class RequestClient {
     return new Promise((resolve) => {
       const id = ++this.#lastId;
       const message = [id, method, request] as const;
-      const timer = this.#clock.setTimer(timeoutMs, () => {
-        this.#finish(id, { failed: 'timeout', message: `no reply to "${method}" within ${timeoutMs} ms` });
-        this.#probe();
+      const timer = this.#startTimeout(id, method, timeoutMs);
+      this.#pending.set(id, {
+        message: this.#connection === undefined ? message : undefined,
+        timer,
+        resolve,
       });
-      this.#pending.set(id, { message, timer, resolve });
       if (this.#connection !== undefined) this.#send(message);
       else if (!this.#isConnecting) void this.#open();
+    });
+  }
+
+  /** A separate method, so that the timer's closure does not keep the request's bytes alive. */
+  #startTimeout(id: number, method: string, timeoutMs: number): Timer {
+    return this.#clock.setTimer(timeoutMs, () => {
+      this.#finish(id, { failed: 'timeout', message: `no reply to "${method}" within ${timeoutMs} ms` });
+      this.#probe();
     });
   }
 
@@ -58,7 +69,7 @@ export class RequestClient {
       (message) => this.#onReply(message),
       () => this.#onDisconnected('the connection to the node closed'),
     );
-    for (const { message } of this.#pending.values()) this.#send(message);
+    for (const { message } of this.#pending.values()) if (message !== undefined) this.#send(message);
   }
 
   #send(message: RequestMessage): void {
@@ -84,6 +95,7 @@ export class RequestClient {
   #finish(id: number, result: PeerResult<unknown>): void {
     const pending = this.#pending.get(id);
     this.#pending.delete(id);
+    if (this.#pending.size === 0) this.#pending = new Map();
     pending?.timer.cancel();
     pending?.resolve(result);
   }

@@ -28,7 +28,7 @@ export class FollowerLink {
   readonly #leaderId: number;
   readonly #streams = new Map<number, StreamReceiver>();
   /** Streams that may have a message to send. A removed stream sends `close`. */
-  readonly #ready = new Set<number>();
+  #ready = new Set<number>();
   #channel: PeerChannel<WireFrame> | undefined;
   #nextStream = 0;
   #isScheduled = false;
@@ -123,7 +123,7 @@ export class FollowerLink {
       const message = receiver === undefined ? ({ type: 'close', stream } as const) : receiver.nextMessage();
       if (message !== undefined) messages.push(message);
     }
-    this.#ready.clear();
+    this.#ready = new Set();
     const encoded = metadataAllows(this.#host.metadata, 'peer-tuples') ? messages.map(toTuple) : messages;
     while (encoded.length > 0 && this.#channel !== undefined)
       this.#channel.send(encoded.splice(0, MESSAGES_PER_FRAME_MAX));

@@ -25,7 +25,7 @@ export class LeaderLink implements StreamCarrier {
   readonly #waitingByKey = new Map<string, Open>();
   readonly #waitingByStream = new Map<number, Open>();
   /** Streams with something to send, longest waiting first. */
-  readonly #ready = new Set<LeaderStream>();
+  #ready = new Set<LeaderStream>();
   #messages: LeaderMessage[] = [];
   #ranges: RecordRange[] = [];
   #frameBytes = 0;
@@ -145,6 +145,7 @@ export class LeaderLink implements StreamCarrier {
       // The iteration returns to it after the others.
       if (state === 'more') this.#ready.add(stream);
     }
+    if (this.#ready.size === 0) this.#ready = new Set();
     this.#isScheduled = false;
     this.#sendFrame();
   }
