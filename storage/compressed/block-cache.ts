@@ -33,12 +33,22 @@ class SizedLru<Value> {
     if (this.#entries.has(key)) return;
     this.#entries.set(key, value);
     this.bytes += this.#bytesOf(value);
-    for (const [oldestKey, oldest] of this.#entries) {
+    for (const oldestKey of this.#entries.keys()) {
       if (this.bytes <= this.#bytesMax) return;
-      this.#entries.delete(oldestKey);
-      this.bytes -= this.#bytesOf(oldest);
-      this.#onEvicted?.(oldest);
+      this.evict(oldestKey);
     }
+  }
+
+  evict(key: string): void {
+    const value = this.#entries.get(key);
+    if (value === undefined) return;
+    this.#entries.delete(key);
+    this.bytes -= this.#bytesOf(value);
+    this.#onEvicted?.(value);
+  }
+
+  evictPrefix(prefix: string): void {
+    for (const key of this.#entries.keys()) if (key.startsWith(prefix)) this.evict(key);
   }
 }
 
@@ -53,6 +63,13 @@ export class BlockCache {
   constructor(bytesMax: number) {
     this.tables = new SizedLru(bytesMax / 2, (table) => table.bytes.length);
     this.blocks = new SizedLru(bytesMax / 2, (block) => block.length, freeBuffer);
+  }
+
+  /** Frees the entries of a closed descriptor, whose key is never used again. */
+  evictFile(key: string): void {
+    this.tables.evict(key);
+    this.blocks.evictPrefix(`${key}:`);
+    this.readEnds.evictPrefix(`${key}:`);
   }
 
   get bytes(): number {

@@ -13,6 +13,8 @@ const KEY_SUFFIXES = { shared: '', concurrent: '\0c', preallocation: '\0p' } as 
 >;
 
 export class OpenFiles {
+  /** Called when a descriptor has no users left and is about to be closed. */
+  onClosing: ((file: OpenFile) => void) | undefined = undefined;
   readonly #fileSystem: FileSystem;
   readonly #descriptorsMax: number;
   /** Least recently used first. */
@@ -153,6 +155,7 @@ export class OpenFiles {
 
   /** Close errors lose no data, because writers flush first. */
   #closeFile(entry: Entry): void {
+    if (entry.openFile !== undefined) this.onClosing?.(entry.openFile);
     const closing = entry.file
       .then((file) =>
         file

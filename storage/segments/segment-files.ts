@@ -16,6 +16,10 @@ export class SegmentFiles {
 
   constructor(files: OpenFiles) {
     this.#files = files;
+    files.onClosing = (file) => {
+      const compressed = this.#compressedFiles.get(file);
+      if (compressed !== undefined) this.#cache.evictFile(compressed.key);
+    };
   }
 
   get cachedBytes(): number {
@@ -34,7 +38,8 @@ export class SegmentFiles {
     if (compressed !== undefined) return compressed;
     const header = await readCompressedHeader(file, path, () => diskBytes);
     if (header === undefined) return file;
-    compressed = new CompressedFile(file, header, this.#cache);
+    // A concurrent read may have been first.
+    compressed = this.#compressedFiles.get(file) ?? new CompressedFile(file, header, this.#cache);
     this.#compressedFiles.set(file, compressed);
     return compressed;
   }

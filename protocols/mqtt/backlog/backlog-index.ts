@@ -11,6 +11,8 @@ import { hashFilter, WatchedFilters } from './watched-filters.ts';
 /** Limits over all partitions, which take up to about 4 MB and 40 MB. See {@link BacklogIndex.enforceLimits}. */
 const RUNS_MAX = 500_000;
 const RUN_LISTS_MAX = 250_000;
+/** Minimum number of new filters between two searches for the runs of released ones. */
+const PRUNE_FILTERS_MIN = 32;
 /** A longer filter is hashed only once, because a session makes a new query whenever it starts to lag. */
 const REHASHED_LENGTH_MAX = 64;
 
@@ -23,6 +25,17 @@ export class BacklogIndex {
   readonly filters = new WatchedFilters();
   readonly partitions = new Map<Partition, PartitionIndex>();
   readonly #hashes = new WeakMap<QueriedSubscription, FilterHash>();
+  #prunedGeneration = 0;
+
+  /** Replaces the filters of `owner`. The runs of released filters are dropped in bulk, which spreads the cost. */
+  watch(owner: string, ownFilters: readonly string[]): void {
+    const { filters, partitions } = this;
+    filters.set(owner, ownFilters);
+    if (filters.generation - this.#prunedGeneration < filters.size + partitions.size + PRUNE_FILTERS_MIN)
+      return;
+    this.#prunedGeneration = filters.generation;
+    for (const index of partitions.values()) index.prune();
+  }
 
   /** The result is valid until a subscription is added or replaced. */
   query(subscriptions: Iterable<QueriedSubscription>): BacklogQuery {

@@ -70,7 +70,7 @@ export class BacklogIndexer {
 
   /** Replaces the filters that are indexed for `owner`. */
   watch(owner: string, filters: readonly string[]): void {
-    this.#options.index.filters.set(owner, filters);
+    this.#options.index.watch(owner, filters);
     if (this.#options.index.filters.size === 0) this.#stop();
     else this.#start();
   }

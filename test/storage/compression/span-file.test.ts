@@ -102,3 +102,14 @@ it('blocks are cached for small sequential reads, but not for random ones', asyn
   for (const block of [20, 25, 20]) await file.read(bytes, 0, bytes.length, block * BLOCK_BYTES);
   expect(decompress).toHaveBeenCalledTimes(3);
 });
+
+it('frees the cached table and blocks of a file when its descriptor closes', async () => {
+  const machine = await (await filledLog(readings(40))).compress();
+  const { files, segmentFiles } = machine.store.context;
+  await segmentFiles.read(machine.log.segments[0]!, async (file) => {
+    for (const position of [0, 100]) await file.read(Buffer.alloc(100), 0, 100, position);
+  });
+  expect(segmentFiles.cachedBytes).toBeGreaterThan(BLOCK_BYTES);
+  files.drop(machine.path);
+  expect(segmentFiles.cachedBytes).toBe(0);
+});

@@ -121,3 +121,15 @@ it('keeps the index through an election on a node without a replica', () => {
   Object.assign(partition, { isReplicated: true, leaderEpoch: 1, endOfEpoch: () => undefined });
   expect(next('old')).toBe(7);
 });
+
+it('drops the runs of released filters while subscriptions come and go', () => {
+  const backlog = new BacklogIndex();
+  const index = new PartitionIndex({ leaderEpoch: 0, logStartOffset: 0 } as PartitionIndex['partition'], 0);
+  backlog.partitions.set(index.partition, index);
+  for (let offset = 0; offset < 500; offset++) {
+    backlog.watch('owner', ['fixed', `passing/${offset}`]);
+    for (const filter of backlog.filters.of('owner')) index.add(filter, offset, false);
+  }
+  expect(index.queuedRuns.size).toBeLessThan(40);
+  expect(index.queuedRuns.get(backlog.filters.find('fixed')!)!.count(0, 500)).toBe(500);
+});
