@@ -365,8 +365,8 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [
       [
         'src/cluster/replication/log-matching.ts',
-        'end.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset',
-        'logEndOffset <= log.logEndOffset',
+        'end?.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset',
+        'end !== undefined && logEndOffset <= log.logEndOffset',
       ],
     ],
   },
