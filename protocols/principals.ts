@@ -30,3 +30,13 @@ export function isDeleted(users: UserAdmin, owner: Principal | undefined): boole
   if (owner.loginRules !== undefined && users.get(owner.name) !== undefined) return true;
   return (owner.generation ?? 0) < users.generationOf(owner.name);
 }
+
+/**
+ * A state topic that stores principals for {@link isDeleted}. Each one must be listed in src/broker.ts, because a deletion
+ * is forgotten once none of them has the user's name.
+ */
+export interface StoredPrincipals {
+  readonly topic: string;
+  /** Throws if the record is invalid. */
+  namesIn(key: Buffer, value: Buffer): readonly (string | undefined)[];
+}

@@ -6,6 +6,7 @@ import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
 import { memoryLimits } from '../protocols/mqtt/limits/memory-limits.ts';
 import type { Logger } from '../protocols/port/index.ts';
+import type { StoredPrincipals } from '../protocols/principals.ts';
 import { startWorker } from '../storage/base/start-worker.ts';
 import { timers } from '../storage/base/timers.ts';
 import type { BrokerConfig } from './config/broker-config.ts';
@@ -13,6 +14,7 @@ import { automaticFetchThreads } from './config/kafka-schema.ts';
 import { availableMemory } from './config/memory.ts';
 import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
 import type { ServiceDefinition } from './lifecycle/service-definition.ts';
+import { DeletionSweeper } from './security/users/deletion-sweeper.ts';
 
 interface StartOptions extends BrokerOptions {
   readonly mqttHooks?: Hooks;
@@ -110,7 +112,21 @@ const services = ({
       return { service, reconfigure: ({ delayed }) => service.reconfigure(delayed) };
     },
   },
+  {
+    name: 'deleted-users',
+    isNeeded: always,
+    create: ({ hub }) => ({ service: new DeletionSweeper(hub, importStoredPrincipals) }),
+  },
 ];
+
+export async function importStoredPrincipals(): Promise<StoredPrincipals[]> {
+  const modules = await Promise.all([
+    import('../protocols/mqtt/state-records/record-users.ts'),
+    import('../protocols/delayed/records.ts'),
+    import('../protocols/queues/state-records.ts'),
+  ]);
+  return modules.map(({ STORED_PRINCIPALS }) => STORED_PRINCIPALS);
+}
 
 /** A default table alone does not start MQTT. If a listener will, it must run before the sink reads its backlog. */
 function sinksNeedMqttTopics({ sinks = [], listeners }: BrokerConfig): boolean {

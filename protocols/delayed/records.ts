@@ -1,7 +1,9 @@
 // The records of the delay topic; storage/state/README.md describes them. A null value deletes a key.
 import { murmur2 } from '../../storage/base/murmur2.ts';
+import { DELAY_TOPIC } from '../delay-topic.ts';
 import type { Owner } from '../owners.ts';
 import type { DelayedMessage, DelayedRecord } from '../port/index.ts';
+import type { StoredPrincipals } from '../principals.ts';
 
 const MESSAGE_KIND = 0x6d; // m
 const INTENT_KIND = 0x69; // i
@@ -137,3 +139,8 @@ function decodeParts(bytes: Buffer): (Buffer | null)[] {
   }
   return parts;
 }
+
+export const STORED_PRINCIPALS: StoredPrincipals = {
+  topic: DELAY_TOPIC,
+  namesIn: (key, value) => (key[0] === MESSAGE_KIND ? [decodeMessage(value).principal.name] : []),
+};

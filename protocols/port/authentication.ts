@@ -83,6 +83,8 @@ export interface SaltedPassword {
   readonly saltedPassword: Buffer;
 }
 
+export type UserDeletion = readonly [name: string, generation: number];
+
 /**
  * Manages users. A change is stored and in effect when its promise resolves. `actor` is recorded in the audit log; the
  * caller must check its permissions.
@@ -90,10 +92,15 @@ export interface SaltedPassword {
 export interface UserAdmin {
   list(): readonly UserView[];
   get(name: string): UserView | undefined;
-  /** Rises whenever a user of this name is deleted, from 0. Infinity while a deletion is being stored. */
+  /** Rises whenever a user of this name is deleted, from 0. Infinity while a deletion is being stored, and 0 once it is forgotten. */
   generationOf(name: string): number;
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
   onDeletion(listener: () => void): () => void;
+  deletions(): UserDeletion[];
+  /** Whether the deletion is its name's latest, no user has that name, and this node holds no login from before it. */
+  isSettled(deletion: UserDeletion): boolean;
+  /** Forgets the deletions that are still settled. No stored principal may have one of their names. */
+  forgetDeletions(deletions: readonly UserDeletion[]): Promise<SecurityError | undefined>;
   put(
     actor: Principal,
     name: string,

@@ -1,6 +1,8 @@
 // The records of `__share_group_state`; see storage/state/README.md. Keys and values are JSON.
 import type { Principal, QueuePartitionId, StateRecord } from '../port/index.ts';
+import type { StoredPrincipals } from '../principals.ts';
 import type { StoredLane, StoredRun } from './lane.ts';
+import { STATE_TOPIC } from './limits.ts';
 import type { Overrides } from './settings.ts';
 
 export interface Definition {
@@ -92,3 +94,11 @@ export function replayRecord(queues: Map<string, StoredQueue>, key: Buffer, valu
   if (queue.definition === undefined && queue.progress.size + queue.givenUp.size === 0) queues.delete(name);
   else queues.set(name, queue);
 }
+
+export const STORED_PRINCIPALS: StoredPrincipals = {
+  topic: STATE_TOPIC,
+  namesIn(key, value) {
+    if (JSON.parse(key.toString())[0] !== 'queue') return [];
+    return [(JSON.parse(value.toString()) as Definition).deadLetterPrincipal?.name];
+  },
+};

@@ -355,6 +355,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
     'user-deletion-not-stored':
       'A change to the set of `[[user]]`s could not be stored, and is retried. A removed name cannot log in until then.',
+    'user-deletions-kept':
+      'The names of deleted users could not be forgotten, because a node or a state topic is unavailable. The hub tries again the next day.',
     'user-sessions-kept':
       'The MQTT sessions of a deleted user were kept, because `polylog cluster upgrade` has not run.',
     'tokens-not-removed':

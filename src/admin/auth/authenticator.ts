@@ -12,6 +12,8 @@ import { AdminError } from '../http/errors.ts';
 import { type Credentials, parseAuthorization, requiredMechanism } from './credentials.ts';
 import { digest, type Session, Sessions } from './sessions.ts';
 
+const LOGIN_REUSE_MAX_MS = 12 * 3_600_000;
+
 export interface Caller {
   readonly login: Login;
   /** Set if the caller was identified by a cookie. */
@@ -107,7 +109,9 @@ export class HttpAuthenticator {
     verify: () => Promise<Login | LoginFailure>,
   ): Promise<Caller> {
     // A proxy sends the requests of many clients over one connection.
-    const key = `${principal.remoteAddress} ${credential}`;
+    // A login is reused for a limited time, because the deletion of its user is forgotten eventually.
+    const period = Math.floor(this.#hub.clock.monotonic() / LOGIN_REUSE_MAX_MS);
+    const key = `${period} ${principal.remoteAddress} ${credential}`;
     const lastLogin = this.#lastLogins.get(socket);
     if (lastLogin?.key === key && lastLogin.login.isValid()) return { login: lastLogin.login };
     const login = requireLogin(await verify());

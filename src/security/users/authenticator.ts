@@ -205,8 +205,11 @@ export class HubAuthenticator implements Authenticator {
     const permit = await service.verify({ origin, user, password, generation, signal });
     if (permit === 'busy') return this.#busy('http');
     if (typeof permit === 'string') return this.#reject(origin, 'http', permit);
+    // The generation returns to 0 when an earlier deletion is forgotten.
     const isCurrent = () =>
-      loginService() === service && !directory.users.has(name) && generations.of(name) === generation;
+      loginService() === service &&
+      !directory.users.has(name) &&
+      [generation, 0].includes(generations.of(name));
     const login = this.#accept(origin, 'http', name, isCurrent, permit.expiresAtMs);
     return login.failed
       ? login

@@ -1,10 +1,11 @@
 // Tells a user from deleted users of the same name. Each deletion stores a higher generation for the name. MQTT state
 // records the generation of its owner, so a node can recognize a deleted user's state at any later time, and a node whose
-// cache lags never mistakes a new user's state for it.
+// cache lags never mistakes a new user's state for it. deletion-sweeper.ts removes the entries that revoke nothing.
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/audit.ts';
-import type { SecurityError, Timer } from '../../../protocols/port/index.ts';
+import type { SecurityError, Timer, UserDeletion } from '../../../protocols/port/index.ts';
+import { ageMs } from '../../../storage/base/wall-time.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Put, StoredMap } from '../stored-map.ts';
@@ -16,6 +17,14 @@ const GENERATIONS_MAX = 1.1 * USERS_MAX;
 /** Keeps an entry below etcd's request limit. */
 const NAMES_PER_ENTRY = 2000;
 const RETRY_DELAY_MS = 5000;
+/** A reserved user name. Its entry has the highest forgotten generation, which a connected namesake may still carry. */
+const FORGOTTEN = '*';
+const HOUR_MS = 3_600_000;
+const SETTLED_AGE_MS = 7 * 24 * HOUR_MS;
+/** Outlasts cached logins and dashboard sessions, whatever the wall clock does. */
+const SETTLED_AFTER_CHANGE_MS = 24 * HOUR_MS;
+/** Outlasts the writes that the previous process has sent to other nodes. */
+const SETTLED_AFTER_START_MS = HOUR_MS;
 
 export class UserGenerations {
   readonly #context: SecurityContext;
@@ -29,6 +38,9 @@ export class UserGenerations {
   readonly #pending = new Set<string>();
   /** Removed `[[user]]`s that another node seemed to declare. They are checked again once the removal is stored. */
   readonly #undecided = new Set<string>();
+  readonly #openedAtMonotonicMs: number;
+  /** The monotonic times of the deletions since then. */
+  readonly #seenAtMs = new Map<string, number>();
   #isUser: (name: string) => boolean = () => true;
   readonly #listeners = new Set<() => void>();
   #storing = Promise.resolve();
@@ -46,8 +58,12 @@ export class UserGenerations {
     this.#generations = generations;
     this.#declaredEntries = declared;
     this.#declared = this.#declaredBy((id) => id === nodeId);
-    generations.onChange(() => {
-      this.#notify();
+    this.#openedAtMonotonicMs = context.clock.monotonic();
+    generations.onChange((names) => {
+      for (const name of names) this.#seenAtMs.delete(name);
+      const risen = names.filter((name) => name !== FORGOTTEN && generations.entries.has(name));
+      for (const name of risen) this.#seenAtMs.set(name, context.clock.monotonic());
+      if (risen.length > 0) this.#notify();
       if (generations.entries.size > GENERATIONS_MAX) this.#store();
     });
   }
@@ -69,7 +85,7 @@ export class UserGenerations {
     return new UserGenerations(context, nodeId, generations, declared);
   }
 
-  /** 0 if no user of this name has been deleted, and Infinity until a deletion is stored. */
+  /** 0 if no deletion of this name is known, and Infinity until a deletion is stored. */
   of(name: string): number {
     return this.#pending.has(name) ? Number.POSITIVE_INFINITY : (this.#generations.entries.get(name) ?? 0);
   }
@@ -78,6 +94,31 @@ export class UserGenerations {
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
+  }
+
+  deletions(): UserDeletion[] {
+    return [...this.#generations.entries].filter(([name]) => name !== FORGOTTEN);
+  }
+
+  isSettled([name, generation]: UserDeletion): boolean {
+    const { clock } = this.#context;
+    if (this.of(name) !== generation || this.#isUser(name)) return false;
+    const seenAtMs = this.#seenAtMs.get(name);
+    const settledAtMs =
+      seenAtMs === undefined
+        ? this.#openedAtMonotonicMs + SETTLED_AFTER_START_MS
+        : seenAtMs + SETTLED_AFTER_CHANGE_MS;
+    return clock.monotonic() >= settledAtMs && ageMs(clock, generation) >= SETTLED_AGE_MS;
+  }
+
+  forget(deletions: readonly UserDeletion[]): Promise<SecurityError | undefined> {
+    return this.#generations.update(() => {
+      const settled = deletions.filter((deletion) => this.isSettled(deletion));
+      const highest = settled.reduce((max, [, generation]) => Math.max(max, generation), this.of(FORGOTTEN));
+      const changes = new Map<string, number | undefined>(settled.length > 0 ? [[FORGOTTEN, highest]] : []);
+      for (const [name] of settled) changes.set(name, undefined);
+      return changes;
+    });
   }
 
   /** Whether a stopped or removed node still lists the name, so that its deletion has not been recorded. */
@@ -169,7 +210,8 @@ export class UserGenerations {
 
   /** Based on the time, so that it also exceeds a generation whose entry has been dropped. */
   #next(name: string): number {
-    return Math.max(Math.floor(this.#context.clock.now()), (this.#generations.entries.get(name) ?? 0) + 1);
+    const previous = Math.max(this.#generations.entries.get(name) ?? 0, this.of(FORGOTTEN));
+    return Math.max(Math.floor(this.#context.clock.now()), previous + 1);
   }
 
   #notify(): void {
@@ -213,7 +255,7 @@ export class UserGenerations {
   #excess(): (readonly [string, number | undefined])[] {
     const { entries } = this.#generations;
     if (entries.size <= GENERATIONS_MAX) return [];
-    const newestFirst = [...entries].sort(([, left], [, right]) => right - left);
+    const newestFirst = this.deletions().sort(([, left], [, right]) => right - left);
     return newestFirst.slice(USERS_MAX).map(([name]) => [name, undefined]);
   }
 }

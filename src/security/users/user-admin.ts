@@ -6,6 +6,7 @@ import type {
   TokenView,
   UserAdmin,
   UserChange,
+  UserDeletion,
   UserView,
 } from '../../../protocols/port/index.ts';
 import type { SecurityContext } from '../service.ts';
@@ -58,6 +59,18 @@ export class HubUserAdmin implements UserAdmin {
 
   onDeletion(listener: () => void): () => void {
     return this.#parts.generations.onChange(listener);
+  }
+
+  deletions(): UserDeletion[] {
+    return this.#parts.generations.deletions();
+  }
+
+  isSettled(deletion: UserDeletion): boolean {
+    return this.#parts.generations.isSettled(deletion);
+  }
+
+  forgetDeletions(deletions: readonly UserDeletion[]): Promise<SecurityError | undefined> {
+    return this.#parts.generations.forget(deletions);
   }
 
   async put(
