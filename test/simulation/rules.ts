@@ -394,6 +394,12 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     schedule: 'purged-tombstone',
     edits: [['src/cluster/replication/log-matching.ts', '&& !missesPurged', '']],
   },
+  'reset-after-forgotten-epoch': {
+    schedule: 'forgotten-epoch',
+    edits: [
+      ['src/cluster/replication/log-matching.ts', 'replica.purgedEndOfEpoch(open.lastEpoch) ?? -1', '-1'],
+    ],
+  },
   'snapshot-only-committed-state': {
     schedule: 'deletion-before-truncation',
     edits: [
