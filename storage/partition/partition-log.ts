@@ -660,7 +660,10 @@ export class PartitionLog implements FlusherHost {
     this.#flusher.close();
     this.producers?.release();
     tail.release();
-    for (const segment of segments) this.#store.files.drop(segment.path);
+    for (const segment of segments) {
+      this.#store.files.drop(segment.path);
+      this.#store.indexCache.drop(segment);
+    }
   }
 }
 
