@@ -1,4 +1,4 @@
-// Reads all TCP sockets of a thread into one buffer, and passes copies straight to their protocol. Node's stream allocates
+// Reads a thread's TCP sockets into one buffer, and passes copies straight to their protocol. Node's stream allocates
 // an ArrayBuffer for each read.
 //
 // This is the `onread` option of `net.Socket`, which Node does not offer for accepted sockets. It is therefore set through
@@ -9,6 +9,8 @@ import { Duplex } from 'node:stream';
 const READ_BYTES = 64 * 1024;
 /** A chunk up to this size is a view of a slab, which it keeps alive. A larger one has its own memory. */
 export const SLAB_CHUNK_BYTES_MAX = 1024;
+/** Consecutive small chunks after which a socket changes over, for good. Copying bulk input costs more than it saves. */
+export const SMALL_CHUNKS_MIN = 3;
 const SLAB_BYTES = 8 * 1024;
 /** Below this length, a loop is faster than a native call. */
 const LOOP_BYTES_MAX = 128;
@@ -53,14 +55,28 @@ export function readChunks(
   if (handle?.useUserBuffer === undefined || (handle.fd ?? -1) < 0) return;
   socket.onChunk = onChunk;
   socket.onLentChunk = onLentChunk;
-  socket[BUFFER_FIELD] = readBuffer;
   socket[CALLBACK_FIELD] = onRead;
   // With `onread`, Socket's own methods start and stop reading regardless of the stream's buffer. A paused socket would
   // not notice a reset, and `read` would defeat backpressure.
   stream.pause = Duplex.prototype.pause;
   stream.resume = Duplex.prototype.resume;
   stream.read = Duplex.prototype.read;
-  handle.useUserBuffer(readBuffer);
+  const changeOver = (): void => {
+    socket[BUFFER_FIELD] = readBuffer;
+    handle.useUserBuffer!(readBuffer);
+  };
+  if (socket.onLentChunk === undefined) afterSmallChunks(socket, changeOver);
+  else changeOver();
+}
+
+function afterSmallChunks(stream: Duplex, callback: () => void): void {
+  let smallChunks = 0;
+  stream.on('data', function countChunk({ length }: Buffer) {
+    smallChunks = length > SLAB_CHUNK_BYTES_MAX ? 0 : smallChunks + 1;
+    if (smallChunks !== SMALL_CHUNKS_MIN || stream.destroyed) return;
+    stream.off('data', countChunk);
+    callback();
+  });
 }
 
 /** Returns false to stop reading, until the stream asks for more. */

@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { PassThrough } from 'node:stream';
-import { describe, expect, it } from 'vitest';
-import { readChunks, SLAB_CHUNK_BYTES_MAX } from '../../protocols/net/direct-reads.ts';
+import { describe, expect, it, vi } from 'vitest';
+import { readChunks, SLAB_CHUNK_BYTES_MAX, SMALL_CHUNKS_MIN } from '../../protocols/net/direct-reads.ts';
 import { nextTurn, pollSockets } from '../../storage/base/event-loop.ts';
 import { socketPair } from './socket-pair.ts';
 
@@ -11,21 +11,45 @@ function collect(stream) {
   const chunks = [];
   const events = new EventEmitter();
   readChunks(stream, (chunk) => events.emit('chunk', chunks.push(chunk)));
-  return { next: () => once(events, 'chunk'), bytes: () => Buffer.concat(chunks) };
+  return { chunks, next: () => once(events, 'chunk'), bytes: () => Buffer.concat(chunks) };
+}
+
+/** A connection whose socket has had enough reads of `size` to change to direct reads. */
+async function usedPair(size = 1) {
+  const { client, socket } = await socketPair();
+  const input = collect(socket);
+  for (let count = 0; count < SMALL_CHUNKS_MIN; count++) {
+    client.write(Buffer.alloc(size));
+    await input.next();
+  }
+  input.chunks.length = 0;
+  return { client, socket, input };
 }
 
 describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
-  it('bypasses the stream, and counts its bytes', async () => {
-    const { client, socket } = await socketPair();
-    const input = collect(socket);
+  it.each([
+    [SLAB_CHUNK_BYTES_MAX, false],
+    [SLAB_CHUNK_BYTES_MAX + 1, true],
+  ])('after reads of %i bytes, uses the stream: %s', async (size, usesStream) => {
+    const { client, socket, input } = await usedPair(size);
+    const push = vi.spyOn(socket, 'push');
     client.end('abc');
     await once(socket, 'end');
-    expect([String(input.bytes()), socket.bytesRead, socket.readableDidRead]).toEqual(['abc', 3, false]);
+    expect([String(input.bytes()), socket.bytesRead]).toEqual(['abc', SMALL_CHUNKS_MIN * size + 3]);
+    expect(push.mock.calls.some(([chunk]) => chunk !== null)).toBe(usesStream);
   });
 
   it('keeps chunks intact while it and another socket read more', async () => {
     const pairs = [await socketPair(), await socketPair()];
-    const sizes = [1, 127, 128, ...Array(20).fill(SLAB_CHUNK_BYTES_MAX), SLAB_CHUNK_BYTES_MAX + 1, 200_000];
+    const sizes = [
+      ...Array(SMALL_CHUNKS_MIN).fill(2),
+      1,
+      127,
+      128,
+      ...Array(20).fill(SLAB_CHUNK_BYTES_MAX),
+      SLAB_CHUNK_BYTES_MAX + 1,
+      200_000,
+    ];
     const transfers = pairs.map(async ({ client, socket }) => {
       const input = collect(socket);
       const sent = sizes.map((size) => randomBytes(size));
@@ -42,10 +66,9 @@ describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
   });
 
   it('holds a bounded amount while it is paused, and then continues in order', async () => {
-    const { client, socket } = await socketPair();
+    const { client, socket, input } = await usedPair();
     const sent = randomBytes(2_000_000);
     socket.pause().unshift(sent.subarray(0, 10));
-    const input = collect(socket);
     client.end(sent.subarray(10));
     while (socket.readableLength < socket.readableHighWaterMark) await nextTurn();
     const { bytesRead } = socket;
@@ -58,8 +81,7 @@ describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
   });
 
   it('reports a reset while it is paused', async () => {
-    const { client, socket } = await socketPair();
-    collect(socket);
+    const { client, socket } = await usedPair();
     await nextTurn();
     socket.pause();
     client.resetAndDestroy();
