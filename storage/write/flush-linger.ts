@@ -12,17 +12,21 @@ export const SAMPLE_RECORDS = 64;
 const INTERVAL_MS_MIN = 0.1;
 
 interface Lingering {
-  endLinger(): void;
+  /** May be called during an append, so it must not start a write synchronously. */
+  onLingerEnded(): void;
 }
 
 export class FlushLinger {
+  /** Increases whenever all lingering ends. A write may linger only in the round of its first record. */
+  round = 0;
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #lingerMs: number;
   #sampleStartMs = Number.NEGATIVE_INFINITY;
   #sampleRecords = 0;
   /** Whether the last sample had at least one record per linger. */
   #isWorthwhile = false;
-  #waiting: Lingering[] = [];
+  readonly #waiting: Lingering[] = [];
+  #timer: NodeJS.Timeout | undefined;
 
   /** @param lingerMs 0 disables lingering */
   constructor(clock: Pick<Clock, 'monotonic'>, lingerMs: number) {
@@ -30,9 +34,20 @@ export class FlushLinger {
     this.#lingerMs = lingerMs;
   }
 
-  /** Counts a record, and returns whether its flush may wait. @param pauseMs the time since its client's previous input */
+  /**
+   * Returns whether a record's flush may wait. If not, the wait ends in every log, because MQTT orders records across
+   * logs: this one must neither reach the disk before the earlier ones nor wait for them to be delivered.
+   * @param pauseMs the time since its client's previous input
+   */
   admits(pauseMs: number): boolean {
-    if (pauseMs < PAUSE_LINGERS_MIN * this.#lingerMs || this.#lingerMs === 0) return false;
+    const isSporadic = this.#lingerMs > 0 && pauseMs >= PAUSE_LINGERS_MIN * this.#lingerMs;
+    if (isSporadic) this.#countRecord();
+    if (isSporadic && this.#isWorthwhile) return true;
+    this.#endRound();
+    return false;
+  }
+
+  #countRecord(): void {
     if (++this.#sampleRecords === SAMPLE_RECORDS) {
       const nowMs = this.#clock.monotonic();
       const intervalMs = (nowMs - this.#sampleStartMs) / SAMPLE_RECORDS;
@@ -40,20 +55,24 @@ export class FlushLinger {
       this.#sampleStartMs = nowMs;
       this.#sampleRecords = 0;
     }
-    return this.#isWorthwhile;
   }
 
-  /** Ends the target's linger in time. All logs share one timer, so that they can also share a journal block. */
+  /** Calls the target when the round ends. All logs share one timer, so that they can also share a journal block. */
   wait(target: Lingering): void {
-    if (this.#waiting.push(target) === 1) timers.setTimeout(this.#end, this.#lingerMs);
+    if (this.#waiting.push(target) === 1) this.#timer = timers.setTimeout(this.#onTimer, this.#lingerMs);
   }
 
-  readonly #end = (): void => {
+  readonly #onTimer = (): void => {
     // After a burst, the sample could take hours to complete.
     if (this.#clock.monotonic() - this.#sampleStartMs > SAMPLE_RECORDS * this.#lingerMs)
       this.#isWorthwhile = false;
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const target of waiting) target.endLinger();
+    this.#endRound();
   };
+
+  #endRound(): void {
+    this.round++;
+    if (this.#waiting.length === 0) return;
+    timers.clearTimeout(this.#timer);
+    for (const target of this.#waiting.splice(0)) target.onLingerEnded();
+  }
 }

@@ -99,6 +99,7 @@ export class Flusher implements JournalClient {
   #isScheduled = false;
   /** Whether every record of the open group may wait for the store's linger, which starts when no write is in flight. */
   #isLingering = false;
+  #lingerRound = 0;
   #failure: StorageError | undefined;
   /** Created on first use. */
   #watchdog: FlushWatchdog | undefined;
@@ -134,6 +135,7 @@ export class Flusher implements JournalClient {
       if (this.#store.volume !== undefined) this.#openGroup.durable = true;
       this.#setCommitting(this.#openGroup.durable);
       this.#isLingering = mayLinger && this.#openGroup.durable;
+      if (this.#isLingering) this.#lingerRound = this.#store.linger.round;
       if (!this.#isLingering) this.#schedule();
       else if (this.#firstWrite === undefined) this.#store.linger.wait(this);
     } else if (this.#isLingering ? !mayLinger : this.#firstWrite?.isJournaled === false) {
@@ -216,7 +218,12 @@ export class Flusher implements JournalClient {
     this.#isScheduled = false;
     if (this.#isBlocked() || !this.#hasPendingWrite()) return;
     const { journalWriter, linger } = this.#store;
-    if (this.#isLingering && !this.#trigger.isRequested && this.#backlog?.isWriteBackDue !== true) {
+    if (
+      this.#isLingering &&
+      this.#lingerRound === linger.round &&
+      !this.#trigger.isRequested &&
+      this.#backlog?.isWriteBackDue !== true
+    ) {
       linger.wait(this);
       return;
     }
@@ -235,10 +242,8 @@ export class Flusher implements JournalClient {
     if (write !== undefined) this.#writeDirectly(write);
   }
 
-  endLinger(): void {
-    if (!this.#isLingering) return;
-    this.#isLingering = false;
-    this.start();
+  onLingerEnded(): void {
+    this.#schedule();
   }
 
   onJournalReady(): void {

@@ -101,13 +101,23 @@ it.each([1, 2])('lingers again for a record that arrives during a flush of %i lo
   const { logs, setTimeout, endLinger } = await openLingering();
   const first = logs.slice(0, count).map((log) => publish(log));
   endLinger();
-  if (count > 1) await turns(1);
+  await turns(1);
   const second = publish(logs[0]);
   await Promise.all(first);
   await turns(10);
   expect([logs[0].flushedOffset, setTimeout.mock.calls.length]).toEqual([2, 2]);
   endLinger();
   expect(await second).toBeUndefined();
+});
+
+it('flushes earlier records of other logs together with the record of a busy client', async () => {
+  const { logs } = await openLingering();
+  const order = [];
+  for (const log of logs) log.onCommitted = () => order.push(log.partition);
+  void publish(logs[1]);
+  await turns(10);
+  await publish(logs[0], 0);
+  expect(order).toEqual([1, 0]);
 });
 
 it('stops lingering when the traffic has ended', async () => {
