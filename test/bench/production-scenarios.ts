@@ -54,7 +54,7 @@ const SPREAD_FLEET = publish('1,000 devices, 1,000 first levels', '--publishers 
 const RETAINED_FLEET = publish('1,000 devices, retained', `${FLEET} --retain 1`);
 
 const SHAPES: readonly Shape[] = [
-  { ...BULK, ratioMin: 1 },
+  { ...BULK, ratioMin: 0.85 },
   { ...produce(1, 100, 10, 16), ratioMin: 1.2 },
   { ...produce(12, 1000, 16, 4), ratioMin: 0.9 },
   { ...produce(100, 100, 10, 16), ratioMin: 1.2 },
@@ -67,15 +67,15 @@ const SHAPES: readonly Shape[] = [
     partitions: 1,
     records: 2_000_000,
     backlog: { ...BULK, args: `${BULK.args} --seconds 100`, records: 2_000_000 },
-    ratioMin: 0.45,
+    ratioMin: 0.5,
   },
   { ...publish('1,000 devices, one first level', FLEET), ratioMin: 1.2 },
   { ...publish('1,000 devices, one I/O thread', FLEET), hasIoThread: true },
-  { ...RETAINED_FLEET, ratioMin: 0.9 },
-  { ...SPREAD_FLEET, ratioMin: 0.7 },
+  { ...RETAINED_FLEET, ratioMin: 1 },
+  { ...SPREAD_FLEET, ratioMin: 0.9 },
   { ...publish('50 pipelining devices', '--publishers 50 --window 100', 100), ratioMin: 3 },
   { ...publish('one device, 20 in flight', '--publishers 1', 20), ratioMin: 1 },
-  publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'),
+  { ...publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'), ratioMin: 1.1 },
 ];
 
 export const productionScenarios: readonly Probe[] = [

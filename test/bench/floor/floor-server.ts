@@ -11,7 +11,7 @@ const log = new FloorLog(path!);
 type Serve = (socket: Socket, bytes: Buffer) => number;
 
 const MQTT = { CONNECT: 1, PUBLISH: 3, SUBSCRIBE: 8 };
-let subscriber: Socket | undefined;
+const subscribers = new Set<Socket>();
 
 /** Packets are shorter than 128 bytes, and publishes have QoS 1. */
 const serveMqtt: Serve = (socket, bytes) => {
@@ -25,7 +25,7 @@ const serveMqtt: Serve = (socket, bytes) => {
       acknowledgements.push(0x40, 2, bytes[packetIdAt]!, bytes[packetIdAt + 1]!);
     } else if (type === MQTT.CONNECT) socket.write(Buffer.from([0x20, 2, 0, 0]));
     else if (type === MQTT.SUBSCRIBE) {
-      subscriber = socket;
+      subscribers.add(socket.once('close', () => subscribers.delete(socket)));
       socket.write(Buffer.from([0x90, 3, 0, 1, 1]));
     }
   }
@@ -82,7 +82,11 @@ const serveKafka: Serve = (socket, bytes) => {
 };
 
 const serve = protocol === 'mqtt' ? serveMqtt : serveKafka;
-log.onFlushed = (bytes) => subscriber?.write(Buffer.from(bytes));
+log.onFlushed = (bytes) => {
+  if (subscribers.size === 0) return;
+  const copy = Buffer.from(bytes);
+  for (const subscriber of subscribers) subscriber.write(copy);
+};
 
 const server = createServer({ noDelay: true }, (socket) => {
   let rest: Buffer | undefined;
