@@ -204,7 +204,14 @@ export class KafkaFrontEnd implements FrontEnd {
     collectCounters(this.counters, sink);
     this.#kafka.timings.collect(sink);
     collectFetchThreads(this.#kafka.fetchThreads?.statistics, sink);
-    collectBuffers(this.#kafka.rangeCache, this.#kafka.hub.memory.buffers, sink);
+    collectBuffers(
+      {
+        kafka_encoded: this.#kafka.rangeCache,
+        kafka_connections: this.#kafka.hub.memory.buffers,
+        kafka_free: { byteLength: this.#framePool.bytes, bytesMax: FRAME_POOL_BYTES_MAX },
+      },
+      sink,
+    );
     collectTransactions(this.transactionStatistics(), sink);
   }
 

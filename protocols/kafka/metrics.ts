@@ -63,11 +63,8 @@ export function collectCounters(counters: KafkaCounters, sink: MetricSink): void
 }
 
 /** Reports the memory of the encoded range cache and of connection buffers. */
-export function collectBuffers(rangeCache: BoundedBytes, connections: BoundedBytes, sink: MetricSink): void {
-  for (const [use, { byteLength, bytesMax }] of [
-    ['kafka_encoded', rangeCache],
-    ['kafka_connections', connections],
-  ] as const) {
+export function collectBuffers(buffersByUse: Readonly<Record<string, BoundedBytes>>, sink: MetricSink): void {
+  for (const [use, { byteLength, bytesMax }] of Object.entries(buffersByUse)) {
     sink.add('buffer_bytes', byteLength, { use });
     sink.add('buffer_bytes_max', bytesMax, { use });
   }

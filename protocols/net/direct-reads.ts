@@ -11,6 +11,8 @@ const READ_BYTES = 64 * 1024;
 export const SLAB_CHUNK_BYTES_MAX = 1024;
 /** Consecutive small chunks after which a socket changes over, for good. Copying bulk input costs more than it saves. */
 export const SMALL_CHUNKS_MIN = 3;
+/** A smaller chunk is cheaper to copy whole than frame by frame. */
+const LENT_BYTES_MIN = 8 * 1024;
 const SLAB_BYTES = 8 * 1024;
 /** Below this length, a loop is faster than a native call. */
 const LOOP_BYTES_MAX = 128;
@@ -82,7 +84,7 @@ function afterSmallChunks(stream: Duplex, callback: () => void): void {
 /** Returns false to stop reading, until the stream asks for more. */
 function onRead(this: DirectSocket, length: number): boolean {
   const isFlowing = this.readableFlowing === true && this.readableLength === 0;
-  if (length > SLAB_CHUNK_BYTES_MAX && isFlowing && this.onLentChunk !== undefined) {
+  if (length >= LENT_BYTES_MIN && isFlowing && this.onLentChunk !== undefined) {
     this.onLentChunk(readBuffer.subarray(0, length));
     return true;
   }

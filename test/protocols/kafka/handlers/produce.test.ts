@@ -280,7 +280,7 @@ test.skipIf(process.platform === 'win32')(
     const { name, partition, client } = await topicOf();
     const release = vi.spyOn(BufferPool.prototype, 'release');
     onTestFinished(() => release.mockRestore());
-    const values = ['a', 'b', 'c'].map((letter) => letter.repeat(3000));
+    const values = ['a', 'b', 'c'].map((letter) => letter.repeat(10_000));
     for (const value of values) await produce(client, name, batch(value));
     const released = release.mock.calls.flat().filter((buffer) => buffer.includes(name));
     expect([released.length, new Set(released).size]).toEqual([3, 1]);
