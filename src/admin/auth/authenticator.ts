@@ -32,7 +32,7 @@ export class HttpAuthenticator {
   constructor(hub: Hub, listener: () => ListenerConfig) {
     this.#hub = hub;
     this.#listener = listener;
-    this.#sessions = new Sessions(() => systemTimeMs(hub.clock));
+    this.#sessions = new Sessions(hub.clock);
   }
 
   get mechanisms(): readonly AuthMechanism[] {

@@ -1,6 +1,7 @@
 // Cookie sessions of one listener. They are kept in memory, so a restart ends them.
 import { createHash, randomBytes } from 'node:crypto';
-import type { Login } from '../../../protocols/port/index.ts';
+import type { Clock, Login } from '../../../protocols/port/index.ts';
+import { systemTimeMs } from '../../../storage/base/wall-time.ts';
 
 export const SESSION_LIFETIME_MS = 12 * 60 * 60 * 1000;
 export const SESSIONS_PER_USER_MAX = 32;
@@ -22,10 +23,10 @@ export function digest(secret: string): string {
 export class Sessions {
   /** By the digest of the cookie value, oldest first. */
   readonly #sessions = new Map<string, Session>();
-  readonly #now: () => number;
+  readonly #clock: Clock;
 
-  constructor(now: () => number) {
-    this.#now = now;
+  constructor(clock: Clock) {
+    this.#clock = clock;
   }
 
   /**
@@ -39,13 +40,20 @@ export class Sessions {
 
     const secret = randomBytes(32).toString('base64url');
     const key = digest(secret);
-    const expiresAtMs = Math.min(this.#now() + SESSION_LIFETIME_MS, login.expiresAtMs ?? Infinity);
+    const expiresAtMs = Math.min(
+      systemTimeMs(this.#clock) + SESSION_LIFETIME_MS,
+      login.expiresAtMs ?? Infinity,
+    );
+    // The system time can step back, and a session must end before the deletion of its user is forgotten.
+    const deadlineMs = this.#clock.monotonic() + SESSION_LIFETIME_MS;
+    const isExpired = (): boolean =>
+      systemTimeMs(this.#clock) >= expiresAtMs || this.#clock.monotonic() >= deadlineMs;
     const session: Session = {
       principal: login.principal,
       mechanism,
       csrfToken: randomBytes(32).toString('base64url'),
       expiresAtMs,
-      isValid: () => this.#sessions.has(key) && this.#now() < expiresAtMs && login.isValid(),
+      isValid: () => this.#sessions.has(key) && !isExpired() && login.isValid(),
       end: () => void this.#sessions.delete(key),
     };
     this.#sessions.set(key, session);

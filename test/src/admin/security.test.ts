@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { anonymousPrincipal } from '../../../protocols/principals.ts';
 import { parseAuthorization } from '../../../src/admin/auth/credentials.ts';
 import { SESSION_LIFETIME_MS, SESSIONS_PER_USER_MAX, Sessions } from '../../../src/admin/auth/sessions.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import type { AdminFixture } from './admin-fixture.ts';
 import { ROUTE_ROLES } from './route-roles.ts';
 import { addressOf, basic, listenerToml, openSecuredAdmin, PASSWORD } from './secured-fixture.ts';
@@ -183,15 +184,15 @@ describe('cookie sessions', () => {
   });
 
   it('limits the number and lifetime of sessions', () => {
-    let nowMs = 0;
-    const sessions = new Sessions(() => nowMs);
+    const clock = new TestClock();
+    const sessions = new Sessions(clock);
     const login = { principal: anonymousPrincipal('a', '::1'), expiresAtMs: undefined, isValid: () => true };
     const secrets = Array.from(
       { length: SESSIONS_PER_USER_MAX + 1 },
       () => sessions.open(login, 'plain').secret,
     );
     expect(secrets.filter((secret) => sessions.find(secret))).toEqual(secrets.slice(1));
-    nowMs = SESSION_LIFETIME_MS;
+    clock.skewMs = SESSION_LIFETIME_MS;
     expect(secrets.filter((secret) => sessions.find(secret))).toEqual([]);
   });
 });

@@ -1,0 +1,49 @@
+// Admin logins end by monotonic time, so that none outlives the record of its user's deletion.
+import { Socket } from 'node:net';
+import type { FastifyRequest } from 'fastify';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { HttpAuthenticator } from '../../../src/admin/auth/authenticator.ts';
+import type { ListenerConfig } from '../../../src/config/broker-config.ts';
+import { SkippingClock } from '../../helpers/clocks.ts';
+import { startSecureHub } from '../../helpers/secure-hub.ts';
+import { BASE, ORIGIN, userToml } from '../security/users/fixture.ts';
+import { basic, PASSWORD } from './secured-fixture.ts';
+
+const HOUR_MS = 3_600_000;
+
+async function start() {
+  const clock = new SkippingClock();
+  const { hub, stop } = await startSecureHub(BASE + userToml('ann', PASSWORD), { clock });
+  onTestFinished(stop);
+  const listener: Partial<ListenerConfig> = { name: 'admin', auth: ['plain'] };
+  const socket = new Socket();
+  return {
+    hub,
+    authenticator: new HttpAuthenticator(hub, () => listener as ListenerConfig),
+    request: (headers: object) => ({ socket, headers, principal: ORIGIN }) as FastifyRequest,
+    skipMonotonic: (durationMs: number) => {
+      clock.skewMs -= durationMs;
+      clock.skip(durationMs);
+    },
+  };
+}
+
+test('a cookie ends after 12 hours even if the system time steps back', async () => {
+  const { authenticator, request, skipMonotonic } = await start();
+  const credentials = { kind: 'password', user: 'ann', password: Buffer.from(PASSWORD) } as const;
+  const { cookie } = await authenticator.logIn(request({}), credentials);
+  skipMonotonic(11 * HOUR_MS);
+  expect(await authenticator.identify(request({ cookie }))).toBeDefined();
+  skipMonotonic(HOUR_MS);
+  expect(await authenticator.identify(request({ cookie }))).toBeUndefined();
+});
+
+test("a connection's credentials are verified again after 12 hours", async () => {
+  const { hub, authenticator, request, skipMonotonic } = await start();
+  const identify = () => authenticator.identify(request(basic('ann')));
+  await identify();
+  vi.spyOn(hub.authenticator, 'password').mockResolvedValue({ failed: 'credentials' });
+  expect(await identify()).toBeDefined();
+  skipMonotonic(12 * HOUR_MS);
+  await expect(identify()).rejects.toThrow('invalid credentials');
+});
