@@ -12,6 +12,8 @@ export const FEATURE_LEVELS = {
   'user-generations': 2,
 
   'delayed-delivery': 3,
+  /** Forgetting a deleted user raises the generation of other users' connections, which an older node would refuse. */
+  'forgotten-users': 4,
   /** Compressed segments and the volume pool in a node's data directory. */
   'format-features': 3,
   'login-service': 3,

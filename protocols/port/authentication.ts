@@ -94,6 +94,11 @@ export interface UserAdmin {
   get(name: string): UserView | undefined;
   /** Rises whenever a user of this name is deleted, from 0. Infinity while a deletion is being stored, and 0 once it is forgotten. */
   generationOf(name: string): number;
+  /**
+   * The generation to store with a principal: at least that of every earlier deletion of the name, even a forgotten one.
+   * It also rises when other names are forgotten, so only `generationOf` tells whether state is revoked.
+   */
+  generationForNewState(name: string): number;
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
   onDeletion(listener: () => void): () => void;
   deletions(): UserDeletion[];

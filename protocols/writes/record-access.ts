@@ -57,7 +57,7 @@ export function authorizeRecord(
 
 /** Returns the principal in the form to store, which a later user of the same name does not inherit. */
 export function storablePrincipal({ users }: Hub, principal: Principal): Principal {
-  const generation = principal.generation ?? users.generationOf(principal.name);
+  const generation = principal.generation ?? users.generationForNewState(principal.name);
   return generation === 0 ? principal : extendPrincipal(principal, { generation });
 }
 

@@ -46,6 +46,7 @@ export const SECURITY_DISABLED: Security = {
     list: () => [],
     get: () => undefined,
     generationOf: () => 0,
+    generationForNewState: () => 0,
     onDeletion: () => ignore,
     deletions: () => [],
     isSettled: () => false,

@@ -18,9 +18,14 @@ export function checkOwner(
   throw notAuthorized('The client ID belongs to another user');
 }
 
+/** False if only one of this node and the node that ran {@link withGeneration} has seen a deletion of the user. */
+export function hasCurrentGeneration(users: UserAdmin, { name, generation = 0 }: Principal): boolean {
+  return users.generationOf(name) <= generation && generation <= users.generationForNewState(name);
+}
+
 /** Adds the user's current generation. @throws MqttError while a deletion of that name is being stored. */
 export function withGeneration(users: UserAdmin, principal: Principal): Principal {
-  const generation = users.generationOf(principal.name);
+  const generation = users.generationForNewState(principal.name);
   if (!Number.isFinite(generation)) throw unavailableError('The user is being deleted');
   return generation === 0 ? principal : extendPrincipal(principal, { generation });
 }

@@ -8,21 +8,18 @@ import type { SecurityError, Timer, UserDeletion } from '../../../protocols/port
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { SecurityContext } from '../service.ts';
-import { type Put, StoredMap } from '../stored-map.ts';
+import { type Changes, type Put, StoredMap } from '../stored-map.ts';
 
 const GENERATIONS_PREFIX = 'security/generation/';
 export const DECLARED_PREFIX = 'security/declared/';
-/** Above this many, only the newest USERS_MAX are kept. The state of the others has long been deleted. */
-const GENERATIONS_MAX = 1.1 * USERS_MAX;
 /** Keeps an entry below etcd's request limit. */
 const NAMES_PER_ENTRY = 2000;
 const RETRY_DELAY_MS = 5000;
-/** A reserved user name. Its entry has the highest forgotten generation, which a connected namesake may still carry. */
+/** A reserved user name. Its entry has the highest forgotten generation, which new state may carry. */
 const FORGOTTEN = '*';
 const HOUR_MS = 3_600_000;
+/** Outlasts cached logins and dashboard sessions. A node that saw the deletion also waits this long in monotonic time. */
 const SETTLED_AGE_MS = 7 * 24 * HOUR_MS;
-/** Outlasts cached logins and dashboard sessions, whatever the wall clock does. */
-const SETTLED_AFTER_CHANGE_MS = 24 * HOUR_MS;
 /** Outlasts the writes that the previous process has sent to other nodes. */
 const SETTLED_AFTER_START_MS = HOUR_MS;
 
@@ -30,6 +27,7 @@ export class UserGenerations {
   readonly #context: SecurityContext;
   readonly #generations: StoredMap<number>;
   readonly #nodeId: number;
+  readonly #namesKept: number;
   /** The names that each node last declared, which reveal a `[[user]]` that was removed while it was stopped. */
   readonly #declaredEntries: StoredMap<string[]>;
   readonly #nameSets = new WeakMap<readonly string[], ReadonlySet<string>>();
@@ -52,9 +50,11 @@ export class UserGenerations {
     nodeId: number,
     generations: StoredMap<number>,
     declared: StoredMap<string[]>,
+    namesKept: number,
   ) {
     this.#context = context;
     this.#nodeId = nodeId;
+    this.#namesKept = namesKept;
     this.#generations = generations;
     this.#declaredEntries = declared;
     this.#declared = this.#declaredBy((id) => id === nodeId);
@@ -64,12 +64,16 @@ export class UserGenerations {
       const risen = names.filter((name) => name !== FORGOTTEN && generations.entries.has(name));
       for (const name of risen) this.#seenAtMs.set(name, context.clock.monotonic());
       if (risen.length > 0) this.#notify();
-      if (generations.entries.size > GENERATIONS_MAX) this.#store();
+      if (this.#hasExcess) this.#store();
     });
   }
 
   /** @throws StorageError */
-  static async open(context: SecurityContext, nodeId: number): Promise<UserGenerations> {
+  static async open(
+    context: SecurityContext,
+    nodeId: number,
+    namesKept: number = USERS_MAX,
+  ): Promise<UserGenerations> {
     const open = <Value>(prefix: string, schema: z.ZodType<Value>) =>
       StoredMap.open({
         metaStore: context.metaStore,
@@ -82,12 +86,17 @@ export class UserGenerations {
       generations.close();
       throw error;
     });
-    return new UserGenerations(context, nodeId, generations, declared);
+    return new UserGenerations(context, nodeId, generations, declared, namesKept);
   }
 
   /** 0 if no deletion of this name is known, and Infinity until a deletion is stored. */
   of(name: string): number {
     return this.#pending.has(name) ? Number.POSITIVE_INFINITY : (this.#generations.entries.get(name) ?? 0);
+  }
+
+  /** No earlier deletion of the name exceeds the result, even a forgotten one that a restored snapshot brings back. */
+  forNewState(name: string): number {
+    return this.of(name) || (this.#canForget ? this.of(FORGOTTEN) : 0);
   }
 
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
@@ -102,23 +111,17 @@ export class UserGenerations {
 
   isSettled([name, generation]: UserDeletion): boolean {
     const { clock } = this.#context;
-    if (this.of(name) !== generation || this.#isUser(name)) return false;
+    if (!this.#canForget || this.of(name) !== generation || this.#isUser(name)) return false;
     const seenAtMs = this.#seenAtMs.get(name);
     const settledAtMs =
-      seenAtMs === undefined
-        ? this.#openedAtMonotonicMs + SETTLED_AFTER_START_MS
-        : seenAtMs + SETTLED_AFTER_CHANGE_MS;
+      seenAtMs === undefined ? this.#openedAtMonotonicMs + SETTLED_AFTER_START_MS : seenAtMs + SETTLED_AGE_MS;
     return clock.monotonic() >= settledAtMs && ageMs(clock, generation) >= SETTLED_AGE_MS;
   }
 
   forget(deletions: readonly UserDeletion[]): Promise<SecurityError | undefined> {
-    return this.#generations.update(() => {
-      const settled = deletions.filter((deletion) => this.isSettled(deletion));
-      const highest = settled.reduce((max, [, generation]) => Math.max(max, generation), this.of(FORGOTTEN));
-      const changes = new Map<string, number | undefined>(settled.length > 0 ? [[FORGOTTEN, highest]] : []);
-      for (const [name] of settled) changes.set(name, undefined);
-      return changes;
-    });
+    return this.#generations.update(() =>
+      this.#removalOf(deletions.filter((deletion) => this.isSettled(deletion))),
+    );
   }
 
   /** Whether a stopped or removed node still lists the name, so that its deletion has not been recorded. */
@@ -178,6 +181,18 @@ export class UserGenerations {
     this.#declaredEntries.close();
   }
 
+  get #canForget(): boolean {
+    return this.#context.allowsFeature?.('forgotten-users') !== false;
+  }
+
+  /** Raises FORGOTTEN first, because the changes may take several transactions. */
+  #removalOf(deletions: readonly UserDeletion[]): Changes<number> {
+    const highest = deletions.reduce((max, [, generation]) => Math.max(max, generation), this.of(FORGOTTEN));
+    const changes = new Map<string, number | undefined>(deletions.length > 0 ? [[FORGOTTEN, highest]] : []);
+    for (const [name] of deletions) changes.set(name, undefined);
+    return changes;
+  }
+
   #declaredBy(isIncluded: (nodeId: number) => boolean): string[] {
     return [...this.#declaredEntries.entries].flatMap(([key, names]) =>
       isIncluded(Number.parseInt(key, 10)) ? names : [],
@@ -231,12 +246,16 @@ export class UserGenerations {
   /** A name leaves the declared entries only after its generation is stored. Returns the reason for a failure. */
   async #write(): Promise<string | undefined> {
     const [removed, undecided, declared] = [[...this.#pending], [...this.#undecided], this.#declared];
-    if (removed.length > 0 || this.#generations.entries.size > GENERATIONS_MAX) {
+    if (removed.length > 0) {
       const error = await this.#generations.update(
-        () => new Map([...this.#excess(), ...removed.map((name) => [name, this.#next(name)] as const)]),
+        () => new Map(removed.map((name) => [name, this.#next(name)])),
       );
       if (error !== undefined) return error.message;
       for (const name of removed) this.#pending.delete(name);
+    }
+    if (this.#hasExcess) {
+      const error = await this.#generations.update(() => this.#removalOf(this.#excess()));
+      if (error !== undefined) return error.message;
     }
     const { entries } = this.#declaredEntries;
     const keyOf = (index: number) => `${this.#nodeId}-${index}`;
@@ -252,10 +271,14 @@ export class UserGenerations {
     return undecided.some((name) => this.#pending.has(name)) ? this.#write() : undefined;
   }
 
-  #excess(): (readonly [string, number | undefined])[] {
-    const { entries } = this.#generations;
-    if (entries.size <= GENERATIONS_MAX) return [];
+  /** At 10% above `namesKept`, the older names are dropped, even if state still refers to them. */
+  get #hasExcess(): boolean {
+    return this.#generations.entries.size > 1.1 * this.#namesKept;
+  }
+
+  #excess(): UserDeletion[] {
+    if (!this.#hasExcess) return [];
     const newestFirst = this.deletions().sort(([, left], [, right]) => right - left);
-    return newestFirst.slice(USERS_MAX).map(([name]) => [name, undefined]);
+    return newestFirst.slice(this.#namesKept);
   }
 }

@@ -57,6 +57,10 @@ export class HubUserAdmin implements UserAdmin {
     return this.#parts.generations.of(name);
   }
 
+  generationForNewState(name: string): number {
+    return this.#parts.generations.forNewState(name);
+  }
+
   onDeletion(listener: () => void): () => void {
     return this.#parts.generations.onChange(listener);
   }

@@ -11,7 +11,7 @@ import type { SessionLimits } from '../../persistence/session-limits.ts';
 import { connectedSession, planConnect } from '../../persistence/session-rules.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persistence/session-store.ts';
 import { SessionTimers } from '../../persistence/session-timers.ts';
-import { checkOwner } from '../../security/session-owner.ts';
+import { checkOwner, hasCurrentGeneration } from '../../security/session-owner.ts';
 import { encodeHolder, type Holder } from '../../state-records/holder-record.ts';
 import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
 import { encodeWillRecord } from '../../state-records/will-record.ts';
@@ -167,7 +167,7 @@ export class Coordinator {
     if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
     if (holder !== undefined && status === 'half-closed') throw abandonedError();
     // Until both nodes have seen a deletion, the old and the new user of that name could get each other's session.
-    if ((principal.generation ?? 0) !== this.#options.hub.users.generationOf(principal.name))
+    if (!hasCurrentGeneration(this.#options.hub.users, principal))
       throw new RetryLater("The client's node disagrees about a deleted user");
     if (holder === undefined) await this.#offline.runDue(clientId);
     checkOwner(this.#options.hub.access, principal, holder?.user);

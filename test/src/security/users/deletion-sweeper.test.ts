@@ -1,5 +1,7 @@
 import { expect, onTestFinished, test } from 'vitest';
+import { hasCurrentGeneration } from '../../../../protocols/mqtt/security/session-owner.ts';
 import type { Hub } from '../../../../protocols/port/index.ts';
+import { checkStoredPrincipal, storablePrincipal } from '../../../../protocols/writes/record-access.ts';
 import { importStoredPrincipals } from '../../../../src/broker.ts';
 import type { LocalHub } from '../../../../src/hub/hub.ts';
 import { DeletionSweeper } from '../../../../src/security/users/deletion-sweeper.ts';
@@ -10,7 +12,7 @@ import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import { eventually } from '../../../protocols/delayed/fixture.ts';
 import { willOn } from '../../../protocols/mqtt/roaming/roaming-fixture.ts';
 import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
-import { credentials, persistent } from '../../../protocols/mqtt/security/fixture.ts';
+import { credentials, disconnect, listener, persistent } from '../../../protocols/mqtt/security/fixture.ts';
 import { DEAD_LETTER_TOPIC } from '../../../protocols/writes/fixture.ts';
 import { BASE } from './fixture.ts';
 
@@ -72,6 +74,48 @@ test('depends on the wall clock neither to forget nor to revoke a namesake after
   await hub.users.removeExternal(TEST_ACTOR, 'ann');
   expect(hub.users.generationOf('ann')).toBeGreaterThan(generation);
 });
+
+test('a forgotten deletion revokes nothing when it is restored, but a later deletion does', async () => {
+  const cluster = await startCluster({
+    nodes: 2,
+    toml: `anonymous = true\n${listener('mqtt', 'auth = ["plain"]')}`,
+  });
+  onTestFinished(() => cluster.stop());
+  const { hub } = cluster.node(1).broker;
+  const store = async (name: string, generation: number) => {
+    const put = [{ key: `/polylog/test/security/generation/${name}`, value: String(generation) }];
+    cluster.etcd.transact({ compare: [], put, delete: [], leaseId: undefined });
+    for (const { broker } of cluster.nodes)
+      await eventually(() => expect(broker.hub.users.generationOf(name)).toBe(generation));
+  };
+  const resumes = async (nodeId: number, name: string) => {
+    const client = await connect(cluster.node(nodeId).mqttPort, {
+      ...credentials(name),
+      ...persistent(name),
+    });
+    expect(client.connack.reasonCode).toBe(0);
+    await disconnect(client);
+    return client.connack.sessionPresent;
+  };
+  const accepted = (name: string, ...generations: number[]) =>
+    generations.filter((generation) => hasCurrentGeneration(hub.users, { ...TEST_ACTOR, name, generation }));
+  const forgotten = Date.now() + DAY_MS;
+  for (const name of ['ann', 'bob']) await create(hub, name);
+  await resumes(1, 'bob');
+  await store('*', forgotten);
+  await resumes(1, 'ann');
+  const stored = storablePrincipal(hub, { ...TEST_ACTOR, name: 'ann' });
+  await store('ann', forgotten - 1);
+  expect([await resumes(2, 'ann'), await resumes(2, 'bob')]).toEqual([true, true]);
+  expect(checkStoredPrincipal(hub, stored)).toBeUndefined();
+  expect(accepted('bob', 0, forgotten, forgotten + 1)).toEqual([0, forgotten]);
+
+  await hub.users.remove(TEST_ACTOR, 'ann');
+  await create(hub, 'ann');
+  expect(await resumes(1, 'ann')).toBe(false);
+  expect(checkStoredPrincipal(hub, stored)).toMatchObject({ refused: 'forbidden' });
+  expect(accepted('ann', 0, forgotten, forgotten + 1, forgotten + 2)).toEqual([forgotten + 1]);
+}, 60_000);
 
 test('a cluster forgets only what every member confirms', async () => {
   const cluster = await startCluster({ nodes: 2, toml: 'auth = ["plain"]\nanonymous = true\n' });
