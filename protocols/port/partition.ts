@@ -226,8 +226,6 @@ export interface Partition {
 
   /** The largest epoch up to `leaderEpoch` and its end offset (KIP-101, KIP-279). Undefined if all are larger. */
   endOfEpoch(leaderEpoch: number): EpochEnd | undefined;
-  /** The highest offset at which the epoch can have ended, if a replica's compaction may have removed its end. */
-  purgedEndOfEpoch?(leaderEpoch: number): number | undefined;
   producers(): readonly ProducerView[];
 
   /** Segments, oldest first. Reads only the index, and rejects if that fails. */

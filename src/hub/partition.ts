@@ -533,10 +533,6 @@ export class HubPartition implements Partition {
     return end && log && { ...end, endOffset: Math.min(end.endOffset, log.highWatermark) };
   }
 
-  purgedEndOfEpoch(leaderEpoch: number): number | undefined {
-    return this.#log?.replica?.purgedEndOfEpoch(leaderEpoch);
-  }
-
   producers(): readonly ProducerView[] {
     const producers = this.#log?.producers;
     if (producers === undefined) return [];

@@ -78,10 +78,7 @@ function copyFirstEpoch(log: PartitionLog, range: RecordRange): Pick<LogSlice, '
   for (; at < batches.length && epochAt(at) === epochAt(0); at += batchByteLengthAt(view, at))
     offset = batchLastOffsetAt(view, at) + 1;
   if (at === batches.length) return { bytes: Buffer.from(batches), nextOffset: range.nextOffset };
-  const previousEpoch = epochAt(at) - 1;
-  // The restored node has no purged offset, so forgotten epochs must join the one before them.
-  const purgedEnd = previousEpoch > epochAt(0) ? log.replica?.purgedEndOfEpoch(previousEpoch) : undefined;
-  const epochEnd = purgedEnd ?? log.endOfEpoch(previousEpoch)?.endOffset ?? offset;
+  const epochEnd = log.endOfEpoch(epochAt(at) - 1)?.endOffset ?? offset;
   const nextOffset = Math.max(offset, Math.min(epochEnd, batchBaseOffsetAt(view, at)));
   const gap = nextOffset > offset ? [emptyBatch(offset, epochAt(0), nextOffset - offset)] : [];
   return { bytes: Buffer.concat([batches.subarray(0, at), ...gap]), nextOffset };

@@ -5,16 +5,10 @@ import { join } from 'node:path';
 import { errorCodeOf } from '../errors.ts';
 import { cleanedFileName, segmentFileName } from '../files/file-names.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
-import {
-  BATCH_FRAME_BYTES,
-  BATCH_LEADER_EPOCH_AT,
-  batchBaseOffsetAt,
-  batchLastOffsetAt,
-  viewOf,
-} from '../format/frame.ts';
+import { BATCH_FRAME_BYTES, BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt, viewOf } from '../format/frame.ts';
 import { COMPACTION_BUFFER_BYTES, COMPACTION_FLUSH_BYTES } from '../limits.ts';
 import type { LogContext } from '../partition/log-context.ts';
-import { type EpochStart, epochAt, epochStarts, laterEpochsOf } from '../segments/leader-epochs.ts';
+import { epochAt, epochStarts, laterEpochsOf } from '../segments/leader-epochs.ts';
 import { Segment } from '../segments/segment.ts';
 import { SegmentIndex } from '../segments/segment-index.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -25,8 +19,6 @@ const NO_TIMESTAMP_MS = -1;
 
 export class CompactedFile {
   readonly path: string;
-  /** The ends of the leader epochs that have no records left, and stay only until the purged offset passes them. */
-  readonly emptyEpochEnds: number[] = [];
   readonly #context: StoreContext;
   readonly #throttle: Throttle;
   readonly #directory: string;
@@ -41,8 +33,6 @@ export class CompactedFile {
   #lastWasDropped = false;
   /** Whether each leader epoch keeps its last batch, so that the epoch ends at the same offset on every replica. */
   readonly #keepsEpochs: boolean;
-  /** A replica forgets a leader epoch without records that ends below this offset. */
-  readonly #purgedOffset: number;
   /** The leader epochs that have a batch in the file. */
   readonly #keptEpochs = new Set<number>();
 
@@ -52,9 +42,7 @@ export class CompactedFile {
     throttle: Throttle,
     { directory, partition }: LogContext,
     first: Segment,
-    purgedOffset = 0,
   ) {
-    this.#purgedOffset = purgedOffset;
     this.#keepsEpochs = partition.replica !== undefined;
     this.#context = context;
     this.#throttle = throttle;
@@ -93,34 +81,15 @@ export class CompactedFile {
   begin(cursor: BatchCursor): void {
     const followsDropped = this.#lastWasDropped && this.#keepsEpochs;
     if (followsDropped && cursor.batchLeaderEpoch !== this.#lastFrame.readUInt32BE(BATCH_LEADER_EPOCH_AT))
-      this.#endEpoch();
+      this.#addLastFrame();
     this.#compactor.begin(cursor);
-  }
-
-  /** Restores the dropped last batch of a leader epoch, unless the epoch is forgotten. */
-  #endEpoch(): void {
-    const epoch = this.#lastFrame.readUInt32BE(BATCH_LEADER_EPOCH_AT);
-    const endOffset = batchLastOffsetAt(viewOf(this.#lastFrame), 0) + 1;
-    if (this.#forgets(epoch, endOffset)) return;
-    if (this.#isEmptyLaterEpoch(epoch)) this.emptyEpochEnds.push(endOffset);
-    this.#addLastFrame();
-  }
-
-  /** The first epoch is in the file's name, so it always stays. */
-  #isEmptyLaterEpoch(epoch: number): boolean {
-    return epoch !== this.#firstSegment.leaderEpoch && !this.#keptEpochs.has(epoch);
-  }
-
-  #forgets(epoch: number, endOffset: number): boolean {
-    return endOffset < this.#purgedOffset && this.#isEmptyLaterEpoch(epoch);
   }
 
   /** Whether the batch ends a leader epoch inside a merged segment, and therefore stays even if it is empty. */
   endsKeptEpoch({ batchBaseOffset, batchLastOffset }: BatchCursor): boolean {
     const first = this.#firstSegment;
     if (!this.#keepsEpochs || first.laterEpochs === undefined) return false;
-    const { leaderEpoch, endOffset } = epochAt(first, batchBaseOffset);
-    return endOffset === batchLastOffset + 1 && !this.#forgets(leaderEpoch, endOffset);
+    return epochAt(first, batchBaseOffset).endOffset === batchLastOffset + 1;
   }
 
   keep(cursor: BatchCursor): void {
@@ -168,7 +137,10 @@ export class CompactedFile {
     const { leaderEpoch, baseOffset, firstAppendMonotonicMs } = this.#firstSegment;
     const { endOffset, appendedAtMonotonicMs } = replaced.at(-1) ?? this.#firstSegment;
     const byteSize = this.#position;
-    const starts = this.#remainingEpochs(epochStarts(replaced), endOffset);
+    // The offsets of an epoch without batches join the epoch before it, so that no consumer infers a truncation.
+    const starts = epochStarts(replaced).filter(
+      ([epoch]) => this.#keepsEpochs || this.#keptEpochs.has(epoch),
+    );
     const laterEpochs = laterEpochsOf(starts, this.#firstSegment, endOffset);
     const segment = new Segment(this.#directory, leaderEpoch, baseOffset, {
       byteSize,
@@ -181,23 +153,6 @@ export class CompactedFile {
     segment.appendedAtMonotonicMs = appendedAtMonotonicMs;
     this.#index.appendedAtMs = appendedAtMs;
     return segment;
-  }
-
-  /**
-   * The offsets of a forgotten epoch join the epoch before it, so that no consumer infers a truncation. In a replica they
-   * join the next one instead, because an epoch that ended late could match a follower's diverged records.
-   */
-  #remainingEpochs(starts: readonly EpochStart[], fileEndOffset: number): EpochStart[] {
-    if (!this.#keepsEpochs) return starts.filter(([epoch]) => this.#keptEpochs.has(epoch));
-    const remaining: EpochStart[] = [];
-    let startOffset = this.#firstSegment.baseOffset;
-    for (const [index, [epoch]] of starts.entries()) {
-      const endOffset = starts[index + 1]?.[1] ?? fileEndOffset;
-      if (this.#forgets(epoch, endOffset)) continue;
-      remaining.push([epoch, startOffset]);
-      startOffset = endOffset;
-    }
-    return remaining;
   }
 
   async discard(): Promise<void> {

@@ -157,7 +157,6 @@ export class Compaction {
         throttle: this.#throttle,
         tombstonesExpireBelow: tombstoneExpiryOffset,
         tombstonesTrackedBelow: previousCheckpoint.rounds.at(-1)?.endOffset ?? 0,
-        purgedOffset: partition.replica?.purgedOffset ?? 0,
         segmentBytes: partition.segmentBytes(),
         recompress: (segment) => this.#recompress(partition, segment, stopped),
         stopped,

@@ -31,8 +31,6 @@ interface PassOptions {
   readonly tombstonesExpireBelow: number;
   /** Tombstones below this offset are already tracked by the checkpoint. */
   readonly tombstonesTrackedBelow: number;
-  /** A replica's durable purged offset, below which leader epochs without records are removed. */
-  readonly purgedOffset: number;
   /** Limit on the uncompressed size of the segments that are merged into one. */
   readonly segmentBytes: number;
   /** Compresses the replacement of compressed segments. Never rejects. */
@@ -44,7 +42,7 @@ interface PassOptions {
 interface PassResult {
   /** The log is compacted below this offset. */
   readonly endOffset: number;
-  /** Whether the pass kept tombstones, transaction markers or empty leader epochs that the checkpoint does not track yet. */
+  /** Whether the pass kept tombstones or transaction markers that the checkpoint does not track yet. */
   readonly keptTombstones: boolean;
   /** Whether a damaged segment below `endOffset` was left as it is. */
   readonly hasSkippedDamage: boolean;
@@ -185,11 +183,11 @@ export class CompactionPass {
 
   /** Rewrites as many leading segments as fit in one file. */
   async #compactGroup(segments: readonly Segment[]): Promise<CompactedGroup> {
-    const { log, throttle, segmentBytes, purgedOffset, tombstonesTrackedBelow } = this.#options;
+    const { log, throttle, segmentBytes } = this.#options;
     const { counters } = this.#context;
     const first = segments[0]!;
     await this.#requireFreeSpace(segments);
-    const file = new CompactedFile(this.#context, throttle, log, first, purgedOffset);
+    const file = new CompactedFile(this.#context, throttle, log, first);
     try {
       await file.create();
       const group: Segment[] = [];
@@ -204,9 +202,6 @@ export class CompactionPass {
         changes.batches += batches;
         group.push(segment);
       }
-      this.#keptTombstones ||= file.emptyEpochEnds.some(
-        (end) => end >= tombstonesTrackedBelow && end < this.#endOffset,
-      );
       const isUnchanged = group.length === 1 && changes.records + changes.batches === 0;
       if (!isUnchanged) {
         const replacement = await file.finish(group, await lastAppendedAtMs(this.#context, log, group));

@@ -14,7 +14,7 @@ import {
 } from '../format/frame.ts';
 import { isControlAt } from '../producers/batch-header.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
-import { endOfEpoch, epochAt } from '../segments/leader-epochs.ts';
+import { endOfEpoch } from '../segments/leader-epochs.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { LogAppender } from './appender.ts';
 import type { LogContext } from './log-context.ts';
@@ -29,7 +29,7 @@ export class LogReplica {
   isSoleCopy = false;
   /** Called during an append, when {@link sealedEndOffset} advances. */
   onSealed: (() => void) | undefined = undefined;
-  /** Compaction may have removed tombstones, transaction markers and leader epochs without records below this offset. */
+  /** Compaction may have removed tombstones and transaction markers below this offset. */
   purgedOffset: number;
   /** Records below this offset are flushed, or written if `flushMessages` is above 1. */
   storedOffset: number;
@@ -77,18 +77,6 @@ export class LogReplica {
   /** The greatest epoch up to `leaderEpoch` that has batches in this log, and its end. */
   endOfEpoch(leaderEpoch: number): EpochEnd | undefined {
     return endOfEpoch(this.#log.segments, leaderEpoch);
-  }
-
-  /**
-   * The highest offset at which the epoch can have ended, if compaction may have removed its end. Undefined if
-   * {@link endOfEpoch} is exact. The offsets of a forgotten epoch belong to the next remaining one.
-   */
-  purgedEndOfEpoch(leaderEpoch: number): number | undefined {
-    const { segments, partition } = this.#log;
-    const knownEnd = this.endOfEpoch(leaderEpoch)?.endOffset ?? partition.logStartOffset;
-    if (knownEnd >= this.purgedOffset || leaderEpoch >= this.lastEpoch) return undefined;
-    const next = epochAt(segments.at(segments.floorIndex(knownEnd))!, knownEnd);
-    return Math.min(next.endOffset, this.purgedOffset);
   }
 
   /** Whether a copied transaction marker or empty batch has yet to be flushed. */

@@ -365,8 +365,8 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
     edits: [
       [
         'src/cluster/replication/log-matching.ts',
-        'end?.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset',
-        'end !== undefined && logEndOffset <= log.logEndOffset',
+        'end.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset',
+        'logEndOffset <= log.logEndOffset',
       ],
     ],
   },
@@ -393,12 +393,6 @@ export const RULES: Readonly<Record<string, SafetyRule>> = {
   'reset-after-purge': {
     schedule: 'purged-tombstone',
     edits: [['src/cluster/replication/log-matching.ts', '&& !missesPurged', '']],
-  },
-  'reset-after-forgotten-epoch': {
-    schedule: 'forgotten-epoch',
-    edits: [
-      ['src/cluster/replication/log-matching.ts', 'replica.purgedEndOfEpoch(open.lastEpoch) ?? -1', '-1'],
-    ],
   },
   'snapshot-only-committed-state': {
     schedule: 'deletion-before-truncation',

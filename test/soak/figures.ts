@@ -1,8 +1,15 @@
 // Measures a site. Each figure is broken down into parts, such as directories or key prefixes.
-import { readdirSync, rmSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { LEADER_EPOCHS_FILE, parseSegmentFileName } from '../../storage/files/file-names.ts';
+import {
+  BATCH_FRAME_BYTES,
+  BATCH_LEADER_EPOCH_AT,
+  batchByteLengthAt,
+  viewOf,
+} from '../../storage/format/frame.ts';
 import { heapByField } from './heap.ts';
-import type { Figures, Parts } from './level.ts';
+import { EPOCHS_PART, type Figures, type Parts } from './level.ts';
 import type { SoakNode } from './node.ts';
 import type { Site } from './site.ts';
 
@@ -16,7 +23,9 @@ export async function measure(site: Site): Promise<Figures> {
   for (const node of site.nodes) {
     for (const [path, size] of filesUnder(node.dataDirectory)) {
       add(figures.files, partOfFile(path), 1);
-      add(figures.bytes, partOfFile(path), size);
+      const epochBytes = site.etcd ? epochBytesOf(join(node.dataDirectory, path), size) : 0;
+      add(figures.bytes, partOfFile(path), size - epochBytes);
+      if (site.etcd) add(figures.bytes, EPOCHS_PART, epochBytes);
     }
     add(figures.descriptors, `node ${node.nodeId}`, await node.call('descriptors'));
     for (const [name] of (await node.request('GET /metrics')).matchAll(/^\w+/gm))
@@ -46,6 +55,21 @@ async function measureEtcd({ etcd }: Site): Promise<Figures> {
     add(figures['etcd bytes'], prefix, atob(key).length + atob(value).length);
   }
   return figures;
+}
+
+/** The bytes of a replica's file that only record where leader epochs end: their list, or their emptied last batches. */
+function epochBytesOf(path: string, size: number): number {
+  if (basename(path) === LEADER_EPOCHS_FILE) return size;
+  if (parseSegmentFileName(basename(path)) === undefined) return 0;
+  const view = viewOf(unlessVanished(() => readFileSync(path)) ?? Buffer.alloc(0));
+  const emptiedEpochs = new Set<number>();
+  const isBatch = (at: number) =>
+    at + BATCH_FRAME_BYTES <= view.byteLength && batchByteLengthAt(view, at) >= BATCH_FRAME_BYTES;
+  for (let at = 0; isBatch(at); at += batchByteLengthAt(view, at)) {
+    if (batchByteLengthAt(view, at) === BATCH_FRAME_BYTES)
+      emptiedEpochs.add(view.getUint32(at + BATCH_LEADER_EPOCH_AT));
+  }
+  return emptiedEpochs.size * BATCH_FRAME_BYTES;
 }
 
 function* filesUnder(root: string, path = ''): Generator<[path: string, size: number]> {

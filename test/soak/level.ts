@@ -39,6 +39,15 @@ const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, 
   ],
 ];
 
+export const EPOCHS_PART = 'leader epochs of replicas';
+/** The replicas of compacted partitions in the cluster: 21 partitions, on three nodes. */
+const COMPACTED_REPLICAS = 3 * 21;
+/** Parts that record an event for good, because safety depends on it. They may rise by a fixed amount per day. */
+const RECORDED: readonly (readonly [figure: string, part: string, dailyMax: number])[] = [
+  // Without the end of an old epoch, a returning replica's divergence would go unnoticed. A failover begins one epoch.
+  ['bytes', EPOCHS_PART, 100 * COMPACTED_REPLICAS],
+];
+
 export interface Verdict {
   readonly isLevel: boolean;
   readonly lines: readonly string[];
@@ -60,15 +69,30 @@ const sum = (parts: Parts): number => Object.values(parts).reduce((total, value)
 const select = (parts: Parts, isSelected: (part: string) => boolean): Parts =>
   Object.fromEntries(Object.entries(parts).filter(([part]) => isSelected(part)));
 
-export function compare(figure: string, before: Parts, after: Parts, showsAll = false): Verdict {
+/** @param days the time between the two measurements */
+export function compare(
+  figure: string,
+  before: Parts,
+  after: Parts,
+  days: number,
+  showsAll = false,
+): Verdict {
   const bounds = BOUNDED.filter(([boundedFigure]) => boundedFigure === figure);
-  const isFree = (part: string) => !bounds.some(([, pattern]) => pattern.test(part));
+  const records = RECORDED.filter(([recordedFigure, part]) => recordedFigure === figure && part in after);
+  const isFree = (part: string) =>
+    !bounds.some(([, pattern]) => pattern.test(part)) && !records.some(([, name]) => name === part);
   const verdicts = [compareFree(figure, select(before, isFree), select(after, isFree), showsAll)];
   for (const [, pattern, name, limit] of bounds) {
     const totalOf = (parts: Parts) => sum(select(parts, (part) => pattern.test(part)));
     const isLevel = totalOf(after) <= limit;
     const line = row(`  besides: ${name}`, totalOf(before), totalOf(after), isLevel ? 'bounded' : 'GREW');
     verdicts.push({ isLevel, lines: [line] });
+  }
+  for (const [, part, dailyMax] of records) {
+    const [from, to] = [before[part] ?? 0, after[part]!];
+    const isLevel = to - from <= dailyMax * days;
+    const verdict = `${Math.round((to - from) / days)} a day${isLevel ? '' : ', GREW'}`;
+    verdicts.push({ isLevel, lines: [row(`  besides: ${part}`, from, to, verdict)] });
   }
   return { isLevel: verdicts.every(({ isLevel }) => isLevel), lines: verdicts.flatMap(({ lines }) => lines) };
 }

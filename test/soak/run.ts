@@ -92,7 +92,7 @@ async function runMode(mode: string): Promise<void> {
   const results = await soak(mode, directory.path).then(
     ([before, after]) =>
       Object.entries(after!).map(([figure, parts]) =>
-        compare(figure, before![figure]!, parts, options.verbose),
+        compare(figure, before![figure]!, parts, days - baseline, options.verbose),
       ),
     (error: Error) => [{ isLevel: false, lines: [`${error.stack}`] }],
   );

@@ -8,7 +8,6 @@
 import { CONSUMER_QUOTAS } from '../../net/quota-wait.ts';
 import type { AbortedTransaction, Partition } from '../../port/index.ts';
 import { authorize, type Call, DeferredResponse, defineApi } from '../api.ts';
-import { consumerEpochEnd } from '../epoch-end.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
 import { type PrefetchTarget, predictNextFetch, prefetch } from '../fetch/prefetch.ts';
@@ -266,7 +265,7 @@ function replicaFetchError(currentLeaderEpoch: number): ErrorCode {
 function checkDivergence(item: FetchItem, partition: Partition): void {
   const { lastFetchedEpoch, fetchOffset } = item.request;
   if (lastFetchedEpoch < 0) return;
-  const end = consumerEpochEnd(partition, lastFetchedEpoch);
+  const end = partition.endOfEpoch(lastFetchedEpoch);
   const isKnownEpoch = end !== undefined && lastFetchedEpoch <= partition.leaderEpoch;
   if (!isKnownEpoch || fetchOffset < partition.logStartOffset)
     item.errorCode = ERROR_CODES.OFFSET_OUT_OF_RANGE;

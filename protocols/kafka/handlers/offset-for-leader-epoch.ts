@@ -3,7 +3,6 @@
 
 import type { Partition } from '../../port/index.ts';
 import { authorize, type Call, defineApi, hasClusterRule } from '../api.ts';
-import { consumerEpochEnd } from '../epoch-end.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { checkLeadership } from '../leadership.ts';
 import {
@@ -56,7 +55,7 @@ function findEpochEnd(
     const endOffset = partition.isEpochCommitted ? partition.highWatermark : partition.logEndOffset;
     return { leaderEpoch: epoch, endOffset };
   }
-  return consumerEpochEnd(partition, epoch) ?? { leaderEpoch: epoch, endOffset: partition.logStartOffset };
+  return partition.endOfEpoch(epoch) ?? { leaderEpoch: epoch, endOffset: partition.logStartOffset };
 }
 
 function failure({ partition }: PartitionRequest, errorCode: ErrorCode): PartitionResult {

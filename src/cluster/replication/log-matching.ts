@@ -24,11 +24,10 @@ export function findMismatch(
   if (open.isCorrupt || !canContinueAt(log, logEndOffset, open.purgedOffset)) return reset;
   if (open.lastEpoch < 0) return logEndOffset > replica.sealedEndOffset ? reset : undefined;
   const end = replica.endOfEpoch(open.lastEpoch);
-  if (end?.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset) return undefined;
-  // The point of divergence is forgotten. A follower that has committed more than the epoch can have held must be able
-  // to object, so it is told to truncate.
-  if (open.highWatermark <= (replica.purgedEndOfEpoch(open.lastEpoch) ?? -1)) return reset;
-  if (end !== undefined) return { type: 'diverged', stream, ...end };
+  if (end !== undefined) {
+    const isPrefix = end.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset;
+    return isPrefix ? undefined : { type: 'diverged', stream, ...end };
+  }
   // The records below the log start cannot be compared, but the follower's producer state depends on them.
   if (!isCandidate && open.highWatermark < logStartOffset) return reset;
   if (logEndOffset === logStartOffset) return undefined;

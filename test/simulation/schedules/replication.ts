@@ -269,34 +269,6 @@ export const REPLICATION_SCHEDULES: Record<string, Schedule> = {
     assert.deepEqual(await readTable(world.replicasOf(target).get(3)!), new Map([['other', 'filler']]));
   },
 
-  /** Node 3 returns with a long uncommitted tail in a leader epoch that the others have compacted away. */
-  async 'forgotten-epoch'(world) {
-    const { producer, client, target } = await setUp(world, EAGER_COMPACTION);
-    const writeThrough = async (leader: number) => {
-      elect(world, target, leader);
-      await producer.send(target, { key: 'counter', value: 'value' });
-      await world.clock.sleep(SETTLE_MS);
-    };
-    await writeThrough(3);
-    const lost = await new Producer(world).init();
-    const end = cutFromPeers(world, world.node(3));
-    for (let count = 0; count < 30; count++)
-      await client.send(3, api.produce, 11, {
-        ...lost.nextRequest(target, { key: 'lost', value: 'lost' }),
-        acks: 1,
-      });
-    const { leaderEpoch: lastEpoch } = world.replicasOf(target).get(3)!;
-    for (let round = 0; round < 20; round++) {
-      await writeThrough(1 + (round % 2));
-      for (const nodeId of [1, 2]) world.node(nodeId).maintain();
-    }
-    assert(world.replicasOf(target).get(2)!.endOfEpoch(lastEpoch)!.leaderEpoch < lastEpoch);
-    end();
-    await world.recovered();
-    const replicas = world.replicasOf(target);
-    assert.deepEqual(await readTable(replicas.get(3)!), await readTable(replicas.get(2)!));
-  },
-
   /** Nodes 1 and 2 each append a record that the other never sees, at the same offset, and then lead again (KIP-279). */
   async 'alternating-leaders'(world) {
     const { producer, client, target } = await setUp(world);

@@ -255,33 +255,8 @@ describe('a compacted log that is restarted every day', () => {
     expect([(await aged.values()).at(-1), aged.problems, await aged.verify()]).toEqual(['day 59', [], []]);
   });
 
-  it('forgets the empty epochs of a replica, and keeps the exact ends of the others', async () => {
+  it('keeps every epoch boundary of a replica', async () => {
     const aged = await new AgedLog({ compacts: true, deletes: false }, {}, REPLICA).open();
-    const path = `${aged.log.directory}/leader-epochs.json`;
-    for (let epoch = 1; epoch <= 100; epoch++) {
-      await aged.day(`epoch ${epoch}`, epoch === 10 ? 'kept' : 'key');
-      await aged.store.maintain();
-      expect(aged.log.diskBytes).toBeLessThan(3000);
-    }
-    const ends = aged.epochEnds(101).slice(1);
-    const remaining = new Set(ends.map((end) => end!.leaderEpoch));
-    expect(remaining.size).toBeLessThan(24);
-    expect(remaining).toContain(10);
-    for (let epoch = aged.log.replica!.purgedOffset; epoch <= 100; epoch++)
-      expect(remaining).toContain(epoch);
-    for (const end of ends) expect(end!.endOffset).toBe(end!.leaderEpoch);
-    expect([aged.problems, await aged.verify()]).toEqual([[], []]);
-    await aged.store.close();
-    aged.disk.remove(path);
-    expect((await aged.open()).epochEnds(101).slice(1)).toEqual(ends);
-  });
-
-  it('keeps every epoch boundary of a replica for as long as a tombstone', async () => {
-    const aged = await new AgedLog(
-      { compacts: true, deletes: false, deleteRetentionMs: 30 * DAY_MS },
-      {},
-      REPLICA,
-    ).open();
     for (let day = 0; day < 30; day++) {
       await aged.day(`day ${day}`, 'key');
       await aged.store.maintain();
