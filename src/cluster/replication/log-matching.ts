@@ -21,13 +21,16 @@ export function findMismatch(
     purgedOffset: replica.purgedOffset,
     logEndOffset: log.logEndOffset,
   };
-  if (open.isCorrupt || !canContinueAt(log, logEndOffset, open.purgedOffset)) return reset;
-  if (open.lastEpoch < 0) return logEndOffset > replica.sealedEndOffset ? reset : undefined;
+  if (open.isCorrupt || logEndOffset < logStartOffset) return reset;
   const end = replica.endOfEpoch(open.lastEpoch);
+  // Divergence comes first, because a reset would discard committed records without letting the follower object.
   if (end !== undefined) {
     const isPrefix = end.leaderEpoch === open.lastEpoch && logEndOffset <= end.endOffset;
-    return isPrefix ? undefined : { type: 'diverged', stream, ...end };
+    if (!isPrefix) return { type: 'diverged', stream, ...end };
   }
+  if (!canContinueAt(log, logEndOffset, open.purgedOffset)) return reset;
+  if (end !== undefined) return undefined;
+  if (open.lastEpoch < 0) return logEndOffset > replica.sealedEndOffset ? reset : undefined;
   // The records below the log start cannot be compared, but the follower's producer state depends on them.
   if (!isCandidate && open.highWatermark < logStartOffset) return reset;
   if (logEndOffset === logStartOffset) return undefined;

@@ -64,6 +64,23 @@ describe('a leader that lacks committed records', () => {
     expect(set.record().acceptedLoss).toEqual([3]);
   });
 
+  it.each([2, 3])('is refused by a follower that ends at 2 after a purge up to %i', async (purgedOffset) => {
+    const set = await electStaleLeader(stopCleanly);
+    for (const value of ['b', 'c']) await set.produce(1, value);
+    await set.until(() => set.record().unverified === undefined);
+    await set.run(set.handle(1).log!.compacted.beforePurging(purgedOffset));
+    await set.start(2);
+    await set.pass(5000);
+    expect(await set.committedValues(2)).toEqual(['a', 'lost']);
+    expect(set.record().diverged).toEqual([2]);
+
+    set.change(withSoleCandidate(set.record(), 1));
+    await set.inSync([1, 2]);
+    expect(await set.committedValues(2)).toEqual(['a', 'b', 'c']);
+    expect(set.node(2).log.named('replica-reset')).toHaveLength(1);
+    expect(cutText(set, 2)).toContain('lost');
+  });
+
   it('does not destroy records above the stored high watermark of a killed follower', async () => {
     const set = await electStaleLeader((stopped, nodeId) => stopped.crash(nodeId));
     await set.start(2);
