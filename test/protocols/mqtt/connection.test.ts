@@ -187,7 +187,7 @@ describe('keep alive', () => {
   });
 
   it('of 0 never times out', async () => {
-    const { client, hub } = await serve();
+    const { client, hub } = await serve({ sysIntervalMs: 0 });
     const quiet = await client(4, { keepalive: 0 });
     hub.clock.advance(1e9);
     quiet.send({ cmd: 'pingreq' });
