@@ -219,6 +219,8 @@ function syntaxHint(text: string, { line, column }: TomlError): string {
     .search(NO_BREAK_SPACE);
   if (spaceIndex >= 0) return `column ${spaceIndex + 1} is a non-breaking space; use a plain space`;
   if (/[\u2018-\u201E]/.test(character)) return `column ${column} is a typographic quote; use "`;
+  if (/^[^"'#]*=\s*\d[\d.]* ?[a-z]+\s*(#.*)?$/i.test(content.trimEnd()))
+    return `column ${column}; put a value with a unit in quotes, as in "30s"`;
   return `column ${column}`;
 }
 

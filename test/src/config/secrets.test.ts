@@ -57,6 +57,7 @@ it.each([
   ['[server]\nnode_id = 1\u00A0\n', 'column 12 is a non-breaking space'],
   ['[mqtt]\ncopied_headers = "ignore\u00A0x"', 'non-breaking space'],
   ['```toml\n[server]\n```\n', 'Markdown code fence'],
+  ['[storage]\r\nflush_linger = 20ms # less wear\r\n', 'value with a unit in quotes'],
 ])('names the cause for the configuration %j', (text, cause) => {
   expect(configErrors(text).join()).toContain(cause);
 });
