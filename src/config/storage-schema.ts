@@ -13,10 +13,10 @@ export const storageSchema = z
       .meta({
         description: 'Maximum time that records remain unflushed when `flush_messages` is above 1.',
       }),
-    flush_linger: duration(0, 200).prefault('1ms').meta({
+    flush_linger: duration(0, 250).prefault('1ms').meta({
       restart: true,
       description:
-        'Time for which a flush waits for more messages while many MQTT devices publish sporadically. It saves CPU time and flash wear, and adds latency. Messages are still acknowledged after their flush. "0ms": never wait. Ignored in a cluster.',
+        'Time, up to "250ms", for which a flush waits for the messages of other MQTT devices. It saves CPU time and flash wear, and adds latency. Busy clients never wait. Messages are still acknowledged after their flush. "0ms": never wait. Ignored in a cluster.',
     }),
     flush_timeout: duration(100, DAY_MS).prefault('30s').meta({
       restart: true,

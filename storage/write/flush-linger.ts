@@ -6,6 +6,8 @@ import { timers } from '../base/timers.ts';
 
 /** A client counts as sporadic after a pause of this many lingers, so that lingering costs it at most 4% of its rate. */
 export const PAUSE_LINGERS_MIN = 25;
+/** With any linger, this pause is enough. It is twice the longest linger, so a client that only waited for one is busy. */
+const SUFFICIENT_PAUSE_MS = 500;
 /** The rate is measured over this many sporadic records. */
 export const SAMPLE_RECORDS = 64;
 /** Records that arrive closer together share their flushes anyway. */
@@ -40,7 +42,8 @@ export class FlushLinger {
    * @param pauseMs the time since its client's previous input
    */
   admits(pauseMs: number): boolean {
-    const isSporadic = this.#lingerMs > 0 && pauseMs >= PAUSE_LINGERS_MIN * this.#lingerMs;
+    const isSporadic =
+      this.#lingerMs > 0 && pauseMs >= Math.min(PAUSE_LINGERS_MIN * this.#lingerMs, SUFFICIENT_PAUSE_MS);
     if (isSporadic) this.#countRecord();
     if (isSporadic && this.#isWorthwhile) return true;
     this.#endRound();

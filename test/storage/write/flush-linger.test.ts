@@ -31,6 +31,8 @@ it.each([
   ['a saturating load', LINGER_MS, 0.05, PAUSE_MS, false],
   ['clients that send in quick succession', LINGER_MS, 1, PAUSE_MS - 1, false],
   ['a clock that stepped back', LINGER_MS, 1, -PAUSE_MS, false],
+  ['a long linger, and devices that publish every second', 250, 5, 1000, true],
+  ['a long linger, and clients that wait for it', 250, 5, 260, false],
   ['a linger of 0', 0, 1, PAUSE_MS, false],
 ])('decides whether to linger with %s', (_, lingerMs, intervalMs, pauseMs, lingers) => {
   const clock = new TestClock();
