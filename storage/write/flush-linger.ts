@@ -4,7 +4,7 @@
 import type { Clock } from '../base/environment.ts';
 import { timers } from '../base/timers.ts';
 
-/** A client counts as sporadic after a pause of this many lingers, so that lingering costs it at most 4% of its rate. */
+/** A client counts as sporadic after a pause of this many lingers, so that a short linger costs it at most 4% of its rate. */
 export const PAUSE_LINGERS_MIN = 25;
 /** With any linger, this pause is enough. It is twice the longest linger, so a client that only waited for one is busy. */
 const SUFFICIENT_PAUSE_MS = 500;
@@ -19,15 +19,13 @@ interface Lingering {
 }
 
 export class FlushLinger {
-  /** Increases whenever all lingering ends. A write may linger only in the round of its first record. */
-  round = 0;
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #lingerMs: number;
   #sampleStartMs = Number.NEGATIVE_INFINITY;
   #sampleRecords = 0;
   /** Whether the last sample had at least one record per linger. */
   #isWorthwhile = false;
-  readonly #waiting: Lingering[] = [];
+  readonly #targets = new Set<Lingering>();
   #timer: NodeJS.Timeout | undefined;
 
   /** @param lingerMs 0 disables lingering */
@@ -46,7 +44,7 @@ export class FlushLinger {
       this.#lingerMs > 0 && pauseMs >= Math.min(PAUSE_LINGERS_MIN * this.#lingerMs, SUFFICIENT_PAUSE_MS);
     if (isSporadic) this.#countRecord();
     if (isSporadic && this.#isWorthwhile) return true;
-    this.#endRound();
+    this.#end();
     return false;
   }
 
@@ -60,22 +58,28 @@ export class FlushLinger {
     }
   }
 
-  /** Calls the target when the round ends. All logs share one timer, so that they can also share a journal block. */
-  wait(target: Lingering): void {
-    if (this.#waiting.push(target) === 1) this.#timer = timers.setTimeout(this.#onTimer, this.#lingerMs);
+  /** Calls the target when the linger ends. */
+  add(target: Lingering): void {
+    this.#targets.add(target);
+  }
+
+  /** Called when a target could write. All logs share one timer, so that they can also share a journal block. */
+  wait(): void {
+    this.#timer ??= timers.setTimeout(this.#onTimer, this.#lingerMs);
   }
 
   readonly #onTimer = (): void => {
     // After a burst, the sample could take hours to complete.
     if (this.#clock.monotonic() - this.#sampleStartMs > SAMPLE_RECORDS * this.#lingerMs)
       this.#isWorthwhile = false;
-    this.#endRound();
+    this.#end();
   };
 
-  #endRound(): void {
-    this.round++;
-    if (this.#waiting.length === 0) return;
+  #end(): void {
+    if (this.#targets.size === 0) return;
     timers.clearTimeout(this.#timer);
-    for (const target of this.#waiting.splice(0)) target.onLingerEnded();
+    this.#timer = undefined;
+    for (const target of this.#targets) target.onLingerEnded();
+    this.#targets.clear();
   }
 }

@@ -99,7 +99,6 @@ export class Flusher implements JournalClient {
   #isScheduled = false;
   /** Whether every record of the open group may wait for the store's linger, which starts when no write is in flight. */
   #isLingering = false;
-  #lingerRound = 0;
   #failure: StorageError | undefined;
   /** Created on first use. */
   #watchdog: FlushWatchdog | undefined;
@@ -135,9 +134,8 @@ export class Flusher implements JournalClient {
       if (this.#store.volume !== undefined) this.#openGroup.durable = true;
       this.#setCommitting(this.#openGroup.durable);
       this.#isLingering = mayLinger && this.#openGroup.durable;
-      if (this.#isLingering) this.#lingerRound = this.#store.linger.round;
-      if (!this.#isLingering) this.#schedule();
-      else if (this.#firstWrite === undefined) this.#store.linger.wait(this);
+      if (this.#isLingering) this.#startLingering();
+      else this.#schedule();
     } else if (this.#isLingering ? !mayLinger : this.#firstWrite?.isJournaled === false) {
       this.#isLingering = false;
       this.#schedule();
@@ -218,13 +216,8 @@ export class Flusher implements JournalClient {
     this.#isScheduled = false;
     if (this.#isBlocked() || !this.#hasPendingWrite()) return;
     const { journalWriter, linger } = this.#store;
-    if (
-      this.#isLingering &&
-      this.#lingerRound === linger.round &&
-      !this.#trigger.isRequested &&
-      this.#backlog?.isWriteBackDue !== true
-    ) {
-      linger.wait(this);
+    if (this.#isLingering && !this.#trigger.isRequested && this.#backlog?.isWriteBackDue !== true) {
+      linger.wait();
       return;
     }
     this.#isLingering = false;
@@ -242,7 +235,14 @@ export class Flusher implements JournalClient {
     if (write !== undefined) this.#writeDirectly(write);
   }
 
+  #startLingering(): void {
+    this.#store.linger.add(this);
+    if (this.#firstWrite === undefined) this.#store.linger.wait();
+  }
+
   onLingerEnded(): void {
+    if (!this.#isLingering) return;
+    this.#isLingering = false;
     this.#schedule();
   }
 

@@ -58,7 +58,7 @@ async function openLingering(config = {}) {
   );
   for (const log of logs) await append(log, [record('first')]).committed;
   sample(store.context.linger, clock, 1);
-  const setTimeout = vi.spyOn(timers, 'setTimeout').mockImplementation(() => {});
+  const setTimeout = vi.spyOn(timers, 'setTimeout').mockImplementation(() => ({}));
   onTestFinished(() => setTimeout.mockRestore());
   return { store, clock, logs, setTimeout, endLinger: () => setTimeout.mock.lastCall[0]() };
 }
@@ -120,6 +120,17 @@ it('flushes earlier records of other logs together with the record of a busy cli
   await turns(10);
   await publish(logs[0], 0);
   expect(order).toEqual([1, 0]);
+});
+
+it('keeps that order if the earlier record arrived during a flush', async () => {
+  const { logs, endLinger } = await openLingering();
+  for (const log of logs) void publish(log);
+  endLinger();
+  await turns(1);
+  expect(logs[1].flushedOffset).toBe(1);
+  void publish(logs[1]);
+  await publish(logs[0], 0);
+  expect(logs[1].flushedOffset).toBe(3);
 });
 
 it('stops lingering when the traffic has ended', async () => {
