@@ -73,7 +73,6 @@ class Terminal {
   readonly #directory: string;
   readonly #ports: ReadonlyMap<number, number>;
   readonly #environment: Record<string, string>;
-  readonly #exports: string[] = [];
   readonly #background: { readonly child: Child; readonly prints: readonly string[] }[] = [];
   #hub: Child | undefined;
 
@@ -144,7 +143,7 @@ class Terminal {
 
   async #command({ command, mode, prints }: Extract<Step, { kind: 'command' }>): Promise<void> {
     if (/^(npm|pip) install /.test(command)) return;
-    if (command.startsWith('export ')) return void this.#exports.push(command);
+    if (command.startsWith('export ')) return this.#export(command);
     if (mode === 'keeps running')
       return void this.#background.push({ child: this.#start(`exec ${command}`), prints });
     if (STARTS_HUB.test(command)) return this.#startHub(command, prints);
@@ -153,6 +152,15 @@ class Terminal {
     ok((code === 0) === (mode === 'succeeds'), `${command}: exit ${code}\n${child.output}`);
     const mismatch = this.#mismatch(prints, child.output);
     ok(mismatch === undefined, `${command}: ${mismatch}`);
+  }
+
+  /** Evaluates the values once, as a shell does. One of them may be the current time. */
+  async #export(command: string): Promise<void> {
+    const file = join(this.#directory, '..', 'environment');
+    const child = this.#start(`${command}\nenv -0 > ../environment`);
+    ok((await child.finished).code === 0, `${command}\n${child.output}`);
+    for (const [, name, value] of readFileSync(file, 'utf8').matchAll(/([^=\0]+)=([^\0]*)/g))
+      if (command.includes(` ${name}=`)) this.#environment[name!] = value!;
   }
 
   /** First stops the previous hub, as the reader does with Ctrl-C. */
@@ -172,7 +180,7 @@ class Terminal {
   }
 
   #start(command: string): Child {
-    const script = this.#onFreePorts([...this.#exports, command].join('\n'));
+    const script = this.#onFreePorts(command);
     const options = {
       workingDirectory: this.#directory,
       environment: this.#environment,
