@@ -35,8 +35,7 @@ export class FlushLinger {
   }
 
   /**
-   * Returns whether a record's flush may wait. If not, the wait ends in every log, because MQTT orders records across
-   * logs: this one must neither reach the disk before the earlier ones nor wait for them to be delivered.
+   * Returns whether a record's flush may wait. If not, the wait ends in every log.
    * @param pauseMs the time since its client's previous input
    */
   admits(pauseMs: number): boolean {
@@ -44,7 +43,7 @@ export class FlushLinger {
       this.#lingerMs > 0 && pauseMs >= Math.min(PAUSE_LINGERS_MIN * this.#lingerMs, SUFFICIENT_PAUSE_MS);
     if (isSporadic) this.#countRecord();
     if (isSporadic && this.#isWorthwhile) return true;
-    this.#end();
+    this.end();
     return false;
   }
 
@@ -72,10 +71,14 @@ export class FlushLinger {
     // After a burst, the sample could take hours to complete.
     if (this.#clock.monotonic() - this.#sampleStartMs > SAMPLE_RECORDS * this.#lingerMs)
       this.#isWorthwhile = false;
-    this.#end();
+    this.end();
   };
 
-  #end(): void {
+  /**
+   * Ends the wait in every log. No log may stop waiting alone, because MQTT orders records across logs: a record must
+   * neither reach the disk a linger before the earlier ones nor wait that long for them to be delivered.
+   */
+  end(): void {
     if (this.#targets.size === 0) return;
     timers.clearTimeout(this.#timer);
     this.#timer = undefined;

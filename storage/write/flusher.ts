@@ -129,17 +129,16 @@ export class Flusher implements JournalClient {
 
   /** Returns the open group and schedules its write. @param mayLinger see {@link FlushLinger.admits} */
   join(defersFlush = false, mayLinger = false): WriteGroup {
+    const isNew = this.#openGroup === undefined;
     if (this.#openGroup === undefined) {
       this.#openGroup = this.#trigger.newGroup(defersFlush);
       if (this.#store.volume !== undefined) this.#openGroup.durable = true;
       this.#setCommitting(this.#openGroup.durable);
       this.#isLingering = mayLinger && this.#openGroup.durable;
       if (this.#isLingering) this.#startLingering();
-      else this.#schedule();
-    } else if (this.#isLingering ? !mayLinger : this.#firstWrite?.isJournaled === false) {
-      this.#isLingering = false;
-      this.#schedule();
     }
+    if (this.#isLingering !== mayLinger) this.#store.linger.end();
+    if (!this.#isLingering && (isNew || this.#firstWrite?.isJournaled === false)) this.#schedule();
     if (!this.#openGroup.durable && !defersFlush) this.#openGroup.durable = this.#trigger.isStrict;
     return this.#openGroup;
   }
@@ -216,11 +215,12 @@ export class Flusher implements JournalClient {
     this.#isScheduled = false;
     if (this.#isBlocked() || !this.#hasPendingWrite()) return;
     const { journalWriter, linger } = this.#store;
-    if (this.#isLingering && !this.#trigger.isRequested && this.#backlog?.isWriteBackDue !== true) {
-      linger.wait();
+    if (this.#isLingering) {
+      // The end of the linger schedules this flusher again.
+      if (this.#trigger.isRequested || this.#backlog?.isWriteBackDue === true) linger.end();
+      else linger.wait();
       return;
     }
-    this.#isLingering = false;
     if (
       this.#mayJournal() &&
       (this.#isQueuedForJournal ||
@@ -248,8 +248,7 @@ export class Flusher implements JournalClient {
 
   onJournalReady(): void {
     this.#isQueuedForJournal = false;
-    this.#isLingering = false;
-    if (this.#isBlocked() || !this.#mayJournal()) {
+    if (this.#isLingering || this.#isBlocked() || !this.#mayJournal()) {
       this.start();
       return;
     }

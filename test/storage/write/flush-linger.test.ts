@@ -90,13 +90,28 @@ it.each([
   ['a batch', (log) => append(log, [record('batch')]).committed],
   ['a requested flush', (log) => log.flush()],
   ['a shutdown', (_, store) => store.close()],
-])('ends the wait for %s', async (_, act) => {
+])('ends the wait in every log for %s', async (_, act) => {
   const { store, logs } = await openLingering();
-  const waiting = publish(logs[0]);
+  const waiting = Promise.all([publish(logs[1]), publish(logs[0])]);
   await turns(10);
   expect(logs[0].flushedOffset).toBe(1);
   await act(logs[0], store);
-  expect(await waiting).toBeUndefined();
+  expect(await waiting).toEqual([undefined, undefined]);
+});
+
+it('ends the wait in every log when a sporadic record joins a flush that does not wait', async () => {
+  const { logs } = await openLingering();
+  void publish(logs[1]);
+  append(logs[0], [record('batch')]);
+  await publish(logs[0]);
+  expect(logs[1].flushedOffset).toBe(2);
+});
+
+it('keeps waiting during a batch for a log without sporadic records', async () => {
+  const { logs } = await openLingering();
+  void publish(logs[1]);
+  await append(logs[0], [record('batch')]).committed;
+  expect(logs[1].flushedOffset).toBe(1);
 });
 
 it.each([1, 2])('lingers again for a record that arrives during a flush of %i logs', async (count) => {
