@@ -128,6 +128,7 @@ export class FrameReader {
       while (this.#prefixBytesRead < LENGTH_BYTES && this.#position < this.#chunk.length) {
         this.#prefixBuffer[this.#prefixBytesRead++] = this.#chunk[this.#position++] as number;
       }
+      this.#dropConsumedChunk();
       if (this.#prefixBytesRead < LENGTH_BYTES) return false;
       this.#prefixBytesRead = 0;
       length = this.#prefixBuffer.readInt32BE(0);

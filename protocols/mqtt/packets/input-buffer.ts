@@ -17,7 +17,8 @@ export class InputBuffer {
 
   /** The memory that the unread input keeps alive. */
   get heldBytes(): number {
-    return (this.#backing ?? this.bytes).length;
+    // A chunk can be a view of a slab that many connections share. Its last user keeps all of it alive.
+    return this.bytes === EMPTY ? 0 : this.bytes.buffer.byteLength;
   }
 
   /** Appends a chunk, without copying if nothing is unread. */
@@ -39,7 +40,7 @@ export class InputBuffer {
   /** Grows by doubling, to amortise copying. */
   #ensureCapacity(length: number): Buffer {
     if (this.#backing !== undefined && this.end + length <= this.#backing.length) return this.#backing;
-    const grown = Buffer.allocUnsafe((this.length + length) * 2);
+    const grown = Buffer.allocUnsafeSlow((this.length + length) * 2);
     this.bytes.copy(grown, 0, this.start, this.end);
     this.end -= this.start;
     this.start = 0;
@@ -52,8 +53,10 @@ export class InputBuffer {
     const unreadBytes = this.end - this.start;
     if (unreadBytes === 0) {
       this.bytes = EMPTY;
-    } else if (unreadBytes < (this.#backing ?? this.bytes).length / 2) {
-      this.bytes = Buffer.from(this.bytes.subarray(this.start, this.end));
+    } else if (unreadBytes < this.heldBytes / 2) {
+      const copy = Buffer.allocUnsafeSlow(unreadBytes);
+      this.bytes.copy(copy, 0, this.start, this.end);
+      this.bytes = copy;
     } else {
       return;
     }

@@ -1,5 +1,8 @@
 // Framing with arbitrary chunk boundaries.
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { fc, test as property } from '@fast-check/vitest';
 import { describe, expect, test } from 'vitest';
 import { FrameReader } from '../../../../protocols/kafka/wire/framing.ts';
@@ -139,4 +142,22 @@ describe('with a pool', () => {
       expect(frames.map((frame, index) => frame.equals(bodies[index]))).toEqual(bodies.map(() => true));
     },
   );
+});
+
+test('releases a chunk that ends within a length prefix', async () => {
+  setFlagsFromString('--expose-gc');
+  const reader = new FrameReader(FRAME_BYTES_MAX);
+  const receive = () => {
+    const chunk = Buffer.alloc(8192).subarray(0, 2);
+    reader.push(chunk);
+    expect(reader.next()).toBeUndefined();
+    return new WeakRef(chunk.buffer);
+  };
+  const memory = receive();
+  // A WeakRef keeps its target alive until the current task ends.
+  await nextTurn();
+  runInNewContext('gc')();
+  expect(memory.deref()).toBeUndefined();
+  reader.push(Buffer.from([0, 1, 7]));
+  expect(reader.next()).toEqual(Buffer.from([7]));
 });

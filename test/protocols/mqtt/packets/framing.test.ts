@@ -138,6 +138,18 @@ describe('the input buffer', () => {
     expect(input.bytes.length).toBe(6);
   });
 
+  it('keeps no shared slab alive for an incomplete packet', () => {
+    const slab = Buffer.alloc(8192, 'abcdefg');
+    const input = new InputBuffer();
+    for (let end = 10; end <= 100; end += 10) {
+      input.push(slab.subarray(end - 10, end));
+      input.release();
+      expect(input.bytes.subarray(input.start, input.end)).toEqual(slab.subarray(0, end));
+      expect(input.heldBytes).toBe(input.bytes.buffer.byteLength);
+      expect(input.heldBytes).toBeLessThanOrEqual(2 * end);
+    }
+  });
+
   it('holds nothing when everything is read', () => {
     const input = new InputBuffer();
     input.push(Buffer.alloc(65_536));
