@@ -19,8 +19,8 @@ const THREAD_TARGETS: readonly PerformanceTarget[] = [
 ];
 /** More than any broker takes within the time limit of a run. */
 const UNLIMITED_RECORDS = 10_000_000;
-/** On two cores, Kafka's throughput triples during its first 15 s of load, and V8 is still compiling after 3 s. */
-const WARM_UP_ROUNDS: Readonly<Record<string, number>> = { 'kafka-page-cache': 6, hub: 2 };
+/** On two cores, Kafka's throughput triples during its first 15 to 30 s of load, and V8 is still compiling after 3 s. */
+const WARM_UP_ROUNDS: Readonly<Record<string, number>> = { 'kafka-page-cache': 10, hub: 2 };
 
 interface Shape {
   readonly name: string;
