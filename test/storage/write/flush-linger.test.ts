@@ -42,7 +42,7 @@ it.each([
 });
 
 /** Two logs with one record each, in a store that lingers until the test ends the wait. */
-async function openLingering(config = {}) {
+async function openLingering(...configs) {
   const fileSystem = new FaultyFileSystem(['/']).process();
   const { store, clock } = await openStore({
     directory: '/data',
@@ -53,7 +53,7 @@ async function openLingering(config = {}) {
   });
   const logs = await Promise.all(
     [0, 1].map((partition) =>
-      store.openPartition({ ...PARTITION, partition, leaderEpoch: 1, config: logConfig(config) }),
+      store.openPartition({ ...PARTITION, partition, leaderEpoch: 1, config: logConfig(configs[partition]) }),
     ),
   );
   for (const log of logs) await append(log, [record('first')]).committed;
@@ -146,6 +146,23 @@ it('keeps that order if the earlier record arrived during a flush', async () => 
   void publish(logs[1]);
   await publish(logs[0], 0);
   expect(logs[1].flushedOffset).toBe(3);
+});
+
+it('ends the wait for a journal checkpoint', async () => {
+  const { store, logs, endLinger } = await openLingering();
+  const journaled = logs.map((log) => publish(log));
+  endLinger();
+  await Promise.all(journaled);
+  const waiting = logs.map((log) => publish(log));
+  await [...store.context.journal.dirtyLogs][0].writeBack();
+  expect(await Promise.all(waiting)).toEqual([undefined, undefined]);
+});
+
+it('ends the wait for a record of a log with a relaxed flush policy', async () => {
+  const { logs } = await openLingering({ flushMessages: 100 });
+  const waiting = publish(logs[1]);
+  await publish(logs[0]);
+  expect(await waiting).toBeUndefined();
 });
 
 it('stops lingering when the traffic has ended', async () => {
