@@ -7,7 +7,7 @@ const FILES = { default: ['polylog.toml'], edge: ['examples', 'edge.toml'] } as 
 export type Profile = keyof typeof FILES;
 
 export const EDGE_OFFER = `The hub flushes before every acknowledgement, which writes about 8 KiB per message at low rates.
-For an SD card or eMMC, consider polylog init --edge.
+For an SD card or eMMC, raise storage.flush_linger, or consider polylog init --edge.
 `;
 
 export const EDGE_NOTICE = `To reduce flash wear, the hub flushes every 10 seconds: a power loss can lose the messages acknowledged since then.
