@@ -1,4 +1,5 @@
 // Decides whether a log is due for compaction, and which segments are eligible.
+import { BATCH_FRAME_BYTES } from '../format/frame.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import { type ClockReading, segmentAgeMs } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -52,8 +53,9 @@ export async function planCompaction(
   let cleanBytes = 0;
   let dirtyBytes = 0;
   let dirtyOffsets = 0;
-  for (const { byteSize, baseOffset, endOffset } of segments) {
-    if (endOffset <= checkpoint.cleanedOffset) cleanBytes += byteSize;
+  for (const segment of segments) {
+    const { byteSize, baseOffset, endOffset } = segment;
+    if (endOffset <= checkpoint.cleanedOffset) cleanBytes += bytesWithoutEpochEnds(segment);
     else {
       dirtyBytes += byteSize;
       dirtyOffsets += endOffset - Math.max(baseOffset, checkpoint.cleanedOffset);
@@ -71,6 +73,14 @@ export async function planCompaction(
   const hasExpiredTombstones = first !== undefined && tombstoneExpiryOffset > first.baseOffset;
   if (!isDue && !hasExpiredTombstones) return undefined;
   return { segments, dirtyRatio, isOverdue, dirtyOffsets };
+}
+
+/**
+ * A replica keeps a batch frame for each leader epoch permanently. Counted as clean bytes, these would postpone
+ * compaction further with every failover.
+ */
+function bytesWithoutEpochEnds({ byteSize, laterEpochs = [] }: Segment): number {
+  return Math.max(0, byteSize - (laterEpochs.length / 2) * BATCH_FRAME_BYTES);
 }
 
 /** Returns the ages of a segment's first and newest records. */

@@ -43,12 +43,19 @@ export function laterEpochsOf(
 
 /** The epoch at an offset of the segment, and where that epoch ends within the segment. */
 export function epochAt(segment: Segment, offset: number): EpochEnd {
-  const starts = epochStarts([segment]);
-  const index = Math.max(
-    0,
-    starts.findLastIndex(([, startOffset]) => startOffset <= offset),
-  );
-  return { leaderEpoch: starts[index]![0], endOffset: starts[index + 1]?.[1] ?? segment.endOffset };
+  const { laterEpochs = [] } = segment;
+  // A binary search, because compaction calls this once per epoch.
+  let low = 0;
+  let high = laterEpochs.length / 2;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (laterEpochs[2 * middle + 1]! <= offset) low = middle + 1;
+    else high = middle;
+  }
+  return {
+    leaderEpoch: low === 0 ? segment.leaderEpoch : laterEpochs[2 * low - 2]!,
+    endOffset: laterEpochs[2 * low + 1] ?? segment.endOffset,
+  };
 }
 
 /**

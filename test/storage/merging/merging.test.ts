@@ -255,6 +255,18 @@ describe('a compacted log that is restarted every day', () => {
     expect([(await aged.values()).at(-1), aged.problems, await aged.verify()]).toEqual(['day 59', [], []]);
   });
 
+  it('compacts a replica as promptly after many epochs as after a few', async () => {
+    const config = { compacts: true, deletes: false, minCleanableDirtyRatio: 0.5 };
+    const aged = await new AgedLog(config, {}, REPLICA).open();
+    const recordCounts = [];
+    for (let day = 0; day < 60; day++) {
+      await aged.day('value', 'key');
+      await aged.store.maintain();
+      recordCounts.push((await aged.values()).length);
+    }
+    expect(Math.max(...recordCounts.slice(-20))).toBeLessThanOrEqual(Math.max(...recordCounts.slice(0, 20)));
+  });
+
   it('keeps every epoch boundary of a replica', async () => {
     const aged = await new AgedLog({ compacts: true, deletes: false }, {}, REPLICA).open();
     for (let day = 0; day < 30; day++) {
