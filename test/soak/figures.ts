@@ -1,6 +1,12 @@
 // Measures a site. Each figure is broken down into parts, such as directories or key prefixes.
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { loadZstd } from '../../storage/base/zstd.ts';
+import {
+  decodeHeader,
+  HEADER_BYTES,
+  SKIPPABLE_PREFIX_BYTES,
+} from '../../storage/compressed/compressed-format.ts';
 import { LEADER_EPOCHS_FILE, parseSegmentFileName } from '../../storage/files/file-names.ts';
 import {
   BATCH_FRAME_BYTES,
@@ -61,7 +67,9 @@ async function measureEtcd({ etcd }: Site): Promise<Figures> {
 function epochBytesOf(path: string, size: number): number {
   if (basename(path) === LEADER_EPOCHS_FILE) return size;
   if (parseSegmentFileName(basename(path)) === undefined) return 0;
-  const view = viewOf(unlessVanished(() => readFileSync(path)) ?? Buffer.alloc(0));
+  const stored = unlessVanished(() => readFileSync(path)) ?? Buffer.alloc(0);
+  const header = decodeHeader(stored.subarray(SKIPPABLE_PREFIX_BYTES).subarray(0, HEADER_BYTES), path);
+  const view = viewOf(header ? loadZstd().decodeSync(stored, header.byteSize) : stored);
   const emptiedEpochs = new Set<number>();
   const isBatch = (at: number) =>
     at + BATCH_FRAME_BYTES <= view.byteLength && batchByteLengthAt(view, at) >= BATCH_FRAME_BYTES;
@@ -69,7 +77,7 @@ function epochBytesOf(path: string, size: number): number {
     if (batchByteLengthAt(view, at) === BATCH_FRAME_BYTES)
       emptiedEpochs.add(view.getUint32(at + BATCH_LEADER_EPOCH_AT));
   }
-  return emptiedEpochs.size * BATCH_FRAME_BYTES;
+  return emptiedEpochs.size * BATCH_FRAME_BYTES * (header ? size / header.byteSize : 1);
 }
 
 function* filesUnder(root: string, path = ''): Generator<[path: string, size: number]> {

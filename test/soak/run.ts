@@ -6,6 +6,7 @@ import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { Day, settingsOf, WEEK } from './churn.ts';
 import { measure, measureMemory } from './figures.ts';
 import { combine, compare, type Figures } from './level.ts';
+import { MachineSpeed } from './machine-speed.ts';
 import { Site } from './site.ts';
 
 interface Mode {
@@ -49,6 +50,7 @@ async function soak(mode: string, directory: string): Promise<Figures[]> {
   const { nodes, restarted } = MODES[mode]!;
   const endpoint = await SinkEndpoint.start();
   const site = new Site();
+  const speed = new MachineSpeed();
   const results: Figures[] = [];
   const week: Figures[] = [];
   try {
@@ -69,10 +71,13 @@ async function soak(mode: string, directory: string): Promise<Figures[]> {
       if (restarted.length > 0) {
         const node = site.nodes[restarted[day % restarted.length]!]!;
         const { durationMs, fileCalls } = await site.restart(node, day % CRASH_PERIOD === CRASH_DAY);
+        if (options.verbose) print(`${mode}: node ${node.nodeId} started in ${Math.round(durationMs)} ms`);
         if (isMeasured && week.length > 0)
           week.push({
             'start file calls': fileCalls,
-            ...(!options.untimed && { 'start time (ms)': { 'until listening': durationMs } }),
+            ...(!options.untimed && {
+              'start time (ms)': { 'until listening': await speed.scale(durationMs) },
+            }),
           });
       }
       if (options.verbose || day % (4 * WEEK) === 0)
