@@ -17,6 +17,7 @@ import { modifiedAtMs } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
 const SLICE_BYTES = 1024 * 1024;
+const SLICE_BYTES_MIN = 4096;
 
 /** A log at one instant. */
 export interface LogPosition {
@@ -82,6 +83,17 @@ function copyFirstEpoch(log: PartitionLog, range: RecordRange): Pick<LogSlice, '
   const nextOffset = Math.max(offset, Math.min(epochEnd, batchBaseOffsetAt(view, at)));
   const gap = nextOffset > offset ? [emptyBatch(offset, epochAt(0), nextOffset - offset)] : [];
   return { bytes: Buffer.concat([batches.subarray(0, at), ...gap]), nextOffset };
+}
+
+/**
+ * A slice holds one leader epoch, and a replica's merged segment can hold thousands. Reading the rest of the segment for
+ * each would take quadratic time.
+ */
+function sliceBytesAt({ replica, compacted: { segments } }: PartitionLog, offset: number): number {
+  const segment = segments.at(segments.floorIndex(offset));
+  if (replica === undefined || segment?.laterEpochs === undefined) return SLICE_BYTES;
+  const epochBytes = Math.ceil(segment.byteSize / (segment.laterEpochs.length / 2));
+  return Math.min(SLICE_BYTES, Math.max(SLICE_BYTES_MIN, epochBytes));
 }
 
 export class LogSlices {
@@ -161,7 +173,8 @@ export class LogSlices {
     offset: number,
     endOffset: number,
   ): Promise<Pick<LogSlice, 'bytes' | 'nextOffset' | 'isDamaged' | 'startsSegment' | 'appendedAtMs'>> {
-    const range = offset < endOffset ? await log.read(offset, SLICE_BYTES, endOffset) : undefined;
+    const range =
+      offset < endOffset ? await log.read(offset, sliceBytesAt(log, offset), endOffset) : undefined;
     const { bytes, nextOffset } = range
       ? copyFirstEpoch(log, range)
       : { bytes: Buffer.alloc(0), nextOffset: endOffset };

@@ -43,13 +43,20 @@ export function laterEpochsOf(
 
 /** The epoch at an offset of the segment, and where that epoch ends within the segment. */
 export function epochAt(segment: Segment, offset: number): EpochEnd {
+  return findLastEpoch(segment, (_, startOffset) => startOffset <= offset);
+}
+
+/**
+ * Returns the last epoch that passes the test, or else the segment's first. It is a binary search, because compaction
+ * and backups look up every epoch.
+ */
+function findLastEpoch(segment: Segment, test: (...start: EpochStart) => boolean): EpochEnd {
   const { laterEpochs = [] } = segment;
-  // A binary search, because compaction calls this once per epoch.
   let low = 0;
   let high = laterEpochs.length / 2;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if (laterEpochs[2 * middle + 1]! <= offset) low = middle + 1;
+    if (test(laterEpochs[2 * middle]!, laterEpochs[2 * middle + 1]!)) low = middle + 1;
     else high = middle;
   }
   return {
@@ -81,7 +88,7 @@ export function endOfEpoch(
   if (last === undefined) return undefined;
   if (last.lastEpoch <= leaderEpoch)
     return { leaderEpoch: last.lastEpoch, endOffset: all[low]?.baseOffset ?? last.endOffset };
-  return epochAt(last, epochStarts([last]).findLast(([epoch]) => epoch <= leaderEpoch)![1]);
+  return findLastEpoch(last, (epoch) => epoch <= leaderEpoch);
 }
 
 export function hasMergedEpochs(segments: Iterable<SegmentEpochs>): boolean {

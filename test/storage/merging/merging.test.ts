@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
+import { LogSlices } from '../../../storage/backup/log-slices.ts';
 import { planMerges } from '../../../storage/merging/plan.ts';
 import { truncateReplica } from '../../../storage/replica/index.ts';
 import { type Fault, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -143,6 +144,25 @@ describe('merging', () => {
       if (aged.files.length === 2) await merging;
     }
     expect(aged.problems).toEqual([]);
+  });
+
+  it("reads a replica's merged segment for a backup in linear time", async () => {
+    const aged = await new AgedLog({}, {}, REPLICA).open();
+    for (let day = 0; day < 30; day++) await aged.day('x'.repeat(3000));
+    await aged.store.maintain();
+    const { log } = aged;
+    const expected = await aged.batches();
+    const read = vi.spyOn(log, 'read');
+    const slices = new LogSlices(aged.store.context);
+    let copied = '';
+    for (let offset = 0; offset < log.logEndOffset; offset++) {
+      const { bytes, nextOffset } = await slices.read(log, offset, log.logEndOffset);
+      expect(nextOffset).toBe(offset + 1);
+      copied += bytes.toString('hex');
+    }
+    expect([aged.files.length, copied]).toEqual([2, expected]);
+    const readBytes = read.mock.settledResults.reduce((sum, { value }) => sum + value.end - value.start, 0);
+    expect(readBytes).toBeLessThan(3 * log.byteSize);
   });
 
   it('lets a replica truncate inside a merged segment', async () => {

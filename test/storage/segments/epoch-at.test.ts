@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { epochAt } from '../../../storage/segments/leader-epochs.ts';
+import { endOfEpoch, epochAt } from '../../../storage/segments/leader-epochs.ts';
 
 it.each([
   [undefined, 15, 2, 50],
@@ -22,7 +22,8 @@ it('finds an epoch among ten years of daily failovers without visiting each', ()
       return target[key];
     },
   });
-  const segment = { leaderEpoch: 0, baseOffset: 0, endOffset: 40_000, laterEpochs };
+  const segment = { leaderEpoch: 0, lastEpoch: 3650, baseOffset: 0, endOffset: 40_000, laterEpochs };
   expect(epochAt(segment, 12_345)).toEqual({ leaderEpoch: 1234, endOffset: 12_350 });
-  expect(reads).toBeLessThan(20);
+  expect(endOfEpoch({ all: [segment] }, 1234)).toEqual({ leaderEpoch: 1234, endOffset: 12_350 });
+  expect(reads).toBeLessThan(60);
 });
