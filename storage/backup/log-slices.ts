@@ -86,14 +86,22 @@ function copyFirstEpoch(log: PartitionLog, range: RecordRange): Pick<LogSlice, '
 }
 
 /**
- * A slice holds one leader epoch, and a replica's merged segment can hold thousands. Reading the rest of the segment for
- * each would take quadratic time.
+ * A merged segment can hold thousands of epochs, and reading the rest of it for each would take quadratic time. Its reads
+ * therefore start small, and grow until they reach the next epoch.
  */
-function sliceBytesAt({ replica, compacted: { segments } }: PartitionLog, offset: number): number {
-  const segment = segments.at(segments.floorIndex(offset));
-  if (replica === undefined || segment?.laterEpochs === undefined) return SLICE_BYTES;
-  const epochBytes = Math.ceil(segment.byteSize / (segment.laterEpochs.length / 2));
-  return Math.min(SLICE_BYTES, Math.max(SLICE_BYTES_MIN, epochBytes));
+async function readFirstEpoch(
+  log: PartitionLog,
+  offset: number,
+  endOffset: number,
+): Promise<Pick<LogSlice, 'bytes' | 'nextOffset'>> {
+  const { segments } = log.compacted;
+  const isMerged = segments.at(segments.floorIndex(offset))?.laterEpochs !== undefined;
+  for (let maxBytes = isMerged ? SLICE_BYTES_MIN : SLICE_BYTES; ; maxBytes *= 4) {
+    const range = await log.read(offset, maxBytes, endOffset);
+    const copy = copyFirstEpoch(log, range);
+    range.release?.();
+    if (copy.nextOffset < range.nextOffset || maxBytes >= SLICE_BYTES) return copy;
+  }
 }
 
 export class LogSlices {
@@ -173,12 +181,10 @@ export class LogSlices {
     offset: number,
     endOffset: number,
   ): Promise<Pick<LogSlice, 'bytes' | 'nextOffset' | 'isDamaged' | 'startsSegment' | 'appendedAtMs'>> {
-    const range =
-      offset < endOffset ? await log.read(offset, sliceBytesAt(log, offset), endOffset) : undefined;
-    const { bytes, nextOffset } = range
-      ? copyFirstEpoch(log, range)
-      : { bytes: Buffer.alloc(0), nextOffset: endOffset };
-    range?.release?.();
+    const { bytes, nextOffset } =
+      offset < endOffset
+        ? await readFirstEpoch(log, offset, endOffset)
+        : { bytes: Buffer.alloc(0), nextOffset: endOffset };
     const { segments } = log.compacted;
     const segment = segments.at(segments.floorIndex(offset));
     const nowMs = this.#context.clock.now();

@@ -146,7 +146,7 @@ describe('merging', () => {
     expect(aged.problems).toEqual([]);
   });
 
-  it("reads a replica's merged segment for a backup in linear time", async () => {
+  it('backs up a merged segment without reading its remainder for each epoch', async () => {
     const aged = await new AgedLog({}, {}, REPLICA).open();
     for (let day = 0; day < 30; day++) await aged.day('x'.repeat(3000));
     await aged.store.maintain();
@@ -162,7 +162,25 @@ describe('merging', () => {
     }
     expect([aged.files.length, copied]).toEqual([2, expected]);
     const readBytes = read.mock.settledResults.reduce((sum, { value }) => sum + value.end - value.start, 0);
-    expect(readBytes).toBeLessThan(3 * log.byteSize);
+    expect(readBytes).toBeLessThan(8 * log.byteSize);
+  });
+
+  it('ends each backup slice with its epoch, if a single node has compacted the last batch away', async () => {
+    const partition = {};
+    const aged = await new AgedLog({}, {}, partition).open();
+    for (let day = 0; day < 12; day++) {
+      await append(aged.log, [{ ...record('x'.repeat(3000)), key: Buffer.from(`${day}`) }]).flushed;
+      await aged.day('superseded', 'key');
+    }
+    await aged.store.maintain();
+    aged.log.setConfig(logConfig({ compacts: true, deletes: false }));
+    await aged.store.maintain();
+    expect(await aged.values()).toHaveLength(13);
+    Object.assign(partition, REPLICA);
+    await aged.reopen();
+    const slices = new LogSlices(aged.store.context);
+    for (let offset = 0; offset < 24; offset += 2)
+      expect((await slices.read(aged.log, offset, 24)).nextOffset).toBe(offset + 2);
   });
 
   it('lets a replica truncate inside a merged segment', async () => {
