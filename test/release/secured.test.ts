@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { unpackFixture } from './data-archive.ts';
 import { checkFeatureData, featureConfig, POOL_VOLUME } from './feature-data.ts';
-import { checkSecuredData } from './secured-data.ts';
+import { checkSecuredData, request } from './secured-data.ts';
 import { CURRENT_PROGRAM, startSecuredNode } from './secured-deployments.ts';
 
 const FIXTURES = [
@@ -55,6 +55,8 @@ test.each(FIXTURES)(
     onTestFinished(() => endpoint.close());
     const node = await startSecuredNode(CURRENT_PROGRAM, path, featureConfig(endpoint.url, path));
     try {
+      // After the restore of a backup that is over a day old, delayed messages wait until the date is confirmed.
+      if (fixture === 'backup') await request(node.addresses, '/api/v1/clock:accept', 'POST', {});
       await checkSecuredData(node.addresses, token);
       await checkFeatureData(node.addresses, endpoint);
     } finally {
