@@ -12,7 +12,7 @@ import {
 } from '../format/frame.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { encodeProducerSnapshot } from '../producers/snapshot.ts';
-import { type EpochStart, epochStarts } from '../segments/leader-epochs.ts';
+import { type EpochStart, epochAt, epochStarts } from '../segments/leader-epochs.ts';
 import { modifiedAtMs } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
@@ -68,20 +68,29 @@ export function describeBatch(bytes: Buffer): { readonly baseOffset: number; rea
 }
 
 /**
- * Copies the batches that share the first one's leader epoch, since a merged segment can hold several epochs. A restore
- * ends a segment there, so an empty batch covers the offsets that compaction has removed from the epoch's end.
+ * Copies the batches of one leader epoch, since a merged segment can hold several. A restore ends a segment there, so an
+ * empty batch covers the offsets that compaction has removed from the epoch's end.
+ * @param continuedEpoch the epoch that began before `fromOffset` and includes it, if any. It may have no batch left.
  */
-function copyFirstEpoch(log: PartitionLog, range: RecordRange): Pick<LogSlice, 'bytes' | 'nextOffset'> {
+function copyFirstEpoch(
+  log: PartitionLog,
+  range: RecordRange,
+  fromOffset: number,
+  continuedEpoch: number | undefined,
+): Pick<LogSlice, 'bytes' | 'nextOffset'> {
   const batches = range.bytes.subarray(range.start, range.end);
+  if (batches.length === 0) return { bytes: Buffer.alloc(0), nextOffset: range.nextOffset };
   const view = viewOf(batches);
-  const epochAt = (at: number) => view.getUint32(at + BATCH_LEADER_EPOCH_AT);
-  let [at, offset] = [0, 0];
-  for (; at < batches.length && epochAt(at) === epochAt(0); at += batchByteLengthAt(view, at))
+  const batchEpochAt = (at: number) => view.getUint32(at + BATCH_LEADER_EPOCH_AT);
+  const endBefore = (at: number) =>
+    Math.min(log.endOfEpoch(batchEpochAt(at) - 1)?.endOffset ?? 0, batchBaseOffsetAt(view, at));
+  const epoch = continuedEpoch !== undefined && endBefore(0) > fromOffset ? continuedEpoch : batchEpochAt(0);
+  let [at, offset] = [0, fromOffset];
+  for (; at < batches.length && batchEpochAt(at) === epoch; at += batchByteLengthAt(view, at))
     offset = batchLastOffsetAt(view, at) + 1;
   if (at === batches.length) return { bytes: Buffer.from(batches), nextOffset: range.nextOffset };
-  const epochEnd = log.endOfEpoch(epochAt(at) - 1)?.endOffset ?? offset;
-  const nextOffset = Math.max(offset, Math.min(epochEnd, batchBaseOffsetAt(view, at)));
-  const gap = nextOffset > offset ? [emptyBatch(offset, epochAt(0), nextOffset - offset)] : [];
+  const nextOffset = Math.max(offset, endBefore(at));
+  const gap = nextOffset > offset ? [emptyBatch(offset, epoch, nextOffset - offset)] : [];
   return { bytes: Buffer.concat([batches.subarray(0, at), ...gap]), nextOffset };
 }
 
@@ -95,12 +104,17 @@ async function readFirstEpoch(
   endOffset: number,
 ): Promise<Pick<LogSlice, 'bytes' | 'nextOffset'>> {
   const { segments } = log.compacted;
-  const isMerged = segments.at(segments.floorIndex(offset))?.laterEpochs !== undefined;
+  const segment = segments.at(segments.floorIndex(offset));
+  const isMerged = segment?.laterEpochs !== undefined;
+  const previous = isMerged && offset > segment.baseOffset ? epochAt(segment, offset - 1) : undefined;
+  const continuedEpoch = previous && previous.endOffset > offset ? previous.leaderEpoch : undefined;
+  const limitOffset = Math.min(endOffset, segment?.endOffset ?? endOffset);
   for (let maxBytes = isMerged ? SLICE_BYTES_MIN : SLICE_BYTES; ; maxBytes *= 4) {
     const range = await log.read(offset, maxBytes, endOffset);
-    const copy = copyFirstEpoch(log, range);
+    const copy = copyFirstEpoch(log, range, offset, continuedEpoch);
     range.release?.();
-    if (copy.nextOffset < range.nextOffset || maxBytes >= SLICE_BYTES) return copy;
+    const isComplete = copy.nextOffset < range.nextOffset || range.nextOffset >= limitOffset;
+    if (isComplete || maxBytes >= SLICE_BYTES) return copy;
   }
 }
 

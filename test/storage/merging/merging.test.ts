@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from 'vitest';
-import { LogSlices } from '../../../storage/backup/log-slices.ts';
+import { describeBatch, LogSlices } from '../../../storage/backup/log-slices.ts';
 import { planMerges } from '../../../storage/merging/plan.ts';
 import { truncateReplica } from '../../../storage/replica/index.ts';
 import { type Fault, FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -163,6 +163,9 @@ describe('merging', () => {
     expect([aged.files.length, copied]).toEqual([2, expected]);
     const readBytes = read.mock.settledResults.reduce((sum, { value }) => sum + value.end - value.start, 0);
     expect(readBytes).toBeLessThan(8 * log.byteSize);
+    read.mockClear();
+    await slices.read(log, 3, 4);
+    expect(read).toHaveBeenCalledOnce();
   });
 
   it('ends each backup slice with its epoch, if a single node has compacted the last batch away', async () => {
@@ -179,8 +182,13 @@ describe('merging', () => {
     Object.assign(partition, REPLICA);
     await aged.reopen();
     const slices = new LogSlices(aged.store.context);
-    for (let offset = 0; offset < 24; offset += 2)
-      expect((await slices.read(aged.log, offset, 24)).nextOffset).toBe(offset + 2);
+    for (let offset = 0; offset < 24; offset += 2) {
+      const whole = await slices.read(aged.log, offset, 24);
+      // The previous read, or the previous restore point, can end just before the removed batch.
+      const rest = await slices.read(aged.log, offset + 1, 24);
+      expect([whole.nextOffset, rest.nextOffset]).toEqual([offset + 2, offset + 2]);
+      expect(describeBatch(rest.bytes)).toEqual({ ...describeBatch(whole.bytes), baseOffset: offset + 1 });
+    }
   });
 
   it('lets a replica truncate inside a merged segment', async () => {
