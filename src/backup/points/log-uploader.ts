@@ -109,7 +109,8 @@ export class LogUploader {
   async #uploadBlock(log: CapturedLog): Promise<UploadOutcome> {
     const id = logIdOf(log);
     const stored = this.#catalog.logs.get(id)!;
-    const hasRuns = (this.#runIds.get(id)?.length ?? 0) > 0;
+    const lastRun = this.#catalog.runs.get(this.#runIds.get(id)?.at(-1) ?? -1);
+    const hasRuns = lastRun !== undefined;
     const slices: LogSlice[] = [];
     for (let offset = stored.endOffset, bytes = 0; offset < log.endOffset && bytes < BLOCK_BYTES; ) {
       this.#signal.throwIfAborted();
@@ -133,6 +134,11 @@ export class LogUploader {
       if (followsData && (slice.purgedOffset > Math.max(offset, cleanedOffset) || baseOffset < offset)) {
         this.#restart(log, stored.startOffset);
         return 'complete';
+      }
+      // Compaction has given the offsets of an uploaded epoch to an earlier one, and a restore needs ascending epochs.
+      if (hasRuns && leaderEpoch < lastRun.leaderEpoch) {
+        this.#restart(log, stored.startOffset);
+        return 'compaction';
       }
       const isBoundary = slice.startsSegment || slice.isDamaged || first?.isDamaged;
       if (first !== undefined && (isBoundary || leaderEpoch !== describeBatch(first.bytes).leaderEpoch))

@@ -190,6 +190,30 @@ describe('uploads', () => {
     expect(epochEnds(restored)).toEqual(epochEnds(node));
   });
 
+  it('restores a merged segment if compaction has dropped epochs during its upload', async () => {
+    new MemoryTarget();
+    const node = await new BackedUpHub('').start();
+    await node.api('POST /topics', { topic: 'a', config: { 'retention.ms': '-1' } });
+    for (const key of 'abbbcdefg') {
+      await node.append('a', [{ key, value: 'v' }]);
+      await node.restart();
+    }
+    await node.store.maintain();
+    const { read } = LogSlices.prototype;
+    spyOn(LogSlices.prototype, 'read').mockImplementation(async function (log, offset, endOffset) {
+      if (log.topic === 'a' && offset === 2 && !log.config.compacts) {
+        await expect.poll(() => node.log('a') === log).toBe(true);
+        log.setConfig({ ...log.config, compacts: true });
+        await node.store.maintain();
+      }
+      return read.call(this, log, offset, endOffset);
+    });
+    node.toml = backupToml();
+    await node.restart();
+    expect(await node.records('a')).toHaveLength(7);
+    expect(await (await restoreHub()).records('a')).toEqual(await node.records('a'));
+  });
+
   it('keeps no file for every restart in the copy of a compacted log', async () => {
     new MemoryTarget();
     const node = await new BackedUpHub().start();
