@@ -55,8 +55,8 @@ test.each(FIXTURES)(
     onTestFinished(() => endpoint.close());
     const node = await startSecuredNode(CURRENT_PROGRAM, path, featureConfig(endpoint.url, path));
     try {
-      // After the restore of a backup that is over a day old, delayed messages wait until the date is confirmed.
-      if (fixture === 'backup') await request(node.addresses, '/api/v1/clock:accept', 'POST', {});
+      // In a fixture that is over a day old, delayed messages wait until the date is confirmed.
+      await request(node.addresses, '/api/v1/clock:accept', 'POST', {});
       await checkSecuredData(node.addresses, token);
       await checkFeatureData(node.addresses, endpoint);
     } finally {
