@@ -16,7 +16,6 @@ import {
 } from '../../storage/format/frame.ts';
 import { heapByField } from './heap.ts';
 import { EPOCHS_PART, type Figures, type Parts } from './level.ts';
-import type { SoakNode } from './node.ts';
 import type { Site } from './site.ts';
 
 function add(parts: Parts, name: string, amount: number): void {
@@ -44,12 +43,14 @@ export async function measure(site: Site): Promise<Figures> {
   return { ...figures, ...(site.etcd && (await measureEtcd(site))) };
 }
 
-export async function measureMemory(node: SoakNode): Promise<Figures> {
+export async function measureMemory(site: Site): Promise<Figures> {
+  const node = site.nodes[0]!;
   const path = join(node.directory, 'heap.json');
   await node.call('writeHeap', path);
   const memory = heapByField(path);
   rmSync(path);
-  return { memory };
+  const { 'Segment.laterEpochs': epochBytes = 0, ...rest } = memory;
+  return { memory: site.etcd ? { ...rest, [EPOCHS_PART]: epochBytes } : memory };
 }
 
 async function measureEtcd({ etcd }: Site): Promise<Figures> {

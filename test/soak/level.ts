@@ -46,6 +46,8 @@ const COMPACTED_REPLICAS = 3 * 21;
 const RECORDED: readonly (readonly [figure: string, part: string, dailyMax: number])[] = [
   // Without the end of an old epoch, a returning replica's divergence would go unnoticed. A failover begins one epoch.
   ['bytes', EPOCHS_PART, 100 * COMPACTED_REPLICAS],
+  // The same epochs in the heap of one node, as two numbers each.
+  ['memory', EPOCHS_PART, (16 * COMPACTED_REPLICAS) / 3],
 ];
 
 export interface Verdict {

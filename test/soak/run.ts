@@ -66,7 +66,7 @@ async function soak(mode: string, directory: string): Promise<Figures[]> {
           const clock = await node.request('GET /api/v1/clock');
           ok(!/"(?:ahead|behind|skewed)"/.test(clock), `A node does not trust its clock: ${clock}`);
         }
-        results.push({ ...combine(week.splice(0), median), ...(await measureMemory(site.nodes[0]!)) });
+        results.push({ ...combine(week.splice(0), median), ...(await measureMemory(site)) });
       }
       if (restarted.length > 0) {
         const node = site.nodes[restarted[day % restarted.length]!]!;
