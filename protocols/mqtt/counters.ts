@@ -10,6 +10,8 @@ export function newCounters() {
     received: new Float64Array(PACKET_TYPES),
     bytesReceived: 0,
     publishesReceived: 0,
+    /** The publishes among `publishesReceived` whose write has succeeded. */
+    publishesStored: 0,
     /** Payload bytes of accepted publishes. */
     publishBytesReceived: 0,
     publishesRefused: 0,

@@ -19,9 +19,7 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
     connectionsRefused - webSocketsRefused,
   );
   addConnectionCounts('mqtt-ws', webSocketsAccepted, webSocketsRefused);
-  sink.add('records_appended_total', counters.publishesReceived - counters.publishesRefused, {
-    source: protocol,
-  });
+  sink.add('records_appended_total', counters.publishesStored, { source: protocol });
   sink.add('bytes_appended_total', counters.publishBytesReceived, { source: protocol });
   sink.add('records_delivered_total', counters.messagesDelivered, { sink: protocol });
   for (const [reason, count] of Object.entries(droppedByReason(counters)))

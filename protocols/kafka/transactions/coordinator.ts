@@ -78,6 +78,8 @@ export class TransactionCoordinator implements TransactionVerification {
   #scheduleToken: object | undefined;
   /** Transactions whose markers are being written. */
   readonly #completingEntries = new Set<TransactionEntry>();
+  /** The start time of each id's last transaction that timed out. */
+  readonly #timedOutStartsMs = new WeakMap<TransactionEntry, number>();
   #isDraining = false;
 
   private constructor(hub: Hub, settings: TransactionSettings, offsets: OffsetMarkerTarget) {
@@ -408,10 +410,16 @@ export class TransactionCoordinator implements TransactionVerification {
     if (!(await this.#markers.write(prepared, this.#store.coordinatorEpochOf(entry), isWanted))) return;
     await this.#markers.retry({ transactionalId }, isWanted, async () => {
       const code = await this.#store.write(entry, toCompletedState(prepared, this.#hub.clock.now()));
-      if (code === ERROR_CODES.NONE)
-        this.counters[prepared.state === 'prepare-commit' ? 'committed' : 'aborted']++;
+      if (code === ERROR_CODES.NONE) this.#countCompletion(entry, prepared);
       return code;
     });
+  }
+
+  /** `aborted` and `timedOut` must change together, because their difference is exported as a counter. */
+  #countCompletion(entry: TransactionEntry, { state, startedAtMs }: Transaction): void {
+    const isAborted = state !== 'prepare-commit';
+    this.counters[isAborted ? 'aborted' : 'committed']++;
+    if (isAborted && this.#timedOutStartsMs.get(entry) === startedAtMs) this.counters.timedOut++;
   }
 
   /** Allocates a producer id and retries the request, since the state may change during allocation. */
@@ -458,22 +466,21 @@ export class TransactionCoordinator implements TransactionVerification {
       )
         continue;
       this.#hub.log.warn('transaction-timed-out', { transactionalId, timeoutMs: transaction.timeoutMs });
-      this.counters.timedOut++;
+      this.#timedOutStartsMs.set(entry, transaction.startedAtMs);
       abortWrites.push(this.#prepare(entry, prepareFencingAbort(transaction, nowMs)));
     }
     await Promise.all(abortWrites);
   }
 
   async #removeExpired(): Promise<void> {
-    const removals: Promise<unknown>[] = [];
+    const removals: Promise<ErrorCode>[] = [];
     for (const entry of this.#store.entries()) {
       const { transaction } = entry;
       if (transaction === undefined || !isIdle(entry) || transaction.state === 'ongoing') continue;
       if (ageMs(this.#hub.clock, transaction.updatedAtMs) < this.#settings.idExpirationMs) continue;
-      this.counters.idsExpired++;
       removals.push(this.#store.write(entry, null));
     }
-    await Promise.all(removals);
+    for (const code of await Promise.all(removals)) if (code === ERROR_CODES.NONE) this.counters.idsExpired++;
   }
 }
 

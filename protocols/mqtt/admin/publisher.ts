@@ -50,6 +50,7 @@ export function messagePublisher(context: Context): MessagePublisher {
           };
         }
         counters.publishesReceived++;
+        counters.publishesStored++;
         return { ...position, offset: (writeResult.baseOffset ?? 0) + position.offset };
       } catch (error) {
         if (error instanceof MqttError) return { refused: 'invalid', message: error.message };

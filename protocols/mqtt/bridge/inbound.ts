@@ -96,6 +96,7 @@ export class Inbound {
     else if (result !== undefined && !appended?.isRefused) {
       crossing.forwarded++;
       context.counters.publishesReceived++;
+      context.counters.publishesStored++;
       context.counters.publishBytesReceived += packet.payload.length;
     }
     this.#unstoredCount--;

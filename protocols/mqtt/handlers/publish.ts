@@ -328,8 +328,7 @@ function reject(
   route: Route,
   { reasonCode, message, kept }: PublishRejection,
 ): undefined {
-  // Queued like a QoS 0 publish, so that the response follows it and the client is subject to backpressure.
-  if (kept !== undefined) client.publishes.add(kept, 0, 0, bounds.payloadEnd - bounds.topicStart);
+  if (kept !== undefined) client.publishes.addKeptReject(kept, bounds.payloadEnd - bounds.topicStart);
   if (client.session.version < 5 && bounds.qos > 0 && isDropped(client, route, reasonCode)) {
     // Rejected like a QoS 0 message, and then acknowledged.
     client.publishes.reject(reasonCode, message, 0, 0);

@@ -70,6 +70,8 @@ interface PublishBatch {
   /** The first publish, packed by {@link packEntry}. The others are in the flow's ring buffer. */
   readonly firstEntry: number;
   count: number;
+  /** The entries among `count` that append a message. Duplicates and rejects do not. */
+  appendCount: number;
   bytes: number;
   next: PublishBatch | undefined;
   readonly flow: PublishFlow;
@@ -101,6 +103,7 @@ export class PublishFlow {
   readonly #options: PublishFlowOptions;
   // Copied from the options, which would be a CPU cache miss for each publish of a fleet.
   readonly #session: Session;
+  readonly #counters: MqttCounters;
   readonly #unstored: UnstoredBytes;
   readonly #publishesMax: number;
   readonly #bytesMax: number;
@@ -122,6 +125,7 @@ export class PublishFlow {
   constructor(options: PublishFlowOptions) {
     this.#options = options;
     this.#session = options.session;
+    this.#counters = options.counters;
     this.#unstored = options.unstored;
     this.#publishesMax = options.publishesMax;
     this.#bytesMax = options.bytesMax;
@@ -166,20 +170,29 @@ export class PublishFlow {
     if (qos === 2) this.#session.received.set(packetId, 'storing');
     const lastBatch = this.#lastBatch;
     if (lastBatch === undefined || lastBatch.logWrite !== logWrite) {
-      this.#startBatch(logWrite, packEntry(qos, packetId), bytes);
+      this.#startBatch(logWrite, packEntry(qos, packetId), bytes).appendCount++;
       return;
     }
     this.#push(packEntry(qos, packetId));
     this.#count++;
     lastBatch.count++;
+    lastBatch.appendCount++;
     lastBatch.bytes += bytes;
   }
 
-  #startBatch(logWrite: Promise<Published | AppendRejected>, entry: number, bytes: number): void {
+  /** Tracks the copy of a rejected publish, so that the response follows its write and backpressure applies. */
+  addKeptReject(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
+    this.#bytes += bytes;
+    this.#unstored.add(bytes);
+    this.#startBatch(logWrite, packEntry(0, 0), bytes);
+  }
+
+  #startBatch(logWrite: Promise<Published | AppendRejected>, entry: number, bytes: number): PublishBatch {
     const batch = this.#enqueue(logWrite, entry, bytes);
     if (lastWaiting?.logWrite === logWrite) lastWaiting.nextWaiting = batch;
     else void logWrite.then(PublishFlow.#onWritten.bind(undefined, batch));
     lastWaiting = batch;
+    return batch;
   }
 
   static #onWritten(first: PublishBatch, result: Published | AppendRejected): void {
@@ -227,6 +240,7 @@ export class PublishFlow {
       message: '',
       firstEntry,
       count: 1,
+      appendCount: 0,
       bytes,
       next: undefined,
       flow: this,
@@ -299,8 +313,10 @@ export class PublishFlow {
   #completeBatch(batch: PublishBatch, reasonCode: number): void {
     const hasFailed = isFailure(reasonCode);
     if (hasFailed) {
-      this.#options.counters.publishesRefused += batch.count;
+      this.#counters.publishesRefused += batch.count;
       this.#options.onRejected(reasonCode, batch.message);
+    } else {
+      this.#counters.publishesStored += batch.appendCount;
     }
     let isFatal = false;
     for (let index = 0; index < batch.count; index++) {

@@ -74,6 +74,14 @@ describe('/metrics', () => {
     expect(await scrape()).toContain('polylog_group_lag_max{group="readers"} 1');
   });
 
+  it('does not subtract refused MQTT publishes from the appended records', async () => {
+    for (const topic of ['yard/a', '$SYS/a', '$SYS/b'])
+      await admin.call({ method: 'POST', path: '/api/v1/mqtt/publish', body: { topic, payload: 'x' } });
+    const lines = await scrape();
+    expect(lines).toContain('polylog_mqtt_refused_total{reason="publish"} 2');
+    expect(lines).toContain('polylog_records_appended_total{source="mqtt"} 1');
+  });
+
   it('counts records produced and read over HTTP', async () => {
     await admin.call({
       method: 'POST',

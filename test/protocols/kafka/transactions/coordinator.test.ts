@@ -1,9 +1,10 @@
 // Coordinator cases that requests cannot trigger reliably.
 
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { TransactionCoordinator } from '../../../../protocols/kafka/transactions/coordinator.ts';
 import type { Hub } from '../../../../protocols/port/index.ts';
+import { SkippingClock } from '../../../helpers/clocks.ts';
 import { openTestKafka } from '../kafka-fixture.ts';
 
 const SETTINGS = {
@@ -68,4 +69,34 @@ test('completes a durable decision even if its write was reported as failed', as
   for (let attempt = 0; attempt < 50; attempt++) if ((await end()).errorCode === ERROR_CODES.NONE) break;
   expect(coordinator.store.get('x')?.transaction?.state).toBe('complete-commit');
   coordinator.close();
+});
+
+test('counts a timeout and an expired id once, although their first writes are refused', async () => {
+  const clock = new SkippingClock();
+  const { hub, frontEnd } = await openTestKafka({ clock });
+  // The front end has its own coordinator, which would also end the transaction.
+  await frontEnd.close();
+  const settings = { ...SETTINGS, abortCheckMs: 1, expirationCheckMs: 1 };
+  const coordinator = await TransactionCoordinator.open(hub, settings, NO_OFFSETS);
+  onTestFinished(() => coordinator.close());
+  const { counters, store } = coordinator;
+  const sender = await coordinator.initProducerId(
+    { transactionalId: 'x', timeoutMs: 60_000, expected: undefined },
+    'client',
+  );
+  await coordinator.add({ transactionalId: 'x', ...sender }, [{ topic: 'gone', partition: 0 }], 0);
+  const write = store.table.write.bind(store.table);
+  const otherAbortCounts = new Set();
+  let refusals = 3;
+  store.table.write = async (...records) => {
+    otherAbortCounts.add(counters.aborted - counters.timedOut);
+    return refusals-- > 0 ? { refused: 'disk-full', message: 'full' } : write(...records);
+  };
+  clock.skip(60_001);
+  await expect.poll(() => counters.aborted).toBe(1);
+  refusals = 3;
+  clock.skip(settings.idExpirationMs);
+  await expect.poll(() => store.size === 0 && counters.idsExpired > 0).toBe(true);
+  expect(counters).toEqual({ committed: 0, aborted: 1, timedOut: 1, idsExpired: 1 });
+  expect([...otherAbortCounts]).toEqual([0]);
 });

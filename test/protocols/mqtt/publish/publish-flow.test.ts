@@ -48,6 +48,28 @@ function createFlow(
 
 const DISK_FULL: AppendRejected = { refused: 'disk-full', message: 'full' };
 
+it('counts a publish as stored only after its own write succeeds', async () => {
+  const { flow, counters, unstored } = createFlow(5, { totalMax: 10 });
+  const stored = deferred();
+  flow.add(stored.promise, 0, 0, 0);
+  flow.add(stored.promise, 2, 1, 0);
+  expect(counters.publishesStored).toBe(0);
+  stored.settle({});
+  await flow.settled();
+  expect(counters.publishesStored).toBe(2);
+
+  flow.acknowledgeDuplicate(1);
+  flow.acknowledgeDuplicate(1, () => Promise.resolve({}));
+  flow.add(Promise.resolve(DISK_FULL), 1, 2, 0);
+  flow.addKeptReject(Promise.resolve({}), 10);
+  flow.reject(0x99, 'invalid', 0, 0);
+  flow.acknowledgeDropped(1, 3);
+  expect(unstored.isFull).toBe(true);
+  await flow.settled();
+  expect(unstored.isFull).toBe(false);
+  expect(counters).toMatchObject({ publishesStored: 2, publishesRefused: 2 });
+});
+
 describe('publish acknowledgements', () => {
   it('wait until the record is stored', async () => {
     const { flow, events } = createFlow(4);
