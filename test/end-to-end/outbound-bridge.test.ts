@@ -71,6 +71,9 @@ it.each(['5', '3.1.1'])(
       expect(await device.next()).toMatchObject({ topic: 'here/plant/b', payload: 'down', ...expected });
     }
     await reaches(edge, { state: 'connected', sent: 3, received: 2, dropped: 0, lag: 0 });
+    // Six from the device, and two from the bridge.
+    const metrics = await (await fetch(`${edge.adminUrl}/metrics`)).text();
+    expect(metrics.split('\n')).toContain('polylog_records_appended_total{source="mqtt"} 8');
 
     await edge.reload(LISTENER);
     expect(await listBridges(edge)).toEqual([]);

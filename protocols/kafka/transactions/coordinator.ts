@@ -78,7 +78,7 @@ export class TransactionCoordinator implements TransactionVerification {
   #scheduleToken: object | undefined;
   /** Transactions whose markers are being written. */
   readonly #completingEntries = new Set<TransactionEntry>();
-  /** The start time of each id's last transaction that timed out. */
+  /** The start time of each id's last transaction that timed out. A successor coordinator counts a plain abort. */
   readonly #timedOutStartsMs = new WeakMap<TransactionEntry, number>();
   #isDraining = false;
 

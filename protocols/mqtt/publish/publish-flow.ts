@@ -70,7 +70,7 @@ interface PublishBatch {
   /** The first publish, packed by {@link packEntry}. The others are in the flow's ring buffer. */
   readonly firstEntry: number;
   count: number;
-  /** The entries among `count` that append a message. Duplicates and rejects do not. */
+  /** The accepted publishes among `count`, without duplicates, rejects and their copies. */
   appendCount: number;
   bytes: number;
   next: PublishBatch | undefined;

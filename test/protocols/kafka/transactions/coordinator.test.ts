@@ -80,11 +80,15 @@ test('counts a timeout and an expired id once, although their first writes are r
   const coordinator = await TransactionCoordinator.open(hub, settings, NO_OFFSETS);
   onTestFinished(() => coordinator.close());
   const { counters, store } = coordinator;
-  const sender = await coordinator.initProducerId(
-    { transactionalId: 'x', timeoutMs: 60_000, expected: undefined },
-    'client',
-  );
-  await coordinator.add({ transactionalId: 'x', ...sender }, [{ topic: 'gone', partition: 0 }], 0);
+  const begin = async () => {
+    const sender = await coordinator.initProducerId(
+      { transactionalId: 'x', timeoutMs: 60_000, expected: undefined },
+      'client',
+    );
+    await coordinator.add({ transactionalId: 'x', ...sender }, [{ topic: 'gone', partition: 0 }], 0);
+    return sender;
+  };
+  await begin();
   const write = store.table.write.bind(store.table);
   const otherAbortCounts = new Set();
   let refusals = 3;
@@ -94,9 +98,12 @@ test('counts a timeout and an expired id once, although their first writes are r
   };
   clock.skip(60_001);
   await expect.poll(() => counters.aborted).toBe(1);
+  expect([...otherAbortCounts]).toEqual([0]);
+
+  await coordinator.end('x', { ...(await begin()), outcome: 'abort', clientVersion: 0 });
+  await expect.poll(() => counters.aborted).toBe(2);
   refusals = 3;
   clock.skip(settings.idExpirationMs);
   await expect.poll(() => store.size === 0 && counters.idsExpired > 0).toBe(true);
-  expect(counters).toEqual({ committed: 0, aborted: 1, timedOut: 1, idsExpired: 1 });
-  expect([...otherAbortCounts]).toEqual([0]);
+  expect(counters).toEqual({ committed: 0, aborted: 2, timedOut: 1, idsExpired: 1 });
 });

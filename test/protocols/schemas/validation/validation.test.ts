@@ -529,6 +529,17 @@ describe('an open hub', async () => {
     expect([turns.length, new Set(turns).size]).toEqual([4, 4]);
   });
 
+  it('does not count a kept reject as an appended record', async () => {
+    await prepare('counted');
+    const appended = async () => {
+      const metrics = await (await fetch(`http://127.0.0.1:${running.port('http')}/metrics`)).text();
+      return Number(/^polylog_records_appended_total\{source="mqtt"\} (.+)$/m.exec(metrics)![1]);
+    };
+    const [client, before] = [await mqtt(), await appended()];
+    for (const payload of [GOOD, BAD, BAD]) await publish(client, 'counted/a', { payload });
+    expect((await appended()) - before).toBe(1);
+  });
+
   it('keeps no message twice, and none in a validated topic', async () => {
     await prepare('again');
     await errorOf('again', record(BAD, [['polylog.reject.reason', Buffer.from('earlier')]]));
