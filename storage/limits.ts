@@ -91,6 +91,8 @@ export const PREALLOCATION_FREE_BYTES_MIN = 1024 * 1024 * 1024;
 
 /** Maximum number of segment file descriptors kept open. */
 export const OPEN_FILES_MAX = 800;
+/** Minimum interval between releases of the closed segments' descriptors. */
+export const DESCRIPTOR_SWEEP_MS = 3_600_000;
 
 /** Maximum number of descriptors open at once for metadata files, directories and recovery. */
 export const METADATA_FILES_OPEN_MAX = 100;

@@ -72,6 +72,7 @@ import {
 } from './recovery/recovery.ts';
 import { Scrubber, type ScrubOptions, type ScrubStatus } from './repair/scrubber.ts';
 import { CompressedSizes } from './segments/compressed-sizes.ts';
+import { DescriptorSweep } from './segments/descriptor-sweep.ts';
 import { SegmentFiles } from './segments/segment-files.ts';
 import type { StoreContext } from './store-context.ts';
 import { newCounters, type StoreCounters } from './store-counters.ts';
@@ -366,12 +367,16 @@ export class LogStore {
     this.#merging = new Merging(store, maintenance.bytesPerSecond, (...job) =>
       compression.compressNow(...job),
     );
+    const descriptors = new DescriptorSweep(store.files, store.clock);
     this.#maintenance = new Maintenance({
       clock: store.clock,
       log: store.log,
       checkIntervalMs: maintenance.checkIntervalMs,
       logs: () => this.#partitions.opened(),
-      maintainShared: () => store.producers.expire(store.clock.now()),
+      maintainShared: () => {
+        store.producers.expire(store.clock.now());
+        descriptors.runIfDue(this.#partitions.opened());
+      },
       limitSize: (logs, stopped) => this.#limitSizes(logs, stopped),
       compact: (logs, stopped) => compaction.run(logs, stopped),
       merge: (logs, stopped) => this.#merging.run(logs, stopped),

@@ -1,16 +1,19 @@
 // A bounded LRU cache of file descriptors, each leased for one operation. When all are in use, further opens wait.
+import { errorCodeOf } from '../errors.ts';
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts';
 
 /**
  * Concurrent writers need separate descriptors, because the kernel reports a writeback error only once per open file.
  */
-type DescriptorRole = 'shared' | 'concurrent' | 'preallocation';
+type DescriptorRole = 'shared' | 'concurrent' | 'preallocation' | 'readOnly';
 
 /** Cache key suffixes. Paths cannot contain NUL. */
-const KEY_SUFFIXES = { shared: '', concurrent: '\0c', preallocation: '\0p' } as const satisfies Record<
-  DescriptorRole,
-  string
->;
+const KEY_SUFFIXES = {
+  shared: '',
+  concurrent: '\0c',
+  preallocation: '\0p',
+  readOnly: '\0r',
+} as const satisfies Record<DescriptorRole, string>;
 
 export class OpenFiles {
   /** Called when a descriptor has no users left and is about to be closed. */
@@ -49,9 +52,22 @@ export class OpenFiles {
     }
   }
 
+  /** Like {@link with}, for a caller that only reads. It also works after the kernel has remounted a local disk read-only. */
+  async read<Result>(path: string, use: (file: OpenFile) => Promise<Result>): Promise<Result> {
+    const lease = this.lease(path, undefined, 'shared');
+    try {
+      return await use(await lease.file);
+    } catch (error) {
+      if (lease.openFile !== undefined || errorCodeOf(error) !== 'EROFS') throw error;
+    } finally {
+      this.release(lease);
+    }
+    return this.with(path, use, undefined, 'readOnly');
+  }
+
   /** Like {@link with}, for the write path, which saves its promises. Call `release` once, even if the open fails. */
   lease(path: string, synchronous: boolean | undefined, role: DescriptorRole): FileLease {
-    const entry = this.#getOrOpen(path + KEY_SUFFIXES[role], path, synchronous);
+    const entry = this.#getOrOpen(path, role, synchronous);
     entry.leaseCount++;
     return entry;
   }
@@ -81,13 +97,22 @@ export class OpenFiles {
     }
   }
 
+  /** Closes the descriptors that readers use, unless they are leased. A lease may be keeping a path valid during a rename. */
+  dropIfIdle(path: string): void {
+    for (const key of [path, path + KEY_SUFFIXES.readOnly]) {
+      const entry = this.#entries.get(key);
+      if (entry?.leaseCount === 0) this.#drop(key, entry);
+    }
+  }
+
   /** Resolves when idle files are closed. The others close when their last lease ends. */
   async close(): Promise<void> {
     for (const [key, entry] of [...this.#entries]) this.#drop(key, entry);
     await Promise.all(this.#pendingCloses);
   }
 
-  #getOrOpen(key: string, path: string, synchronous?: boolean): Entry {
+  #getOrOpen(path: string, role: DescriptorRole, synchronous?: boolean): Entry {
+    const key = path + KEY_SUFFIXES[role];
     const cached = this.#entries.get(key);
     if (
       cached !== undefined &&
@@ -95,11 +120,12 @@ export class OpenFiles {
       cached.leaseCount === 0
     ) {
       this.#drop(key, cached);
-      return this.#getOrOpen(key, path, synchronous);
+      return this.#getOrOpen(path, role, synchronous);
     }
     if (cached === undefined) {
       const isSynchronous = synchronous === true;
-      return this.#add(key, this.#open(path, 'write', isSynchronous), isSynchronous);
+      const mode = role === 'readOnly' ? 'read' : 'write';
+      return this.#add(key, this.#open(path, mode, isSynchronous), isSynchronous);
     }
     if (cached !== this.#newestEntry) {
       this.#entries.delete(key);

@@ -28,7 +28,7 @@ export class SegmentFiles {
 
   /** Runs `use` with the segment's uncompressed content. `use` must not retain the file. */
   read<Result>(segment: Segment, use: (file: OpenFile) => Promise<Result>): Promise<Result> {
-    return this.#files.with(segment.path, (file) =>
+    return this.#files.read(segment.path, (file) =>
       segment.compressed === undefined ? use(file) : this.#decompressed(segment, file).then(use),
     );
   }

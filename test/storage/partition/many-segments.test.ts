@@ -2,6 +2,9 @@
 import { describe, expect, it } from 'vitest';
 import { OpenFiles } from '../../../storage/files/open-files.ts';
 import type { IndexRow } from '../../../storage/indexes/database.ts';
+import { DESCRIPTOR_SWEEP_MS } from '../../../storage/limits.ts';
+import { DescriptorSweep } from '../../../storage/segments/descriptor-sweep.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import {
   append,
@@ -34,6 +37,55 @@ class CountingIndex extends MemoryIndex {
 const SEGMENTS = 500;
 
 describe('a log of many segments', () => {
+  it('releases the descriptors of closed segments every hour, and reopens them even on a read-only disk', async () => {
+    const disk = new FaultyFileSystem(['/']).process();
+    const opened = new Map();
+    let isReadOnly = false;
+    const open: typeof disk.open = async (path, ...rest) => {
+      if (isReadOnly && rest[0] !== 'read') throw Object.assign(new Error('read-only'), { code: 'EROFS' });
+      const file = await disk.open(path, ...rest);
+      const close = file.close.bind(file);
+      if (path.endsWith('.log')) opened.set(file, path);
+      file.close = () => {
+        opened.delete(file);
+        return close();
+      };
+      return file;
+    };
+    const clock = new TestClock();
+    const options = { directory: '/data', index: new MemoryIndex(), clock, tailCacheBytes: 0 };
+    const { store } = await openStore({ ...options, fileSystem: { ...disk, open } });
+    const log = await store.openPartition({ ...PARTITION, config: logConfig({ segmentBytes: 1 }) });
+    for (let offset = 0; offset < 4; offset++) await append(log, [record('x', clock.now())]).flushed;
+    for (let offset = 0; offset < 4; offset++) await log.read(offset, 1, 4);
+    const paths = log.segments.map(({ path }) => path);
+    await store.maintain();
+    expect([...opened.values()].sort()).toEqual(paths);
+    clock.jump(DESCRIPTOR_SWEEP_MS);
+    await store.maintain();
+    await expect.poll(() => [...opened.values()]).toEqual([paths[3]]);
+    expect(recordsOf(await log.read(1, 1, 4)).map(({ offset }) => offset)).toEqual([1]);
+    await store.maintain();
+    expect([...opened.values()]).toEqual([paths[3], paths[1]]);
+    isReadOnly = true;
+    expect(recordsOf(await log.read(0, 1, 4)).map(({ offset }) => offset)).toEqual([0]);
+    expect([...opened.values()]).toEqual([paths[3], paths[1], paths[0]]);
+    isReadOnly = false;
+    clock.jump(DESCRIPTOR_SWEEP_MS);
+    await store.maintain();
+    await expect.poll(() => [...opened.values()]).toEqual([paths[3]]);
+    await store.close();
+  });
+
+  it('keeps the descriptor of a segment whose roll is still pending', () => {
+    const [clock, dropped] = [new TestClock(), [] as string[]];
+    const sweep = new DescriptorSweep({ dropIfIdle: (path) => dropped.push(path) }, clock);
+    const segments = [100, 50, 0].map((flushedBytes, index) => ({ path: `${index}`, flushedBytes }));
+    clock.jump(DESCRIPTOR_SWEEP_MS);
+    sweep.runIfDue([{ segments }]);
+    expect(dropped).toEqual(['0']);
+  });
+
   it('needs a constant number of index queries per lookup', async () => {
     const fileSystem = new FaultyFileSystem(['/']).process();
     const index = new CountingIndex();
@@ -102,6 +154,14 @@ describe('the open file limit', () => {
     );
     return { files, peak: () => peak };
   }
+
+  it('keeps a leased descriptor available under its path', async () => {
+    const { files } = await createFiles(3);
+    await files.with('/file-0', async (leased) => {
+      files.dropIfIdle('/file-0');
+      await files.with('/file-0', async (file) => expect(file).toBe(leased));
+    });
+  });
 
   it('is never exceeded, and every caller is served', async () => {
     const { files, peak } = await createFiles(3);
