@@ -159,7 +159,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   TOPIC_NAME_INVALID: {
     sentIn: 'CONNACK, PUBACK, PUBREC, DISCONNECT',
     notes:
-      'A wildcard, a reserved prefix, too many levels, a missing topic with auto-creation off, or a rule with `direction = "out"`',
+      'A wildcard, a reserved prefix, too many levels, a missing topic with auto-creation off, a topic deleted during the write, or a rule with `direction = "out"`',
   },
   PACKET_IDENTIFIER_NOT_FOUND: { sentIn: 'PUBREL, PUBCOMP', notes: 'No such message is in flight' },
   RECEIVE_MAXIMUM_EXCEEDED: {
