@@ -105,6 +105,14 @@ const command = await build({
   logLevel: 'warning',
 });
 
+// One character above U+00FF makes V8 keep a whole script at two bytes per character. esbuild escapes them, except in
+// regular expressions.
+for (const { path: file, text } of command.outputFiles) {
+  const [character] = /[\u0100-\u{10FFFF}]/u.exec(text) ?? [];
+  if (character !== undefined)
+    throw new Error(`${file} contains "${character}", which doubles its size in memory. Use a \\u escape.`);
+}
+
 /** The bundled browser libraries have licences that require their notices in every copy. */
 const notices = ['preact', 'uplot', 'msgpackr', 'cborg', 'fflate', 'diff'].map((name) => {
   const license = fs.readFileSync(path.join(import.meta.dirname, 'node_modules', name, 'LICENSE'), 'utf8');

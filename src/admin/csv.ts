@@ -8,7 +8,7 @@ export const CSV_CONTENT_TYPE = 'text/csv; charset=utf-8; header=present';
 /** Without it, Excel reads a file in the system's legacy encoding. */
 const BYTE_ORDER_MARK = '\uFEFF';
 /** Some spreadsheets skip leading spaces, and some accept the full-width forms of the four signs. */
-const FORMULA_START = /^(?:[\t\r\n]|\s*[=+\-@＝＋－＠])/;
+const FORMULA_START = /^(?:[\t\r\n]|\s*[=+\-@\uFF1D\uFF0B\uFF0D\uFF20])/;
 const NEGATIVE_NUMBER = /^-\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i;
 /** Semicolons and tabs are separators in some locales and import dialogs. */
 const NEEDS_QUOTES = /[",;\t\r\n]|^\s|\s$/;

@@ -58,3 +58,8 @@ it('replaces the command only when its content changes', async () => {
   await build('second');
   expect(`${await run(command, [])}`).toBe('second');
 });
+
+it('refuses a character that would double the size of the script in memory', async () => {
+  await build('＠');
+  await expect(build("' + /＠/.exec(process.title) + '")).rejects.toThrow('contains "＠"');
+});
