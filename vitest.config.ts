@@ -35,6 +35,8 @@ export default defineConfig({
     // Share modules within a worker: they are stateless, and loading dominates the time of short tests.
     isolate: false,
     maxWorkers: 2,
+    // CI runs several suites on the same source, and then transforms each file once.
+    experimental: { fsModuleCache: process.env['CI'] === 'true' },
     sequence: { sequencer: LongestFirst },
   },
 });

@@ -8,6 +8,7 @@ import { seededRandom } from '../helpers/faulty-file-system.ts';
 import { startHub } from '../helpers/hub.ts';
 import { hubConfigText, OWN_PROGRAM, startArguments, temporaryDirectory } from '../helpers/hub-process.ts';
 import { freePort } from '../helpers/ports.ts';
+import { withVariants } from '../helpers/variants.ts';
 import { captureCommand } from '../src/cli/run-command.ts';
 import { coordinatorOf } from './backups/coordinator.ts';
 import { COMPLETE_TOPICS, checkInstant, readTopic } from './backups/instant.ts';
@@ -112,12 +113,16 @@ async function intervalMsFor(directory: string): Promise<number> {
   return Math.round(Math.min(Math.max(10 * (performance.now() - startedAtMs), 1000), 8000));
 }
 
-const CASES = [
-  ['a single node', 'a directory', singleNode, directoryTarget],
-  ['a single node', 'S3', singleNode, s3Target],
-  ['a replicated cluster', 'S3', clusterOf(false), s3Target],
-  ['a shared-volume cluster', 'a directory', clusterOf(true), directoryTarget],
-] as const;
+const CASES = withVariants(
+  [
+    ['a single node', 'a directory', singleNode, directoryTarget],
+    ['a replicated cluster', 'S3', clusterOf(false), s3Target],
+  ],
+  [
+    ['a single node', 'S3', singleNode, s3Target],
+    ['a shared-volume cluster', 'a directory', clusterOf(true), directoryTarget],
+  ],
+);
 const SEEDS = Array.from({ length: RUNS }, (_, run) => FIRST_SEED + run);
 
 test.for(SEEDS.flatMap((seed) => CASES.map((row) => [seed, ...row] as const)))(

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { withVariants } from '../helpers/variants.ts';
 import { LAST_RELEASE, LEVEL_2_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS } from './harness/process-cluster.ts';
@@ -42,46 +43,53 @@ beforeAll(async () => {
 
 afterAll(() => void failingBroker.close());
 
-test.each([
-  { release: LEVEL_2_RELEASE, mode: 'replicated' },
-  { release: LEVEL_2_RELEASE, mode: 'shared-volume' },
-  { release: LAST_RELEASE, mode: 'replicated' },
-])('a $mode cluster of release $release upgrades node by node under load', async ({ release, mode }) => {
-  const isLevel2 = release === LEVEL_2_RELEASE;
-  await underLoad(
-    async (cluster, workloads) => {
-      // kafkajs fails a transaction if the group's coordinator moves during it.
-      await settleLeaders(cluster);
-      await createPlacedResources(cluster);
-      for (const hub of cluster.hubs) {
-        const released = await versionOf(hub);
-        await hub.stop('SIGTERM');
-        hub.upgrade();
-        await cluster.recover();
-        expect(await versionOf(hub)).not.toBe(released);
-        // Each release then leads partitions that the other follows or forwards to.
-        await hub.admin('partitions elect');
-        await awaitProgress(workloads);
-        await checkPlacedRoutes(cluster, hub, isLevel2 ? OPERATIONS_ABOVE_LEVEL_2 : NEW_OPERATIONS);
-        await expect(hub.request('POST', '/api/v1/backup')).rejects.toThrow('polylog cluster upgrade');
-      }
-      const configureQueue = () =>
-        cluster.hubs[1]!.request('PATCH', '/api/v1/queues/g/settings', {
-          settings: { 'share.delivery.count.limit': '3' },
-        });
-      if (isLevel2) await expect(configureQueue()).rejects.toThrow('polylog cluster upgrade');
-      const config = isLevel2
-        ? { 'polylog.schema.validation': true }
-        : { 'polylog.schema.subject.strategy': 'topic-record-name' };
-      const validate = () =>
-        cluster.hubs[0]!.request('POST', '/api/v1/topics', { topic: 'validated', config });
-      await expect(validate()).rejects.toThrow('polylog cluster upgrade');
-      await cluster.hubs[0]!.admin('cluster upgrade');
-      await until('validation can be enabled', validate);
-      await configureQueue();
-      await until('a backup succeeds', () => cluster.hubs[0]!.admin(`backup ${cluster.directory}/hub.tar`));
-    },
-    NO_FALSE_EVICTIONS,
-    { program: await releasedProgram(release), isSharedVolume: mode === 'shared-volume', toml },
-  );
-});
+const CASES = withVariants(
+  [
+    { release: LEVEL_2_RELEASE, mode: 'replicated' },
+    { release: LAST_RELEASE, mode: 'replicated' },
+  ],
+  [{ release: LEVEL_2_RELEASE, mode: 'shared-volume' }],
+);
+
+test.each(CASES)(
+  'a $mode cluster of release $release upgrades node by node under load',
+  async ({ release, mode }) => {
+    const isLevel2 = release === LEVEL_2_RELEASE;
+    await underLoad(
+      async (cluster, workloads) => {
+        // kafkajs fails a transaction if the group's coordinator moves during it.
+        await settleLeaders(cluster);
+        await createPlacedResources(cluster);
+        for (const hub of cluster.hubs) {
+          const released = await versionOf(hub);
+          await hub.stop('SIGTERM');
+          hub.upgrade();
+          await cluster.recover();
+          expect(await versionOf(hub)).not.toBe(released);
+          // Each release then leads partitions that the other follows or forwards to.
+          await hub.admin('partitions elect');
+          await awaitProgress(workloads);
+          await checkPlacedRoutes(cluster, hub, isLevel2 ? OPERATIONS_ABOVE_LEVEL_2 : NEW_OPERATIONS);
+          await expect(hub.request('POST', '/api/v1/backup')).rejects.toThrow('polylog cluster upgrade');
+        }
+        const configureQueue = () =>
+          cluster.hubs[1]!.request('PATCH', '/api/v1/queues/g/settings', {
+            settings: { 'share.delivery.count.limit': '3' },
+          });
+        if (isLevel2) await expect(configureQueue()).rejects.toThrow('polylog cluster upgrade');
+        const config = isLevel2
+          ? { 'polylog.schema.validation': true }
+          : { 'polylog.schema.subject.strategy': 'topic-record-name' };
+        const validate = () =>
+          cluster.hubs[0]!.request('POST', '/api/v1/topics', { topic: 'validated', config });
+        await expect(validate()).rejects.toThrow('polylog cluster upgrade');
+        await cluster.hubs[0]!.admin('cluster upgrade');
+        await until('validation can be enabled', validate);
+        await configureQueue();
+        await until('a backup succeeds', () => cluster.hubs[0]!.admin(`backup ${cluster.directory}/hub.tar`));
+      },
+      NO_FALSE_EVICTIONS,
+      { program: await releasedProgram(release), isSharedVolume: mode === 'shared-volume', toml },
+    );
+  },
+);
