@@ -1,5 +1,12 @@
-// Downloads and builds the clients and earlier releases ahead of the suites, which otherwise do so on first use.
+// Downloads and builds the clients, MinIO and earlier releases ahead of the suites, which otherwise do so on first use.
+import { installMinio } from './cluster/harness/minio.ts';
 import { missingPrograms } from './interop/programs.ts';
 import { LAST_RELEASE, LEVEL_2_RELEASE, releasedProgram } from './release/released-program.ts';
 
-await Promise.all([missingPrograms(), releasedProgram(LAST_RELEASE), releasedProgram(LEVEL_2_RELEASE)]);
+const results = await Promise.allSettled([
+  missingPrograms(),
+  installMinio(),
+  releasedProgram(LAST_RELEASE).then(() => releasedProgram(LEVEL_2_RELEASE)),
+]);
+for (const result of results)
+  if (result.status === 'rejected') process.stderr.write(`Prefetching failed: ${result.reason}\n`);

@@ -9,8 +9,6 @@ export default defineConfig({
     testTimeout: 180_000,
     hookTimeout: 60_000,
     expect: { poll: { timeout: 15_000 } },
-    // Otherwise every file loads the source again.
-    isolate: false,
     maxWorkers: 2,
   },
 });

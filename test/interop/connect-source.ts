@@ -93,7 +93,8 @@ export const connectSource: InteropCase = {
       const path = propertiesFile(hub.directory, 'worker', properties);
       const start = async (): Promise<Child> => {
         const worker = startJava(DISTRIBUTED, [path], 290_000);
-        await run('curl', ['-sS', '--retry', '60', '--retry-connrefused', `http://127.0.0.1:${restPort}/`]);
+        const retry = ['--retry', '60', '--retry-delay', '1', '--retry-connrefused'];
+        await run('curl', ['-sS', ...retry, `http://127.0.0.1:${restPort}/`]);
         return worker;
       };
       let worker = await start();

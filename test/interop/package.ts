@@ -1,7 +1,7 @@
 // Installs the package outside the checkout, from a tarball and from a git URL, and uses each installation.
 import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Child, run } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
@@ -11,6 +11,9 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import type { InteropCase } from './case.ts';
 
 const repository = join(import.meta.dirname, '..', '..');
+/** The package must install on the machine's own Node version, also when CI runs the suite on a newer one. */
+const NODE = process.env['POLYLOG_INSTALLED_NODE'] ?? process.execPath;
+const environment = { PATH: `${dirname(NODE)}${delimiter}${process.env['PATH']}` };
 /** The package holds the code twice: as the bundled command and as the modules that applications import. */
 /** Catches files or dependencies that are packed by mistake. The package has about 4.4 MiB. */
 const PACKED_BYTES_MAX = 5 << 20;
@@ -101,7 +104,11 @@ async function cloneWorkingTree(clone: string): Promise<void> {
 
 async function npm(workingDirectory: string, ...args: string[]): Promise<string> {
   const flags = ['--no-audit', '--loglevel=warn'];
-  const child = new Child('npm', [...args, ...flags], { workingDirectory, timeoutMs: INSTALL_MS });
+  const child = new Child('npm', [...args, ...flags], {
+    workingDirectory,
+    environment,
+    timeoutMs: INSTALL_MS,
+  });
   const { code, stdout } = await child.finished;
   equal(code, 0, child.output);
   doesNotMatch(child.output, /EBADENGINE/);
@@ -138,7 +145,8 @@ function checkPackedFiles(paths: readonly string[]): void {
 /** Starts from a configuration file, produces over Kafka, receives over MQTT and reads the offset over HTTP. */
 async function checkCommand(workingDirectory: string): Promise<void> {
   const command = join(workingDirectory, 'node_modules/.bin/polylog');
-  const polylog = async (...args: string[]) => `${await run(command, args, { workingDirectory })}`;
+  const polylog = async (...args: string[]) =>
+    `${await run(command, args, { workingDirectory, environment })}`;
   // Without a file of its own, the command must find the default configuration inside the package.
   await polylog('check', ...FREE_PORTS);
   const ports = { kafka: await freePort(), mqtt: await freePort(), http: await freePort() };
@@ -148,6 +156,7 @@ async function checkCommand(workingDirectory: string): Promise<void> {
   writeFileSync(join(workingDirectory, 'hub.toml'), `[log]\nformat = "json"\n${listeners.join('')}`);
   const hub = new Child(command, ['start', '--config', 'hub.toml'], {
     workingDirectory,
+    environment,
     timeoutMs: INSTALL_MS,
   });
   try {
@@ -190,8 +199,5 @@ async function checkLibrary(workingDirectory: string): Promise<void> {
   writeFileSync(join(workingDirectory, 'application.ts'), APPLICATION);
   const flags = ['--strict', '--module', 'nodenext', '--target', 'es2023', '--types', 'node'];
   await run(join(repository, 'node_modules/.bin/tsc'), [...flags, 'application.ts'], { workingDirectory });
-  equal(
-    `${await run(process.execPath, ['application.js'], { workingDirectory })}`,
-    'plant/1\nb\n2 function\ntrue\n',
-  );
+  equal(`${await run(NODE, ['application.js'], { workingDirectory })}`, 'plant/1\nb\n2 function\ntrue\n');
 }

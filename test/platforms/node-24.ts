@@ -7,12 +7,13 @@ import { nodeDirectory } from './node-binary.ts';
 
 const env = {
   ...process.env,
+  POLYLOG_INSTALLED_NODE: process.execPath,
   PATH: `${await nodeDirectory(process.arch, '24.24.0')}${delimiter}${process.env['PATH']}`,
   // Compiling the bundle takes half of a short command's time.
   NODE_COMPILE_CACHE: join(cacheDirectory, 'compiled'),
 };
 // Fills the cache. `polylog start` cannot, because it changes V8 flags, and V8 rejects code cached under other flags.
-spawnSync('node', [OWN_PROGRAM, 'check'], { env });
+spawnSync('node', [OWN_PROGRAM, 'check'], { env, timeout: 60_000 });
 
 const script = 'node --version && exec "$@"';
 const { status } = spawnSync('sh', ['-c', script, 'sh', ...process.argv.slice(2)], { env, stdio: 'inherit' });

@@ -19,7 +19,7 @@ export interface Minio {
   readonly options: typeof KEYS & { readonly endpoint: string; readonly ca: string | undefined };
 }
 
-async function install(): Promise<void> {
+export async function installMinio(): Promise<void> {
   if (existsSync(PROGRAM)) return;
   mkdirSync(dirname(PROGRAM), { recursive: true });
   // Test files run in parallel, so each installs under its own name.
@@ -33,7 +33,7 @@ async function install(): Promise<void> {
 }
 
 export async function startMinio(directory: string, certificate?: TestCertificate): Promise<Minio> {
-  await install();
+  await installMinio();
   const certificates = join(directory, 'minio-certificates');
   mkdirSync(certificates, { recursive: true });
   if (certificate !== undefined) {
