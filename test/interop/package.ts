@@ -191,7 +191,10 @@ async function checkSystemdUnit(project: string): Promise<void> {
   const unit = readFileSync(join(config, 'deploy/polylog.service'), 'utf8');
   const [, program = '', args = ''] = /^ExecStartPre=\/opt\/polylog\/(\S+) (.*)$/m.exec(unit) ?? [];
   const localArgs = args.split(' ').map((word) => word.replace('/etc/polylog', config));
-  await run(join(project, program), [...localArgs, ...FREE_PORTS], { workingDirectory: project });
+  await run(join(project, program), [...localArgs, ...FREE_PORTS], {
+    workingDirectory: project,
+    environment,
+  });
 }
 
 /** Compiles an application against the installed declarations, without skipLibCheck, and runs it. */

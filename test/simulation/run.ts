@@ -58,9 +58,8 @@ async function runSeeds(label: string, rule?: SafetyRule): Promise<number> {
   }
   const { user, system } = process.cpuUsage(cpuAtStart);
   const cpuMs = ((user + system) / 1000 / count).toFixed(1);
-  console.log(
-    `${label}${count - failures} passed, ${failures} failed; ${Math.round(events / count)} events and ${cpuMs} ms of CPU per history`,
-  );
+  console.log(`${label}${Math.round(events / count)} events and ${cpuMs} ms of CPU per history`);
+  console.log(`${label}${count - failures} passed, ${failures} failed`);
   return failures;
 }
 
