@@ -1,15 +1,16 @@
 // A MinIO server on loopback, with one bucket. The first use installs conda-forge's build into node_modules/.cache.
 import { equal } from 'node:assert/strict';
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { S3Client } from '../../../src/backup/targets/s3-client.ts';
 import type { TestCertificate } from '../../helpers/certificates.ts';
-import { Child } from '../../helpers/child.ts';
+import { run } from '../../helpers/child.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
+import { cacheDirectory, ensureCached } from '../../interop/cache.ts';
 import { Service } from './service.ts';
 import { until } from './until.ts';
 
-const PROGRAM = join(import.meta.dirname, '../../../node_modules/.cache/minio/minio');
+const PROGRAM = join(cacheDirectory, 'minio', 'minio');
 const KEYS = { accessKeyId: 'polylog-test', secretAccessKey: 'polylog-test-secret' };
 export const BUCKET = 'backups';
 
@@ -20,16 +21,14 @@ export interface Minio {
 }
 
 export async function installMinio(): Promise<void> {
-  if (existsSync(PROGRAM)) return;
-  mkdirSync(dirname(PROGRAM), { recursive: true });
-  // Test files run in parallel, so each installs under its own name.
-  const temporary = mkdtempSync(`${PROGRAM}-`);
-  const prefix = join(temporary, 'environment');
-  const args = ['create', '-y', '-p', prefix, '--override-channels', '-c', 'conda-forge', 'minio-server'];
-  const child = new Child('micromamba', args, { timeoutMs: 170_000 });
-  equal((await child.finished).code, 0, `micromamba could not install minio-server:\n${child.output}`);
-  renameSync(join(prefix, 'bin/minio'), PROGRAM);
-  rmSync(temporary, { recursive: true });
+  await ensureCached(dirname(PROGRAM), async (partial) => {
+    const prefix = join(partial, 'environment');
+    const args = ['create', '-y', '-p', prefix, '--override-channels', '-c', 'conda-forge', 'minio-server'];
+    await run('micromamba', args, { timeoutMs: 170_000 });
+    renameSync(join(prefix, 'bin/minio'), join(partial, 'minio'));
+    rmSync(prefix, { recursive: true });
+    return undefined;
+  });
 }
 
 export async function startMinio(directory: string, certificate?: TestCertificate): Promise<Minio> {
