@@ -1,6 +1,6 @@
 // Measures a site. Each figure is broken down into parts, such as directories or key prefixes.
 import { readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
-import { basename, join } from 'node:path';
+import { basename, join, relative } from 'node:path';
 import { loadZstd } from '../../storage/base/zstd.ts';
 import {
   decodeHeader,
@@ -32,7 +32,8 @@ export async function measure(site: Site): Promise<Figures> {
       add(figures.bytes, partOfFile(path), size - epochBytes);
       if (site.etcd) add(figures.bytes, EPOCHS_PART, epochBytes);
     }
-    add(figures.descriptors, `node ${node.nodeId}`, await node.call('descriptors'));
+    for (const target of await node.call<string[]>('descriptors'))
+      add(figures.descriptors, partOfDescriptor(target, node.dataDirectory), 1);
     for (const [name] of (await node.request('GET /metrics')).matchAll(/^\w+/gm))
       add(figures['metric series'], name, 1);
   }
@@ -98,6 +99,13 @@ function unlessVanished<Result>(read: () => Result): Result | undefined {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
     return undefined;
   }
+}
+
+/** @param target a path, or a kind with a number, such as `socket:[1234]` */
+function partOfDescriptor(target: string, dataDirectory: string): string {
+  return target.startsWith(dataDirectory)
+    ? partOfFile(relative(dataDirectory, target))
+    : target.split(':')[0]!;
 }
 
 /** Turns `topics/batch-00007/1/00000002-00000000000000000009.log` into `topics/batch/*.log`. */

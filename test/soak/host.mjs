@@ -1,6 +1,6 @@
 // Runs the built hub on a skipping clock, and obeys the commands of node.ts. A clean restart reuses the process, because
 // loading the code would take most of a soak's time.
-import { readdirSync } from 'node:fs';
+import { readdirSync, readlinkSync } from 'node:fs';
 import { writeHeapSnapshot } from 'node:v8';
 import { startAdmin } from '../../dist/src/admin/start-admin.js';
 import { startBroker } from '../../dist/src/broker.js';
@@ -35,6 +35,15 @@ const fileSystem = Object.fromEntries(
   }),
 );
 
+function targetOf(descriptor) {
+  try {
+    return readlinkSync(`/dev/fd/${descriptor}`);
+  } catch {
+    // The descriptor has closed since the listing, or the system has no such links.
+    return 'unknown';
+  }
+}
+
 const commands = {
   async start() {
     const options = { file, environment: {}, settings: [], workingDirectory: process.cwd() };
@@ -58,7 +67,7 @@ const commands = {
   release: () => clock.release(),
   maintain: () => store.maintain(),
   takePoint: () => broker.continuousBackup.takePoint(),
-  descriptors: () => readdirSync('/dev/fd').length,
+  descriptors: () => readdirSync('/dev/fd').map(targetOf),
   writeHeap: (path) => writeHeapSnapshot(path),
 };
 
