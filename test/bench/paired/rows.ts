@@ -73,6 +73,15 @@ export const PAIRED_ROWS: readonly PairedRow[] = [
     operations: 100_000,
     run: generated('mqtt-load', 'paired', '--qos 1 --in-flight 1 --publishers 1000 --first-levels 1'),
   },
+  {
+    name: 'publish QoS 1, retained, fleet of 1,000 devices → 1',
+    operations: 100_000,
+    run: generated(
+      'mqtt-load',
+      'paired',
+      '--qos 1 --in-flight 1 --publishers 1000 --first-levels 1 --retain 1',
+    ),
+  },
   { name: 'CONNECT, clean', operations: 4_000, run: connects(0) },
   { name: 'CONNECT, persistent', operations: 2_400, run: connects(3_600) },
 ];
