@@ -19,6 +19,7 @@ import { isSuite, SUITES, type SuiteName } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
   --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
+  --against DIR    add the hub built in DIR as a peer in the production, low-rate, kafka, mqtt and bridge suites
   --only TEXT      run only rows whose name contains TEXT
   --rounds N       measured rounds (default: 5)
   --scale F        multiply counts and durations by F (0.02 for a quick run)
@@ -42,6 +43,7 @@ const { values: options, positionals } = parseArgs({
     set: { type: 'string', multiple: true, default: [] },
     only: { type: 'string', default: '' },
     peers: { type: 'string', default: '' },
+    against: { type: 'string' },
     scale: { type: 'string', default: '1' },
     gib: { type: 'string', default: '1' },
     json: { type: 'string' },
@@ -86,6 +88,7 @@ async function main(): Promise<void> {
     const peers = new Peers(
       options.peers.split(',').filter((name) => name !== ''),
       reportMissing,
+      options.against,
     );
     const rows: Row[] = [];
     for (const suite of suites)
