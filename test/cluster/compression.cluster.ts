@@ -112,6 +112,7 @@ test.each([
     await cluster.recover();
     await awaitServed(VALUES);
   },
+  600_000,
 );
 
 test('the scrubber repairs a damaged block from another replica', async () => {
@@ -169,7 +170,7 @@ test('version 0.2.0 refuses a compressed directory and its backup, and opens it 
   const released = await startConfiguredHub(directory, config, [], program);
   onTestFinished(() => released.kill());
   expect(await withKafka(released.kafkaPort, fetchValues)).toEqual(VALUES);
-});
+}, 600_000);
 
 test('a node keeps every record when it leads again with a new disk, and with an emptied segment', async () => {
   // The limit holds the records only once they are compressed.

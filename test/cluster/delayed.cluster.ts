@@ -131,4 +131,4 @@ test('version 0.2.0 keeps pending messages and reads delivered ones', async (con
 
   hub = await startHubProcess(directory.path, TOML);
   expect(await summaryOf(hub.adminUrl)).toMatchObject({ pending: 1 });
-});
+}, 600_000);

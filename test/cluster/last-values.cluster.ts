@@ -135,4 +135,4 @@ test('the last release runs beside a node with last values, and takes over its s
 
   await replaceThird(releasedConfig, program);
   expect(await connectAll(third)).toEqual(NAMES.map(() => true));
-});
+}, 600_000);

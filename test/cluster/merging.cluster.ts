@@ -33,4 +33,4 @@ test('version 0.3.0 refuses a directory with merged leader epochs, and its backu
   expect(await refusal('restore', 'hub.tar', 'restored')).toContain(
     'format version 3, but this release supports up to 2',
   );
-});
+}, 600_000);

@@ -9,7 +9,7 @@ import { until } from './harness/until.ts';
 /** Enough for every state partition to have some. */
 const QUEUES = Array.from({ length: 12 }, (_, at) => `queue-${at}`);
 
-test('queues retry their jobs in a cluster of two releases', async () => {
+test('queues retry their jobs in a cluster of two releases', { timeout: 600_000 }, async () => {
   const cluster = await ProcessCluster.start({
     etcdMembers: 1,
     cluster: NO_FALSE_EVICTIONS,

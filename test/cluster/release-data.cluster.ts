@@ -67,4 +67,5 @@ test.each(CLUSTER_MODES)(
     await checkSecuredData(hubs[1]!, token);
     await checkFeatureData(hubs[1]!, endpoint);
   },
+  600_000,
 );

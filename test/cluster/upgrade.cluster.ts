@@ -92,4 +92,6 @@ test.each(CASES)(
       { program: await releasedProgram(release), isSharedVolume: mode === 'shared-volume', toml },
     );
   },
+  // The case is CPU-bound, so its total time follows the machine's speed.
+  600_000,
 );

@@ -6,8 +6,7 @@ export default defineConfig({
   test: {
     include: ['test/cluster/*.cluster.ts'],
     reporters: ['default', new CountReporter()],
-    // Each wait has its own deadline, which detects a stall. A case's total time follows the machine's speed.
-    testTimeout: 600_000,
+    testTimeout: 180_000,
     hookTimeout: 60_000,
     expect: { poll: { timeout: 15_000 } },
     maxWorkers: 2,
