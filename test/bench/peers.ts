@@ -18,7 +18,7 @@ export interface Broker {
 export interface Peer {
   readonly name: string;
   /** The suite that runs this peer in every row. Probes select peers by name instead. */
-  readonly suite: 'kafka' | 'mqtt' | 'both';
+  readonly suite: 'kafka' | 'mqtt' | 'all';
   /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
   start(directory: string): Promise<Broker>;
@@ -89,13 +89,18 @@ const aedes: Peer = {
 
 export const OTHER_BUILD = 'other-build';
 
-/** The hub of another checkout. */
-function otherBuild(checkout: string): Peer {
+export function builtProgramOf(checkout: string): string {
   const program = programOf(resolve(checkout));
   if (!existsSync(program)) throw new Error(`${program} does not exist. Run "npm run build" in ${checkout}.`);
+  return program;
+}
+
+/** The hub of another checkout. */
+function otherBuild(checkout: string): Peer {
+  const program = builtProgramOf(checkout);
   return {
     name: OTHER_BUILD,
-    suite: 'both',
+    suite: 'all',
     missing: async () => undefined,
     start: async (directory) => ({
       ...(await startHub(join(directory, OTHER_BUILD), program)),
@@ -144,7 +149,7 @@ export class Peers {
   }
 
   ofSuite(suite: string): Promise<Peer[]> {
-    return this.#available((peer) => peer.suite === suite || peer.suite === 'both');
+    return this.#available((peer) => peer.suite === suite || peer.suite === 'all');
   }
 
   named(names: readonly string[]): Promise<Peer[]> {

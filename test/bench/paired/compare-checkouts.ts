@@ -5,19 +5,18 @@
 // (Alternating the load every 100 ms instead is about ten times as noisy.) Two processes of one build also differ,
 // because of JIT compilation and memory layout. Each pair therefore counts as one sample, and the builds take turns to
 // start first. A pair's data is deleted when it ends. Needs Linux and `taskset`.
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { run } from '../../helpers/child.ts';
 import {
   hubConfigText,
   OWN_PROGRAM,
-  programOf,
   startConfiguredHub,
   temporaryDirectory,
 } from '../../helpers/hub-process.ts';
 import { Generators } from '../generators.ts';
 import { cpuMicroseconds } from '../measured-hub.ts';
-import type { Broker } from '../peers.ts';
+import { type Broker, builtProgramOf } from '../peers.ts';
 import { printLine } from '../report.ts';
 import { formatNumber, median, ratioInterval } from '../statistics.ts';
 import { PAIRED_ROWS, type PairedRow } from './rows.ts';
@@ -54,8 +53,7 @@ interface Sample {
 }
 
 export async function compareCheckouts({ checkout, only, pairs, settings }: Comparison): Promise<void> {
-  const other = programOf(resolve(checkout));
-  if (!existsSync(other)) throw new Error(`${other} does not exist. Run "npm run build" in ${checkout}.`);
+  const other = builtProgramOf(checkout);
   const rows = PAIRED_ROWS.filter(({ name }) => only.test(name));
   if (rows.length === 0)
     throw new Error(
