@@ -79,6 +79,34 @@ const fromMosquitto = (setting: string): InteropCase => ({
     }),
 });
 
+const unusualAcknowledgements: InteropCase = {
+  name: 'mosquitto bridge to the hub: stays connected after a message that is too large or has no subscriber',
+  needs: ['mosquitto'],
+  run: () =>
+    withDedicatedHub('', async ({ mqttPort }) => {
+      await publishAll(mqttPort, 'down/seen', ['ready'], true);
+      const settings = `message_size_limit 100\nconnection hub\naddress 127.0.0.1:${mqttPort}
+topic down/# in 2\ntopic up out 1\nbridge_protocol_version mqttv50`;
+      const atHub = await observe(mqttPort, '$SYS/broker/connection/+/state');
+      await atHub.client.subscribeAsync('up', { qos: 1 });
+      await withMosquitto(settings, async ({ port }) => {
+        equal(await atHub.next(), '1 retained');
+        const seen = await observe(port, 'down/seen');
+        await seen.next();
+        for (const qos of [1, 2] as const)
+          for (const payload of ['unwanted', 'x'.repeat(101)])
+            await atHub.client.publishAsync('down/unseen', payload, { qos });
+        await publishAll(mqttPort, 'down/seen', ['last']);
+        // The reply follows the acknowledgements on the bridge's connection. A disconnect would report state 0 first.
+        const reply = seen.next().then((payload) => publishAll(port, 'up', [payload]));
+        equal(await atHub.next(), 'last');
+        await reply;
+        await seen.client.endAsync();
+      });
+      await atHub.client.endAsync();
+    }),
+};
+
 const PHASE_MESSAGES = 2000;
 const NUMBERS = Array.from({ length: 3 * PHASE_MESSAGES }, (_, index) => `${index}`);
 const phase = (index: number) => NUMBERS.slice(index * PHASE_MESSAGES, (index + 1) * PHASE_MESSAGES);
@@ -119,5 +147,6 @@ out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "200m
 
 export const bridges: readonly InteropCase[] = [
   ...['', 'bridge_protocol_version mqttv31', 'bridge_protocol_version mqttv50'].map(fromMosquitto),
+  unusualAcknowledgements,
   ...['5', '3.1.1'].map(toMosquitto),
 ];

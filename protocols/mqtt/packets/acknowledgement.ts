@@ -17,8 +17,11 @@ interface AcknowledgementFields {
   reasonCode: number;
 }
 
-/** Valid PUBACK and PUBREC reason codes (tables 3-4 and 3-5), without 0x10, which only servers send. */
-const PUBLISH_REASONS = new Set([0x00, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99]);
+/**
+ * PUBACK and PUBREC reason codes (tables 3-4 and 3-5). A Mosquitto bridge answers as a server although it is the client:
+ * with 0x10 if it has no subscriber, and with 0x95, which the tables lack, above its `message_size_limit`.
+ */
+const PUBLISH_REASONS = new Set([0x00, 0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x95, 0x97, 0x99]);
 /** Valid PUBREL and PUBCOMP reason codes (tables 3-6 and 3-7). */
 const RELEASE_REASONS = new Set([0x00, 0x92]);
 

@@ -468,6 +468,24 @@ describe('an MQTT 5 client', () => {
     },
   );
 
+  it.each([
+    [1, 0x10],
+    [2, 0x10],
+    [1, 0x95],
+    [2, 0x95],
+  ])('may answer QoS %i with reason code %i, as a Mosquitto bridge does', async (qos, reasonCode) => {
+    const { one: bridge, other: peer } = await connectPair({ properties: { receiveMaximum: 1 } });
+    await subscribe(bridge, { topic: 't', qos });
+    for (const payload of ['first', 'second']) await publishAndSync(peer, 't', { payload, qos });
+    const { messageId } = await bridge.expect('publish');
+    bridge.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId, reasonCode });
+    if (qos === 2 && reasonCode === 0x10) {
+      await bridge.expect('pubrel');
+      bridge.send({ cmd: 'pubcomp', messageId });
+    }
+    expect(`${(await bridge.expect('publish')).payload}`).toBe('second');
+  });
+
   it('has no more messages in flight than its Receive Maximum [MQTT-3.3.4-9]', async () => {
     const { one: device, other: peer } = await connectPair({ properties: { receiveMaximum: 2 } });
     await subscribe(device, { topic: 't', qos: 2 });

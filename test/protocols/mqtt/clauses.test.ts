@@ -199,8 +199,6 @@ const ACKNOWLEDGEMENTS: Clause[] = ['40', '50', '62', '70'].flatMap((first): Cla
 ]);
 
 const REASONS: Clause[] = [
-  ['3.4.2.1', 'PUBACK 0x10, which is for servers', '40 0001 10', PROTOCOL, SINCE_5],
-  ['3.5.2.1', 'PUBREC 0x10, which is for servers', '50 0001 10', PROTOCOL, SINCE_5],
   ['3.4.2.1', 'PUBACK 0x92', '40 0001 92', PROTOCOL, SINCE_5],
   ['3.5.2.1', 'PUBREC 0x92', '50 0001 92', PROTOCOL, SINCE_5],
   ['3.6.2.1', 'PUBREL 0x80', '62 0001 80', PROTOCOL, SINCE_5],
