@@ -40,8 +40,10 @@ export const MANIFEST_REFRESH_MS = 10 * 60_000;
 /** Longest time that a batch with `defersFlush` stays unflushed in a log that otherwise flushes every batch. */
 export const DEFERRED_FLUSH_MS = 60_000;
 
-/** Pending bytes of all logs at which their writes start before the end of the event-loop iteration. */
+/** Pending bytes at which the write of a single log starts before the end of the event-loop iteration. */
 export const EARLY_FLUSH_BYTES = 64 * 1024;
+/** Replaces `EARLY_FLUSH_BYTES` for several logs together. It is higher because every write has a fixed cost per log. */
+export const EARLY_SHARED_FLUSH_BYTES = 128 * 1024;
 
 /** Commits of this size or more bypass the journal: writing them twice costs more than sharing a flush saves. */
 export const JOURNAL_COMMIT_BYTES_MAX = 128 * 1024;
