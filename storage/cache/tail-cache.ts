@@ -8,6 +8,7 @@
 // Bytes below `filledBytes` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
 
 import type { BufferPool } from '../base/buffer-pool.ts';
+import { retainHiddenClass } from '../base/hidden-class.ts';
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { LruList, type LruNode } from '../base/lru-list.ts';
 import { viewOf } from '../format/frame.ts';
@@ -98,6 +99,8 @@ export class ChunkRange implements RecordRange {
     if (chunk.leases === 0) chunk.releasePool?.release(chunk.bytes);
   }
 }
+
+retainHiddenClass(new ChunkRange(new Chunk(Buffer.alloc(0), { evict() {} }), 0, 0, 0));
 
 export interface ChunkOwner {
   evict(chunk: Chunk): void;

@@ -1,5 +1,6 @@
 // Append results. Batches that share a write or flush share its promise.
 
+import { retainHiddenClass } from '../base/hidden-class.ts';
 import type { LruNode } from '../base/lru-list.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { StorageError } from '../errors.ts';
@@ -157,3 +158,5 @@ export class LazyOutcome {
     this.#resolve?.(error);
   }
 }
+
+retainHiddenClass(new WriteGroup(true, new LazyOutcome()));

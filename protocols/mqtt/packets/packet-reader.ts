@@ -1,5 +1,6 @@
 // Reads the fields of a packet body in order (section 1.5). A field that extends past the end makes the packet
 // malformed.
+import { retainHiddenClass } from '../../../storage/base/hidden-class.ts';
 import { malformed } from '../errors.ts';
 import type { ControlCharacters } from './utf8.ts';
 import { isMqttUtf8 } from './utf8.ts';
@@ -78,3 +79,5 @@ export class PacketReader {
     if (this.at + count > this.end) throw malformed(`Packet is truncated in ${field}`);
   }
 }
+
+retainHiddenClass(new PacketReader(Buffer.alloc(0), 0, 0));

@@ -11,12 +11,12 @@ import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { enableBufferTransfer } from './buffer-transfer.ts';
 import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
+import { retainEventLoopClasses } from './hidden-classes.ts';
 import { raiseInliningBudget } from './inlining.ts';
 import { limitOldGenerationGrowth } from './old-generation.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
-import { retainTickShape } from './tick-shape.ts';
 import { limitYoungGeneration } from './young-generation.ts';
 
 /** The additions of `--demo`. */
@@ -37,7 +37,7 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   limitOldGenerationGrowth();
   raiseInliningBudget();
   enableBufferTransfer();
-  retainTickShape();
+  retainEventLoopClasses();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
   const signals = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const brokerRef: { broker?: Broker } = {};
