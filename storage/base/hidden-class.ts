@@ -3,7 +3,7 @@
 
 const instances: object[] = [];
 
-/** Keeps `instance` alive for ever. Call it once for a class that the path of every message uses. */
+/** Keeps `instance` alive, so that V8 retains its hidden class and the code optimized for it. Call once per class. */
 export function retainHiddenClass(instance: object): void {
   instances.push(instance);
 }
