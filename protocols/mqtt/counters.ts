@@ -27,6 +27,8 @@ export function newCounters() {
     droppedSlow: 0,
     /** Messages larger than the client's Maximum Packet Size [MQTT-3.1.2-25]. */
     droppedTooLarge: 0,
+    /** Messages that the client acknowledged with an error code. Excludes jobs, which their queue retries. */
+    droppedRefused: 0,
     /** Messages past their Message Expiry Interval. */
     droppedExpired: 0,
     /** Records deleted by retention before a slow client or the dispatcher read them. */
@@ -92,6 +94,7 @@ export function droppedByReason(counters: MqttCounters): Readonly<Record<string,
   return {
     slow: counters.droppedSlow,
     too_large: counters.droppedTooLarge,
+    refused: counters.droppedRefused,
     expired: counters.droppedExpired,
     retention: counters.droppedRetention,
     queue_limit: counters.droppedQueueLimit,

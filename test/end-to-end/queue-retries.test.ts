@@ -50,9 +50,23 @@ test('waiting jobs do not use up the window of the others', async () => {
   await hub.produce([...jobs(300), 'good']);
   await hub.worker(5, (job) => (job === 'good' ? 0 : 0x80));
   await hub.until({ waiting: 300, counts: { accepted: 1 } });
-  expect(await (await fetch(`${hub.current().adminUrl}/metrics`)).text()).toContain(
-    'polylog_queue_waiting_records{queue="g"} 300',
-  );
+  const metrics = await (await fetch(`${hub.current().adminUrl}/metrics`)).text();
+  expect(metrics).toContain('polylog_queue_waiting_records{queue="g"} 300');
+  expect(metrics).toContain('polylog_dropped_total{reason="refused"} 0');
+});
+
+test('a job that is refused after UNSUBSCRIBE does not count as dropped', async () => {
+  const hub = await withQueue({ [DELAY]: '0' });
+  await hub.produce(['job']);
+  const worker = await hub.connect('worker');
+  await subscribe(worker, '$queue/g/#');
+  const { messageId } = await worker.expect('publish');
+  worker.send({ cmd: 'unsubscribe', messageId: 9, unsubscriptions: ['$queue/g/#'] });
+  await worker.expect('unsuback');
+  worker.send({ cmd: 'puback', messageId, reasonCode: 0x80 }, { cmd: 'pingreq' });
+  await worker.expect('pingresp');
+  const metrics = await (await fetch(`${hub.current().adminUrl}/metrics`)).text();
+  expect(metrics).toContain('polylog_dropped_total{reason="refused"} 0');
 });
 
 test('settings allow long jobs and many attempts, and refuse a delay above its maximum', async () => {

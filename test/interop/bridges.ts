@@ -1,5 +1,5 @@
 // Bridges to and from a real Mosquitto.
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { connect } from 'mqtt';
 import { run } from '../helpers/child.ts';
@@ -83,7 +83,7 @@ const unusualAcknowledgements: InteropCase = {
   name: 'mosquitto bridge to the hub: stays connected after a message that is too large or has no subscriber',
   needs: ['mosquitto'],
   run: () =>
-    withDedicatedHub('', async ({ mqttPort }) => {
+    withDedicatedHub('', async ({ mqttPort, adminPort }) => {
       await publishAll(mqttPort, 'down/seen', ['ready'], true);
       const settings = `message_size_limit 100\nconnection hub\naddress 127.0.0.1:${mqttPort}
 topic down/# in 2\ntopic up out 1\nbridge_protocol_version mqttv50`;
@@ -96,11 +96,12 @@ topic down/# in 2\ntopic up out 1\nbridge_protocol_version mqttv50`;
         for (const qos of [1, 2] as const)
           for (const payload of ['unwanted', 'x'.repeat(101)])
             await atHub.client.publishAsync('down/unseen', payload, { qos });
-        await publishAll(mqttPort, 'down/seen', ['last']);
+        await atHub.client.publishAsync('down/seen', 'last', { qos: 1 });
         // The reply follows the acknowledgements on the bridge's connection. A disconnect would report state 0 first.
         const reply = seen.next().then((payload) => publishAll(port, 'up', [payload]));
-        equal(await atHub.next(), 'last');
-        await reply;
+        await Promise.all([reply, atHub.next().then((payload) => equal(payload, 'last'))]);
+        const metrics = await (await fetch(`http://127.0.0.1:${adminPort}/metrics`)).text();
+        match(metrics, /^polylog_dropped_total\{reason="refused"\} 2$/m);
         await seen.client.endAsync();
       });
       await atHub.client.endAsync();

@@ -50,6 +50,8 @@ export interface MemberContext {
 
 /** The jobs of all queues on one connection. The client receives them in one order, and may work in that order. */
 export interface ConnectionJobs {
+  /** Packet IDs of the jobs that await a PUBACK, including those of queues that the client has left. */
+  readonly packetIds: Set<number>;
   readonly members: ReadonlyMap<string, QueueMember>;
   /** The sequence of the last job that was sent. */
   sentSequence: number;
@@ -350,6 +352,7 @@ export class QueueMember implements RecordOutlet {
     const { offset } = reader;
     const key = `${partition.topicId}/${partition.partition}/${offset}`;
     this.#sentAtMs = this.#context.hub.clock.monotonic();
+    this.#jobs.packetIds.add(packetId);
     this.#held.set(packetId, {
       partition,
       offset,

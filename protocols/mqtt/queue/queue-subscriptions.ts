@@ -27,12 +27,14 @@ const REASON_CODES: Partial<Record<QueueError['error'], number>> = {
 
 class Memberships implements QueueListener, ConnectionJobs {
   readonly members = new Map<string, QueueMember>();
+  readonly packetIds = new Set<number>();
   sentSequence = 0;
   answeredSequence = 0;
   answeredAtMs = 0;
 
-  onPuback(packetId: number, reasonCode: number): void {
+  onPuback(packetId: number, reasonCode: number): boolean {
     for (const member of this.members.values()) member.onPuback(packetId, reasonCode);
+    return this.packetIds.delete(packetId);
   }
 
   onCapacity(): void {
@@ -42,6 +44,7 @@ class Memberships implements QueueListener, ConnectionJobs {
   onDisconnect(departure: QueueDeparture): void {
     for (const member of this.members.values()) void member.leave(departure);
     this.members.clear();
+    this.packetIds.clear();
   }
 }
 

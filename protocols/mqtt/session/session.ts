@@ -82,7 +82,8 @@ export type QueueDeparture = 'orderly' | 'abrupt' | 'shutdown';
 
 /** Notifies a session's queue members; see queue/queue-subscriptions.ts. */
 export interface QueueListener {
-  onPuback(packetId: number, reasonCode: number): void;
+  /** Returns whether the packet carried a job. */
+  onPuback(packetId: number, reasonCode: number): boolean;
   onCapacity(): void;
   onDisconnect(departure: QueueDeparture): void;
 }
@@ -488,6 +489,13 @@ export class Session {
     this.#logDropped('the client does not read fast enough');
   }
 
+  /** A refused message must not be sent again [MQTT-4.4.0-2]. */
+  #dropRefused(reasonCode: number): void {
+    this.#counters.droppedRefused++;
+    this.dropped++;
+    this.#logDropped(`the client refused it with reason code 0x${reasonCode.toString(16)}`);
+  }
+
   #logDropped(reason: string): void {
     this.#log.warn('mqtt-message-dropped', { clientId: this.clientId, reason });
   }
@@ -498,7 +506,8 @@ export class Session {
     if (expectedAck === undefined) return;
     if (expectedAck !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
     this.#freePacketId(packetId);
-    this.queues?.onPuback(packetId, reasonCode);
+    const isJob = this.queues?.onPuback(packetId, reasonCode);
+    if (isFailure(reasonCode) && !isJob) this.#dropRefused(reasonCode);
   }
 
   /** Responds with PUBREL, unless an error reason code ends the delivery (section 4.3.3). */
@@ -506,7 +515,9 @@ export class Session {
     const expectedAck = this.inFlight.get(packetId);
     if (expectedAck === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
     if (isFailure(reasonCode)) {
-      if (expectedAck === AWAIT.PUBREC) this.#freePacketId(packetId);
+      if (expectedAck !== AWAIT.PUBREC) return;
+      this.#freePacketId(packetId);
+      this.#dropRefused(reasonCode);
       return;
     }
     if (expectedAck === AWAIT.PUBREC) {

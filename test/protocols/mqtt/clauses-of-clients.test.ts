@@ -473,8 +473,8 @@ describe('an MQTT 5 client', () => {
     [2, 0x10],
     [1, 0x95],
     [2, 0x95],
-  ])('may answer QoS %i with reason code %i, as a Mosquitto bridge does', async (qos, reasonCode) => {
-    const { one: bridge, other: peer } = await connectPair({ properties: { receiveMaximum: 1 } });
+  ])('may answer QoS %i with reason code %i, and a refusal is logged', async (qos, reasonCode) => {
+    const { one: bridge, other: peer, hub } = await connectPair({ properties: { receiveMaximum: 1 } });
     await subscribe(bridge, { topic: 't', qos });
     for (const payload of ['first', 'second']) await publishAndSync(peer, 't', { payload, qos });
     const { messageId } = await bridge.expect('publish');
@@ -484,6 +484,7 @@ describe('an MQTT 5 client', () => {
       bridge.send({ cmd: 'pubcomp', messageId });
     }
     expect(`${(await bridge.expect('publish')).payload}`).toBe('second');
+    expect(hub.log.events('warn')).toEqual(reasonCode === 0x10 ? [] : ['mqtt-message-dropped']);
   });
 
   it('has no more messages in flight than its Receive Maximum [MQTT-3.3.4-9]', async () => {

@@ -196,7 +196,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
   });
 
   it('PUBACK, PUBREC, PUBREL and PUBCOMP', () => {
-    const publishes = [0x00, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99];
+    const publishes = [0x00, 0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99];
     const kinds = fc.oneof(
       fc.record({ cmd: fc.constantFrom('puback', 'pubrec'), reasonCode: fc.constantFrom(...publishes) }),
       fc.record({ cmd: fc.constantFrom('pubrel', 'pubcomp'), reasonCode: fc.constantFrom(0x00, 0x92) }),
