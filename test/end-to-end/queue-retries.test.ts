@@ -55,7 +55,7 @@ test('waiting jobs do not use up the window of the others', async () => {
   expect(metrics).toContain('polylog_dropped_total{reason="refused"} 0');
 });
 
-test('a job that is refused after UNSUBSCRIBE does not count as dropped', async () => {
+test('a refused message counts as dropped, but a refused job does not, even after UNSUBSCRIBE', async () => {
   const hub = await withQueue({ [DELAY]: '0' });
   await hub.produce(['job']);
   const worker = await hub.connect('worker');
@@ -65,8 +65,15 @@ test('a job that is refused after UNSUBSCRIBE does not count as dropped', async 
   await worker.expect('unsuback');
   worker.send({ cmd: 'puback', messageId, reasonCode: 0x80 }, { cmd: 'pingreq' });
   await worker.expect('pingresp');
+  expect(await hub.http('GET', 'mqtt/clients/worker')).toMatchObject({ dropped: 0 });
+  await subscribe(worker, '#');
+  await hub.produce(['ordinary']);
+  const ordinary = await worker.expect('publish');
+  worker.send({ cmd: 'puback', messageId: ordinary.messageId, reasonCode: 0x80 }, { cmd: 'pingreq' });
+  await worker.expect('pingresp');
+  expect(await hub.http('GET', 'mqtt/clients/worker')).toMatchObject({ dropped: 1 });
   const metrics = await (await fetch(`${hub.current().adminUrl}/metrics`)).text();
-  expect(metrics).toContain('polylog_dropped_total{reason="refused"} 0');
+  expect(metrics).toContain('polylog_dropped_total{reason="refused"} 1');
 });
 
 test('settings allow long jobs and many attempts, and refuse a delay above its maximum', async () => {
