@@ -103,7 +103,12 @@ export function addDeviceCommands(cli: CommandLine): void {
           sort === 'name'
             ? admin.items<DeviceItem>(PATH + queryString(filters))
             : await rankedDevices(cli, admin, PATH + queryString({ ...filters, sort, limit: RANKED_MAX }));
-        await printItems(io, options, items, HEADINGS, deviceCells);
+        if (sort === 'dropped')
+          await printItems(io, options, items, [...HEADINGS, 'DROPPED'], (device) => [
+            ...deviceCells(device),
+            device.counters.dropped,
+          ]);
+        else await printItems(io, options, items, HEADINGS, deviceCells);
       }),
     );
   addAdminCommand(devices, 'show', "show a device's subscriptions, will and last connections", [

@@ -157,6 +157,7 @@ it('describes a device, and shows only the messages that the caller may read', a
   const run = async (command: string) =>
     (await runCommand({ broker: site.broker, url: url() }, command, '', { environment })).out;
   expect(await run('devices --by-user root --sort queued')).toMatch(/^CLIENT .*\nboiler\/7 +connected .*\n$/);
+  expect(await run('devices --by-user root --sort dropped')).toMatch(/ DROPPED\nboiler\/7 .* 0\n$/);
   expect(await run('devices show boiler/7')).toMatch(/commands\/7[\s\S]*plant\/gone/);
 });
 
