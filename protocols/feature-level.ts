@@ -19,8 +19,6 @@ export const FEATURE_LEVELS = {
   'login-service': 3,
   /** Segments that hold several leader epochs, in a node's data directory or on a shared volume. */
   'merged-epochs': 4,
-  /** The frequent messages of replication and forwarding, as arrays. */
-  'peer-tuples': 4,
   queues: 3,
   'queue-dismissal': 4,
   /** Schemas that an older node cannot parse, so that it would refuse the records of their topics. */

@@ -12,10 +12,8 @@ import type {
 import { assert } from '../../../storage/base/assert.ts';
 import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/index.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
-import { metadataAllows } from '../metadata/cluster-records.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
 import { NO_LEADER } from '../metadata/records.ts';
-import { toAppendTuple, type WireAppend } from './append-tuple.ts';
 import type { ForwardingContext } from './context.ts';
 import type { LeaderRoute } from './leader-route.ts';
 import {
@@ -210,10 +208,9 @@ export class Forwarder {
     };
     const attempt = this.#attempt;
     const timeoutMs = Math.max(1, Math.ceil(batch.deadlineMs - context.clock.monotonic()));
-    const encoded = metadataAllows(context.metadata, 'peer-tuples') ? toAppendTuple(request) : request;
     batch.possibleAppends++;
     void context.peers
-      .request<WireAppend, AppendReply | undefined>(leader, METHOD.APPEND, encoded, timeoutMs)
+      .request<AppendRequest, AppendReply | undefined>(leader, METHOD.APPEND, request, timeoutMs)
       .then((result) => {
         const reply = this.#toReply(result);
         if (reply.refused !== undefined && !reply.isUncertain) batch.possibleAppends--;

@@ -4,7 +4,6 @@ import { RequestFence } from '../../../protocols/request-fence.ts';
 import { copyBatch } from '../../../storage/index.ts';
 import type { LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
-import { fromAppendTuple, type WireAppend } from './append-tuple.ts';
 import type { ForwardingContext } from './context.ts';
 import { FORWARD_TIMEOUT_MS, LEADER_TIMEOUT_MS, READ_BYTES_MAX } from './limits.ts';
 import {
@@ -50,9 +49,7 @@ export class LeaderService {
   serve(): (() => void)[] {
     const { peers } = this.#context;
     return [
-      peers.handle(METHOD.APPEND, (request: WireAppend, from) =>
-        this.#append(fromAppendTuple(request), from),
-      ),
+      peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#append(request, from)),
       peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => this.#commitTail(request, from)),
       peers.handle(METHOD.READ, (request: ReadRequest, from) => this.#read(request, from)),
       peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),

@@ -2,17 +2,16 @@
 
 import type { Timer } from '../../../protocols/port/index.ts';
 import { timers } from '../../../storage/base/timers.ts';
-import { metadataAllows } from '../metadata/cluster-records.ts';
 import type { PeerChannel } from '../peers/peer-network.ts';
 import { MESSAGES_PER_FRAME_MAX, RECONNECT_DELAY_MIN_MS, RETRY_DELAY_MS } from './limits.ts';
 import {
   type FollowerMessage,
+  type Frame,
   type LeaderMessage,
   leaderMessagesOf,
   REPLICATION_SERVICE,
 } from './messages.ts';
 import type { ReplicaHost } from './replica-host.ts';
-import { fromTuple, toTuple, type WireFrame } from './tuples.ts';
 
 export interface StreamReceiver {
   /** Returns the `open` message if the connection is new to this stream, otherwise an `ack` if one is due. */
@@ -29,7 +28,7 @@ export class FollowerLink {
   readonly #streams = new Map<number, StreamReceiver>();
   /** Streams that may have a message to send. A removed stream sends `close`. */
   #ready = new Set<number>();
-  #channel: PeerChannel<WireFrame> | undefined;
+  #channel: PeerChannel<Frame> | undefined;
   #nextStream = 0;
   #isScheduled = false;
   #isConnecting = false;
@@ -82,7 +81,7 @@ export class FollowerLink {
     if (this.#channel !== undefined || this.#isConnecting) return;
     this.#reconnectTimer?.cancel();
     this.#isConnecting = true;
-    const channel = await this.#host.network.connect<WireFrame>(this.#leaderId, REPLICATION_SERVICE);
+    const channel = await this.#host.network.connect<Frame>(this.#leaderId, REPLICATION_SERVICE);
     this.#isConnecting = false;
     if ('failed' in channel) return this.#reconnectLater();
     if (this.#streams.size === 0) return channel.close();
@@ -104,9 +103,9 @@ export class FollowerLink {
     this.#reconnectDelayMs = Math.min(2 * this.#reconnectDelayMs, RETRY_DELAY_MS);
   }
 
-  #receive(frame: WireFrame, payload: Buffer): void {
+  #receive(frame: Frame, payload: Buffer): void {
     let at = 0;
-    for (const message of leaderMessagesOf(frame.map(fromTuple), payload.length)) {
+    for (const message of leaderMessagesOf(frame, payload.length)) {
       const hasBatches = message.type === 'data' && message.byteLength > 0;
       const batches = hasBatches ? payload.subarray(at, at + message.byteLength) : NO_BYTES;
       at += batches.length;
@@ -124,8 +123,7 @@ export class FollowerLink {
       if (message !== undefined) messages.push(message);
     }
     this.#ready = new Set();
-    const encoded = metadataAllows(this.#host.metadata, 'peer-tuples') ? messages.map(toTuple) : messages;
-    while (encoded.length > 0 && this.#channel !== undefined)
-      this.#channel.send(encoded.splice(0, MESSAGES_PER_FRAME_MAX));
+    while (messages.length > 0 && this.#channel !== undefined)
+      this.#channel.send(messages.splice(0, MESSAGES_PER_FRAME_MAX));
   }
 }

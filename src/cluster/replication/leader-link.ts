@@ -1,7 +1,6 @@
 // The leader's end of the connection from one follower node. It serves the streams in turn, within a shared window.
 import { timers } from '../../../storage/base/timers.ts';
 import type { Logger, RecordRange } from '../../../storage/index.ts';
-import { metadataAllows } from '../metadata/cluster-records.ts';
 import type { PeerChannel } from '../peers/peer-network.ts';
 import type { CatchUpRate } from './catch-up-rate.ts';
 import type { ReplicationContext } from './context.ts';
@@ -9,8 +8,7 @@ import { FollowerProgress } from './follower-progress.ts';
 import type { Leader } from './leader.ts';
 import { LeaderStream, type StreamCarrier } from './leader-stream.ts';
 import { MESSAGES_PER_FRAME_MAX, READ_BYTES, STREAMS_PER_LINK_MAX } from './limits.ts';
-import { followerMessagesOf, type LeaderMessage, type Open } from './messages.ts';
-import { fromTuple, toTuple, type WireFrame } from './tuples.ts';
+import { type Frame, followerMessagesOf, type LeaderMessage, type Open } from './messages.ts';
 
 export class LeaderLink implements StreamCarrier {
   readonly brokerEpoch: number;
@@ -18,7 +16,7 @@ export class LeaderLink implements StreamCarrier {
   readonly log: Logger;
   windowBytes = 0;
   readonly #context: ReplicationContext;
-  readonly #channel: PeerChannel<WireFrame>;
+  readonly #channel: PeerChannel<Frame>;
   readonly #leaderOf: (key: string) => Leader | undefined;
   readonly #streams = new Map<number, LeaderStream>();
   /** Requests that cannot be answered yet, usually because the follower saw an election first. */
@@ -34,7 +32,7 @@ export class LeaderLink implements StreamCarrier {
 
   constructor(
     context: ReplicationContext,
-    channel: PeerChannel<WireFrame>,
+    channel: PeerChannel<Frame>,
     catchUpRate: CatchUpRate,
     leaderOf: (key: string) => Leader | undefined,
   ) {
@@ -102,9 +100,9 @@ export class LeaderLink implements StreamCarrier {
     if (!this.#isClosed) this.send({ type: 'close', stream: stream.id });
   }
 
-  #receive(frame: WireFrame): void {
+  #receive(frame: Frame): void {
     if (this.#isClosed) return;
-    for (const message of followerMessagesOf(frame.map(fromTuple))) {
+    for (const message of followerMessagesOf(frame)) {
       const stream = this.#streams.get(message.stream);
       if (message.type === 'ack') {
         stream?.onAck(message);
@@ -152,8 +150,7 @@ export class LeaderLink implements StreamCarrier {
 
   #sendFrame(): void {
     if (this.#messages.length === 0) return;
-    const usesTuples = metadataAllows(this.#context.host.metadata, 'peer-tuples');
-    const messages = usesTuples ? this.#messages.map(toTuple) : this.#messages;
+    const messages = this.#messages;
     const ranges = this.#ranges;
     this.#context.counters.sentBytes += this.#frameBytes;
     this.#messages = [];
