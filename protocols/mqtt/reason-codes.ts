@@ -49,6 +49,31 @@ export const SUBACK_FAILURE_3 = 0x80;
 /** Reason codes of 0x80 and above indicate failure (section 2.4). */
 export const isFailure = (reasonCode: number): boolean => reasonCode >= 0x80;
 
+/** The return codes of a 3.1.1 CONNACK, and the MQTT 5 failure codes (table 2-6). */
+const REASON_NAMES: Readonly<Record<number, string>> = {
+  1: 'Unacceptable protocol version',
+  2: 'Identifier rejected',
+  3: 'Server unavailable',
+  4: 'Bad user name or password',
+  5: 'Not authorized',
+  ...Object.fromEntries(
+    `Unspecified error, Malformed packet, Protocol error, Implementation specific error, Unsupported protocol version,
+    Client identifier not valid, Bad user name or password, Not authorized, Server unavailable, Server busy, Banned,
+    Server shutting down, Bad authentication method, Keep alive timeout, Session taken over, Topic filter invalid,
+    Topic name invalid, Packet identifier in use, Packet identifier not found, Receive Maximum exceeded,
+    Topic alias invalid, Packet too large, Message rate too high, Quota exceeded, Administrative action,
+    Payload format invalid, Retain not supported, QoS not supported, Use another server, Server moved,
+    Shared subscriptions not supported, Connection rate exceeded, Maximum connect time,
+    Subscription identifiers not supported, Wildcard subscriptions not supported`
+      .split(/,\s+/)
+      .map((name, index) => [0x80 + index, name]),
+  ),
+};
+
+export function describeReason(code: number): string {
+  return `${REASON_NAMES[code] ?? 'Reason code'} (0x${code.toString(16).padStart(2, '0')})`;
+}
+
 /** PUBACK and PUBREC reason codes (tables 3-4 and 3-5) by hub error. MQTT 3 disconnects instead [MQTT-3.3.5-2]. */
 export const REASON_BY_ERROR: Readonly<Record<AppendRejection | TopicErrorCode, number>> = {
   'not-leader': REASON.IMPLEMENTATION_SPECIFIC_ERROR,

@@ -3,7 +3,7 @@
 import type { IConnackPacket } from 'mqtt-packet';
 import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
-import { isFailure, REASON } from '../reason-codes.ts';
+import { describeReason, isFailure, REASON } from '../reason-codes.ts';
 import type { LocalClient } from '../system/local-client.ts';
 import type { Crossing } from './crossing.ts';
 import { localPackets } from './local-session.ts';
@@ -11,7 +11,7 @@ import { decodeMessage, encodeHeader, type Message } from './message.ts';
 import type { Pacer } from './pacer.ts';
 import { isPortableTopic, toPortableProperties } from './portable-strings.ts';
 import type { RemoteConnection } from './remote-connection.ts';
-import { describeReason, RemoteError } from './remote-errors.ts';
+import { RemoteError } from './remote-errors.ts';
 import type { Entry, FailureKind, SendQueue } from './send-queue.ts';
 
 const MESSAGE_RATE_TOO_HIGH = 0x96;

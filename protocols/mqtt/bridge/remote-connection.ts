@@ -11,10 +11,11 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { BridgeOptions, Clock, Timer } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
+import { describeReason } from '../reason-codes.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { decodeMessage, encodeHeader, type Message } from './message.ts';
 import { decodePacket, PacketSplitter, type RawPacket } from './raw-packets.ts';
-import { describeError, describeReason, RemoteError } from './remote-errors.ts';
+import { describeError, RemoteError } from './remote-errors.ts';
 import { openRemoteSocket } from './remote-socket.ts';
 
 const CONNECT_TIMEOUT_MS = 30_000;

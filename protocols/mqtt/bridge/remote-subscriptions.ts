@@ -1,8 +1,8 @@
 // A bridge's subscriptions on the remote broker. A refused filter is reported and retried; it does not affect the others.
 import type { BridgeOptions, Hub, RefusedFilter } from '../../port/index.ts';
-import { isFailure } from '../reason-codes.ts';
+import { describeReason, isFailure } from '../reason-codes.ts';
 import type { RemoteConnection } from './remote-connection.ts';
-import { describeReason, RemoteError } from './remote-errors.ts';
+import { RemoteError } from './remote-errors.ts';
 
 /** AWS IoT Core and Azure Event Grid close the connection over a longer SUBSCRIBE. */
 const FILTERS_PER_PACKET = 8;

@@ -7,14 +7,14 @@
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import type { BridgeOptions, RetainedCheckView } from '../../port/index.ts';
 import type { Context } from '../client.ts';
-import { isFailure } from '../reason-codes.ts';
+import { describeReason, isFailure } from '../reason-codes.ts';
 import { matchesFilter } from '../subscriptions/session-subscription.ts';
 import type { Author } from '../system/direct-publish.ts';
 import type { Crossing } from './crossing.ts';
 import { Inbound } from './inbound.ts';
 import type { Message } from './message.ts';
 import { RemoteConnection } from './remote-connection.ts';
-import { describeError, describeReason } from './remote-errors.ts';
+import { describeError } from './remote-errors.ts';
 
 /** The smallest default queue limit, that of Mosquitto 1. Fewer retained messages need no check. */
 const SUSPICIOUS_COUNT = 100;

@@ -19,7 +19,7 @@ import {
   publishFirstByte,
   publishRemainingLength,
 } from '../packets/publish-writer.ts';
-import { isFailure, REASON } from '../reason-codes.ts';
+import { describeReason, isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
@@ -493,7 +493,7 @@ export class Session {
   #dropRefused(reasonCode: number): void {
     this.#counters.droppedRefused++;
     this.dropped++;
-    this.#logDropped(`the client refused it with reason code 0x${reasonCode.toString(16)}`);
+    this.#logDropped(`the client refused it: ${describeReason(reasonCode)}`);
   }
 
   #logDropped(reason: string): void {
