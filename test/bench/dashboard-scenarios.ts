@@ -130,7 +130,11 @@ async function openLists(
   runners['hub'] ??= async (round) => ({
     ms: Math.max(...Object.values(round).map((result) => result?.ms ?? 0)),
   });
-  return { runners, close: async () => void (await Promise.all([browser.close(), hub.stop()])) };
+  return {
+    runners,
+    needsBaselines: true,
+    close: async () => void (await Promise.all([browser.close(), hub.stop()])),
+  };
 }
 
 /** Measures the whole process, which is an upper bound on the cost of sampling. */

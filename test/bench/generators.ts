@@ -18,12 +18,17 @@ const TIMEOUT_MS = 2_400_000;
 
 export class Generators {
   readonly #directory: string;
+  readonly #scale: number;
   #compilerProblem: string | undefined;
   #javaProblem: string | undefined;
 
-  /** @param directory output directory for the compiled generators */
-  constructor(directory: string) {
+  /**
+   * @param directory output directory for the compiled generators
+   * @param scale multiplies the time limit of a run, which is rounded up to whole seconds
+   */
+  constructor(directory: string, scale = 1) {
     this.#directory = directory;
+    this.#scale = scale;
   }
 
   async build(): Promise<void> {
@@ -43,8 +48,8 @@ export class Generators {
   }
 
   /** Builds C generators that connect with TLS. Needs OpenSSL's headers. */
-  static async withTls(directory: string): Promise<Generators> {
-    const generators = new Generators(directory);
+  static async withTls(directory: string, scale: number): Promise<Generators> {
+    const generators = new Generators(directory, scale);
     await generators.#compile(['-DWITH_TLS', '-lssl']);
     return generators;
   }
@@ -96,7 +101,7 @@ export class Generators {
     const port = isMqtt ? broker.mqttPort : broker.kafkaPort;
     if (port === undefined) throw new Error(`${broker.name} has no port for ${generator}`);
     const needsLimit = isTimeLimited && !args.includes('--rate') && !args.includes('--seconds');
-    const limit = needsLimit ? ['--seconds', `${SECONDS_MAX}`] : [];
+    const limit = needsLimit ? ['--seconds', `${Math.ceil(SECONDS_MAX * this.#scale)}`] : [];
     const allArgs = [
       ...['--port', `${port}`, '--pid', `${broker.pid}`, '--topic', topic, ...limit],
       ...[isMqtt ? '--messages' : '--records', `${records}`, ...args],

@@ -8,7 +8,7 @@ import mqttPacket from 'mqtt-packet';
 import { seededRandom } from '../helpers/faulty-file-system.ts';
 import { connectDevice } from './device-connection.ts';
 import { cpuMicroseconds } from './measured-hub.ts';
-import { type Broker, FLOOR, OTHER_BUILD, startFloor, startHub } from './peers.ts';
+import { type Broker, FLOOR, startFloor, startHub } from './peers.ts';
 import type { Probe, Runner } from './probe.ts';
 import { type PerformanceTarget, type Result, SECONDS_MAX } from './scenario.ts';
 
@@ -38,8 +38,7 @@ function steadyProbe(name: string, perSecond: number, target: PerformanceTarget)
         for (const broker of brokers) await broker.stop();
       };
       try {
-        for (const peer of await bench.peers('mosquitto', OTHER_BUILD))
-          brokers.push(await peer.start(bench.directory));
+        for (const peer of await bench.peers('mosquitto')) brokers.push(await peer.start(bench.directory));
         brokers.push(await startFloor('mqtt', bench.directory));
         const runners: Record<string, Runner> = {};
         for (const broker of brokers) {

@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { drawRatios } from './chart.ts';
-import { FLOOR, OTHER_BUILD } from './peers.ts';
+import { FLOOR } from './peers.ts';
 import type { Measured, Row, Run } from './report.ts';
 import { METRICS } from './scenario.ts';
 import { formatNumber } from './statistics.ts';
@@ -24,7 +24,7 @@ const table = (...lines: string[][]): string[] =>
     .map((cells) => `| ${cells.join(' | ')} |`);
 const optional = (value: number | undefined): string => (value === undefined ? '' : formatNumber(value));
 const peerOf = ({ peers }: Row): Measured | undefined =>
-  Object.entries(peers).find(([name]) => name !== FLOOR && name !== OTHER_BUILD)?.[1];
+  Object.entries(peers).find(([name]) => name !== FLOOR)?.[1];
 const ratioOf = (row: Row): number => row.hub.value / (peerOf(row)?.value ?? Number.NaN);
 
 function throughputCells(row: Row): string[] {

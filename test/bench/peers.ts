@@ -1,8 +1,8 @@
 // Peers are the other brokers that the benchmarks compare with the hub.
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
-import { programOf, startHubProcess } from '../helpers/hub-process.ts';
+import { startHubProcess } from '../helpers/hub-process.ts';
 import { freePort } from '../helpers/ports.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
 
@@ -18,14 +18,14 @@ export interface Broker {
 export interface Peer {
   readonly name: string;
   /** The suite that runs this peer in every row. Probes select peers by name instead. */
-  readonly suite: 'kafka' | 'mqtt' | 'all';
+  readonly suite: 'kafka' | 'mqtt';
   /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
   start(directory: string): Promise<Broker>;
 }
 
-export async function startHub(directory: string, program?: string): Promise<Broker> {
-  const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory, '', undefined, {}, program);
+export async function startHub(directory: string): Promise<Broker> {
+  const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory);
   return { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) };
 }
 
@@ -87,28 +87,6 @@ const aedes: Peer = {
   },
 };
 
-export const OTHER_BUILD = 'other-build';
-
-export function builtProgramOf(checkout: string): string {
-  const program = programOf(resolve(checkout));
-  if (!existsSync(program)) throw new Error(`${program} does not exist. Run "npm run build" in ${checkout}.`);
-  return program;
-}
-
-/** The hub of another checkout. */
-function otherBuild(checkout: string): Peer {
-  const program = builtProgramOf(checkout);
-  return {
-    name: OTHER_BUILD,
-    suite: 'all',
-    missing: async () => undefined,
-    start: async (directory) => ({
-      ...(await startHub(join(directory, OTHER_BUILD), program)),
-      name: OTHER_BUILD,
-    }),
-  };
-}
-
 export const FLOOR = 'floor';
 
 /** Starts the minimal durable server of floor/floor-server.ts. */
@@ -131,16 +109,11 @@ const PEERS: readonly Peer[] = [
 /** The peers selected for a run. Names match by prefix: `kafka` also selects `kafka-page-cache`. */
 export class Peers {
   readonly #requested: readonly string[];
-  readonly #otherBuild: Peer | undefined;
   readonly #report: (text: string) => void;
   readonly #problems = new Map<string, Promise<string | undefined>>();
 
-  /**
-   * @param requested peer names; an empty list selects all available peers, and `none` selects none
-   * @param checkout adds the hub that is built there
-   */
-  constructor(requested: readonly string[], report: (text: string) => void, checkout?: string) {
-    this.#otherBuild = checkout === undefined ? undefined : otherBuild(checkout);
+  /** @param requested peer names; an empty list selects all available peers, and `none` selects none */
+  constructor(requested: readonly string[], report: (text: string) => void) {
     this.#requested = requested;
     this.#report = report;
     for (const name of requested) {
@@ -149,7 +122,7 @@ export class Peers {
   }
 
   ofSuite(suite: string): Promise<Peer[]> {
-    return this.#available((peer) => peer.suite === suite || peer.suite === 'all');
+    return this.#available((peer) => peer.suite === suite);
   }
 
   named(names: readonly string[]): Promise<Peer[]> {
@@ -168,7 +141,6 @@ export class Peers {
       if (missing === undefined) available.push(peer);
       else if (known === undefined) this.#report(`skipping ${peer.name}: ${missing}`);
     }
-    if (this.#otherBuild !== undefined && isWanted(this.#otherBuild)) available.push(this.#otherBuild);
     return available;
   }
 }

@@ -32,5 +32,7 @@ export type Runner = (round: Readonly<Partial<Record<string, Result>>>) => Promi
 /** The runners of a row, executed in order in every round. `hub` is the subject; the others are baselines. */
 export interface ProbeRun {
   readonly runners: Readonly<Record<string, Runner>>;
+  /** Set if `hub` depends on the runners before it, and so cannot run alone. */
+  readonly needsBaselines?: boolean;
   close(): Promise<void>;
 }

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { createTopic } from './kafka-requests.ts';
-import { type Broker, OTHER_BUILD, startFloor, startHub } from './peers.ts';
+import { type Broker, startFloor, startHub } from './peers.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
 import { mainThreadCpuSeconds, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
 import type { Generator, PerformanceTarget } from './scenario.ts';
@@ -20,7 +20,7 @@ const THREAD_TARGETS: readonly PerformanceTarget[] = [
 /** More than any broker takes within the time limit of a run. */
 const UNLIMITED_RECORDS = 10_000_000;
 /** On two cores, Kafka's throughput triples during its first 15 to 30 s of load, and V8 is still compiling after 3 s. */
-const WARM_UP_ROUNDS: Readonly<Record<string, number>> = { 'kafka-page-cache': 10, hub: 2, [OTHER_BUILD]: 2 };
+const WARM_UP_ROUNDS: Readonly<Record<string, number>> = { 'kafka-page-cache': 10, hub: 2 };
 
 interface Shape {
   readonly name: string;
@@ -117,9 +117,7 @@ function toProbe(shape: Shape): Probe {
         for (const broker of brokers) await broker.stop();
       };
       try {
-        // The other build runs with its default settings, so it has no I/O thread.
-        const peerNames = hasIoThread ? [peerName] : [peerName, OTHER_BUILD];
-        for (const peer of await bench.peers(...peerNames)) brokers.push(await peer.start(bench.directory));
+        for (const peer of await bench.peers(peerName)) brokers.push(await peer.start(bench.directory));
         if (partitions !== undefined) {
           for (const broker of brokers) await createTopic(broker.kafkaPort!, TOPIC, partitions);
           if (backlog !== undefined) for (const broker of brokers) await runnerOf(backlog, broker, bench)({});

@@ -19,7 +19,7 @@ export interface RowContext {
 
 /** Throws if the hub fails. A failing peer is reported and skipped. */
 export async function measureScenario(scenario: Scenario, context: RowContext): Promise<Row> {
-  const probeRun = isProbe(scenario) ? await scenario.open(context.bench) : openLoad(scenario, context);
+  const probeRun = await openScenario(scenario, context);
   try {
     const rounds = await runRounds(scenario, probeRun, context.rounds);
     return summariseRow(scenario, rounds, context);
@@ -28,7 +28,11 @@ export async function measureScenario(scenario: Scenario, context: RowContext): 
   }
 }
 
-type Round = Partial<Record<string, Result>>;
+export async function openScenario(scenario: Scenario, context: RowContext): Promise<ProbeRun> {
+  return isProbe(scenario) ? scenario.open(context.bench) : openLoad(scenario, context);
+}
+
+export type Round = Partial<Record<string, Result>>;
 
 async function runRounds(scenario: Scenario, { runners }: ProbeRun, rounds: number): Promise<Round[]> {
   const failed = new Set<string>();
@@ -96,7 +100,7 @@ function openLoad(scenario: LoadScenario, { suite, brokers, bench, rows }: RowCo
       return beyondFlush(await once(load, broker), round[PLAIN_NODE]);
     };
   }
-  return { runners, close: async () => undefined };
+  return { runners, needsBaselines: throttle !== undefined, close: async () => undefined };
 }
 
 type PreparedLoad = Pick<LoadScenario, 'load' | 'prepare'>;

@@ -11,21 +11,25 @@ import { runGuard } from './guard/guard.ts';
 import { measureLimits } from './limits.ts';
 import { describeMachine } from './machine.ts';
 import { compareCheckouts } from './paired/compare-checkouts.ts';
+import { compareSuites } from './paired/compare-suites.ts';
 import { type Broker, Peers, startHub } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
 import { measureScenario } from './rounds.ts';
-import { isSuite, SUITES, type SuiteName } from './suites.ts';
+import { isSuite, SUITES, type SuiteName, selectScenarios } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
   --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
-  --against DIR    add the hub built in DIR as a peer in the production, low-rate, kafka, mqtt and bridge suites
   --only TEXT      run only rows whose name contains TEXT
   --rounds N       measured rounds (default: 5)
   --scale F        multiply counts and durations by F (0.02 for a quick run)
   --gib N          size of the large log in GiB (default: 1; the targets assume 10)
   --json FILE      write the results to FILE instead of stdout
   --compare FILE   compare with the results of an earlier run
+
+usage: npm run bench -- [SUITE …] --against CHECKOUT [--only TEXT] [--rounds N] [--seconds N] [--scale F] [--gib N]
+  Runs each row on this build and on the build in CHECKOUT in turns, and reports whether this build loses more than 5%.
+  A row runs until the answer is clear, for at least --rounds pairs, but starts no pair after --seconds (default: 60).
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
@@ -44,6 +48,7 @@ const { values: options, positionals } = parseArgs({
     only: { type: 'string', default: '' },
     peers: { type: 'string', default: '' },
     against: { type: 'string' },
+    seconds: { type: 'string', default: '60' },
     scale: { type: 'string', default: '1' },
     gib: { type: 'string', default: '1' },
     json: { type: 'string' },
@@ -67,16 +72,19 @@ async function main(): Promise<void> {
   if (command === 'compare' && checkout !== undefined && Number.isInteger(pairs) && pairs >= 2)
     return compareCheckouts({ checkout, only: new RegExp(options.only), pairs, settings: options.set });
   const suites = positionals.length > 0 ? positionals : Object.keys(SUITES);
-  if (options.help || !suites.every(isSuite) || !(rounds >= 1) || !(scale > 0) || !(gib > 0)) {
+  const seconds = Number(options.seconds);
+  if (options.help || !suites.every(isSuite) || !(rounds >= 1 && scale > 0 && gib > 0 && seconds > 0)) {
     printLine(USAGE);
     process.exitCode = options.help ? 0 : 2;
     return;
   }
+  const { against, only } = options;
+  if (against !== undefined) return compareSuites(suites, against, { only, rounds, seconds, scale, gib });
   // Read the file first, so that a bad path fails before the long run.
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   const directory = temporaryDirectory();
   try {
-    const generators = new Generators(directory.path);
+    const generators = new Generators(directory.path, scale);
     await generators.build();
     const machine = describeMachine();
     printLine(
@@ -88,7 +96,6 @@ async function main(): Promise<void> {
     const peers = new Peers(
       options.peers.split(',').filter((name) => name !== ''),
       reportMissing,
-      options.against,
     );
     const rows: Row[] = [];
     for (const suite of suites)
@@ -126,16 +133,13 @@ interface Tools {
 }
 
 async function measureSuite(suite: SuiteName, tools: Tools): Promise<Row[]> {
-  const { scenarios, hasBrokers } = SUITES[suite];
-  const wanted = (scenarios as readonly Scenario[]).filter(
-    ({ name, isLong }) => name.includes(options.only) && (isLong !== true || options.only !== ''),
-  );
+  const wanted = selectScenarios(suite, options.only);
   if (wanted.length === 0) return [];
   const suiteDirectory = join(tools.directory, suite);
   mkdirSync(suiteDirectory);
   const brokers: Broker[] = [];
   try {
-    if (hasBrokers) {
+    if (SUITES[suite].hasBrokers) {
       brokers.push(await startHub(join(suiteDirectory, 'hub')));
       for (const peer of await tools.peers.ofSuite(suite)) brokers.push(await peer.start(suiteDirectory));
     }

@@ -81,7 +81,7 @@ const tlsCost = (workload: Workload): Probe => ({
   targets: [{ against: 'plaintext', metric: workload.metric, atLeast: 0.7 }],
   async open(bench) {
     const { toml } = await createCertificates(bench.directory);
-    const generators = await Generators.withTls(bench.directory);
+    const generators = await Generators.withTls(bench.directory, bench.scale);
     return compare(bench, workload, { plaintext: {}, hub: { listener: toml, generators } });
   },
 });

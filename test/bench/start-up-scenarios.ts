@@ -141,6 +141,7 @@ async function openTransactionalIds({ directory, scale }: Bench): Promise<ProbeR
         return { ms, moreMs: ms - (round[NO_IDS]?.ms ?? 0) };
       },
     },
+    needsBaselines: true,
     close: noop,
   };
 }

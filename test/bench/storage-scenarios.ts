@@ -83,6 +83,7 @@ export const storageScenarios: readonly Probe[] = [
           },
           hub: measure,
         },
+        needsBaselines: true,
         close: noop,
       };
     },

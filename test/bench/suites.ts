@@ -63,3 +63,9 @@ export type SuiteName = keyof typeof SUITES;
 export function isSuite(name: string): name is SuiteName {
   return Object.hasOwn(SUITES, name);
 }
+
+/** The rows whose name contains `only`. Long rows run only if `only` is not empty. */
+export function selectScenarios(suite: SuiteName, only: string): Scenario[] {
+  const { scenarios }: Suite = SUITES[suite];
+  return scenarios.filter(({ name, isLong }) => name.includes(only) && (isLong !== true || only !== ''));
+}

@@ -16,9 +16,10 @@ import {
 } from '../../helpers/hub-process.ts';
 import { Generators } from '../generators.ts';
 import { cpuMicroseconds } from '../measured-hub.ts';
-import { type Broker, builtProgramOf } from '../peers.ts';
+import type { Broker } from '../peers.ts';
 import { printLine } from '../report.ts';
 import { formatNumber, median, ratioInterval } from '../statistics.ts';
+import { builtProgramOf } from './other-checkout.ts';
 import { PAIRED_ROWS, type PairedRow } from './rows.ts';
 
 /** Each has half of a row's operations. */

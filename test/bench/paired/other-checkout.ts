@@ -1,0 +1,20 @@
+// The built checkout with which a comparison measures this one.
+import { cpSync, existsSync, readdirSync, symlinkSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { programOf } from '../../helpers/hub-process.ts';
+
+export const OWN_CHECKOUT = join(import.meta.dirname, '..', '..', '..');
+
+export function builtProgramOf(checkout: string): string {
+  const program = programOf(resolve(checkout));
+  if (!existsSync(program)) throw new Error(`${program} does not exist. Run "npm run build" in ${checkout}.`);
+  return program;
+}
+
+/** Fills `directory` with links to `checkout` and a copy of this checkout's tests, so that both builds get the same load. */
+export function linkWithOwnTests(checkout: string, directory: string): void {
+  builtProgramOf(checkout);
+  cpSync(join(OWN_CHECKOUT, 'test'), join(directory, 'test'), { recursive: true });
+  for (const name of readdirSync(checkout))
+    if (name !== 'test') symlinkSync(resolve(checkout, name), join(directory, name));
+}

@@ -1,0 +1,42 @@
+// Runs one build's rows in a process of its own, because some rows import the store instead of starting a hub.
+import { type ChildProcess, fork } from 'node:child_process';
+import { once } from 'node:events';
+import { join } from 'node:path';
+import type { Result } from '../scenario.ts';
+import type { SuiteName } from '../suites.ts';
+
+export interface SuiteSettings {
+  readonly suite: SuiteName;
+  /** Must not exist yet. */
+  readonly directory: string;
+  readonly scale: number;
+  readonly gib: number;
+}
+
+export type Request = { readonly type: 'open'; readonly row: string } | { readonly type: 'round' | 'close' };
+export type Reply = { readonly result: Result } | { readonly error: string };
+
+export class SuiteProcess {
+  readonly #child: ChildProcess;
+  readonly #exited: Promise<Reply[]>;
+
+  constructor(checkout: string, settings: SuiteSettings) {
+    const server = join(checkout, 'test', 'bench', 'paired', 'suite-server.ts');
+    this.#child = fork(server, [JSON.stringify(settings)], { cwd: checkout, execArgv: ['--import', 'tsx'] });
+    this.#exited = once(this.#child, 'exit').then(() => [{ error: `the process in ${checkout} has exited` }]);
+  }
+
+  /** Only one request may be pending. */
+  async request(request: Request): Promise<Result> {
+    // If the channel is closed, the exit provides the reply.
+    this.#child.send(request, () => {});
+    const [reply] = (await Promise.race([once(this.#child, 'message'), this.#exited])) as [Reply];
+    if ('error' in reply) throw new Error(reply.error);
+    return reply.result;
+  }
+
+  async stop(): Promise<void> {
+    if (this.#child.connected) this.#child.disconnect();
+    await this.#exited;
+  }
+}

@@ -1,0 +1,62 @@
+// The child process of suite-process.ts. It runs the hub's side of a suite's rows, one round per request.
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
+import { Generators } from '../generators.ts';
+import { type Broker, startHub } from '../peers.ts';
+import type { ProbeRun } from '../probe.ts';
+import { openScenario, type Round } from '../rounds.ts';
+import type { Result } from '../scenario.ts';
+import { SUITES } from '../suites.ts';
+import type { Reply, Request, SuiteSettings } from './suite-process.ts';
+
+const { suite, directory: suiteDirectory, scale, gib } = JSON.parse(process.argv[2]!) as SuiteSettings;
+keepDefaultIoThreads();
+mkdirSync(suiteDirectory);
+const generators = new Generators(suiteDirectory, scale);
+const built = generators.build();
+const brokers: Broker[] = [];
+let directory: string | undefined;
+let probeRun: ProbeRun | undefined;
+
+process.on('message', (request: Request) => {
+  const reply = (message: Reply) => process.send!(message);
+  handle(request).then(
+    (result) => reply({ result }),
+    (error: unknown) => reply({ error: error instanceof Error ? error.message : `${error}` }),
+  );
+});
+process.on('disconnect', () => process.exit());
+
+async function handle(request: Request): Promise<Result> {
+  await built;
+  if (request.type === 'round') return runRound(probeRun!);
+  await (request.type === 'open' ? open(request.row) : close());
+  return {};
+}
+
+async function open(row: string): Promise<void> {
+  const { scenarios, hasBrokers } = SUITES[suite];
+  directory = mkdtempSync(join(suiteDirectory, 'row-'));
+  if (hasBrokers) brokers.push(await startHub(join(directory, 'suite-hub')));
+  const bench = { generators, directory, suiteDirectory, scale, gib, peers: async () => [] };
+  const scenario = scenarios.find(({ name }) => name === row)!;
+  probeRun = await openScenario(scenario, { suite, brokers, bench, rounds: 1, rows: [] });
+}
+
+async function runRound({ runners, needsBaselines }: ProbeRun): Promise<Result> {
+  const round: Round = {};
+  for (const [name, runner] of Object.entries(runners)) {
+    if (name === 'hub') return runner(round);
+    if (needsBaselines) round[name] = await runner(round);
+  }
+  throw new Error('the row has no runner named "hub"');
+}
+
+async function close(): Promise<void> {
+  const opened = probeRun;
+  probeRun = undefined;
+  await opened?.close();
+  for (const broker of brokers.splice(0)) await broker.stop();
+  if (directory !== undefined) rmSync(directory, { recursive: true, force: true });
+}
