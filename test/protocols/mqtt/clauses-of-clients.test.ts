@@ -485,6 +485,7 @@ describe('an MQTT 5 client', () => {
     }
     expect(`${(await bridge.expect('publish')).payload}`).toBe('second');
     expect(hub.log.events('warn')).toEqual(reasonCode === 0x10 ? [] : ['mqtt-message-dropped']);
+    expect(JSON.stringify(hub.log.entries).includes('Packet too large (0x95)')).toBe(reasonCode === 0x95);
   });
 
   it('has no more messages in flight than its Receive Maximum [MQTT-3.3.4-9]', async () => {
