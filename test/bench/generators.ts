@@ -89,7 +89,7 @@ export class Generators {
 
   /**
    * Starts a generator, which prints its result on exit. The caller must await or kill it.
-   * @param isTimeLimited stop an unthrottled load after SECONDS_MAX; must be false if a receiver expects every record
+   * @param isTimeLimited stop an unthrottled load at the scaled time limit; must be false if a receiver expects every record
    */
   start(
     { generator, args }: Pick<Load, 'generator' | 'args'>,

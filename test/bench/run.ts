@@ -29,7 +29,7 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
 
 usage: npm run bench -- [SUITE …] --against CHECKOUT [--only TEXT] [--rounds N] [--seconds N] [--scale F] [--gib N]
   Runs each row on this build and on the build in CHECKOUT in turns, and reports whether this build loses more than 5%.
-  A row runs until the answer is clear, for at least --rounds pairs, but starts no pair after --seconds (default: 60).
+  A row runs until the verdict is clear, for at least --rounds pairs, but starts no pair after --seconds (default: 60).
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
@@ -79,7 +79,11 @@ async function main(): Promise<void> {
     return;
   }
   const { against, only } = options;
-  if (against !== undefined) return compareSuites(suites, against, { only, rounds, seconds, scale, gib });
+  if (against !== undefined) {
+    if (options.json !== undefined || options.compare !== undefined || options.peers !== '')
+      throw new Error('--against cannot be combined with --json, --compare or --peers.');
+    return compareSuites(suites, against, { only, rounds, seconds, scale, gib });
+  }
   // Read the file first, so that a bad path fails before the long run.
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   const directory = temporaryDirectory();

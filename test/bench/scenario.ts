@@ -75,7 +75,7 @@ export interface LoadScenario extends Measurement {
   /** A load that fills the topic first. */
   readonly prepare?: Load;
   readonly load: Load;
-  /** Maximum records (or transactions) per run. Unthrottled loads also stop after {@link SECONDS_MAX}. */
+  /** Maximum records (or transactions) per run. Unthrottled loads also stop after {@link SECONDS_MAX} × `--scale`. */
   readonly records: number;
   readonly skipPeers?: readonly string[];
   /** Baseline loads that run against the hub earlier in each round. */

@@ -72,12 +72,11 @@ export async function startHubProcess(
   extraToml = '',
   protocols: readonly Protocol[] = ALL_PROTOCOLS,
   fixed: FixedPorts = {},
-  program = OWN_PROGRAM,
 ): Promise<HubProcess> {
   mkdirSync(directory, { recursive: true });
   const config = join(directory, 'polylog.toml');
   writeFileSync(config, hubConfigText(join(directory, 'data'), extraToml, protocols, fixed));
-  return startConfiguredHub(directory, config, [], program);
+  return startConfiguredHub(directory, config);
 }
 
 /** Starts a hub whose file has JSON logs and its data in `<directory>/data`. Ports are those of `kafka`, `mqtt` and `http`. */

@@ -20,6 +20,9 @@ interface Options {
   readonly gib: number;
 }
 
+/** Some rows add data in every round. */
+const PAIRS_MAX = 100;
+
 type Builds = readonly [own: SuiteProcess, other: SuiteProcess];
 
 export async function compareSuites(
@@ -28,48 +31,52 @@ export async function compareSuites(
   options: Options,
 ): Promise<void> {
   const { only, scale, gib } = options;
+  if (suites.every((suite) => selectScenarios(suite, only).length === 0))
+    throw new Error(`No row's name contains "${only}".`);
   const directory = temporaryDirectory();
   try {
     const linked = join(directory.path, 'checkout');
     linkWithOwnTests(checkout, linked);
-    printLine(`this build / ${checkout}; above 1 this build is better (95% confidence interval)`);
+    printLine(`this build / ${checkout}; above 1 this build is better (nominal 95% confidence interval)`);
+    let count = 0;
     for (const suite of suites) {
-      const scenarios = selectScenarios(suite, only);
-      if (scenarios.length === 0) continue;
-      const start = (root: string, name: string): SuiteProcess =>
-        new SuiteProcess(root, { suite, directory: join(directory.path, `${suite}-${name}`), scale, gib });
-      const builds: Builds = [start(OWN_CHECKOUT, 'a'), start(linked, 'b')];
-      try {
-        for (const scenario of scenarios) await compareRow(suite, scenario, builds, options);
-      } finally {
-        await Promise.all(builds.map((build) => build.stop()));
-      }
+      const start = (name: string, root: string): SuiteProcess =>
+        new SuiteProcess(name, root, { suite, directory: join(directory.path, `${count++}`), scale, gib });
+      await compareSuite(suite, () => [start('this build', OWN_CHECKOUT), start(checkout, linked)], options);
     }
   } finally {
     directory.remove();
   }
 }
 
-async function compareRow(
-  suite: SuiteName,
-  scenario: Scenario,
-  builds: Builds,
-  options: Options,
-): Promise<void> {
-  const { name, metric } = scenario;
-  try {
-    const pairs = await measurePairs(scenario, builds, options);
-    const { outcome, ratio } = verdictOf(metric, pairs);
-    const interval =
-      ratio && `${ratio.estimate.toFixed(2)} (${ratio.low.toFixed(2)} – ${ratio.high.toFixed(2)})`;
-    const medians = [0, 1].map((side) => formatNumber(median(pairs.map((pair) => pair[side]!))));
-    printLine(
-      `${outcome.padEnd(8)}${(interval ?? '').padEnd(20)} ${suite}: ${name}: ${medians.join(' / ')} ${METRICS[metric]}, n = ${pairs.length}`,
-    );
-  } catch (error) {
-    process.exitCode = 1;
-    printLine(`FAILED  ${suite}: ${name}: ${error instanceof Error ? error.message : error}`);
+async function compareSuite(suite: SuiteName, start: () => Builds, options: Options): Promise<void> {
+  let builds: Builds | undefined;
+  const stop = async (): Promise<void> => {
+    await Promise.all(builds?.map((build) => build.stop()) ?? []);
+    builds = undefined;
+  };
+  for (const scenario of selectScenarios(suite, options.only)) {
+    try {
+      builds ??= start();
+      printVerdict(suite, scenario, await measurePairs(scenario, builds, options));
+    } catch (error) {
+      process.exitCode = 1;
+      printLine(`FAILED  ${suite}: ${scenario.name}: ${error instanceof Error ? error.message : error}`);
+      // A failed row can leave hubs running. They end with the suite's processes.
+      await stop();
+    }
   }
+  await stop();
+}
+
+function printVerdict(suite: SuiteName, { name, metric }: Scenario, pairs: readonly Pair[]): void {
+  const { outcome, ratio } = verdictOf(metric, pairs);
+  const interval =
+    ratio && `${ratio.estimate.toFixed(2)} (${ratio.low.toFixed(2)} – ${ratio.high.toFixed(2)})`;
+  const medians = [0, 1].map((side) => formatNumber(median(pairs.map((pair) => pair[side]!))));
+  printLine(
+    `${outcome.padEnd(8)}${(interval ?? '').padEnd(20)} ${suite}: ${name}: ${medians.join(' / ')} ${METRICS[metric]}, n = ${pairs.length}`,
+  );
 }
 
 async function measurePairs(
@@ -82,27 +89,28 @@ async function measurePairs(
     if (isOnce) await build.request({ type: 'open', row });
     const result = await build.request({ type: 'round' });
     if (isOnce) await build.request({ type: 'close' });
-    return result[metric] ?? Number.NaN;
+    const value = result[metric];
+    if (value === undefined) throw new Error(`the result has no ${metric}`);
+    return value;
   };
-  try {
-    if (!isOnce) {
-      for (const build of builds) await build.request({ type: 'open', row });
-      if (!skipsWarmUp) for (const build of builds) await measure(build);
-    }
-    const pairs: Pair[] = [];
-    const endMs = performance.now() + seconds * 1000;
-    do {
-      // The builds take turns to run first, so that a drift in the machine's speed favours neither.
-      const values: [number, number] = [0, 0];
-      for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0])
-        values[side] = await measure(builds[side]!);
-      pairs.push(values);
-    } while (
-      performance.now() < endMs &&
-      (pairs.length < rounds || verdictOf(metric, pairs).outcome === 'unclear')
-    );
-    return pairs;
-  } finally {
-    await Promise.all(builds.map((build) => build.request({ type: 'close' })));
+  // The replies also show that both processes have compiled their generators.
+  for (const build of builds) await build.request({ type: 'close' });
+  if (!isOnce) {
+    for (const build of builds) await build.request({ type: 'open', row });
+    if (!skipsWarmUp) for (const build of builds) await measure(build);
   }
+  const pairs: Pair[] = [];
+  const endMs = performance.now() + seconds * 1000;
+  do {
+    // The builds take turns to run first, so that a drift in the machine's speed favours neither.
+    const values: [number, number] = [0, 0];
+    for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0]) values[side] = await measure(builds[side]!);
+    pairs.push(values);
+  } while (
+    performance.now() < endMs &&
+    pairs.length < PAIRS_MAX &&
+    (pairs.length < rounds || verdictOf(metric, pairs).outcome === 'unclear')
+  );
+  for (const build of builds) await build.request({ type: 'close' });
+  return pairs;
 }

@@ -1,4 +1,4 @@
-// The built checkout with which a comparison measures this one.
+// Locates and links the other checkout of a comparison.
 import { cpSync, existsSync, readdirSync, symlinkSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { programOf } from '../../helpers/hub-process.ts';
@@ -11,7 +11,7 @@ export function builtProgramOf(checkout: string): string {
   return program;
 }
 
-/** Fills `directory` with links to `checkout` and a copy of this checkout's tests, so that both builds get the same load. */
+/** Fills `directory` with links to `checkout` and a copy of this checkout's tests, so that both builds run the same code. */
 export function linkWithOwnTests(checkout: string, directory: string): void {
   builtProgramOf(checkout);
   cpSync(join(OWN_CHECKOUT, 'test'), join(directory, 'test'), { recursive: true });

@@ -17,13 +17,17 @@ export type Request = { readonly type: 'open'; readonly row: string } | { readon
 export type Reply = { readonly result: Result } | { readonly error: string };
 
 export class SuiteProcess {
+  readonly #name: string;
   readonly #child: ChildProcess;
   readonly #exited: Promise<Reply[]>;
 
-  constructor(checkout: string, settings: SuiteSettings) {
+  constructor(name: string, checkout: string, settings: SuiteSettings) {
+    this.#name = name;
     const server = join(checkout, 'test', 'bench', 'paired', 'suite-server.ts');
     this.#child = fork(server, [JSON.stringify(settings)], { cwd: checkout, execArgv: ['--import', 'tsx'] });
-    this.#exited = once(this.#child, 'exit').then(() => [{ error: `the process in ${checkout} has exited` }]);
+    this.#exited = once(this.#child, 'exit').then(([code, signal]) => [
+      { error: `exited with ${signal ?? code}` },
+    ]);
   }
 
   /** Only one request may be pending. */
@@ -31,7 +35,7 @@ export class SuiteProcess {
     // If the channel is closed, the exit provides the reply.
     this.#child.send(request, () => {});
     const [reply] = (await Promise.race([once(this.#child, 'message'), this.#exited])) as [Reply];
-    if ('error' in reply) throw new Error(reply.error);
+    if ('error' in reply) throw new Error(`${this.#name}: ${reply.error}`);
     return reply.result;
   }
 

@@ -1,6 +1,7 @@
 // The child process of suite-process.ts. It runs the hub's side of a suite's rows, one round per request.
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { takeUnexpectedExits } from '../../helpers/hub-process.ts';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { Generators } from '../generators.ts';
 import { type Broker, startHub } from '../peers.ts';
@@ -23,7 +24,10 @@ process.on('message', (request: Request) => {
   const reply = (message: Reply) => process.send!(message);
   handle(request).then(
     (result) => reply({ result }),
-    (error: unknown) => reply({ error: error instanceof Error ? error.message : `${error}` }),
+    (error: unknown) =>
+      reply({
+        error: [error instanceof Error ? error.message : `${error}`, ...takeUnexpectedExits()].join('\n'),
+      }),
   );
 });
 process.on('disconnect', () => process.exit());

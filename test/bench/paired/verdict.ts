@@ -8,12 +8,12 @@ export type Pair = readonly [own: number, other: number];
 
 export interface Verdict {
   readonly outcome: 'holds' | 'LOSES' | 'unclear';
-  /** Above 1, the own build is better. Absent without two pairs that have a ratio. */
+  /** Above 1, this build is better. Absent without two pairs that have a ratio. */
   readonly ratio?: Interval;
 }
 
 export function verdictOf(metric: Metric, pairs: readonly Pair[]): Verdict {
-  const isHigherBetter = metric.endsWith('PerSecond') || metric === 'batchesPerFlush';
+  const isHigherBetter = metric.endsWith('PerSecond');
   if (pairs.length < 2 || pairs.some(([own, other]) => own !== other && !(own > 0 && other > 0)))
     return { outcome: 'unclear' };
   const ratio = ratioInterval(
