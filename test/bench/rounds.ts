@@ -1,11 +1,15 @@
 // Measures one row in interleaved rounds after a warm-up round. Brokers keep running between rounds so that their JIT
 // stays warm. Every load run uses a new topic.
+import { setTimeout as delay } from 'node:timers/promises';
+import { takeUnexpectedExits } from '../helpers/hub-process.ts';
 import { measureBaseline, measurePacedBaseline } from './baseline.ts';
 import type { Generators } from './generators.ts';
 import type { Broker } from './peers.ts';
 import { type Bench, isProbe, type ProbeRun, type Runner, type Scenario } from './probe.ts';
 import { checkTargets, printLine, type Row, summarise } from './report.ts';
 import { type Load, type LoadScenario, PLAIN_NODE, type Result } from './scenario.ts';
+
+const EXIT_EVENT_DELAY_MS = 200;
 
 export interface RowContext {
   readonly suite: string;
@@ -30,6 +34,13 @@ export async function measureScenario(scenario: Scenario, context: RowContext): 
 
 export async function openScenario(scenario: Scenario, context: RowContext): Promise<ProbeRun> {
   return isProbe(scenario) ? scenario.open(context.bench) : openLoad(scenario, context);
+}
+
+/** The error of a failed row, followed by the output of hubs that have exited. */
+export async function describeFailure(error: unknown): Promise<string> {
+  // A client may see its connection close before the hub's exit event arrives.
+  await delay(EXIT_EVENT_DELAY_MS);
+  return [error instanceof Error ? error.message : `${error}`, ...takeUnexpectedExits()].join('\n');
 }
 
 export type Round = Partial<Record<string, Result>>;

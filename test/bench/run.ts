@@ -1,9 +1,8 @@
 // Entry point of `npm run bench`; see docs/benchmarks.md. Prints tables to stderr and JSON to stdout or a file.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { takeUnexpectedExits, temporaryDirectory } from '../helpers/hub-process.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { keepDefaultIoThreads } from '../helpers/io-threads.ts';
 import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
@@ -15,7 +14,7 @@ import { compareSuites } from './paired/compare-suites.ts';
 import { type Broker, Peers, startHub } from './peers.ts';
 import { type Bench, isProbe, type Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
-import { measureScenario } from './rounds.ts';
+import { describeFailure, measureScenario } from './rounds.ts';
 import { isSuite, SUITES, type SuiteName, selectScenarios } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
@@ -36,8 +35,6 @@ usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=V
   loads both at once on one shared core. It prints this / other for throughput and for the hub's CPU time
   per operation, with 95% confidence intervals over the pairs. TMPDIR=/dev/shm excludes the disk and its noise.
   --set changes a setting of this build only, so "compare . --set …" measures the cost of the setting.`;
-
-const EXIT_EVENT_DELAY_MS = 200;
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -183,10 +180,7 @@ async function measureRow(
   } catch (error) {
     // Fail the run, but continue with the remaining rows.
     process.exitCode = 1;
-    // A client may see its connection close before the hub's exit event arrives.
-    await delay(EXIT_EVENT_DELAY_MS);
-    const reasons = [error instanceof Error ? error.message : `${error}`, ...takeUnexpectedExits()];
-    reportMissing(`${scenario.name}: FAILED: ${reasons.join('\n')}\n`);
+    reportMissing(`${scenario.name}: FAILED: ${await describeFailure(error)}\n`);
     return undefined;
   }
 }

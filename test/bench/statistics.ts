@@ -33,6 +33,10 @@ export function ratioInterval(ratios: readonly number[]): Interval {
   return { estimate: Math.exp(mean), low: Math.exp(mean - margin), high: Math.exp(mean + margin) };
 }
 
+export function formatInterval({ estimate, low, high }: Interval, digits: number): string {
+  return `${estimate.toFixed(digits)} (${low.toFixed(digits)} – ${high.toFixed(digits)})`;
+}
+
 export function rounded(value: number): number {
   return Math.round(value * 100) / 100;
 }

@@ -9,7 +9,8 @@ import { ioThreadsArguments } from './io-threads.ts';
 
 export const programOf = (checkout: string): string => join(checkout, 'dist', 'command', 'main.cjs');
 
-export const OWN_PROGRAM = programOf(join(import.meta.dirname, '..', '..'));
+export const OWN_CHECKOUT = join(import.meta.dirname, '..', '..');
+export const OWN_PROGRAM = programOf(OWN_CHECKOUT);
 
 /** Node's arguments to start a hub. Another checkout may not have `server.io_threads`, and keeps its default. */
 export function startArguments(program: string, config: string): string[] {

@@ -18,7 +18,7 @@ import { Generators } from '../generators.ts';
 import { cpuMicroseconds } from '../measured-hub.ts';
 import type { Broker } from '../peers.ts';
 import { printLine } from '../report.ts';
-import { formatNumber, median, ratioInterval } from '../statistics.ts';
+import { formatInterval, formatNumber, median, ratioInterval } from '../statistics.ts';
 import { builtProgramOf } from './other-checkout.ts';
 import { PAIRED_ROWS, type PairedRow } from './rows.ts';
 
@@ -154,11 +154,9 @@ async function startBuild({ program, settings }: Build): Promise<Broker> {
 }
 
 function describe(own: readonly Sample[], others: readonly Sample[], metric: keyof Sample): string {
-  const { estimate, low, high } = ratioInterval(
-    own.map((sample, pair) => sample[metric] / others[pair]![metric]),
-  );
+  const ratio = ratioInterval(own.map((sample, pair) => sample[metric] / others[pair]![metric]));
   const medians = [own, others].map((samples) =>
     formatNumber(median(samples.map((sample) => sample[metric]))),
   );
-  return `${estimate.toFixed(3)} (${low.toFixed(3)} – ${high.toFixed(3)})   medians ${medians.join(' / ')}`;
+  return `${formatInterval(ratio, 3)}   medians ${medians.join(' / ')}`;
 }

@@ -1,12 +1,12 @@
 // `npm run bench -- SUITE --against CHECKOUT`: runs the rows of any suite on two builds in turns.
 import { join } from 'node:path';
-import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { OWN_CHECKOUT, temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { Scenario } from '../probe.ts';
 import { printLine } from '../report.ts';
 import { METRICS } from '../scenario.ts';
-import { formatNumber, median } from '../statistics.ts';
+import { formatInterval, formatNumber, median } from '../statistics.ts';
 import { type SuiteName, selectScenarios } from '../suites.ts';
-import { linkWithOwnTests, OWN_CHECKOUT } from './other-checkout.ts';
+import { linkWithOwnTests } from './other-checkout.ts';
 import { SuiteProcess } from './suite-process.ts';
 import { type Pair, verdictOf } from './verdict.ts';
 
@@ -71,8 +71,7 @@ async function compareSuite(suite: SuiteName, start: () => Builds, options: Opti
 
 function printVerdict(suite: SuiteName, { name, metric }: Scenario, pairs: readonly Pair[]): void {
   const { outcome, ratio } = verdictOf(metric, pairs);
-  const interval =
-    ratio && `${ratio.estimate.toFixed(2)} (${ratio.low.toFixed(2)} – ${ratio.high.toFixed(2)})`;
+  const interval = ratio && formatInterval(ratio, 2);
   const medians = [0, 1].map((side) => formatNumber(median(pairs.map((pair) => pair[side]!))));
   printLine(
     `${outcome.padEnd(8)}${(interval ?? '').padEnd(20)} ${suite}: ${name}: ${medians.join(' / ')} ${METRICS[metric]}, n = ${pairs.length}`,

@@ -1,9 +1,7 @@
 // Locates and links the other checkout of a comparison.
 import { cpSync, existsSync, readdirSync, symlinkSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { programOf } from '../../helpers/hub-process.ts';
-
-export const OWN_CHECKOUT = join(import.meta.dirname, '..', '..', '..');
+import { OWN_CHECKOUT, programOf } from '../../helpers/hub-process.ts';
 
 export function builtProgramOf(checkout: string): string {
   const program = programOf(resolve(checkout));

@@ -1,12 +1,11 @@
 // The child process of suite-process.ts. It runs the hub's side of a suite's rows, one round per request.
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { takeUnexpectedExits } from '../../helpers/hub-process.ts';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { Generators } from '../generators.ts';
 import { type Broker, startHub } from '../peers.ts';
 import type { ProbeRun } from '../probe.ts';
-import { openScenario, type Round } from '../rounds.ts';
+import { describeFailure, openScenario, type Round } from '../rounds.ts';
 import type { Result } from '../scenario.ts';
 import { SUITES } from '../suites.ts';
 import type { Reply, Request, SuiteSettings } from './suite-process.ts';
@@ -24,10 +23,7 @@ process.on('message', (request: Request) => {
   const reply = (message: Reply) => process.send!(message);
   handle(request).then(
     (result) => reply({ result }),
-    (error: unknown) =>
-      reply({
-        error: [error instanceof Error ? error.message : `${error}`, ...takeUnexpectedExits()].join('\n'),
-      }),
+    async (error: unknown) => reply({ error: await describeFailure(error) }),
   );
 });
 process.on('disconnect', () => process.exit());
