@@ -134,7 +134,7 @@ interface Tools {
 }
 
 async function measureSuite(suite: SuiteName, tools: Tools): Promise<Row[]> {
-  const wanted = selectScenarios(suite, options.only);
+  const wanted = await selectScenarios(suite, options.only);
   if (wanted.length === 0) return [];
   const suiteDirectory = join(tools.directory, suite);
   mkdirSync(suiteDirectory);

@@ -31,8 +31,8 @@ export async function compareSuites(
   options: Options,
 ): Promise<void> {
   const { only, scale, gib } = options;
-  if (suites.every((suite) => selectScenarios(suite, only).length === 0))
-    throw new Error(`No row's name contains "${only}".`);
+  const selected = await Promise.all(suites.map((suite) => selectScenarios(suite, only)));
+  if (selected.flat().length === 0) throw new Error(`No row's name contains "${only}".`);
   const directory = temporaryDirectory();
   try {
     const linked = join(directory.path, 'checkout');
@@ -55,7 +55,7 @@ async function compareSuite(suite: SuiteName, start: () => Builds, options: Opti
     await Promise.all(builds?.map((build) => build.stop()) ?? []);
     builds = undefined;
   };
-  for (const scenario of selectScenarios(suite, options.only)) {
+  for (const scenario of await selectScenarios(suite, options.only)) {
     try {
       builds ??= start();
       printVerdict(suite, scenario, await measurePairs(scenario, builds, options));

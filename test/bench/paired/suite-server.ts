@@ -7,7 +7,7 @@ import { type Broker, startHub } from '../peers.ts';
 import type { ProbeRun } from '../probe.ts';
 import { describeFailure, openScenario, type Round } from '../rounds.ts';
 import type { Result } from '../scenario.ts';
-import { SUITES } from '../suites.ts';
+import { SUITES, type Suite } from '../suites.ts';
 import type { Reply, Request, SuiteSettings } from './suite-process.ts';
 
 const { suite, directory: suiteDirectory, scale, gib } = JSON.parse(process.argv[2]!) as SuiteSettings;
@@ -36,7 +36,8 @@ async function handle(request: Request): Promise<Result> {
 }
 
 async function open(row: string): Promise<void> {
-  const { scenarios, hasBrokers } = SUITES[suite];
+  const { load, hasBrokers }: Suite = SUITES[suite];
+  const scenarios = await load();
   directory = mkdtempSync(join(suiteDirectory, 'row-'));
   if (hasBrokers) brokers.push(await startHub(join(directory, 'suite-hub')));
   const bench = { generators, directory, suiteDirectory, scale, gib, peers: async () => [] };
