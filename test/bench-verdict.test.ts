@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { verdictOf } from './bench/paired/verdict.ts';
+import { mayBecomeClear, verdictOf } from './bench/paired/verdict.ts';
 
 const against100 = (...values: number[]) => values.map((value) => [value, 100] as const);
 
@@ -13,6 +13,12 @@ it.each([
   ['residentGrowthMiB', [-1, 100, 100], 'unclear'],
 ] as const)('judges %s of %j against 100 as "%s"', (metric, values, outcome) => {
   expect(verdictOf(metric, against100(...values)).outcome).toBe(outcome);
+});
+
+it('asks for more pairs only if they can change the verdict', () => {
+  expect(mayBecomeClear('ms', against100(80, 120))).toBe(true);
+  expect(mayBecomeClear('ms', against100(80, 120, 0))).toBe(false);
+  expect(mayBecomeClear('ms', against100(80, 81))).toBe(false);
 });
 
 it('treats two counts of zero as equal', () => {

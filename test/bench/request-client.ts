@@ -21,7 +21,8 @@ export function requestFrame<F extends Fields>(
 export class RequestClient {
   readonly #socket: Socket;
   readonly #frames = new FrameReader(1 << 30);
-  readonly #waiting: ((frame: Buffer) => void)[] = [];
+  /** Each receives its response, or undefined if the connection closes first. */
+  readonly #waiting: ((frame?: Buffer) => void)[] = [];
 
   private constructor(socket: Socket) {
     this.#socket = socket;
@@ -29,6 +30,9 @@ export class RequestClient {
       this.#frames.push(chunk);
       for (let frame = this.#frames.next(); frame !== undefined; frame = this.#frames.next())
         this.#waiting.shift()?.(Buffer.from(frame));
+    });
+    socket.on('close', () => {
+      for (const respond of this.#waiting.splice(0)) respond();
     });
   }
 
@@ -46,9 +50,13 @@ export class RequestClient {
     messages: readonly [Message<Req>, Message<Res>],
     request: StructInput<Req>,
   ): Promise<StructValue<Res>> {
-    const response = new Promise<Buffer>((resolve) => this.#waiting.push(resolve));
-    this.#socket.write(requestFrame(key, version, messages[0], request));
-    const reader = new WireReader((await response).subarray(4));
+    const response = await new Promise<Buffer | undefined>((resolve) => {
+      if (this.#socket.destroyed) return resolve(undefined);
+      this.#waiting.push(resolve);
+      this.#socket.write(requestFrame(key, version, messages[0], request));
+    });
+    if (response === undefined) throw new Error('the connection closed before the response');
+    const reader = new WireReader(response.subarray(4));
     if (messages[1].hasFlexibleHeader(version)) reader.skipTaggedFields();
     return messages[1].read(reader, version);
   }

@@ -39,7 +39,8 @@ export async function timeTakeover(
       await sleep(RETRY_BACKOFF_MS);
     }
   });
-  // The faulty node may never respond.
+  // The faulty node may close the connection, or never respond.
+  writers[brokers.indexOf(faulty)]!.catch(() => {});
   await Promise.all(writers.filter((_, index) => brokers[index] !== faulty));
   for (const client of clients) client.close();
   await fault;

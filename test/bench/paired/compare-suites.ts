@@ -8,7 +8,7 @@ import { formatInterval, formatNumber, median } from '../statistics.ts';
 import { type SuiteName, selectScenarios } from '../suites.ts';
 import { linkWithOwnTests } from './other-checkout.ts';
 import { SuiteProcess } from './suite-process.ts';
-import { type Pair, verdictOf } from './verdict.ts';
+import { mayBecomeClear, type Pair, verdictOf } from './verdict.ts';
 
 interface Options {
   readonly only: string;
@@ -89,10 +89,11 @@ async function measurePairs(
     const result = await build.request({ type: 'round' });
     if (isOnce) await build.request({ type: 'close' });
     const value = result[metric];
-    if (value === undefined) throw new Error(`the result has no ${metric}`);
+    // The IPC channel turns NaN into null.
+    if (typeof value !== 'number') throw new Error(`the result has no ${metric}`);
     return value;
   };
-  // The replies also show that both processes have compiled their generators.
+  // The replies also show that both processes have loaded the suite and compiled their generators.
   for (const build of builds) await build.request({ type: 'close' });
   if (!isOnce) {
     for (const build of builds) await build.request({ type: 'open', row });
@@ -108,7 +109,7 @@ async function measurePairs(
   } while (
     performance.now() < endMs &&
     pairs.length < PAIRS_MAX &&
-    (pairs.length < rounds || verdictOf(metric, pairs).outcome === 'unclear')
+    (pairs.length < rounds || mayBecomeClear(metric, pairs))
   );
   for (const build of builds) await build.request({ type: 'close' });
   return pairs;

@@ -1,5 +1,6 @@
 // The loads of `npm run bench -- compare`.
 import type { Generators } from '../generators.ts';
+import { createTopic } from '../kafka-requests.ts';
 import { inParallel, MqttConnection } from '../mqtt-work.ts';
 import type { Broker } from '../peers.ts';
 import type { Generator } from '../scenario.ts';
@@ -54,6 +55,12 @@ function connects(expirySeconds: number): Work {
 export const PAIRED_ROWS: readonly PairedRow[] = [
   { name: 'produce 100 B × 100', operations: 800_000, run: produceBatches },
   { name: 'produce 100 B × 10', operations: 320_000, run: kafka('--batch 10 --connections 16') },
+  {
+    name: 'produce 100 B × 10, 100 partitions',
+    operations: 240_000,
+    prepare: (broker) => createTopic(broker.kafkaPort!, 'paired', 100),
+    run: kafka('--batch 10 --connections 16 --partitions 100'),
+  },
   {
     name: 'fetch 100 B × 100',
     operations: 6 * BACKLOG_RECORDS,

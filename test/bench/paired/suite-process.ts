@@ -1,7 +1,9 @@
 // Runs one build's rows in a process of its own, because some rows import the store instead of starting a hub.
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
+import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { kafkaToolJars } from '../../interop/kafka-tools.ts';
 import type { Result } from '../scenario.ts';
 import type { SuiteName } from '../suites.ts';
 
@@ -18,13 +20,22 @@ export type Reply = { readonly result: Result } | { readonly error: string };
 
 export class SuiteProcess {
   readonly #name: string;
+  readonly #directory: string;
   readonly #child: ChildProcess;
   readonly #exited: Promise<Reply[]>;
 
   constructor(name: string, checkout: string, settings: SuiteSettings) {
     this.#name = name;
+    this.#directory = settings.directory;
+    mkdirSync(this.#directory);
     const server = join(checkout, 'test', 'bench', 'paired', 'suite-server.ts');
-    this.#child = fork(server, [JSON.stringify(settings)], { cwd: checkout, execArgv: ['--import', 'tsx'] });
+    // Both builds use this checkout's jars, and `stop` also removes what a failed row leaves in its temporary directory.
+    const env = { ...process.env, POLYLOG_KAFKA_LIBS: kafkaToolJars, TMPDIR: this.#directory };
+    this.#child = fork(server, [JSON.stringify(settings)], {
+      cwd: checkout,
+      env,
+      execArgv: ['--import', 'tsx'],
+    });
     this.#exited = once(this.#child, 'exit').then(([code, signal]) => [
       { error: `exited with ${signal ?? code}` },
     ]);
@@ -42,5 +53,6 @@ export class SuiteProcess {
   async stop(): Promise<void> {
     if (this.#child.connected) this.#child.disconnect();
     await this.#exited;
+    rmSync(this.#directory, { recursive: true, force: true, maxRetries: 5 });
   }
 }

@@ -1,10 +1,10 @@
 // The child process of suite-process.ts. It runs the hub's side of a suite's rows, one round per request.
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { Generators } from '../generators.ts';
 import { type Broker, startHub } from '../peers.ts';
-import type { ProbeRun } from '../probe.ts';
+import { isProbe, type ProbeRun, type Scenario } from '../probe.ts';
 import { describeFailure, openScenario, type Round } from '../rounds.ts';
 import type { Result } from '../scenario.ts';
 import { SUITES, type Suite } from '../suites.ts';
@@ -12,9 +12,9 @@ import type { Reply, Request, SuiteSettings } from './suite-process.ts';
 
 const { suite, directory: suiteDirectory, scale, gib } = JSON.parse(process.argv[2]!) as SuiteSettings;
 keepDefaultIoThreads();
-mkdirSync(suiteDirectory);
 const generators = new Generators(suiteDirectory, scale);
-const built = generators.build();
+const { load, hasBrokers }: Suite = SUITES[suite];
+let prepared: Promise<[readonly Scenario[], unknown]> | undefined;
 const brokers: Broker[] = [];
 let directory: string | undefined;
 let probeRun: ProbeRun | undefined;
@@ -29,19 +29,19 @@ process.on('message', (request: Request) => {
 process.on('disconnect', () => process.exit());
 
 async function handle(request: Request): Promise<Result> {
-  await built;
+  prepared ??= Promise.all([load(), generators.build()]);
+  const [scenarios] = await prepared;
   if (request.type === 'round') return runRound(probeRun!);
-  await (request.type === 'open' ? open(request.row) : close());
+  await (request.type === 'open' ? open(scenarios.find(({ name }) => name === request.row)!) : close());
   return {};
 }
 
-async function open(row: string): Promise<void> {
-  const { load, hasBrokers }: Suite = SUITES[suite];
-  const scenarios = await load();
+async function open(scenario: Scenario): Promise<void> {
+  const problem = isProbe(scenario) ? undefined : generators.missing(scenario.load.generator);
+  if (problem !== undefined) throw new Error(problem);
   directory = mkdtempSync(join(suiteDirectory, 'row-'));
   if (hasBrokers) brokers.push(await startHub(join(directory, 'suite-hub')));
   const bench = { generators, directory, suiteDirectory, scale, gib, peers: async () => [] };
-  const scenario = scenarios.find(({ name }) => name === row)!;
   probeRun = await openScenario(scenario, { suite, brokers, bench, rounds: 1, rows: [] });
 }
 

@@ -12,10 +12,16 @@ export interface Verdict {
   readonly ratio?: Interval;
 }
 
+const hasRatio = ([own, other]: Pair): boolean => own === other || (own > 0 && other > 0);
+
+/** Whether the verdict is unclear and further pairs could change that. */
+export function mayBecomeClear(metric: Metric, pairs: readonly Pair[]): boolean {
+  return pairs.every(hasRatio) && verdictOf(metric, pairs).outcome === 'unclear';
+}
+
 export function verdictOf(metric: Metric, pairs: readonly Pair[]): Verdict {
   const isHigherBetter = metric.endsWith('PerSecond');
-  if (pairs.length < 2 || pairs.some(([own, other]) => own !== other && !(own > 0 && other > 0)))
-    return { outcome: 'unclear' };
+  if (pairs.length < 2 || !pairs.every(hasRatio)) return { outcome: 'unclear' };
   const ratio = ratioInterval(
     pairs.map(([own, other]) => (own === other ? 1 : isHigherBetter ? own / other : other / own)),
   );
