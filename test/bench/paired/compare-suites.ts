@@ -1,4 +1,5 @@
 // `npm run bench -- SUITE --against CHECKOUT`: runs the rows of any suite on two builds in turns.
+import { chmodSync } from 'node:fs';
 import { join } from 'node:path';
 import { OWN_CHECKOUT, temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { Scenario } from '../probe.ts';
@@ -35,6 +36,8 @@ export async function compareSuites(
   if (selected.flat().length === 0) throw new Error(`No row's name contains "${only}".`);
   const directory = temporaryDirectory();
   try {
+    // Under root, PostgreSQL runs as another user, who must reach its data below this directory.
+    chmodSync(directory.path, 0o711);
     const linked = join(directory.path, 'checkout');
     linkWithOwnTests(checkout, linked);
     printLine(`this build / ${checkout}; above 1 this build is better (nominal 95% confidence interval)`);
