@@ -18,6 +18,8 @@ export function requestFrame<F extends Fields>(
   return writer.take();
 }
 
+export class ConnectionClosedError extends Error {}
+
 export class RequestClient {
   readonly #socket: Socket;
   readonly #frames = new FrameReader(1 << 30);
@@ -55,7 +57,7 @@ export class RequestClient {
       this.#waiting.push(resolve);
       this.#socket.write(requestFrame(key, version, messages[0], request));
     });
-    if (response === undefined) throw new Error('the connection closed before the response');
+    if (response === undefined) throw new ConnectionClosedError('the connection closed before the response');
     const reader = new WireReader(response.subarray(4));
     if (messages[1].hasFlexibleHeader(version)) reader.skipTaggedFields();
     return messages[1].read(reader, version);

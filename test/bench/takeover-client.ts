@@ -7,7 +7,7 @@ import {
   RETRY_BACKOFF_MS,
   writeLedPartitions,
 } from './broker-clusters.ts';
-import { RequestClient } from './request-client.ts';
+import { ConnectionClosedError, RequestClient } from './request-client.ts';
 import type { Result } from './scenario.ts';
 
 /**
@@ -40,10 +40,14 @@ export async function timeTakeover(
     }
   });
   // The faulty node may close the connection, or never respond.
-  writers[brokers.indexOf(faulty)]!.catch(() => {});
+  let failure: unknown;
+  writers[brokers.indexOf(faulty)]!.catch((error: unknown) => {
+    if (!(error instanceof ConnectionClosedError)) failure = error;
+  });
   await Promise.all(writers.filter((_, index) => brokers[index] !== faulty));
   for (const client of clients) client.close();
   await fault;
+  if (failure !== undefined) throw failure;
   ok(pending.size === 0, `${pending.size} partitions of ${topic} were not taken over`);
   return { ms, movedMs };
 }

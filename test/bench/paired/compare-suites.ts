@@ -92,8 +92,8 @@ async function measurePairs(
     const result = await build.request({ type: 'round' });
     if (isOnce) await build.request({ type: 'close' });
     const value = result[metric];
-    // The IPC channel turns NaN into null.
-    if (typeof value !== 'number') throw new Error(`the result has no ${metric}`);
+    // The IPC channel turns NaN and Infinity into null.
+    if (typeof value !== 'number') throw new Error(`the result has no finite ${metric}`);
     return value;
   };
   // The replies also show that both processes have loaded the suite and compiled their generators.

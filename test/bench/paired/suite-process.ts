@@ -1,7 +1,7 @@
 // Runs one build's rows in a process of its own, because some rows import the store instead of starting a hub.
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, rmSync } from 'node:fs';
+import { chmodSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { kafkaToolJars } from '../../interop/kafka-tools.ts';
 import type { Result } from '../scenario.ts';
@@ -28,6 +28,7 @@ export class SuiteProcess {
     this.#name = name;
     this.#directory = settings.directory;
     mkdirSync(this.#directory);
+    chmodSync(this.#directory, 0o711);
     const server = join(checkout, 'test', 'bench', 'paired', 'suite-server.ts');
     // Both builds use this checkout's jars, and `stop` also removes what a failed row leaves in its temporary directory.
     const env = { ...process.env, POLYLOG_KAFKA_LIBS: kafkaToolJars, TMPDIR: this.#directory };
