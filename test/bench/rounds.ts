@@ -32,6 +32,11 @@ export async function measureScenario(scenario: Scenario, context: RowContext): 
   }
 }
 
+/** The reason why the row's load generator is unavailable, if it is. */
+export function missingGenerator(scenario: Scenario, generators: Generators): string | undefined {
+  return isProbe(scenario) ? undefined : generators.missing(scenario.load.generator);
+}
+
 export async function openScenario(scenario: Scenario, context: RowContext): Promise<ProbeRun> {
   return isProbe(scenario) ? scenario.open(context.bench) : openLoad(scenario, context);
 }

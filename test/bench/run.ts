@@ -12,9 +12,9 @@ import { describeMachine } from './machine.ts';
 import { compareCheckouts } from './paired/compare-checkouts.ts';
 import { compareSuites } from './paired/compare-suites.ts';
 import { type Broker, Peers, startHub } from './peers.ts';
-import { type Bench, isProbe, type Scenario } from './probe.ts';
+import type { Bench, Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
-import { describeFailure, measureScenario } from './rounds.ts';
+import { describeFailure, measureScenario, missingGenerator } from './rounds.ts';
 import { isSuite, SUITES, type SuiteName, selectScenarios } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
@@ -82,7 +82,7 @@ async function main(): Promise<void> {
     return compareSuites(suites, against, { only, rounds, seconds, scale, gib });
   }
   // A suite that cannot be imported, or a bad path, must fail before the long run.
-  for (const suite of suites) await SUITES[suite].load();
+  const selected = await Promise.all(suites.map((suite) => selectScenarios(suite, only)));
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   const directory = temporaryDirectory();
   try {
@@ -100,8 +100,10 @@ async function main(): Promise<void> {
       reportMissing,
     );
     const rows: Row[] = [];
-    for (const suite of suites)
-      rows.push(...(await measureSuite(suite, { generators, peers, directory: directory.path })));
+    for (const [index, suite] of suites.entries())
+      rows.push(
+        ...(await measureSuite(suite, selected[index]!, { generators, peers, directory: directory.path })),
+      );
     printSummary(rows);
     const run: Run = { machine, rounds, scale, missing, rows };
     if (earlier !== undefined) printComparison(run, earlier);
@@ -134,8 +136,7 @@ interface Tools {
   readonly directory: string;
 }
 
-async function measureSuite(suite: SuiteName, tools: Tools): Promise<Row[]> {
-  const wanted = await selectScenarios(suite, options.only);
+async function measureSuite(suite: SuiteName, wanted: readonly Scenario[], tools: Tools): Promise<Row[]> {
   if (wanted.length === 0) return [];
   const suiteDirectory = join(tools.directory, suite);
   mkdirSync(suiteDirectory);
@@ -169,7 +170,7 @@ async function measureRow(
   scenario: Scenario,
   context: Parameters<typeof measureScenario>[1],
 ): Promise<Row | undefined> {
-  const problem = isProbe(scenario) ? undefined : context.bench.generators.missing(scenario.load.generator);
+  const problem = missingGenerator(scenario, context.bench.generators);
   if (problem !== undefined) {
     reportMissing(`${scenario.name}: not measured: ${problem}\n`);
     return undefined;

@@ -1,5 +1,4 @@
 // `npm run bench -- SUITE --against CHECKOUT`: runs the rows of any suite on two builds in turns.
-import { chmodSync } from 'node:fs';
 import { join } from 'node:path';
 import { OWN_CHECKOUT, temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { Scenario } from '../probe.ts';
@@ -15,14 +14,15 @@ interface Options {
   readonly only: string;
   /** Minimum number of pairs before a clear verdict ends a row. */
   readonly rounds: number;
-  /** No pair starts after a row has been measured for this long. */
+  /** No pair starts after a row has run for this long. */
   readonly seconds: number;
   readonly scale: number;
   readonly gib: number;
 }
 
-/** Some rows add data in every round. */
 const PAIRS_MAX = 100;
+/** Two processes of the same build can differ by 15% for as long as they run, so a row restarts its hubs. */
+const PAIRS_PER_START = 3;
 
 type Builds = readonly [own: SuiteProcess, other: SuiteProcess];
 
@@ -36,29 +36,33 @@ export async function compareSuites(
   if (selected.flat().length === 0) throw new Error(`No row's name contains "${only}".`);
   const directory = temporaryDirectory();
   try {
-    // Under root, PostgreSQL runs as another user, who must reach its data below this directory.
-    chmodSync(directory.path, 0o711);
     const linked = join(directory.path, 'checkout');
     linkWithOwnTests(checkout, linked);
     printLine(`this build / ${checkout}; above 1 this build is better (nominal 95% confidence interval)`);
-    let count = 0;
-    for (const suite of suites) {
-      const start = (name: string, root: string): SuiteProcess =>
-        new SuiteProcess(name, root, { suite, directory: join(directory.path, `${count++}`), scale, gib });
-      await compareSuite(suite, () => [start('this build', OWN_CHECKOUT), start(checkout, linked)], options);
+    for (const [index, suite] of suites.entries()) {
+      const start = (): Builds => [
+        new SuiteProcess('this build', OWN_CHECKOUT, { suite, scale, gib }),
+        new SuiteProcess(checkout, linked, { suite, scale, gib }),
+      ];
+      await compareSuite(suite, selected[index]!, start, options);
     }
   } finally {
     directory.remove();
   }
 }
 
-async function compareSuite(suite: SuiteName, start: () => Builds, options: Options): Promise<void> {
+async function compareSuite(
+  suite: SuiteName,
+  scenarios: readonly Scenario[],
+  start: () => Builds,
+  options: Options,
+): Promise<void> {
   let builds: Builds | undefined;
   const stop = async (): Promise<void> => {
     await Promise.all(builds?.map((build) => build.stop()) ?? []);
     builds = undefined;
   };
-  for (const scenario of await selectScenarios(suite, options.only)) {
+  for (const scenario of scenarios) {
     try {
       builds ??= start();
       printVerdict(suite, scenario, await measurePairs(scenario, builds, options));
@@ -81,6 +85,9 @@ function printVerdict(suite: SuiteName, { name, metric }: Scenario, pairs: reado
   );
 }
 
+/** The builds take turns to run first, so that a drift in the machine's speed favours neither. */
+const order = (pair: number): number[] => (pair % 2 === 0 ? [0, 1] : [1, 0]);
+
 async function measurePairs(
   scenario: Scenario,
   builds: Builds,
@@ -98,16 +105,16 @@ async function measurePairs(
   };
   // The replies also show that both processes have loaded the suite and compiled their generators.
   for (const build of builds) await build.request({ type: 'close' });
-  if (!isOnce) {
-    for (const build of builds) await build.request({ type: 'open', row });
-    if (!skipsWarmUp) for (const build of builds) await measure(build);
-  }
   const pairs: Pair[] = [];
   const endMs = performance.now() + seconds * 1000;
   do {
-    // The builds take turns to run first, so that a drift in the machine's speed favours neither.
+    if (!isOnce && pairs.length % PAIRS_PER_START === 0) {
+      for (const build of builds) await build.request({ type: 'close' });
+      for (const side of order(pairs.length)) await builds[side]!.request({ type: 'open', row });
+      if (!skipsWarmUp) for (const side of order(pairs.length)) await measure(builds[side]!);
+    }
     const values: [number, number] = [0, 0];
-    for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0]) values[side] = await measure(builds[side]!);
+    for (const side of order(pairs.length)) values[side] = await measure(builds[side]!);
     pairs.push(values);
   } while (
     performance.now() < endMs &&

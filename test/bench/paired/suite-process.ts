@@ -1,7 +1,8 @@
 // Runs one build's rows in a process of its own, because some rows import the store instead of starting a hub.
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, rmSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { kafkaToolJars } from '../../interop/kafka-tools.ts';
 import type { Result } from '../scenario.ts';
@@ -9,8 +10,6 @@ import type { SuiteName } from '../suites.ts';
 
 export interface SuiteSettings {
   readonly suite: SuiteName;
-  /** Must not exist yet. */
-  readonly directory: string;
   readonly scale: number;
   readonly gib: number;
 }
@@ -20,14 +19,13 @@ export type Reply = { readonly result: Result } | { readonly error: string };
 
 export class SuiteProcess {
   readonly #name: string;
-  readonly #directory: string;
+  readonly #directory = mkdtempSync(join(tmpdir(), 'polylog-bench-'));
   readonly #child: ChildProcess;
   readonly #exited: Promise<Reply[]>;
 
   constructor(name: string, checkout: string, settings: SuiteSettings) {
     this.#name = name;
-    this.#directory = settings.directory;
-    mkdirSync(this.#directory);
+    // Under root, PostgreSQL runs as another user, who must reach its data below this directory.
     chmodSync(this.#directory, 0o711);
     const server = join(checkout, 'test', 'bench', 'paired', 'suite-server.ts');
     // Both builds use this checkout's jars, and `stop` also removes what a failed row leaves in its temporary directory.

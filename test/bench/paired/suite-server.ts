@@ -1,16 +1,19 @@
 // The child process of suite-process.ts. It runs the hub's side of a suite's rows, one round per request.
 import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { Generators } from '../generators.ts';
 import { type Broker, startHub } from '../peers.ts';
-import { isProbe, type ProbeRun, type Scenario } from '../probe.ts';
-import { describeFailure, openScenario, type Round } from '../rounds.ts';
+import type { ProbeRun, Scenario } from '../probe.ts';
+import { describeFailure, missingGenerator, openScenario, type Round } from '../rounds.ts';
 import type { Result } from '../scenario.ts';
 import { SUITES, type Suite } from '../suites.ts';
 import type { Reply, Request, SuiteSettings } from './suite-process.ts';
 
-const { suite, directory: suiteDirectory, scale, gib } = JSON.parse(process.argv[2]!) as SuiteSettings;
+const { suite, scale, gib } = JSON.parse(process.argv[2]!) as SuiteSettings;
+// The parent gives this process its own temporary directory.
+const suiteDirectory = tmpdir();
 keepDefaultIoThreads();
 const generators = new Generators(suiteDirectory, scale);
 const { load, hasBrokers }: Suite = SUITES[suite];
@@ -37,7 +40,7 @@ async function handle(request: Request): Promise<Result> {
 }
 
 async function open(scenario: Scenario): Promise<void> {
-  const problem = isProbe(scenario) ? undefined : generators.missing(scenario.load.generator);
+  const problem = missingGenerator(scenario, generators);
   if (problem !== undefined) throw new Error(problem);
   directory = mkdtempSync(join(suiteDirectory, 'row-'));
   if (hasBrokers) brokers.push(await startHub(join(directory, 'suite-hub')));
