@@ -1,5 +1,4 @@
 // The memory of a million pending delayed messages, and how late others reach a subscriber meanwhile.
-import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
 import { DELAY_TOPIC } from '../../protocols/delay-topic.ts';
@@ -79,8 +78,8 @@ const lateness: Probe = {
   name: 'Delayed lateness, a million pending',
   metric: 'p99Ms',
   targets: [{ metric: 'p99Ms', atMost: 100 }],
-  async open({ suiteDirectory, scale }) {
-    const hub = await startFilled(`${suiteDirectory}/full`, PENDING * scale);
+  async open({ directory, scale }) {
+    const hub = await startFilled(`${directory}/full`, PENDING * scale);
     const count = Math.ceil(PUBLISHES * scale);
     return {
       runners: {
@@ -97,13 +96,11 @@ const memory: Probe = {
   metric: 'residentGrowthMiB',
   targets: [{ metric: 'residentGrowthMiB', atMost: 100e6 / 2 ** 20 }],
   isOnce: true,
-  async open({ suiteDirectory, scale }) {
+  async open({ directory, scale }) {
     /** Restarts the hub, which empties the caches of recent writes that any load would fill. */
     const residentAfterRestart = async (name: string, count: number): Promise<number> => {
-      const directory = `${suiteDirectory}/${name}`;
-      // The lateness row leaves a filled directory.
-      if (!existsSync(directory)) await (await startFilled(directory, count)).stop();
-      const hub = await startHubProcess(directory, TOML);
+      await (await startFilled(`${directory}/${name}`, count)).stop();
+      const hub = await startHubProcess(`${directory}/${name}`, TOML);
       await sleep(SETTLE_MS * scale);
       const mebibytes = residentMiB(hub.pid);
       await hub.stop();

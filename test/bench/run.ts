@@ -15,7 +15,7 @@ import { type Broker, Peers, startHub } from './peers.ts';
 import type { Bench, Scenario } from './probe.ts';
 import { printLine, printRow, printSummary, type Row, type Run } from './report.ts';
 import { describeFailure, measureScenario, missingGenerator } from './rounds.ts';
-import { isSuite, SUITES, type SuiteName, selectScenarios } from './suites.ts';
+import { isSuite, type Selection, SUITES, type SuiteName, selectScenarios } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
   --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
@@ -76,13 +76,15 @@ async function main(): Promise<void> {
     return;
   }
   const { against, only } = options;
+  // A suite that cannot be imported, or a bad path, must fail before the long run.
+  const selection: Selection = new Map();
+  for (const suite of suites) selection.set(suite, await selectScenarios(suite, only));
   if (against !== undefined) {
     if (options.json !== undefined || options.compare !== undefined || options.peers !== '')
       throw new Error('--against cannot be combined with --json, --compare or --peers.');
-    return compareSuites(suites, against, { only, rounds, seconds, scale, gib });
+    if ([...selection.values()].flat().length === 0) throw new Error(`No row's name contains "${only}".`);
+    return compareSuites(selection, against, { rounds, seconds, scale, gib });
   }
-  // A suite that cannot be imported, or a bad path, must fail before the long run.
-  const selected = await Promise.all(suites.map((suite) => selectScenarios(suite, only)));
   const earlier = options.compare === undefined ? undefined : readRun(options.compare);
   const directory = temporaryDirectory();
   try {
@@ -100,10 +102,8 @@ async function main(): Promise<void> {
       reportMissing,
     );
     const rows: Row[] = [];
-    for (const [index, suite] of suites.entries())
-      rows.push(
-        ...(await measureSuite(suite, selected[index]!, { generators, peers, directory: directory.path })),
-      );
+    for (const [suite, scenarios] of selection)
+      rows.push(...(await measureSuite(suite, scenarios, { generators, peers, directory: directory.path })));
     printSummary(rows);
     const run: Run = { machine, rounds, scale, missing, rows };
     if (earlier !== undefined) printComparison(run, earlier);

@@ -73,6 +73,8 @@ export const SUITES = {
 } as const satisfies Readonly<Record<string, Suite>>;
 
 export type SuiteName = keyof typeof SUITES;
+/** The rows to run in each suite. */
+export type Selection = Map<SuiteName, readonly Scenario[]>;
 
 export function isSuite(name: string): name is SuiteName {
   return Object.hasOwn(SUITES, name);

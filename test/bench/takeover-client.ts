@@ -39,8 +39,8 @@ export async function timeTakeover(
       await sleep(RETRY_BACKOFF_MS);
     }
   });
-  // The faulty node may close the connection, or never respond.
   let failure: unknown;
+  // The faulty node may close the connection, or never respond.
   writers[brokers.indexOf(faulty)]!.catch((error: unknown) => {
     if (!(error instanceof ConnectionClosedError)) failure = error;
   });

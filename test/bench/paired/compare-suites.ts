@@ -5,13 +5,12 @@ import type { Scenario } from '../probe.ts';
 import { printLine } from '../report.ts';
 import { METRICS } from '../scenario.ts';
 import { formatInterval, formatNumber, median } from '../statistics.ts';
-import { type SuiteName, selectScenarios } from '../suites.ts';
+import type { Selection, SuiteName } from '../suites.ts';
 import { linkWithOwnTests } from './other-checkout.ts';
 import { SuiteProcess } from './suite-process.ts';
 import { mayBecomeClear, type Pair, verdictOf } from './verdict.ts';
 
 interface Options {
-  readonly only: string;
   /** Minimum number of pairs before a clear verdict ends a row. */
   readonly rounds: number;
   /** No pair starts after a row has run for this long. */
@@ -21,30 +20,22 @@ interface Options {
 }
 
 const PAIRS_MAX = 100;
-/** Two processes of the same build can differ by 15% for as long as they run, so a row restarts its hubs. */
-const PAIRS_PER_START = 3;
 
 type Builds = readonly [own: SuiteProcess, other: SuiteProcess];
 
-export async function compareSuites(
-  suites: readonly SuiteName[],
-  checkout: string,
-  options: Options,
-): Promise<void> {
-  const { only, scale, gib } = options;
-  const selected = await Promise.all(suites.map((suite) => selectScenarios(suite, only)));
-  if (selected.flat().length === 0) throw new Error(`No row's name contains "${only}".`);
+export async function compareSuites(selection: Selection, checkout: string, options: Options): Promise<void> {
+  const { scale, gib } = options;
   const directory = temporaryDirectory();
   try {
     const linked = join(directory.path, 'checkout');
     linkWithOwnTests(checkout, linked);
     printLine(`this build / ${checkout}; above 1 this build is better (nominal 95% confidence interval)`);
-    for (const [index, suite] of suites.entries()) {
+    for (const [suite, scenarios] of selection) {
       const start = (): Builds => [
         new SuiteProcess('this build', OWN_CHECKOUT, { suite, scale, gib }),
         new SuiteProcess(checkout, linked, { suite, scale, gib }),
       ];
-      await compareSuite(suite, selected[index]!, start, options);
+      await compareSuite(suite, scenarios, start, options);
     }
   } finally {
     directory.remove();
@@ -85,9 +76,7 @@ function printVerdict(suite: SuiteName, { name, metric }: Scenario, pairs: reado
   );
 }
 
-/** The builds take turns to run first, so that a drift in the machine's speed favours neither. */
-const order = (pair: number): number[] => (pair % 2 === 0 ? [0, 1] : [1, 0]);
-
+/** Every value comes from new hubs, because two processes of one build can differ by 15% for as long as they run. */
 async function measurePairs(
   scenario: Scenario,
   builds: Builds,
@@ -95,32 +84,28 @@ async function measurePairs(
 ): Promise<Pair[]> {
   const { name: row, metric, isOnce, skipsWarmUp } = scenario;
   const measure = async (build: SuiteProcess): Promise<number> => {
-    if (isOnce) await build.request({ type: 'open', row });
+    await build.request({ type: 'open', row });
+    if (!isOnce && !skipsWarmUp) await build.request({ type: 'round' });
     const result = await build.request({ type: 'round' });
-    if (isOnce) await build.request({ type: 'close' });
+    await build.request({ type: 'close' });
     const value = result[metric];
     // The IPC channel turns NaN and Infinity into null.
     if (typeof value !== 'number') throw new Error(`the result has no finite ${metric}`);
     return value;
   };
-  // The replies also show that both processes have loaded the suite and compiled their generators.
+  // The replies show that both processes have loaded the suite and compiled their generators.
   for (const build of builds) await build.request({ type: 'close' });
   const pairs: Pair[] = [];
   const endMs = performance.now() + seconds * 1000;
   do {
-    if (!isOnce && pairs.length % PAIRS_PER_START === 0) {
-      for (const build of builds) await build.request({ type: 'close' });
-      for (const side of order(pairs.length)) await builds[side]!.request({ type: 'open', row });
-      if (!skipsWarmUp) for (const side of order(pairs.length)) await measure(builds[side]!);
-    }
+    // The builds take turns to run first, so that a drift in the machine's speed favours neither.
     const values: [number, number] = [0, 0];
-    for (const side of order(pairs.length)) values[side] = await measure(builds[side]!);
+    for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0]) values[side] = await measure(builds[side]!);
     pairs.push(values);
   } while (
     performance.now() < endMs &&
     pairs.length < PAIRS_MAX &&
     (pairs.length < rounds || mayBecomeClear(metric, pairs))
   );
-  for (const build of builds) await build.request({ type: 'close' });
   return pairs;
 }
