@@ -79,7 +79,7 @@ const lateness: Probe = {
   metric: 'p99Ms',
   targets: [{ metric: 'p99Ms', atMost: 100 }],
   async open({ directory, scale }) {
-    const hub = await startFilled(`${directory}/full`, PENDING * scale);
+    const hub = await startFilled(directory, PENDING * scale);
     const count = Math.ceil(PUBLISHES * scale);
     return {
       runners: {

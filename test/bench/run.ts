@@ -28,7 +28,7 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
 
 usage: npm run bench -- [SUITE …] --against CHECKOUT [--only TEXT] [--rounds N] [--seconds N] [--scale F] [--gib N]
   Runs each row on this build and on the build in CHECKOUT in turns, and reports whether this build loses more than 5%.
-  A row runs until the verdict is clear or a pair has no ratio, for at least --rounds pairs, but starts no pair after --seconds (default: 60).
+  A row runs until the verdict is clear or a pair has no ratio, for at least --rounds pairs, but starts no pair beyond the third after --seconds (default: 60).
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
@@ -76,7 +76,7 @@ async function main(): Promise<void> {
     return;
   }
   const { against, only } = options;
-  // A suite that cannot be imported, or a bad path, must fail before the long run.
+  // A suite that cannot be imported must fail before the long run.
   const selection: Selection = new Map();
   for (const suite of suites) selection.set(suite, await selectScenarios(suite, only));
   if (against !== undefined) {

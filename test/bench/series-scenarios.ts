@@ -161,13 +161,16 @@ const first: Probe = {
   async open(bench) {
     const problem = await preparePostgres();
     if (problem !== undefined) printLine(`bench: ${problem}`);
-    const [postgres] = await Promise.all([
-      problem === undefined ? openPostgres(bench.scale) : undefined,
-      loadHub(bench),
-    ]);
+    await loadHub(bench);
+    let postgres: Awaited<ReturnType<typeof openPostgres>> | undefined;
+    // A comparison of builds runs only the hub, so PostgreSQL is loaded on first use.
+    const PostgreSQL: Runner = async (round) => {
+      postgres ??= await openPostgres(bench.scale);
+      return postgres.query(round);
+    };
     const hub = () => onNewHub(bench, (process) => query(process, DEVICE, spanOf(bench.scale)));
     return {
-      runners: { ...(postgres && { PostgreSQL: postgres.query }), hub },
+      runners: { ...(problem === undefined && { PostgreSQL }), hub },
       close: async () => postgres?.close(),
     };
   },

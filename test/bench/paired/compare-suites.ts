@@ -13,12 +13,13 @@ import { mayBecomeClear, type Pair, verdictOf } from './verdict.ts';
 interface Options {
   /** Minimum number of pairs before a clear verdict ends a row. */
   readonly rounds: number;
-  /** No pair starts after a row has run for this long. */
+  /** Beyond the minimum, no pair starts after a row has run for this long. */
   readonly seconds: number;
   readonly scale: number;
   readonly gib: number;
 }
 
+const PAIRS_MIN = 3;
 const PAIRS_MAX = 100;
 
 type Builds = readonly [own: SuiteProcess, other: SuiteProcess];
@@ -103,9 +104,10 @@ async function measurePairs(
     for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0]) values[side] = await measure(builds[side]!);
     pairs.push(values);
   } while (
-    performance.now() < endMs &&
-    pairs.length < PAIRS_MAX &&
-    (pairs.length < rounds || mayBecomeClear(metric, pairs))
+    pairs.length < PAIRS_MIN ||
+    (performance.now() < endMs &&
+      pairs.length < PAIRS_MAX &&
+      (pairs.length < rounds || mayBecomeClear(metric, pairs)))
   );
   return pairs;
 }

@@ -1,9 +1,9 @@
 // Runs one build's rows in a process of its own, because some rows import the store instead of starting a hub.
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { kafkaToolJars } from '../../interop/kafka-tools.ts';
 import type { Result } from '../scenario.ts';
 import type { SuiteName } from '../suites.ts';
@@ -19,7 +19,7 @@ export type Reply = { readonly result: Result } | { readonly error: string };
 
 export class SuiteProcess {
   readonly #name: string;
-  readonly #directory = mkdtempSync(join(tmpdir(), 'polylog-bench-'));
+  readonly #directory = temporaryDirectory().path;
   readonly #child: ChildProcess;
   readonly #exited: Promise<Reply[]>;
 
