@@ -254,7 +254,7 @@ export const clusterScenarios: readonly Probe[] = [
       const brokers = brokersOf(cluster);
       try {
         await warmUp(brokers, 'three', 3);
-        await warmUp(brokers, 'one', 1);
+        if (bench.hasBaselines) await warmUp(brokers, 'one', 1);
       } catch (error) {
         await cluster.stop();
         throw error;

@@ -39,7 +39,7 @@ function steadyProbe(name: string, perSecond: number, target: PerformanceTarget)
       };
       try {
         for (const peer of await bench.peers('mosquitto')) brokers.push(await peer.start(bench.directory));
-        brokers.push(await startFloor('mqtt', bench.directory));
+        if (bench.hasBaselines) brokers.push(await startFloor('mqtt', bench.directory));
         const runners: Record<string, Runner> = {};
         for (const broker of brokers) {
           const run = await connectSite(broker);

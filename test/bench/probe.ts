@@ -22,6 +22,8 @@ export interface Bench {
   readonly scale: number;
   /** Size of the large log in GiB. */
   readonly gib: number;
+  /** False in a comparison of builds, which runs only `hub`. A row can then skip the set-up of its baselines. */
+  readonly hasBaselines: boolean;
   /** Returns those of the named peers that are selected and available. */
   peers(...names: readonly string[]): Promise<readonly Peer[]>;
 }

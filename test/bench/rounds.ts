@@ -7,7 +7,7 @@ import type { Generators } from './generators.ts';
 import type { Broker } from './peers.ts';
 import { type Bench, isProbe, type ProbeRun, type Runner, type Scenario } from './probe.ts';
 import { checkTargets, printLine, type Row, summarise } from './report.ts';
-import { type Load, type LoadScenario, PLAIN_NODE, type Result } from './scenario.ts';
+import { type Load, type LoadScenario, needsWarmUp, PLAIN_NODE, type Result } from './scenario.ts';
 
 const EXIT_EVENT_DELAY_MS = 200;
 
@@ -53,8 +53,8 @@ export type Round = Partial<Record<string, Result>>;
 async function runRounds(scenario: Scenario, { runners }: ProbeRun, rounds: number): Promise<Round[]> {
   const failed = new Set<string>();
   const all: Round[] = [];
-  const firstRound = scenario.skipsWarmUp === true ? 1 : 0;
-  for (let round = scenario.isOnce === true ? rounds : firstRound; round <= rounds; round++) {
+  const lastRound = scenario.isOnce === true ? 1 : rounds;
+  for (let round = needsWarmUp(scenario) ? 0 : 1; round <= lastRound; round++) {
     const results: Round = {};
     for (const [name, runner] of Object.entries(runners)) {
       if (failed.has(name)) continue;

@@ -28,7 +28,7 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
 
 usage: npm run bench -- [SUITE …] --against CHECKOUT [--only TEXT] [--rounds N] [--seconds N] [--scale F] [--gib N]
   Runs each row on this build and on the build in CHECKOUT in turns, and reports whether this build loses more than 5%.
-  A row runs until the verdict is clear or a pair has no ratio, for at least --rounds pairs, but starts no pair beyond the third after --seconds (default: 60).
+  A row gets --rounds pairs. While its verdict is unclear, it gets more for up to --seconds in total (default: 60).
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and
@@ -162,7 +162,7 @@ function benchOf({ generators, peers }: Tools, suiteDirectory: string, index: nu
   const directory = join(suiteDirectory, `row-${index}`);
   mkdirSync(directory);
   const named = (...names: readonly string[]) => peers.named(names);
-  return { generators, directory, suiteDirectory, scale, gib, peers: named };
+  return { generators, directory, suiteDirectory, scale, gib, hasBaselines: true, peers: named };
 }
 
 /** Reports the reason and returns undefined if the row is skipped or fails. */

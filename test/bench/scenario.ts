@@ -71,6 +71,8 @@ export interface Measurement {
   readonly isLong?: boolean;
 }
 
+export const needsWarmUp = ({ isOnce, skipsWarmUp }: Measurement): boolean => !isOnce && !skipsWarmUp;
+
 export interface LoadScenario extends Measurement {
   /** A load that fills the topic first. */
   readonly prepare?: Load;

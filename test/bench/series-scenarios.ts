@@ -159,18 +159,15 @@ const first: Probe = {
   metric: 'ms',
   targets: [{ against: 'PostgreSQL', metric: 'ms', atMost: 1 }],
   async open(bench) {
-    const problem = await preparePostgres();
+    const problem = bench.hasBaselines ? await preparePostgres() : undefined;
     if (problem !== undefined) printLine(`bench: ${problem}`);
-    await loadHub(bench);
-    let postgres: Awaited<ReturnType<typeof openPostgres>> | undefined;
-    // A comparison of builds runs only the hub, so PostgreSQL is loaded on first use.
-    const PostgreSQL: Runner = async (round) => {
-      postgres ??= await openPostgres(bench.scale);
-      return postgres.query(round);
-    };
+    const [postgres] = await Promise.all([
+      bench.hasBaselines && problem === undefined ? openPostgres(bench.scale) : undefined,
+      loadHub(bench),
+    ]);
     const hub = () => onNewHub(bench, (process) => query(process, DEVICE, spanOf(bench.scale)));
     return {
-      runners: { ...(problem === undefined && { PostgreSQL }), hub },
+      runners: { ...(postgres && { PostgreSQL: postgres.query }), hub },
       close: async () => postgres?.close(),
     };
   },

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { OWN_CHECKOUT, temporaryDirectory } from '../../helpers/hub-process.ts';
 import type { Scenario } from '../probe.ts';
 import { printLine } from '../report.ts';
-import { METRICS } from '../scenario.ts';
+import { METRICS, needsWarmUp } from '../scenario.ts';
 import { formatInterval, formatNumber, median } from '../statistics.ts';
 import type { Selection, SuiteName } from '../suites.ts';
 import { linkWithOwnTests } from './other-checkout.ts';
@@ -11,7 +11,7 @@ import { SuiteProcess } from './suite-process.ts';
 import { mayBecomeClear, type Pair, verdictOf } from './verdict.ts';
 
 interface Options {
-  /** Minimum number of pairs before a clear verdict ends a row. */
+  /** Minimum number of pairs. */
   readonly rounds: number;
   /** Beyond the minimum, no pair starts after a row has run for this long. */
   readonly seconds: number;
@@ -19,7 +19,6 @@ interface Options {
   readonly gib: number;
 }
 
-const PAIRS_MIN = 3;
 const PAIRS_MAX = 100;
 
 type Builds = readonly [own: SuiteProcess, other: SuiteProcess];
@@ -83,10 +82,10 @@ async function measurePairs(
   builds: Builds,
   { rounds, seconds }: Options,
 ): Promise<Pair[]> {
-  const { name: row, metric, isOnce, skipsWarmUp } = scenario;
+  const { name: row, metric } = scenario;
   const measure = async (build: SuiteProcess): Promise<number> => {
     await build.request({ type: 'open', row });
-    if (!isOnce && !skipsWarmUp) await build.request({ type: 'round' });
+    if (needsWarmUp(scenario)) await build.request({ type: 'round' });
     const result = await build.request({ type: 'round' });
     await build.request({ type: 'close' });
     const value = result[metric];
@@ -104,10 +103,8 @@ async function measurePairs(
     for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0]) values[side] = await measure(builds[side]!);
     pairs.push(values);
   } while (
-    pairs.length < PAIRS_MIN ||
-    (performance.now() < endMs &&
-      pairs.length < PAIRS_MAX &&
-      (pairs.length < rounds || mayBecomeClear(metric, pairs)))
+    pairs.length < rounds ||
+    (performance.now() < endMs && pairs.length < PAIRS_MAX && mayBecomeClear(metric, pairs))
   );
   return pairs;
 }

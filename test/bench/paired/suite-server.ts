@@ -44,7 +44,8 @@ async function open(scenario: Scenario): Promise<void> {
   if (problem !== undefined) throw new Error(problem);
   directory = mkdtempSync(join(suiteDirectory, 'row-'));
   if (hasBrokers) brokers.push(await startHub(join(directory, 'suite-hub')));
-  const bench = { generators, directory, suiteDirectory, scale, gib, peers: async () => [] };
+  const peers = async () => [];
+  const bench = { generators, directory, suiteDirectory, scale, gib, hasBaselines: false, peers };
   probeRun = await openScenario(scenario, { suite, brokers, bench, rounds: 1, rows: [] });
 }
 
