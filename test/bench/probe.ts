@@ -22,7 +22,7 @@ export interface Bench {
   readonly scale: number;
   /** Size of the large log in GiB. */
   readonly gib: number;
-  /** False in a comparison of builds, which runs only `hub`. A row can then skip the set-up of its baselines. */
+  /** False in a comparison of builds. A row can then skip the set-up of its baselines, unless it sets `needsBaselines`. */
   readonly hasBaselines: boolean;
   /** Returns those of the named peers that are selected and available. */
   peers(...names: readonly string[]): Promise<readonly Peer[]>;

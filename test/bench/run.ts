@@ -28,7 +28,8 @@ const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|l
 
 usage: npm run bench -- [SUITE …] --against CHECKOUT [--only TEXT] [--rounds N] [--seconds N] [--scale F] [--gib N]
   Runs each row on this build and on the build in CHECKOUT in turns, and reports whether this build loses more than 5%.
-  A row gets --rounds pairs. While its verdict is unclear, it gets more for up to --seconds in total (default: 60).
+  A row gets --rounds pairs, and more while its verdict is unclear. A ratio needs at least two.
+  No extra pair starts after the row has run for --seconds (default: 60).
 
 usage: npm run bench -- compare CHECKOUT [--only REGEX] [--pairs N] [--set KEY=VALUE]
   Compares this build with the build in CHECKOUT. Each row starts N pairs of hubs (default: 12), warms them up and

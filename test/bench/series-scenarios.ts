@@ -161,10 +161,9 @@ const first: Probe = {
   async open(bench) {
     const problem = bench.hasBaselines ? await preparePostgres() : undefined;
     if (problem !== undefined) printLine(`bench: ${problem}`);
-    const [postgres] = await Promise.all([
-      bench.hasBaselines && problem === undefined ? openPostgres(bench.scale) : undefined,
-      loadHub(bench),
-    ]);
+    await loadHub(bench);
+    const usesPostgres = bench.hasBaselines && problem === undefined;
+    const postgres = usesPostgres ? await openPostgres(bench.scale) : undefined;
     const hub = () => onNewHub(bench, (process) => query(process, DEVICE, spanOf(bench.scale)));
     return {
       runners: { ...(postgres && { PostgreSQL: postgres.query }), hub },

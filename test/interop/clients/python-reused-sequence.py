@@ -13,7 +13,7 @@ _, port, topic = sys.argv
 errors = []
 producer = kafka.Producer({
     "bootstrap.servers": f"127.0.0.1:{port}", "transactional.id": f"id-of-{topic}", "error_cb": errors.append,
-    # Bootstrapping again moves the partition between librdkafka's threads. An abort during the move does not purge
+    # A rebootstrap moves the partition between librdkafka's threads. An abort during the move does not purge
     # the batch, and then waits for it until the timeout.
     "metadata.recovery.strategy": "none",
 })
