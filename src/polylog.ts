@@ -39,7 +39,7 @@ export type {
   SubscribeOptions,
 } from './embedded/types.ts';
 
-/** The contents of `polylog.toml` as an object, such as `{ server: { data_dir: 'data' } }` (docs/configuration.md). */
+/** The contents of `polylog.toml` as an object, such as `{ server: { data_dir: 'data' } }` (docs/reference/configuration.md). */
 export type PolylogConfig = z.input<typeof configSchema>;
 
 export interface PolylogOptions {

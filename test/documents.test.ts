@@ -1,8 +1,9 @@
 // Checks links, anchors and file names in Markdown. test/src/cli/documents.slow.test.ts runs the documented commands.
 import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path/posix';
+import { basename, dirname, join } from 'node:path/posix';
 import { describe, expect, it } from 'vitest';
+import { MANUAL_PAGES } from './docs/pages.ts';
 
 const files = execFileSync('git', ['ls-files', '--cached', '--others', '--exclude-standard'], {
   encoding: 'utf8',
@@ -25,22 +26,23 @@ function linksOf(page: string): { target: string; anchor: string | undefined }[]
   );
 }
 
-/** Derives anchors from headings as GitHub does. */
+/** Derives the anchor of a heading as GitHub does. */
+const anchorOf = (heading: string): string =>
+  heading
+    .toLowerCase()
+    .replace(/[^\w -]/g, '')
+    .replaceAll(' ', '-');
+
 function anchorsOf(page: string): string[] {
-  return [...readProse(page).matchAll(/^#+ (.*)$/gm)].map(([, heading]) =>
-    heading!
-      .toLowerCase()
-      .replace(/[^\w -]/g, '')
-      .replaceAll(' ', '-'),
-  );
+  return [...readProse(page).matchAll(/^#+ (.*)$/gm)].map(([, heading]) => anchorOf(heading!));
 }
+
+const resolves = (target: string, anchor: string | undefined): boolean =>
+  existsSync(target) && (anchor === undefined || anchorsOf(target).includes(anchor));
 
 describe.each(pages)('%s', (page) => {
   it('links to existing files and headings', () => {
-    const broken = linksOf(page).filter(
-      ({ target, anchor }) =>
-        !existsSync(target) || (anchor !== undefined && !anchorsOf(target).includes(anchor)),
-    );
+    const broken = linksOf(page).filter(({ target, anchor }) => !resolves(target, anchor));
     expect(broken).toEqual([]);
   });
 
@@ -62,6 +64,29 @@ it.each(pages.filter(isShipped))('%s links only to files in the package', (page)
 it('README.md or the table of contents links to every page of the manual', () => {
   const linked = ['README.md', 'docs/README.md'].flatMap(linksOf).map(({ target }) => target);
   expect(pages.filter((page) => page.startsWith('docs/') && !linked.includes(page))).toEqual([]);
+});
+
+it('the example runners see every page of the manual, each under its own name', () => {
+  expect(MANUAL_PAGES).toEqual(pages.filter((page) => page.startsWith('docs/')).sort());
+  expect(new Set(MANUAL_PAGES.map((page) => basename(page))).size).toBe(MANUAL_PAGES.length);
+});
+
+it('messages, comments and configuration files name only existing pages and headings', () => {
+  // Fixtures hold the files of earlier releases.
+  const sources = files.filter((file) => !/^test\/(?:fixtures\/.*\/|golden\/)|\.png$/.test(file));
+  const mentions = sources.flatMap((file) => {
+    const text = readFileSync(file, 'utf8');
+    if (!text.includes('docs/')) return [];
+    return [...text.matchAll(/(?:"([^"\n]+)" in )?\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)].map(
+      ([, heading, target, anchor]) => ({
+        file,
+        target: target!,
+        anchor: heading ? anchorOf(heading) : anchor,
+      }),
+    );
+  });
+  expect(mentions.length).toBeGreaterThan(50);
+  expect(mentions.filter(({ target, anchor }) => !resolves(target, anchor))).toEqual([]);
 });
 
 it('src/README.md names only existing source paths', () => {

@@ -1,4 +1,4 @@
-// The `polylog/aedes` entry point: a persistence and an emitter for aedes. See docs/embedding.md.
+// The `polylog/aedes` entry point: a persistence and an emitter for aedes. See docs/guides/embedding.md.
 import type { MessagingDirectory } from '../../protocols/port/index.ts';
 import type { Hub } from '../embedded/public-hub.ts';
 import { type AedesBroker, LogPersistence } from './aedes-persistence.ts';

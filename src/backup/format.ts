@@ -1,4 +1,4 @@
-// The members of a backup archive. See docs/backup.md.
+// The members of a backup archive. See docs/operations/backup.md.
 import * as z from 'zod';
 import type { SegmentFeature } from '../../storage/backup/index.ts';
 

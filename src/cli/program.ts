@@ -67,7 +67,7 @@ Examples:
   polylog start --demo                                   try the hub with simulated devices
   polylog start --config gateway.toml
   polylog start --set listener.kafka.bind=127.0.0.1:9192 --set server.data_dir=/tmp/hub
-  POLYLOG__LOG__LEVEL=debug polylog start                override any setting; see docs/configuration.md
+  POLYLOG__LOG__LEVEL=debug polylog start                override any setting; see docs/reference/configuration.md
 
 SIGTERM and Ctrl-C stop the hub within 5 s, or longer with thousands of partitions. A second signal exits immediately,
 without losing acknowledged records.

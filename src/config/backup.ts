@@ -37,16 +37,17 @@ export const backupSchema = z
     keep: duration(1000, 3650 * DAY_MS)
       .prefault('7d')
       .meta({
-        description: 'How far back a restore can go. Older points are [thinned out](backup.md#old-points).',
+        description:
+          'How far back a restore can go. Older points are [thinned out](../operations/backup.md#old-points).',
       }),
     check_per_day: size(0, Number.MAX_SAFE_INTEGER).optional().meta({
       description:
-        'Daily download with which the hub [checks its target](backup.md#damage-in-the-target); `"0B"` disables that. Unset: 1 GiB, and from S3 at most 256 KiB plus a quarter of the uploads.',
+        'Daily download with which the hub [checks its target](../operations/backup.md#damage-in-the-target); `"0B"` disables that. Unset: 1 GiB, and from S3 at most 256 KiB plus a quarter of the uploads.',
     }),
     key_file: z.string().min(1).optional().meta({
       form: 'path',
       description:
-        'File with a 256-bit key in hex or Base64, which [encrypts](backup.md#encryption) every object.',
+        'File with a 256-bit key in hex or Base64, which [encrypts](../operations/backup.md#encryption) every object.',
     }),
     endpoint: z
       .string()

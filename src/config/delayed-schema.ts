@@ -7,7 +7,7 @@ export const delayedSchema = z
   .strictObject({
     delay_max: duration(1000, 3650 * DAY_MS)
       .prefault('366d')
-      .meta({ description: 'Longest delay of a [delayed message](delayed.md).' }),
+      .meta({ description: 'Longest delay of a [delayed message](../guides/delayed.md).' }),
     user_size_max: size(0, 1024 * 1024 * MIB)
       .prefault('1GiB')
       .meta({

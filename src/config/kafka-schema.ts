@@ -34,7 +34,7 @@ export const kafkaSchema = z
     fetch_threads: z.int().min(0).max(8).optional().meta({
       restart: true,
       description:
-        'Maximum [threads](architecture.md#kafka-fetch) that read and encode backlogs ahead of consumers; 0 leaves this to the main thread. Unset: 1 with two cores and 2 with more, but 0 with less than 512 MiB of memory and in an embedded hub.',
+        'Maximum [threads](../internals/architecture.md#kafka-fetch) that read and encode backlogs ahead of consumers; 0 leaves this to the main thread. Unset: 1 with two cores and 2 with more, but 0 with less than 512 MiB of memory and in an embedded hub.',
     }),
     decompressed_size_max: size(MIB, 256 * MIB)
       .optional()

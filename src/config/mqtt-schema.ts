@@ -31,7 +31,7 @@ export const mqttSchema = z
     }),
     portable_messages: z.boolean().prefault(true).meta({
       description:
-        'Keeps [text that MQTT clients may reject](mapping.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
+        'Keeps [text that MQTT clients may reject](../guides/mapping.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
     }),
     queues: z.boolean().prefault(false).meta({
       description:
@@ -39,13 +39,13 @@ export const mqttSchema = z
     }),
     last_values: z.boolean().prefault(false).meta({
       description:
-        'Whether the hub keeps the [last value](last-values.md) of each MQTT topic and the last state of each device (recommended). Otherwise `$last/<filter>` is an ordinary topic filter.',
+        'Whether the hub keeps the [last value](../guides/last-values.md) of each MQTT topic and the last state of each device (recommended). Otherwise `$last/<filter>` is an ordinary topic filter.',
     }),
     device_retention: duration(3_600_000, 3650 * DAY_MS)
       .prefault('90d')
       .meta({
         description:
-          'Time for which an offline device keeps its [stored state](devices.md#across-restarts), with `last_values`.',
+          'Time for which an offline device keeps its [stored state](../operations/devices.md#across-restarts), with `last_values`.',
       }),
     denied_action: z.enum(['disconnect', 'drop']).prefault('disconnect').meta({
       description:
@@ -53,7 +53,7 @@ export const mqttSchema = z
     }),
     delayed_publish: z.boolean().prefault(false).meta({
       description:
-        'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](delayed.md) (recommended). Otherwise that is an ordinary topic name.',
+        'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](../guides/delayed.md) (recommended). Otherwise that is an ordinary topic name.',
     }),
     connect_timeout: duration(100, DAY_MS).prefault('10s').meta({
       description: 'Time allowed for a new connection to send CONNECT.',

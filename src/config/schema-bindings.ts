@@ -11,7 +11,7 @@ import type { Indexed, RuleViolation } from './rule-violation.ts';
 export const schemaBindingSchema = z.strictObject({
   mqtt: z.string().min(1).max(1024).meta({
     description:
-      'MQTT topic filter, such as `plant/+/temp`. The first matching binding [selects the subject](schemas.md#bindings) of a message.',
+      'MQTT topic filter, such as `plant/+/temp`. The first matching binding [selects the subject](../guides/schemas.md#bindings) of a message.',
   }),
   subject: z
     .string()

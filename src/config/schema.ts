@@ -1,5 +1,5 @@
 // The configuration schema. It validates the file and all overrides, and generates the reference table in
-// docs/configuration.md. Unknown keys are errors.
+// docs/reference/configuration.md. Unknown keys are errors.
 
 import * as z from 'zod';
 import { accessListSchema } from './access.ts';
@@ -71,7 +71,7 @@ export const listenerSchema = z.strictObject({
     .strictObject({
       connections: z.int().min(1).max(CONNECTIONS_MAX).optional().meta({
         description:
-          'Maximum concurrent connections. Further connections are closed immediately. Unset: [derived](limits.md#connection-limit) from the memory and the open-file limit.',
+          'Maximum concurrent connections. Further connections are closed immediately. Unset: [derived](../reference/limits.md#connection-limit) from the memory and the open-file limit.',
       }),
       connect_rate: z.int().min(0).max(1_000_000).optional().meta({
         description:
@@ -123,13 +123,13 @@ export const configSchema = z.strictObject({
         .meta({
           restart: true,
           description:
-            'Memory that the hub may use, from which the [default limits](limits.md) are derived. Unset: the limit of its cgroup, or else the physical memory.',
+            'Memory that the hub may use, from which the [default limits](../reference/limits.md) are derived. Unset: the limit of its cgroup, or else the physical memory.',
         }),
       io_threads: ioThreadsSchema.optional().meta({
         restart: true,
         form: 'integer or "auto"',
         description:
-          '[Threads](deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. Unset: `"auto"` for `polylog start`, and 0 when embedded.',
+          '[Threads](../operations/deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. Unset: `"auto"` for `polylog start`, and 0 when embedded.',
       }),
     })
     .prefault({}),

@@ -56,7 +56,7 @@ const postgresKeys = {
         name: text.meta({ description: 'PostgreSQL: a column of an existing table.' }),
         from: text.meta({
           description:
-            'PostgreSQL: the [part of the record](sinks.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
+            'PostgreSQL: the [part of the record](../guides/sinks.md#typed-columns) that fills the column, such as "value.temp" or "level.2".',
         }),
       }),
     )
@@ -65,11 +65,11 @@ const postgresKeys = {
   upsert: z.array(text).min(1).max(32).optional().meta({
     form: 'list of columns',
     description:
-      'PostgreSQL: columns of a unique index. A record [inserts or updates](sinks.md#upserts) the row with its values, and a tombstone or an empty retained message deletes it.',
+      'PostgreSQL: columns of a unique index. A record [inserts or updates](../guides/sinks.md#upserts) the row with its values, and a tombstone or an empty retained message deletes it.',
   }),
   rows_from: text.optional().meta({
     description:
-      'PostgreSQL: an array in the value, such as "value" or "value.readings". [Each element](sinks.md#arrays) becomes a row.',
+      'PostgreSQL: an array in the value, such as "value" or "value.readings". [Each element](../guides/sinks.md#arrays) becomes a row.',
   }),
   time_zone: text.optional().meta({
     description: 'PostgreSQL: zone of the times that name none, such as "Europe/Berlin". Unset: UTC.',
@@ -104,7 +104,9 @@ export const sinkSchema = z.strictObject({
       /^[A-Za-z0-9](?:[A-Za-z0-9-]{0,62}[A-Za-z0-9])?$/,
       'must be 1 to 64 letters, digits and inner hyphens',
     )
-    .meta({ description: 'Unique name of a [sink](sinks.md). Its cursors are kept under this name.' }),
+    .meta({
+      description: 'Unique name of a [sink](../guides/sinks.md). Its cursors are kept under this name.',
+    }),
   topics: z.array(z.string().max(250)).min(1).max(1000).meta({
     form: 'list of topics',
     description: 'Topics to copy: names, or prefixes such as "plant*".',
@@ -140,7 +142,7 @@ export const sinkSchema = z.strictObject({
   }),
   decode: z.boolean().prefault(false).meta({
     description:
-      'PostgreSQL and HTTP: sends Avro, Protobuf, framed JSON and Sparkplug B values [as JSON](sinks.md#decoding).',
+      'PostgreSQL and HTTP: sends Avro, Protobuf, framed JSON and Sparkplug B values [as JSON](../guides/sinks.md#decoding).',
   }),
   batch_records: z
     .int()
@@ -350,7 +352,7 @@ function* targetRules(sink: ValidatedSink): Generator<RuleViolation> {
     yield violation(
       'url',
       parsed,
-      'docs/sinks.md lists the supported parameters of libpq; a password goes in password',
+      'docs/guides/sinks.md lists the supported parameters of libpq; a password goes in password',
     );
   const postgres = typeof parsed === 'string' ? undefined : parsed;
   if (url.kind === 'postgres') yield* postgresRules(sink);

@@ -59,7 +59,7 @@ export const storageSchema = z
       .prefault('128MiB')
       .meta({
         restart: true,
-        description: 'Bytes per second that a move between [volumes](volumes.md) copies.',
+        description: 'Bytes per second that a move between [volumes](../operations/volumes.md) copies.',
       }),
     check_interval: duration(100, 365 * DAY_MS)
       .prefault('5m')

@@ -14,7 +14,7 @@ export const volumeSchema = z.strictObject({
     .refine((name) => name !== 'default', 'must not be "default", which names the data directory')
     .meta({
       description:
-        'Name of a [pool volume](volumes.md), by which the topic config `polylog.volumes` and moves refer to it.',
+        'Name of a [pool volume](../operations/volumes.md), by which the topic config `polylog.volumes` and moves refer to it.',
     }),
   path: z.string().min(1).meta({
     restart: true,

@@ -12,7 +12,7 @@ export const UNLIMITED: QuotaMeter = {
 
 const DISABLED: SecurityError = {
   error: 'disabled',
-  message: 'Security is disabled because no listener has "auth". See docs/security.md.',
+  message: 'Security is disabled because no listener has "auth". See docs/operations/security.md.',
 };
 const LOGIN_FAILED: LoginFailure = { failed: 'credentials' };
 

@@ -60,7 +60,7 @@ export interface Broker extends Admins {
   /** Reasons why the broker is not ready; empty if it is. */
   ready(): readonly string[];
   /**
-   * Applies the reloadable settings (docs/configuration.md).
+   * Applies the reloadable settings (docs/reference/configuration.md).
    * @throws HubError or BrokerError if nothing was changed, or PartlyAppliedError, which lists the changes made
    */
   reconfigure(next: BrokerConfig): Promise<void>;

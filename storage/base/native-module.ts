@@ -8,7 +8,7 @@ export class NativeModuleError extends Error {
   constructor(module: string, cause: unknown) {
     super(
       `Cannot load the native module ${module} on ${describePlatform()}. ` +
-        'Check that this platform is listed under "Platforms" in docs/deployment.md; on Alpine for ARM, use a Debian image instead. ' +
+        'Check that this platform is listed under "Platforms" in docs/operations/deployment.md; on Alpine for ARM, use a Debian image instead. ' +
         'If it is listed, install Polylog on this machine, with optional dependencies, instead of copying node_modules from another.',
       { cause },
     );

@@ -1,4 +1,4 @@
-// The layout of a compressed segment (docs/storage-format.md). It is a valid zstd file whose content is the segment:
+// The layout of a compressed segment (docs/internals/storage-format.md). It is a valid zstd file whose content is the segment:
 //
 //   skippable frame ( header | block table ) | one zstd frame per block | skippable frame ( block table | header )
 //

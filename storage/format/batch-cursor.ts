@@ -1,4 +1,4 @@
-// An allocation-free cursor over stored batches and records (docs/storage-format.md). Ranges arrive verified, but
+// An allocation-free cursor over stored batches and records (docs/internals/storage-format.md). Ranges arrive verified, but
 // lengths are still checked so that a bug elsewhere cannot expose unrelated bytes.
 
 import type { RecordRange } from '../base/log-types.ts';

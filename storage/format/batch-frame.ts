@@ -1,4 +1,4 @@
-// Encodes the header frame of a batch (docs/storage-format.md).
+// Encodes the header frame of a batch (docs/internals/storage-format.md).
 import type { BatchOptions } from '../base/log-types.ts';
 import {
   ATTRIBUTE_LOG_APPEND_TIME,

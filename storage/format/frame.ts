@@ -1,4 +1,4 @@
-// Frame layout and batch header accessors. docs/storage-format.md is normative. All integers are big-endian.
+// Frame layout and batch header accessors. docs/internals/storage-format.md is normative. All integers are big-endian.
 //
 //   frame        offset u64 | total_len u32 | metadata_len u32 | metadata
 //                | protocol_data_len u32 | protocol_data | data_len u32 | data

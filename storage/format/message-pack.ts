@@ -1,4 +1,4 @@
-// The canonical MessagePack subset used by records (docs/storage-format.md): nil, int64, and the shortest str, bin and
+// The canonical MessagePack subset used by records (docs/internals/storage-format.md): nil, int64, and the shortest str, bin and
 // array. Nothing is allocated. Writers return the position after the prefix.
 import { StorageError } from '../errors.ts';
 import { MSGPACK_NIL } from './frame.ts';

@@ -1,4 +1,4 @@
-// Encodes the fixed fields of a record frame (docs/storage-format.md). BatchWriter encodes the variable ones.
+// Encodes the fixed fields of a record frame (docs/internals/storage-format.md). BatchWriter encodes the variable ones.
 import {
   FRAME_FIXED_BYTES,
   FRAME_METADATA_AT,

@@ -1,4 +1,4 @@
-// A strict frame parser (docs/storage-format.md). It also rejects non-canonical encodings that the hub could read.
+// A strict frame parser (docs/internals/storage-format.md). It also rejects non-canonical encodings that the hub could read.
 import { StorageError } from '../errors.ts';
 import {
   BATCH_FRAME_BYTES,

@@ -1,4 +1,4 @@
-// Encodes a batch directly into a partition's newest chunk, without allocating per record (docs/storage-format.md). The
+// Encodes a batch directly into a partition's newest chunk, without allocating per record (docs/internals/storage-format.md). The
 // batch is invisible until `finish`, so an error needs no rollback. If it outgrows the chunk, it moves to a larger one;
 // finished batches stay in place.
 

@@ -168,7 +168,7 @@ function writeDays(
     const timeMs = firstDayMs + day * DAY_MS;
     // The hub's starts between two calls use up leader epochs too.
     const leaderEpoch = day + 1 + (from === 0 ? 0 : 2);
-    // The positions are those of docs/storage-format.md.
+    // The positions are those of docs/internals/storage-format.md.
     for (const at of [0, BATCH_FRAME_BYTES]) view.setBigInt64(at, BigInt(day));
     for (const at of [36, 44, BATCH_FRAME_BYTES + 19]) view.setBigInt64(at, BigInt(timeMs));
     view.setUint32(52, leaderEpoch);

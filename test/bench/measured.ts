@@ -1,4 +1,4 @@
-// Generates the production tables of docs/benchmarks.md, and its chart, from `--json` files. If several files contain a
+// Generates the production tables of docs/reference/benchmarks.md, and its chart, from `--json` files. If several files contain a
 // row, the last one wins. Without `--write`, only prints the section.
 // Run: npx tsx test/bench/measured.ts FILE … [--write]
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -10,8 +10,8 @@ import type { Measured, Row, Run } from './report.ts';
 import { METRICS } from './scenario.ts';
 import { formatNumber } from './statistics.ts';
 
-const DOCS = join(import.meta.dirname, '../../docs');
-const CHART = 'images/benchmarks.svg';
+const DOCS = join(import.meta.dirname, '../../docs/reference');
+const CHART = '../images/benchmarks.svg';
 const SECTION = /(?<=<!-- measured -->\n)[\s\S]*?(?=<!-- \/measured -->)/;
 
 const table = (...lines: string[][]): string[] =>

@@ -1,4 +1,4 @@
-// Entry point of `npm run bench`; see docs/benchmarks.md. Prints tables to stderr and JSON to stdout or a file.
+// Entry point of `npm run bench`; see docs/reference/benchmarks.md. Prints tables to stderr and JSON to stdout or a file.
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';

@@ -1,4 +1,4 @@
-// Runs the cluster section of docs/backup.md, with a failover and an idle period.
+// Runs the cluster section of docs/operations/backup.md, with a failover and an idle period.
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
@@ -14,7 +14,7 @@ test("the manual's commands back up a cluster through a failover, and restore it
   const { path: directory, remove } = temporaryDirectory();
   onTestFinished(remove);
   mkdirSync(join(directory, 'nas'));
-  const section = readFileSync(join(import.meta.dirname, '../../docs/backup.md'), 'utf8')
+  const section = readFileSync(join(import.meta.dirname, '../../docs/operations/backup.md'), 'utf8')
     .split('\n## Cluster\n')[1]!
     .replaceAll('/mnt/nas/hub', join(directory, 'nas'))
     .replaceAll('/var/lib/polylog/restored', join(directory, 'data'));

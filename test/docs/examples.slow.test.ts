@@ -1,9 +1,10 @@
 // Type-checks the manual's JavaScript and TypeScript examples as a strict application that has installed the package.
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { expect, inject, it, onTestFinished } from 'vitest';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { MANUAL_PAGES } from './pages.ts';
 
 const root = join(import.meta.dirname, '../..');
 
@@ -17,8 +18,7 @@ it('the examples compile with strict TypeScript', { timeout: 120_000 }, () => {
   for (const name of ['@types', 'aedes', 'kafkajs', 'mqtt'])
     symlinkSync(join(root, 'node_modules', name), join(modules, name));
 
-  const pages = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
-  const files = ['README.md', ...pages.map((name) => `docs/${name}`)].flatMap((page) => {
+  const files = ['README.md', ...MANUAL_PAGES].flatMap((page) => {
     const examples = [...readFileSync(join(root, page), 'utf8').matchAll(/^```[jt]s\n([\s\S]*?)^```$/gm)];
     return examples.map(([, code], index) => {
       const file = `${basename(page, '.md')}-${index + 1}.mts`;

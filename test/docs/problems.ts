@@ -5,38 +5,40 @@ const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
   'backup-at-risk':
-    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](backup.md#generations)',
-  'backup-failing': 'The last attempt to write a [restore point](backup.md#monitoring) failed',
+    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
+  'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
   'backup-incomplete':
-    'The newest restore point [lacks an unavailable partition](backup.md#incomplete-points)',
+    'The newest restore point [lacks an unavailable partition](../operations/backup.md#incomplete-points)',
   'trial-hub':
-    'The hub was restored as a [trial](backup.md#trial-restores), and runs no bridge, sink or backup',
+    'The hub was restored as a [trial](../operations/backup.md#trial-restores), and runs no bridge, sink or backup',
   'backup-overdue': 'The newest restore point is more than three intervals plus five minutes behind the hub',
   'bridge-down': 'A bridge has lost its connection or cannot connect',
   'bridge-filter-refused': 'The remote broker refuses a subscription',
   'bridge-held':
     'The remote broker refuses every message, for example because a write rule is missing, or the link keeps cutting an upload',
   'bridge-taken-over': "Another client has connected with a bridge's client ID three times in ten minutes",
-  'client-events-delayed': '[Client events](devices.md#client-events) cannot be written now',
+  'client-events-delayed': '[Client events](../operations/devices.md#client-events) cannot be written now',
   'clock-not-trusted':
-    'The [system clock](clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
+    'The [system clock](../operations/clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
   'compaction-failing':
-    'A partition cannot be compacted, for example for lack of [space](durability.md#full-disk)',
+    'A partition cannot be compacted, for example for lack of [space](../operations/durability.md#full-disk)',
   'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
   'delayed-overdue': 'Due messages cannot be appended to their topic',
   'disk-low':
-    'Less than 10% of the disk is free above the reserve, or it will be [full](durability.md#full-disk) within a day',
+    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/durability.md#full-disk) within a day',
   'retention-size-exceeded': 'The logs stay above `retention_size`, because the node cannot delete from them',
   'group-idle':
     'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
-  'last-values-full': 'The index of [last values](last-values.md#memory) has no room for some topics',
+  'last-values-full':
+    'The index of [last values](../guides/last-values.md#memory) has no room for some topics',
   'last-values-indexing':
-    'Over a million records have yet to be indexed for [last values](last-values.md#restarts)',
+    'Over a million records have yet to be indexed for [last values](../guides/last-values.md#restarts)',
   'login-service-failing':
-    'A request to the [login service](security.md#login-service) failed in the last minute',
-  'memory-short': 'A node is [near its memory limit](limits.md#near-the-memory-limit) and refuses new work',
+    'A request to the [login service](../operations/security.md#login-service) failed in the last minute',
+  'memory-short':
+    'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
   'connections-refused':
-    'A listener turned a client away in the last five minutes. The message names the [limit](limits.md#connection-limit)',
+    'A listener turned a client away in the last five minutes. The message names the [limit](../reference/limits.md#connection-limit)',
   'logins-failing':
     'A node rejected three or more logins in the last minute. The message names the last source',
   'messages-dropped':
@@ -48,23 +50,26 @@ const CONDITIONS: Record<string, string> = {
   'queue-failing':
     'A queue cannot read its records, store its state or write dead letters, fills with records that fail or that no member can receive, or has a stalled MQTT member',
   'queue-records-given-up':
-    'A queue remembers [given-up records](queues.md#given-up-records). Send them back or dismiss them',
+    'A queue remembers [given-up records](../guides/queues.md#given-up-records). Send them back or dismiss them',
   'records-unreadable':
-    'Readers [skip damaged offsets](durability.md#damaged-records) of a partition that has no other replica',
+    'Readers [skip damaged offsets](../operations/durability.md#damaged-records) of a partition that has no other replica',
   'schema-mismatch':
-    'A topic refused a value that does not match its [schema](schemas.md#validation), in the last 15 minutes',
-  'schema-registry-failing': 'A node could not read or change the [registry](schemas.md) in the last minute',
-  'schema-registry-full': 'The registry refused a change at a shared [limit](limits.md) in the last minute',
+    'A topic refused a value that does not match its [schema](../guides/schemas.md#validation), in the last 15 minutes',
+  'schema-registry-failing':
+    'A node could not read or change the [registry](../guides/schemas.md) in the last minute',
+  'schema-registry-full':
+    'The registry refused a change at a shared [limit](../reference/limits.md) in the last minute',
   'records-lost':
-    'A partition has [lost records](durability.md#damaged-records) for good in the last seven days',
-  'merge-failing': "A partition's small segments cannot be [merged](storage-format.md#merged-segments)",
+    'A partition has [lost records](../operations/durability.md#damaged-records) for good in the last seven days',
+  'merge-failing':
+    "A partition's small segments cannot be [merged](../internals/storage-format.md#merged-segments)",
   'segments-damaged': 'Segments have missing or corrupt records',
   'sink-down': 'A sink is retrying, or no node runs it',
   'sink-dropping': "A sink's record was rejected or lost to retention in the last 15 minutes",
   'transactions-stalled': 'Transactions have been open for over a minute',
-  'volume-low': 'Like `disk-low`, for a [volume](volumes.md)',
-  'volume-move-failing': 'A partition cannot move to another [volume](volumes.md)',
-  'volume-offline': 'A [volume](volumes.md) without partitions is offline',
+  'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',
+  'volume-move-failing': 'A partition cannot move to another [volume](../operations/volumes.md)',
+  'volume-offline': 'A [volume](../operations/volumes.md) without partitions is offline',
 };
 
 /** Errors come first, and then the kinds in alphabetical order. */

@@ -14,13 +14,15 @@ import { problemRows } from './problems.ts';
 const IGNORED_TOPIC_CONFIGS = DEFINITIONS.filter(({ honoured }) => !honoured).map(({ name }) => name);
 
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
-  'docs/admin-api.md': { errors: errorTable },
-  'docs/configuration.md': { keys: keySections, 'ignored topic configs': ignoredTopicConfigs },
-  'docs/dashboard.md': { problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()) },
-  'docs/kafka.md': { apis: () => renderApiTable(APIS) },
-  'docs/mqtt.md': { reasons: reasonTable },
-  'docs/mqtt-edge-cases.md': { packets: packetTable, properties: propertyTable, differences },
-  'docs/metrics.md': {
+  'docs/guides/admin-api.md': { errors: errorTable },
+  'docs/reference/configuration.md': { keys: keySections, 'ignored topic configs': ignoredTopicConfigs },
+  'docs/operations/dashboard.md': {
+    problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()),
+  },
+  'docs/guides/kafka.md': { apis: () => renderApiTable(APIS) },
+  'docs/guides/mqtt.md': { reasons: reasonTable },
+  'docs/reference/mqtt-edge-cases.md': { packets: packetTable, properties: propertyTable, differences },
+  'docs/reference/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),
   },

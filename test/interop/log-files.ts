@@ -1,4 +1,4 @@
-// Checks that read-log.py, an independent reader based only on docs/storage-format.md, agrees with `polylog log dump`.
+// Checks that read-log.py, an independent reader based only on docs/internals/storage-format.md, agrees with `polylog log dump`.
 import { deepEqual, ok } from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';

@@ -1,8 +1,9 @@
 // Runs the manual's worked examples as a reader would, and compares the output that the pages show.
 import { ok } from 'node:assert/strict';
-import { appendFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { MANUAL_PAGES } from '../docs/pages.ts';
 import { examplesOf, firstMissing, type Step } from '../docs/worked-examples.ts';
 import { Child } from '../helpers/child.ts';
 import { OWN_PROGRAM, temporaryDirectory } from '../helpers/hub-process.ts';
@@ -31,21 +32,19 @@ const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
   [/\bpython3\b/, 'python-kafka', 'python-mqtt'],
 ];
 
-export const manualCases: readonly InteropCase[] = readdirSync(join(root, 'docs'))
-  .filter((file) => file.endsWith('.md'))
-  .flatMap((file) =>
-    [...examplesOf(readFileSync(join(root, 'docs', file), 'utf8'))].map(([name, steps]) => {
-      const commands = steps.map((step) => ('command' in step ? step.command : '')).join('\n');
-      const needs = NEEDS.flatMap(([pattern, ...programs]) => (pattern.test(commands) ? programs : []));
-      const hubSteps = STARTS_HUB.test(commands) ? [] : ['polylog init', 'polylog start'].map(commandStep);
-      return {
-        name: `manual: ${basename(file, '.md')}, ${name}`,
-        needs,
-        timeoutMs: EXAMPLE_MS,
-        run: () => runExample([...hubSteps, ...steps], needs.includes('postgres')),
-      };
-    }),
-  );
+export const manualCases: readonly InteropCase[] = MANUAL_PAGES.flatMap((file) =>
+  [...examplesOf(readFileSync(join(root, file), 'utf8'))].map(([name, steps]) => {
+    const commands = steps.map((step) => ('command' in step ? step.command : '')).join('\n');
+    const needs = NEEDS.flatMap(([pattern, ...programs]) => (pattern.test(commands) ? programs : []));
+    const hubSteps = STARTS_HUB.test(commands) ? [] : ['polylog init', 'polylog start'].map(commandStep);
+    return {
+      name: `manual: ${basename(file, '.md')}, ${name}`,
+      needs,
+      timeoutMs: EXAMPLE_MS,
+      run: () => runExample([...hubSteps, ...steps], needs.includes('postgres')),
+    };
+  }),
+);
 
 function commandStep(command: string): Step {
   return { kind: 'command', command, mode: 'succeeds', prints: [] };

@@ -18,7 +18,7 @@ export const nginxWebSocket: InteropCase = {
   needs: ['nginx'],
   async run() {
     const [hubPort, proxyPort] = [await freePort(), await freePort()];
-    const manual = readFileSync(join(import.meta.dirname, '../../docs/mqtt.md'), 'utf8');
+    const manual = readFileSync(join(import.meta.dirname, '../../docs/guides/mqtt.md'), 'utf8');
     const example = /```nginx\n([^`]+)```/.exec(manual)![1]!.replace(':8083', `:${hubPort}`);
     const listener = `[[listener]]\nname = "web"\nprotocol = "mqtt-ws"\nbind = "127.0.0.1:${hubPort}"\norigins = ["${ORIGIN}"]\n`;
     await withDedicatedHub(listener, async ({ directory }) => {

@@ -1,4 +1,4 @@
-# An independent log reader based only on docs/storage-format.md: `python3 read-log.py PARTITION_DIRECTORY`.
+# An independent log reader based only on docs/internals/storage-format.md: `python3 read-log.py PARTITION_DIRECTORY`.
 # Verifies every checksum and prints one JSON object per record. Requires the msgpack and zstandard packages.
 import functools, glob, json, os, struct, sys
 import msgpack, zstandard

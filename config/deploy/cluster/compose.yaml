@@ -1,4 +1,4 @@
-# Three nodes and three etcd members on one host. See docs/deployment.md.
+# Three nodes and three etcd members on one host. See docs/operations/deployment.md.
 name: polylog-cluster
 
 x-container: &container

@@ -38,7 +38,7 @@ export function backupRoute(server: HttpServer, target: AdminTarget, auth: HttpA
       const { hub, backups } = target;
       if (backups === undefined) {
         throw new AdminError('conflict', 'a cluster member cannot be backed up on its own', {
-          hint: 'see docs/backup.md for the cluster procedure',
+          hint: 'see docs/operations/backup.md for the cluster procedure',
         });
       }
       const user = request.principal.name;

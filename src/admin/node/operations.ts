@@ -244,7 +244,7 @@ function operationsOf({ access, cluster }: Hub, principal: Principal): ClusterOp
   requireAccess(access, principal, 'alter', 'cluster', cluster.clusterId);
   if (cluster.multiNode !== undefined) return cluster.multiNode.operations;
   throw new AdminError('conflict', 'this node is not part of a cluster', {
-    hint: 'see docs/cluster-operations.md',
+    hint: 'see docs/cluster/cluster-operations.md',
   });
 }
 

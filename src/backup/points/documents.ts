@@ -1,4 +1,4 @@
-// The JSON documents of a target: manifests and catalog changes. See docs/storage-format.md.
+// The JSON documents of a target: manifests and catalog changes. See docs/internals/storage-format.md.
 import { constants } from 'node:buffer';
 import { promisify } from 'node:util';
 import { deflateRaw, inflateRaw } from 'node:zlib';

@@ -1,4 +1,4 @@
-// The keys of a target's objects. See docs/storage-format.md.
+// The keys of a target's objects. See docs/internals/storage-format.md.
 import { createHash } from 'node:crypto';
 
 const GENERATION = '[0-9a-f]{8}-[0-9a-f]{12}';

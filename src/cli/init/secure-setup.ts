@@ -76,7 +76,7 @@ protocol = "${protocol}"
 bind = "${formatAddress({ host, port: PORTS[protocol] })}"
 tls = { cert = ${file('hub.pem')}, key = ${file('hub.key')} }
 auth = ${protocol === 'http' ? '["plain"]' : '["scram-sha-256", "scram-sha-512", "plain"]'}`;
-  return `# Validate changes with \`polylog check\` and apply them with \`polylog reload\`. See docs/security.md.
+  return `# Validate changes with \`polylog check\` and apply them with \`polylog reload\`. See docs/operations/security.md.
 
 [server]
 # Relative to the working directory.

@@ -22,7 +22,7 @@ Examples:
   polylog log dump data orders:0 --from 1000 --to 2000 --value none
   polylog log dump data/topics/orders/0/00000001-00000000000000000000.log --batches
 
-Each line has the file, byte position and fields of one frame (docs/storage-format.md). Bytes that are not
+Each line has the file, byte position and fields of one frame (docs/internals/storage-format.md). Bytes that are not
 UTF-8 are {"base64": "…"}. Integers are exact, even above 2^53. The command is read-only and works while the hub is
 running, but a write in progress may appear torn. Unreadable ranges are reported on stderr.
 Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.

@@ -101,7 +101,7 @@ async function runOffline(
   if (config === undefined) return EXIT.failed;
   const { cluster } = config.broker;
   if (cluster === undefined) {
-    io.err(`polylog: ${config.file} has no [cluster] section; see docs/cluster.md\n`);
+    io.err(`polylog: ${config.file} has no [cluster] section; see docs/cluster/cluster.md\n`);
     return EXIT.failed;
   }
   // Only a migration needs the volume to be mounted.

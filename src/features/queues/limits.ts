@@ -1,4 +1,4 @@
-// The limits of work queues; see docs/limits.md.
+// The limits of work queues; see docs/reference/limits.md.
 
 export const STATE_TOPIC = '__share_group_state';
 

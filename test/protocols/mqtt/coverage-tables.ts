@@ -1,4 +1,4 @@
-// Generates the reference tables of docs/mqtt.md from the packet, property and reason code definitions.
+// Generates the reference tables of docs/guides/mqtt.md from the packet, property and reason code definitions.
 import { HANDLERS } from '../../../protocols/mqtt/handlers/handlers.ts';
 import { PROPERTY, PROPERTY_RULES, PROPERTY_SCOPE } from '../../../protocols/mqtt/packets/properties.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
@@ -182,7 +182,8 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   PAYLOAD_FORMAT_INVALID: {
     sentIn: 'PUBACK, PUBREC',
-    notes: '[Schema validation](schemas.md#validation), or an invalid [`polylog.timestamp`](#timestamps)',
+    notes:
+      '[Schema validation](../guides/schemas.md#validation), or an invalid [`polylog.timestamp`](#timestamps)',
   },
   RETAIN_NOT_SUPPORTED: { notes: HOOK_ONLY },
   SHARED_SUBSCRIPTIONS_NOT_SUPPORTED: {

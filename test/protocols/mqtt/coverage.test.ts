@@ -37,7 +37,9 @@ it('every reason code is used, except those that only hooks return', () => {
 
 it('every documented limit is a configuration key', () => {
   const keys = new Set(
-    [...readFileSync('docs/configuration.md', 'utf8').matchAll(/^\| `([^`]+)`/gm)].map(([, key]) => key!),
+    [...readFileSync('docs/reference/configuration.md', 'utf8').matchAll(/^\| `([^`]+)`/gm)].map(
+      ([, key]) => key!,
+    ),
   );
   const named = [
     ...`${packetTable()}${propertyTable()}${reasonTable()}`.matchAll(

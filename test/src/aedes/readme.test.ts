@@ -1,4 +1,4 @@
-// Runs the aedes example of docs/embedding.md with free ports and a temporary data directory.
+// Runs the aedes example of docs/guides/embedding.md with free ports and a temporary data directory.
 import './aedes-fixture.ts';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
@@ -24,7 +24,7 @@ const MODULES: Readonly<Record<string, () => Promise<unknown>>> = {
 };
 
 async function run(directory: string): Promise<Example> {
-  const page = await readFile('docs/embedding.md', 'utf8');
+  const page = await readFile('docs/guides/embedding.md', 'utf8');
   const code = /^## aedes$[\s\S]*?```js\n([\s\S]*?)```/m.exec(page)?.[1] ?? '';
   const body = code
     .replaceAll(/^import (\{.*?\}) from '(.*?)';$/gm, "const $1 = await load('$2');")

@@ -1,4 +1,4 @@
-// Runs the manual's commands in order against one hub with the rules of docs/mapping.md and checks their output. Also
+// Runs the manual's commands in order against one hub with the rules of docs/guides/mapping.md and checks their output. Also
 // checks that the commands and configuration keys mentioned in the text exist.
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -52,17 +52,17 @@ let mqttUrl: string;
 let boiler: MqttClient;
 
 beforeAll(async () => {
-  const rules = /```toml\n([\s\S]*?)```/.exec(read('docs/mapping.md'))![1]!;
+  const rules = /```toml\n([\s\S]*?)```/.exec(read('docs/guides/mapping.md'))![1]!;
   const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
   admin = await openAdmin({ toml: `${listener}[mqtt]\nlast_values = true\n${rules}` });
   const mqtt = admin.broker.listeners().find(({ protocol }) => protocol === 'mqtt')!;
   mqttUrl = `mqtt://127.0.0.1:${mqtt.port}`;
-  // docs/troubleshooting.md expects a record, a lagging group and a connected client.
+  // docs/operations/troubleshooting.md expects a record, a lagging group and a connected client.
   await admin.hub.topics.create({ name: 'plant', partitions: 1, replicationFactor: 1, config: {} });
   const record = { key: 'plant/7/temp', value: '21.5', timestampMs: Date.now() };
   await admin.append('plant', 0, [record]);
   await admin.commit('billing', 'plant', 0, 0);
-  // The workers of docs/queues.md, which would create this queue, are not run.
+  // The workers of docs/guides/queues.md, which would create this queue, are not run.
   await admin.hub.queues.ask('reset', 'resize', { offsets: [], owner: undefined });
   boiler = await connectAsync(mqttUrl, {
     clientId: 'boiler-7',
@@ -79,15 +79,15 @@ afterAll(async () => {
 
 /** The commands of these pages need a secured hub, a data directory, other tools or privileges, or write files, so they are not run. */
 const HELP_ONLY_PAGES = [
-  'docs/security.md',
-  'docs/access-control.md',
-  'docs/backup.md',
-  'docs/bridges.md',
-  'docs/compression.md',
-  'docs/deployment.md',
-  'docs/durability.md',
-  'docs/schemas.md',
-  'docs/sinks.md',
+  'docs/operations/security.md',
+  'docs/operations/access-control.md',
+  'docs/operations/backup.md',
+  'docs/guides/bridges.md',
+  'docs/operations/compression.md',
+  'docs/operations/deployment.md',
+  'docs/operations/durability.md',
+  'docs/guides/schemas.md',
+  'docs/guides/sinks.md',
 ];
 const runnable = documents.filter((file) => !HELP_ONLY_PAGES.includes(file) && commandsOf(file).length > 0);
 const notRun = HELP_ONLY_PAGES.flatMap(commandsOf).map(({ line }) => line);
@@ -225,9 +225,9 @@ async function expectCommandExists(span: string): Promise<void> {
     expect(commandHelp).toContain(option.replace(/[=\]].*$/, ''));
 }
 
-it('the example of docs/embedding.md runs', async () => {
+it('the example of docs/guides/embedding.md runs', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-readme-'));
-  const code = /```js\n([\s\S]*?)```/.exec(read('docs/embedding.md'))![1]!;
+  const code = /```js\n([\s\S]*?)```/.exec(read('docs/guides/embedding.md'))![1]!;
   const body = code
     .replace(/^import (\{.*?\}) from 'polylog';$/m, 'const $1 = polylogModule;')
     .replace("'data'", JSON.stringify(directory));
@@ -242,10 +242,10 @@ it('the example of docs/embedding.md runs', async () => {
   rmSync(directory, { recursive: true });
 });
 
-it('docs/cli.md lists every command', async () => {
+it('docs/reference/cli.md lists every command', async () => {
   const help = await polylog(['--help'], '');
   const commands = [...help.matchAll(/^ {2}([a-z]+)(?:[ |]|$)/gm)].map(([, name]) => name!);
-  const mentioned = read('docs/cli.md')
+  const mentioned = read('docs/reference/cli.md')
     .split('\n## ')[0]!
     .match(/^\| `[^|]+/gm)!
     .join('');
@@ -254,9 +254,11 @@ it('docs/cli.md lists every command', async () => {
   );
 });
 
-describe('docs/migration.md', () => {
-  const keys = [...read('docs/configuration.md').matchAll(/^\| `([^`]+)`/gm)].map(([, key]) => key!);
-  const rows = read('docs/migration.md')
+describe('docs/start/migration.md', () => {
+  const keys = [...read('docs/reference/configuration.md').matchAll(/^\| `([^`]+)`/gm)].map(
+    ([, key]) => key!,
+  );
+  const rows = read('docs/start/migration.md')
     .split(/^#+ /m)
     .filter((section) => /^.* settings\n/.test(section))
     .flatMap((section) => [...section.matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)]);
@@ -270,7 +272,7 @@ describe('docs/migration.md', () => {
   });
 
   it('covers every [mqtt] and [kafka] key', () => {
-    const text = read('docs/migration.md');
+    const text = read('docs/start/migration.md');
     const missing = keys.filter((key) => /^(?:mqtt|kafka)\./.test(key) && !text.includes(`\`${key}\``));
     expect(missing).toEqual([]);
   });

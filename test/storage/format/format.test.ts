@@ -1,4 +1,4 @@
-// Checks the worked example and the tables in docs/storage-format.md against the code.
+// Checks the worked example and the tables in docs/internals/storage-format.md against the code.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Unpackr } from 'msgpackr';
@@ -23,7 +23,7 @@ import {
   withDirectory,
 } from '../../helpers/store-fixture.ts';
 
-const page = ['docs/storage-format.md', 'storage/indexes/README.md', 'storage/state/README.md']
+const page = ['docs/internals/storage-format.md', 'storage/indexes/README.md', 'storage/state/README.md']
   .map((file) => readFileSync(join(import.meta.dirname, '../../..', file), 'utf8'))
   .join('\n');
 

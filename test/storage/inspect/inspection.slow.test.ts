@@ -251,9 +251,9 @@ describe('corruption', () => {
   });
 });
 
-/** Modifies the example batch in docs/storage-format.md and recomputes its checksum. */
+/** Modifies the example batch in docs/internals/storage-format.md and recomputes its checksum. */
 function batchWith(change: (bytes: Buffer) => void): Buffer {
-  const page = readFileSync(join(import.meta.dirname, '../../../docs/storage-format.md'), 'utf8');
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/internals/storage-format.md'), 'utf8');
   const hex = /```hex\n([\s\S]*?)```/.exec(page)?.[1]?.replace(/;.*$/gm, '').replace(/\s/g, '') ?? '';
   const bytes = Buffer.from(hex, 'hex');
   change(bytes);
