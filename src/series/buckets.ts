@@ -14,7 +14,8 @@ const FIRST_OFFSET = 8;
 export const LAST = 9;
 export const LAST_MS = 10;
 const LAST_OFFSET = 11;
-export const ROW_LENGTH = 12;
+export const RESETS = 12;
+export const ROW_LENGTH = 13;
 
 /** Estimated memory of a column, apart from its names. */
 const COLUMN_BYTES = 96;
@@ -121,6 +122,7 @@ export class BucketTable {
 }
 
 function mergeRow(rows: Float64Array, at: number, source: Float64Array, from: number): void {
+  rows[at + RESETS]! += source[from + RESETS]! + resetBetween(rows, at, source, from);
   rows[at + COUNT]! += source[from + COUNT]!;
   rows[at + SUM]! += source[from + SUM]!;
   rows[at + MIN] = Math.min(rows[at + MIN]!, source[from + MIN]!);
@@ -129,6 +131,20 @@ function mergeRow(rows: Float64Array, at: number, source: Float64Array, from: nu
     copyReading(source, from + FIRST, rows, at + FIRST);
   if (compareReadings(source, from + LAST, rows, at + LAST) > 0)
     copyReading(source, from + LAST, rows, at + LAST);
+}
+
+/** The counter reset between the earlier and the later of two rows. NaN if they overlap in time. */
+function resetBetween(rows: Float64Array, at: number, source: Float64Array, from: number): number {
+  if (compareReadings(rows, at + LAST, source, from + FIRST) <= 0)
+    return counterReset(rows[at + LAST]!, source[from + FIRST]!);
+  if (compareReadings(source, from + LAST, rows, at + FIRST) <= 0)
+    return counterReset(source[from + LAST]!, rows[at + FIRST]!);
+  return Number.NaN;
+}
+
+/** The amount that a counter lost between consecutive readings. Any decrease is a restart from zero. */
+export function counterReset(previous: number, next: number): number {
+  return next < previous ? previous : 0;
 }
 
 /** Orders (value, timestamp, offset) triples. The value decides only between equal offsets of different partitions. */

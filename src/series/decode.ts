@@ -57,8 +57,10 @@ export async function decodeRecords(
       if (turn !== undefined) await turn;
       if (options.isStopped()) return undefined;
       const startMs = bucketStart(selection.grid, cursor.timestampMs);
-      const onReading: OnReading = (field, reading) =>
-        table.addReading(topic, field, reading, startMs, cursor);
+      const onReading: OnReading = (field, reading) => {
+        if (reading !== undefined || !selection.isNumbersOnly)
+          table.addReading(topic, field, reading, startMs, cursor);
+      };
       const record = encodedRecordAt(cursor, topic);
       const result = await (reader.paths === undefined
         ? decoder.toJson(record, partition, 'value')

@@ -21,6 +21,8 @@ export interface Selection {
   /** See fields.ts. */
   readonly fields: readonly string[];
   readonly grid: Grid;
+  /** Whether to omit the counts of values that are missing or are not numbers. */
+  readonly isNumbersOnly?: boolean;
 }
 
 export function epochGrid(stepMs: number): Grid {

@@ -11,6 +11,7 @@ import {
   MIN,
   type OpenColumn,
   type PackedBuckets,
+  RESETS,
   ROW_LENGTH,
   START_MS,
   SUM,
@@ -36,7 +37,10 @@ export interface Bucket {
   readonly sum: number;
   readonly first: number;
   readonly last: number;
+  readonly firstMs: number;
   readonly lastMs: number;
+  /** The sum of the readings that precede a decrease. NaN if the readings were merged out of time order. */
+  readonly resets: number;
 }
 
 export interface Series {
@@ -146,7 +150,9 @@ export class SeriesResult {
         sum: rows[at + SUM]!,
         first: rows[at + FIRST]!,
         last: rows[at + LAST]!,
+        firstMs: rows[at + FIRST_MS]!,
         lastMs: rows[at + LAST_MS]!,
+        resets: rows[at + RESETS]!,
       };
     }
   }

@@ -152,8 +152,10 @@ export class Scanner {
     return true;
   }
 
-  readonly #onReading: OnReading = (field, reading) =>
-    this.#table.addReading(this.#topic, field, reading, this.#bucketStartMs, this.#cursor);
+  readonly #onReading: OnReading = (field, reading) => {
+    if (reading !== undefined || !this.#job.selection.isNumbersOnly)
+      this.#table.addReading(this.#topic, field, reading, this.#bucketStartMs, this.#cursor);
+  };
 
   #closeBlock(): void {
     if (this.#end === this.#start) return;

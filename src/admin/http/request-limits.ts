@@ -3,6 +3,7 @@ import type { Hub, Principal } from '../../../protocols/port/index.ts';
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { AdminError } from './errors.ts';
 import { LargeReads } from './large-reads.ts';
+import { ResultQueue } from './result-queue.ts';
 
 export class ConcurrencyLimit {
   readonly #hub: Hub;
@@ -48,6 +49,7 @@ export interface RequestLimits {
   readonly tails: ConcurrencyLimit;
   /** Series queries, including those of the Prometheus API. A Grafana dashboard sends many at once. */
   readonly series: ConcurrencyLimit;
+  readonly seriesResults: ResultQueue;
   readonly largeReads: LargeReads;
 }
 
@@ -57,6 +59,7 @@ export function createRequestLimits(hub: Hub): RequestLimits {
     singleReads: new ConcurrencyLimit(hub, 'single-record reads', 16),
     tails: new ConcurrencyLimit(hub, 'tails', 32),
     series: new ConcurrencyLimit(hub, 'series queries', 64),
+    seriesResults: new ResultQueue(hub.clock, hub.memory.buffers),
     largeReads: new LargeReads(hub.clock, hub.memory.buffers),
   };
 }

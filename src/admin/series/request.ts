@@ -18,12 +18,13 @@ import { refreshView } from '../http/nodes.ts';
 import { admitRead, metered } from '../http/read-quota.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
 import { memoryOf } from '../http/request-memory.ts';
+import type { ResultHolder } from '../http/result-queue.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requirePlainFilter } from '../records/mqtt-topic.ts';
 import { RecordReader } from '../records/reader.ts';
 
 /** Grafana gives up after 30 s. */
-const TIMEOUT_MS = 25_000;
+export const TIMEOUT_MS = 25_000;
 const CONFIRMATION_WAIT_MS = 3000;
 const SERIES_MAX = 1000;
 const POINTS_MAX = 500_000;
@@ -41,11 +42,15 @@ export interface SeriesContext {
 }
 
 export type RequestQuery = Pick<QueryOptions, 'selection' | 'range' | 'partitions'> &
-  Partial<Pick<QueryOptions, 'accepts' | 'seriesMax' | 'timeoutMs'>>;
+  Partial<Pick<QueryOptions, 'accepts' | 'seriesMax' | 'pointsMax' | 'timeoutMs'>>;
 
 export class SeriesRequest {
   readonly messaging: MessagingDirectory | undefined;
   readonly principal: Principal;
+  readonly pointsMax: number;
+  /** The duration of this request's scans, without its time in the queue. */
+  scanMs = 0;
+  readonly #holder: ResultHolder;
   readonly #context: SeriesContext;
   readonly #request: FastifyRequest;
   readonly #reply: FastifyReply;
@@ -61,6 +66,10 @@ export class SeriesRequest {
     this.messaging = context.target.messaging;
     this.#quota = admitRead(context.target.hub, request.principal, reply.raw);
     reply.raw.once('close', context.limits.series.acquire(request.principal));
+    const { access, memory } = context.target.hub;
+    this.pointsMax = Math.min(POINTS_MAX, Math.floor(memory.buffers.bytesMax / BUDGET_BYTES_PER_POINT));
+    this.#holder = { owner: resourceOwner(access, request.principal), evict: () => request.socket.destroy() };
+    reply.raw.once('close', () => context.limits.seriesResults.release(this.#holder));
   }
 
   /**
@@ -122,27 +131,48 @@ export class SeriesRequest {
     return firsts.reduce((minMs, first) => Math.min(minMs, first?.timestampMs ?? minMs), latestMs);
   }
 
-  async run(query: RequestQuery): Promise<SeriesResult> {
+  /** @param keptBytes the memory of earlier results that the caller still uses */
+  async run(query: RequestQuery, keptBytes = 0): Promise<SeriesResult> {
     const response = this.#reply.raw;
     // A pipelined request waits. Its large reads would otherwise block the jobs of the request before it.
     if (response.socket === null && !response.destroyed) await whenSendable(response);
+    for (;;) {
+      const result = await this.#tryRun(query, keptBytes);
+      if (result !== undefined) return result;
+      memoryOf(this.#request).hold('decoding', keptBytes);
+      await this.#context.limits.seriesResults.wait(this.#holder, keptBytes);
+    }
+  }
+
+  /** Returns undefined if the result outgrew the free memory. A paused scan would block its owner's other scans. */
+  async #tryRun(query: RequestQuery, keptBytes: number): Promise<SeriesResult | undefined> {
     const { target, limits, series } = this.#context;
     const { hub } = target;
     const request = this.#request;
     const memory = memoryOf(request);
-    const reader = new RecordReader(hub, limits, request, response);
-    return runQuery(series, {
+    const reader = new RecordReader(hub, limits, request, this.#reply.raw);
+    const startMs = hub.clock.monotonic();
+    let fits = true;
+    const result = await runQuery(series, {
       seriesMax: SERIES_MAX,
-      pointsMax: Math.min(POINTS_MAX, Math.floor(hub.memory.buffers.bytesMax / BUDGET_BYTES_PER_POINT)),
+      pointsMax: this.pointsMax,
       timeoutMs: TIMEOUT_MS,
       ...query,
       unconfirmed: this.#unconfirmed,
       principal: request.principal,
       routing: hub.mapping.routing,
       read: (partition, options) => reader.read(partition, options),
-      isAbandoned: () => request.socket.destroyed,
-      onHeld: (bytes) => memory.hold('decoding', bytes),
+      isAbandoned: () => !fits || request.socket.destroyed,
+      onHeld: (bytes) => {
+        fits &&= limits.seriesResults.tryHold(this.#holder, keptBytes + bytes);
+        if (fits) memory.hold('decoding', keptBytes + bytes);
+      },
     });
+    this.scanMs += hub.clock.monotonic() - startMs;
+    if (fits || request.socket.destroyed) return result;
+    // The query is counted when it runs again.
+    series.counters.abandoned--;
+    return undefined;
   }
 
   /** Generates the body in the caller's turns, and charges it to the read quota. */
@@ -153,8 +183,7 @@ export class SeriesRequest {
 
   /** Returns undefined while the caller's share of the event loop lasts. */
   waitForTurn(): Promise<void> | undefined {
-    const { target, series } = this.#context;
-    return series.turns.wait(resourceOwner(target.hub.access, this.principal));
+    return this.#context.series.turns.wait(this.#holder.owner);
   }
 
   async *#chunksOf(parts: Iterable<string>): AsyncGenerator<string> {
