@@ -3,13 +3,15 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { BackupError, DamagedObject } from '../format.ts';
 import { TargetError } from '../targets/target.ts';
 import { contentOf, splitBlocks } from './blocks.ts';
-import type { CatalogChanges, Section } from './documents.ts';
+import type { CatalogChanges, Gap, Section } from './documents.ts';
 import { type PointName, reportKey } from './object-names.ts';
 import type { Repository } from './repository.ts';
 
 export const CONCURRENT_DOWNLOADS = 4;
 
 export class Verification {
+  /** The gaps of each checked point whose manifest is readable. A running hub may prune the point at any time. */
+  readonly gaps = new Map<PointName, readonly Gap[]>();
   readonly #repository: Repository;
   readonly #onRead: (bytes: number) => void;
   readonly #changes = new Map<string, CatalogChanges>();
@@ -43,6 +45,7 @@ export class Verification {
     let sections: Section[] = [];
     const unreadable = await problemOf(async () => {
       const manifest = await this.#repository.readManifest(point);
+      this.gaps.set(point, manifest.gaps);
       sections = (
         await this.#repository.readCatalog(generation, manifest.catalog, this.#changes)
       ).dataSections();

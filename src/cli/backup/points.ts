@@ -72,6 +72,8 @@ export async function verifyPoints(repository: Repository, flags: TargetFlags, i
   } finally {
     progress.end();
   }
+  if (items.length === 0)
+    throw new BackupError('no-point', 'every selected point was pruned during the check; verify a newer one');
   // A wrong key says nothing about the state of the points.
   if (keyProblems.size > 0 && keyProblems.size === items.length) throw [...keyProblems.values()].at(-1);
   const rotated = rotatedPoints(points, new Set(keyProblems.keys()));
@@ -83,7 +85,7 @@ export async function verifyPoints(repository: Repository, flags: TargetFlags, i
   }
   const newest = items.findLast(({ error }) => !error);
   const newestPoint = points.find((point) => pointId(point) === newest?.id);
-  const gaps = newestPoint === undefined ? [] : (await repository.readManifest(newestPoint)).gaps;
+  const gaps = (newestPoint && verification.gaps.get(newestPoint)) ?? [];
   print(io, flags, { items, bytes, gaps, skipped: [...rotated] }, () =>
     [
       ...failed.map(({ id, error }) => `${id}: ${error}`),

@@ -242,3 +242,23 @@ it('verifies and lists with the new key after a rotation, but not with the old o
   expect((await listPoints(`--key-file ${newKey}`))[0].error).toContain('different key');
   expect((await run(`backups verify ${URL} --key-file ${oldKey}`)).exitCode).toBe(1);
 });
+
+it.for([
+  ['after', 0, '1 of 1 restore points are complete'],
+  ['before', 1, 'pruned during the check'],
+] as const)('verifies a point that is pruned %s its manifest is read', async ([when, exitCode, text]) => {
+  const target = new MemoryTarget();
+  const node = await new BackedUpHub().start();
+  await node.append('a', ['x']);
+  const point = await node.point();
+  await node.stopQuietly();
+  target.around = (method, key, perform) => {
+    if (method !== 'get' || !key.startsWith('points/')) return perform();
+    if (when === 'before') target.objects.delete(key);
+    const manifest = perform();
+    target.objects.delete(key);
+    return manifest;
+  };
+  const result = await run(`backups verify ${URL} --from ${point}`);
+  expect([result.exitCode, result.out + result.err]).toEqual([exitCode, expect.stringContaining(text)]);
+});
