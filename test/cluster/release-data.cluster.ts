@@ -1,8 +1,10 @@
 // Starts clusters on the data directories, volumes and etcd snapshot that a release wrote, and upgrades a running one.
 
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
+import { Child } from '../helpers/child.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { checkFeatureData, checkStoredFeatures, writeFeatureData } from '../release/feature-data.ts';
@@ -30,6 +32,19 @@ test.each(CLUSTER_MODES)('a %s cluster of release a0536218 opens whole', async (
     addressesOf(cluster.hubs[1]!),
     readFileSync(join(cluster.directory, 'token'), 'utf8'),
   );
+});
+
+test('release 20cf921e refuses a trial, whose bridges and sinks it would run', async () => {
+  const { path, remove } = temporaryDirectory();
+  onTestFinished(remove);
+  cpSync(join(import.meta.dirname, '..', 'fixtures', 'trial-1'), join(path, 'data'), { recursive: true });
+  const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
+  writeFileSync(join(path, 'hub.toml'), `[server]\ndata_dir = "data"\n${listener}`);
+  const args = [await releasedProgram('20cf921e'), 'start', '--config', 'hub.toml'];
+  const { code, stdout, stderr } = await new Child(process.execPath, args, { workingDirectory: path })
+    .finished;
+  expect(code).toBeGreaterThan(0);
+  expect(stdout + stderr).toMatch(/trial.*newer|newer.*trial/);
 });
 
 const CASES = CLUSTER_MODES.flatMap((mode) => [

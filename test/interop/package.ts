@@ -14,7 +14,6 @@ const repository = join(import.meta.dirname, '..', '..');
 /** The package must install on the machine's own Node version, also when CI runs the suite on a newer one. */
 const NODE = process.env['POLYLOG_INSTALLED_NODE'] ?? process.execPath;
 const environment = { PATH: `${dirname(NODE)}${delimiter}${process.env['PATH']}` };
-/** The package holds the code twice: as the bundled command and as the modules that applications import. */
 /** Catches files or dependencies that are packed by mistake. The package has about 4.9 MiB. */
 const PACKED_BYTES_MAX = 5 << 20;
 const INSTALL_MS = 300_000;

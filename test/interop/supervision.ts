@@ -1,6 +1,6 @@
 // Validates the systemd unit, sd_notify messages, alert rules and metrics with the systemd and Prometheus tools.
 import { equal, ok } from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, run } from '../helpers/child.ts';
 import { hubConfigText, temporaryDirectory } from '../helpers/hub-process.ts';
@@ -49,6 +49,21 @@ const metrics: InteropCase = {
   },
 };
 
+/** The lines that the manual adds to the unit. */
+function documentedPaths(): string[] {
+  const docs = join(repository, 'docs');
+  const pages = readdirSync(docs, { recursive: true, encoding: 'utf8' }).filter((name) =>
+    name.endsWith('.md'),
+  );
+  const lines = pages.flatMap(
+    (page) => readFileSync(join(docs, page), 'utf8').match(/ReadWritePaths=[^`\n]+/g) ?? [],
+  );
+  ok(lines.length > 0);
+  // systemd.exec(5): a missing path fails the start, unless it has the prefix "-".
+  for (const line of lines) ok(!/[= ]\//.test(line), line);
+  return lines;
+}
+
 const unit: InteropCase = {
   name: 'systemd-analyze verify accepts the unit',
   needs: ['systemd-analyze'],
@@ -56,7 +71,10 @@ const unit: InteropCase = {
     const directory = temporaryDirectory();
     try {
       // systemd-analyze requires the executables to exist.
-      const text = readFileSync(join(deploy, 'polylog.service'), 'utf8');
+      const text = readFileSync(join(deploy, 'polylog.service'), 'utf8').replace(
+        '[Service]',
+        ['[Service]', ...documentedPaths()].join('\n'),
+      );
       const file = join(directory.path, 'polylog.service');
       writeFileSync(file, text.replaceAll('/opt/polylog/node_modules/.bin/polylog', '/bin/true'));
       const { code, stdout, stderr } = await new Child('systemd-analyze', ['verify', '--man=no', file])

@@ -1,6 +1,6 @@
 // What a restored hub does to the clients and systems that knew the original one.
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { cpSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
 import * as writers from '../../../../src/features/sinks/create-writer.ts';
@@ -79,6 +79,15 @@ it.for(['point', 'archive'])('runs no bridge, sink or backup in the trial of a r
   await trial.start();
   await expect.poll(() => Math.min(cloud.connections, database.connections)).toBeGreaterThan(0);
   expect(trial.status.state).toBe('ok');
+});
+
+it('opens the fixture of a trial, with its mark and its skipped epochs', async () => {
+  const directory = newDirectory();
+  cpSync('test/fixtures/trial-1', `${directory}/data`, { recursive: true });
+  const trial = await new BackedUpHub('', directory).start();
+  expect(await trial.values('readings')).toEqual(['one', 'two', 'three']);
+  expect(trial.log('readings').leaderEpoch).toBeGreaterThan(100_000);
+  expect((await trial.api('GET /problems')).items.map(({ kind }) => kind)).toContain('trial-hub');
 });
 
 it('reuses no schema ID or leader epoch, even in a second restore', async () => {
