@@ -68,6 +68,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-devices-not-stored': 'The last states of devices could not be written. They are retried every 5 s.',
     'mqtt-client-events-delayed': 'Client events could not be written. They are retried every second.',
     'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',
+    'mqtt-delivery-held':
+      'A persistent session may read none of its subscriptions. Its messages wait for an access rule.',
     'mqtt-connect-refused': 'A CONNECT was rejected.',
     'mqtt-connected': 'A client connected.',
     'mqtt-connection-failed': 'A connection was closed after an internal error.',

@@ -184,7 +184,8 @@ export class BacklogSender {
     delivery: Delivery<Session>,
   ): boolean {
     const session = this.#session;
-    if (!session.mayRead(match.topic, cursor.source.partition.topic) || !reader.read(match)) return true;
+    if (!session.mayRead(match.topic, cursor.source.partition.topic)) return !session.holdsDenied();
+    if (!reader.read(match)) return true;
     if (session.qosOf(reader.message, delivery) === 0) {
       // QoS 0 messages are not queued for offline clients.
       if (reader.offset < cursor.offlineEnd) {

@@ -414,8 +414,11 @@ export class Dispatcher implements LogSource {
 
   #sendTo(reader: LiveReader, delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
-    if (session.lag?.defers(this, offset) || !session.mayRead(topic, this.#kafkaTopic)) return;
-    if (!reader.deliver(session, delivery)) session.lag?.begin(this, offset);
+    if (session.lag?.defers(this, offset)) return;
+    const mustWait = session.mayRead(topic, this.#kafkaTopic)
+      ? !reader.deliver(session, delivery)
+      : session.holdsDenied();
+    if (mustWait) session.lag?.begin(this, offset);
   }
 
   /** Slow path for records that precede a subscription's start or end offset. */

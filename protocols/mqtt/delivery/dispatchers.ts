@@ -120,6 +120,7 @@ export class Dispatchers {
     }
     if (newSubscriptions.length > 0) this.#startSubscriptions(requests[0]!.subscriber, newSubscriptions);
     if (replays.size > 0) this.#replay(requests[0]!.subscriber, replays);
+    requests[0]!.subscriber.releaseAccessHold();
   }
 
   #startSubscriptions(session: Session, subscriptions: readonly SessionSubscription[]): void {
@@ -170,6 +171,7 @@ export class Dispatchers {
     });
     if (endedSubscriptions.length > 0)
       for (const dispatcher of this.#dispatchers.values()) dispatcher.end(endedSubscriptions);
+    if (session.subscriptions.size === 0) session.releaseAccessHold();
     this.#stopIfIdle();
     return existed;
   }

@@ -184,7 +184,7 @@ export class QueueLimits {
         if (
           delivery === undefined ||
           delivery.qos === 0 ||
-          !session.mayRead(match.topic, source.partition.topic)
+          (!session.mayRead(match.topic, source.partition.topic) && !session.holdsDenied())
         )
           continue;
         queuedMessages.push({

@@ -61,7 +61,7 @@ async function resendPublish(
   if (
     range !== undefined &&
     range.refused === undefined &&
-    !session.reserveForResend(range.end - range.start)
+    (!session.reserveForResend(range.end - range.start) || (hub.access.enforced && session.holdsDenied()))
   ) {
     range.release?.();
     return 'blocked';

@@ -318,7 +318,7 @@ export class RetainedDelivery implements RetainedSender {
     const { topic } = stored;
     const kafkaTopic =
       topics.getById(entry.source.topicId)?.name ?? routes.find(topic, 0, topic.length).kafkaTopic;
-    if (!session.mayRead(topic.toString('utf8'), kafkaTopic)) return true;
+    if (!session.mayRead(topic.toString('utf8'), kafkaTopic)) return !session.holdsDenied();
     const message = this.#message;
     message.readStored(encodeTopic(topic), stored.message, clock);
     if (message.remainingMs <= 0) {

@@ -28,6 +28,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Lag, type LogSource, type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
+import { AccessHold } from './access-hold.ts';
 import type { Forwarder } from './forwarder.ts';
 import { AWAIT, InFlightMessages } from './in-flight.ts';
 
@@ -211,6 +212,8 @@ export class Session {
   /** Created by the first metered delivery. */
   #readQuota: ReadQuota | undefined;
   #received: Map<number, 'storing' | 'stored'> | undefined;
+  /** Created by the first denied or resent message. */
+  #accessHold: AccessHold | undefined;
   #closed = false;
 
   constructor(options: SessionOptions) {
@@ -274,6 +277,7 @@ export class Session {
   get hasCapacity(): boolean {
     return (
       !this.#isStarved &&
+      this.#accessHold?.isActive !== true &&
       this.inFlight.size < this.#inflightMax &&
       this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax >> 1
@@ -294,6 +298,24 @@ export class Session {
     return !this.#access.enforced || this.#access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic);
   }
 
+  /**
+   * Whether a message that {@link mayRead} denied must wait instead of being skipped. If so, the session has no capacity
+   * until it may read one of its subscriptions.
+   */
+  holdsDenied(): boolean {
+    if (this.durable === undefined || this.#closed) return false;
+    this.#accessHold ??= new AccessHold(this, this.#access, () => {
+      this.#onCapacity();
+      this.#resumeDelivery();
+    });
+    return this.#accessHold.begin(this.#log);
+  }
+
+  /** Call after adding a subscription, which the user may read, or after removing the last one. */
+  releaseAccessHold(): void {
+    this.#accessHold?.release();
+  }
+
   /** Records that a partition's cursor advanced without a delivery. */
   noteSkipped(source: LogSource): void {
     this.durable?.markCursorMoved(source);
@@ -303,6 +325,7 @@ export class Session {
     this.#closed = true;
     this.#resumeTimer?.cancel();
     this.#readQuota?.close();
+    this.#accessHold?.close();
     this.lag?.close();
     this.#wakeCapacityWaiters();
     this.shared?.onDisconnect();
@@ -463,6 +486,7 @@ export class Session {
   get canResend(): boolean {
     return (
       !this.#isStarved &&
+      this.#accessHold?.isActive !== true &&
       this.inFlight.activeCount < this.#inflightMax &&
       this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax

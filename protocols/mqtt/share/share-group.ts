@@ -144,6 +144,14 @@ export class SharedGroup extends Session implements LeaseOwner {
     return this.#hasConnectedReader || this.#options.hasOfflineReader(this.#members, mqttTopic, kafkaTopic);
   }
 
+  /** The group keeps its position while no connected member may use its filter. */
+  override holdsDenied(): boolean {
+    const { hub, mayJoin } = this.#options;
+    return !this.#members.some(
+      ({ principal }) => mayJoin(principal) && hub.access.allowsSubscription(principal, this.clientId),
+    );
+  }
+
   #isReader(member: GroupMember): boolean {
     return member.mayRead(this.#mqttTopic, this.#kafkaTopic) && this.#options.mayJoin(member.principal);
   }
@@ -216,7 +224,7 @@ export class SharedGroup extends Session implements LeaseOwner {
     reader.open(range);
     if (!reader.next(position.offset) || reader.offset !== position.offset) return true;
     const match = reader.match(source);
-    if (!this.mayRead(match.topic, source.partition.topic)) return true;
+    if (!this.mayRead(match.topic, source.partition.topic)) return !this.holdsDenied();
     if (!this.#hasConnectedReader) {
       this.#parkedMessages.push(position);
       return true;

@@ -67,6 +67,7 @@ async function addRule(
   const added = await running.hub.rules.add(TEST_ACTOR, [rule]);
   if ('error' in added) throw new Error(added.message);
   onTestFinished(async () => void (await running.hub.rules.remove(TEST_ACTOR, [added[0]!.id])));
+  return added[0]!.id;
 }
 
 describe('publishing', () => {
@@ -210,6 +211,64 @@ describe('delivery', () => {
     const shared = await subscriber('alice', '$share/g/$SYS/#');
     expect(await receive(await subscriber('alice', '$SYS/#'), 2)).toEqual([topic, topic]);
     expect(await receive(shared)).toEqual([topic]);
+  });
+});
+
+describe('a persistent session that may read none of its subscriptions', () => {
+  /** Returns a function that lifts the denial. */
+  async function denyAlice(name: string) {
+    const id = await addRule('alice', 'deny', name);
+    return () => running.hub.rules.remove(TEST_ACTOR, [id]);
+  }
+
+  /** Resolves once the dispatcher has passed the message. */
+  async function publishAndDispatch(topic: string): Promise<void> {
+    const root = await subscriber('root', topic);
+    await publishAsAdmin([topic]);
+    await receive(root);
+  }
+
+  it.each([
+    ['own', ''],
+    ['group', '$share/held/'],
+  ])('keeps its in-flight, queued and new messages, also across a restart (%s)', async (id, prefix) => {
+    const topics = ['sent', 'queued', 'new'].map((name) => `plant/alice/${id}/${name}`);
+    const first = await subscriber('alice', `${prefix}plant/alice/${id}/+`, persistent(id));
+    await publishAsAdmin([topics[0]]);
+    await receive(first);
+    await disconnect(first);
+    await publishAsAdmin([topics[1]]);
+    const allow = await denyAlice(`plant/alice/${id}/#`);
+    const early = await logIn('alice', persistent(id));
+    await publishAndDispatch(topics[2]);
+    await expectIdle(early);
+    await disconnect(early);
+    await restart();
+    const alice = await logIn('alice', persistent(id));
+    await expectIdle(alice);
+    await allow();
+    expect(await receive(alice, 3)).toEqual(topics);
+  });
+
+  it('keeps its position when it loses access while connected, and when it then reconnects', async () => {
+    const first = await subscriber('alice', 'plant/alice/lost/+', persistent('lost'));
+    const allow = await denyAlice('plant/alice/lost/#');
+    await publishAndDispatch('plant/alice/lost/1');
+    await disconnect(first);
+    const alice = await logIn('alice', persistent('lost'));
+    expect(await subscribe(alice, 'plant/alice/lost/+')).toEqual([0x87]);
+    await publishAndDispatch('plant/alice/lost/2');
+    await allow();
+    expect(await receive(alice, 2)).toEqual(['plant/alice/lost/1', 'plant/alice/lost/2']);
+  });
+
+  it.each(['', '$share/moved/'])('continues with a readable subscription "%s…"', async (prefix) => {
+    const alice = await subscriber('alice', 'plant/alice/old', persistent(`moved${prefix.length}`));
+    await denyAlice('plant/alice/old');
+    await publishAndDispatch('plant/alice/old');
+    expect(await subscribe(alice, `${prefix}plant/alice/moved`)).toEqual([1]);
+    await publishAsAdmin(['plant/alice/moved']);
+    expect(await receive(alice)).toEqual(['plant/alice/moved']);
   });
 });
 
