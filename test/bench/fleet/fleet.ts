@@ -4,7 +4,9 @@ import { BROADCAST_TOPIC, Device, type DeviceOptions } from './device.ts';
 import { Ledger } from './ledger.ts';
 import type { Backend, FleetTarget } from './target.ts';
 
-const TICK_MS = 20;
+/** Longer ticks would send bursts, which share their flushes and flatter the hub. */
+const DEVICE_TICK_MS = 1;
+const BACKEND_TICK_MS = 10;
 
 export interface FleetOptions extends Pick<DeviceOptions, 'readsSettings' | 'retryMs'> {
   readonly devices: number;
@@ -53,15 +55,20 @@ export class Fleet {
     return this.missing === 0 && this.reportedOnline.size === this.devices.length && this.isOnline;
   }
 
-  startTraffic(): void {
+  get messagesPerSecond(): number {
+    return this.#options.readingsPerSecond + this.#options.commandsPerSecond;
+  }
+
+  /** @param factor multiplies the rates of readings and commands */
+  startTraffic(factor = 1): void {
     const { readingsPerSecond, commandsPerSecond, unrelatedPerSecond } = this.#options;
     this.#isSending = true;
     this.#traffic = Promise.all([
-      this.#repeat(readingsPerSecond, (count) => {
+      this.#repeat(factor * readingsPerSecond, (count) => {
         for (let sent = 0; sent < count; sent++) this.#anyDevice().sendReading();
       }),
-      this.#repeat(commandsPerSecond, (count) => this.#sendCommands(count)),
-      this.#repeat(unrelatedPerSecond, (count) => this.#backend.sendUnrelated(count)),
+      this.#repeat(factor * commandsPerSecond, (count) => this.#sendCommands(count), BACKEND_TICK_MS),
+      this.#repeat(unrelatedPerSecond, (count) => this.#backend.sendUnrelated(count), BACKEND_TICK_MS),
     ]);
   }
 
@@ -70,9 +77,10 @@ export class Fleet {
     await this.#traffic;
   }
 
-  async broadcast(): Promise<void> {
+  /** Resolves to whether the command was acknowledged. */
+  broadcast(): Promise<boolean> {
     for (const device of this.devices) device.hasBroadcast = false;
-    await this.#backend.send([{ topic: BROADCAST_TOPIC, payload: 'new firmware' }]);
+    return this.#backend.send([{ topic: BROADCAST_TOPIC, payload: 'new firmware' }]);
   }
 
   async close(): Promise<void> {
@@ -82,9 +90,9 @@ export class Fleet {
   }
 
   /** Keeps the mean rate, but makes up for at most a second of delay. */
-  async #repeat(perSecond: number, send: (count: number) => unknown): Promise<void> {
+  async #repeat(perSecond: number, send: (count: number) => unknown, tickMs = DEVICE_TICK_MS): Promise<void> {
     for (let due = 0, lastMs = performance.now(); this.#isSending; due %= 1) {
-      await sleep(TICK_MS);
+      await sleep(tickMs);
       const nowMs = performance.now();
       due += Math.min(1, (nowMs - lastMs) / 1000) * perSecond;
       lastMs = nowMs;

@@ -1,4 +1,4 @@
-// One hub process, or a cluster of them, with default settings.
+// One hub process, or a cluster of them, with the shipped settings.
 import { randomUUID } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,6 +8,7 @@ import { createCertificates } from '../../helpers/certificates.ts';
 import { run } from '../../helpers/child.ts';
 import { startConfiguredHub } from '../../helpers/hub-process.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
+import { withShippedSettings } from '../../helpers/shipped-config.ts';
 import { createTopic } from '../kafka-requests.ts';
 import { ANONYMOUS_LISTENER, accessRule } from '../secured-hub.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
@@ -59,7 +60,7 @@ export async function startHubTarget(options: HubTargetOptions): Promise<FleetTa
       );
     const config = join(home, 'polylog.toml');
     mkdirSync(home);
-    writeFileSync(config, sections.join('\n'));
+    writeFileSync(config, withShippedSettings(sections.join('\n')));
     return {
       config,
       start: () => startConfiguredHub(home, config, [`--max-old-space-size=${memoryMiB >> 1}`], program),

@@ -11,6 +11,7 @@ import {
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
+import { integerOption } from './options.ts';
 import { runPhases } from './phases.ts';
 
 const { values } = parseArgs({
@@ -30,11 +31,7 @@ const { values } = parseArgs({
   },
 });
 
-function integer(name: keyof typeof values, min: number): number {
-  const value = Number(values[name]);
-  if (Number.isInteger(value) && value >= min) return value;
-  throw new Error(`--${name} is "${values[name]}"; it must be an integer of at least ${min}.`);
-}
+const integer = (name: keyof typeof values, min: number) => integerOption(values, name, min);
 
 const devices = integer('devices', 1);
 const rate = integer('rate', 0);

@@ -1,0 +1,118 @@
+// The measurements of one system in `npm run bench:stack`.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { sum } from '../../../storage/base/sum.ts';
+import { until } from '../../helpers/wait.ts';
+import { processCpuSeconds, residentMiB } from '../process-usage.ts';
+import { percentile } from '../statistics.ts';
+import type { Fleet } from './fleet.ts';
+import { reaches } from './phases.ts';
+import type { FleetTarget } from './target.ts';
+
+const TIMEOUT_MS = 120_000;
+const RATE_STEP = 1.25;
+const FIRST_RATE_FACTOR = 4;
+const SUSTAINED_SHARE = 0.95;
+const SUSTAINED_P99_MS = 1000;
+const ABSENCE_MS = 5000;
+
+export type Figures = Record<string, number>;
+
+export async function measureFigures(target: FleetTarget, fleet: Fleet, steadyMs: number): Promise<Figures> {
+  for (const device of fleet.devices) device.start();
+  await expectState('the fleet did not connect', () => fleet.isSettled);
+  // Both the JVM and V8 compile their hot code in this time.
+  await runTraffic(target, fleet, 2, steadyMs);
+  const { cpuShare, memoryMiB, readingsMs, commandsMs } = await runTraffic(target, fleet, 1, steadyMs);
+  return {
+    'Memory (MiB)': memoryMiB,
+    'CPU (% of a core)': 100 * cpuShare,
+    'Device to backend, median (ms)': percentile(readingsMs, 0.5),
+    'Device to backend, p99 (ms)': percentile(readingsMs, 0.99),
+    'Backend to device, median (ms)': percentile(commandsMs, 0.5),
+    'Backend to device, p99 (ms)': percentile(commandsMs, 0.99),
+    ...(await findHighestRate(target, fleet, steadyMs / 5)),
+    ...(await crash(target, fleet)),
+  };
+}
+
+async function expectState(failure: string, isDone: () => boolean): Promise<void> {
+  if (!(await reaches(isDone, TIMEOUT_MS))) throw new Error(`${failure} within ${TIMEOUT_MS / 1000} s`);
+}
+
+/** The latencies cover every message, including those that arrive after the traffic has stopped. */
+async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, durationMs: number) {
+  const { readings, commands } = fleet;
+  const usage = () => ({
+    seconds: performance.now() / 1000,
+    servers: sum(target.pids, processCpuSeconds),
+    clients: processCpuSeconds(process.pid),
+    received: readings.received + commands.received,
+  });
+  const before = usage();
+  fleet.startTraffic(factor);
+  await sleep(durationMs);
+  const after = usage();
+  const perSecond = (key: keyof typeof after) =>
+    (after[key] - before[key]) / (after.seconds - before.seconds);
+  const memoryMiB = sum(target.pids, residentMiB);
+  await fleet.stopTraffic();
+  await expectState(
+    'the messages did not all arrive',
+    () => fleet.missing === 0 && readings.received === readings.sent,
+  );
+  return {
+    cpuShare: perSecond('servers'),
+    clientCpuShare: perSecond('clients'),
+    rate: perSecond('received'),
+    memoryMiB,
+    readingsMs: readings.takeLatencies(),
+    commandsMs: commands.takeLatencies(),
+  };
+}
+
+/** Ends after two failed steps in a row, so that one pause does not decide the result. Zero means that no step passed. */
+async function findHighestRate(target: FleetTarget, fleet: Fleet, stepMs: number): Promise<Figures> {
+  let best = { rate: 0, cpuShare: 0, clientCpuShare: 0 };
+  for (let factor = FIRST_RATE_FACTOR, failures = 0; failures < 2; factor *= RATE_STEP) {
+    const step = await runTraffic(target, fleet, factor, stepMs);
+    const isSustained =
+      step.rate >= SUSTAINED_SHARE * factor * fleet.messagesPerSecond &&
+      [step.readingsMs, step.commandsMs].every((times) => percentile(times, 0.99) < SUSTAINED_P99_MS);
+    failures = isSustained ? 0 : failures + 1;
+    if (isSustained) best = step;
+  }
+  return {
+    'Highest sustained rate (messages/s)': best.rate,
+    'CPU at that rate (% of a core)': 100 * best.cpuShare,
+    "The clients' CPU at that rate (% of a core)": 100 * best.clientCpuShare,
+  };
+}
+
+/** Kills the process that the devices connect to, while a tenth of them are away and have commands queued. */
+async function crash(target: FleetTarget, fleet: Fleet): Promise<Figures> {
+  await target.save?.();
+  const absent = fleet.devices.filter((_, index) => index % 10 === 0);
+  for (const device of absent) device.stop();
+  fleet.startTraffic();
+  await sleep(ABSENCE_MS);
+  await target.stopNode('SIGKILL');
+  const killedMs = performance.now();
+  await target.startNode();
+  for (const device of absent) device.start();
+  await expectState('the fleet did not return', () => fleet.isOnline);
+  const seconds = (performance.now() - killedMs) / 1000;
+  await fleet.stopTraffic();
+  // Each direction is ordered, so a message that is missing after these last two is lost.
+  const lastReading = fleet.readings.sent;
+  fleet.devices[0]!.sendReading();
+  await until('the last command is acknowledged', () => fleet.broadcast());
+  await expectState(
+    'the last messages did not arrive',
+    () => fleet.readings.hasReceived(lastReading) && fleet.devices.every((device) => device.hasBroadcast),
+  );
+  return {
+    'Acknowledged readings lost at kill -9': fleet.readings.missing,
+    'Acknowledged commands lost at kill -9': fleet.commands.missing,
+    'Time until all devices are back (s)': seconds,
+  };
+}

@@ -1,0 +1,84 @@
+// Entry point of `npm run bench:stack`; see test/bench/README.md. Runs the fleet against the hub and against the three
+// programs that it replaces, in turns. Prints one line of JSON per run, and then a table of the medians.
+import { parseArgs } from 'node:util';
+import { killChildrenExcept } from '../../helpers/child.ts';
+import { OWN_CHECKOUT, programOf, temporaryDirectory } from '../../helpers/hub-process.ts';
+import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
+import { describeMachine } from '../machine.ts';
+import { formatNumber, median } from '../statistics.ts';
+import { Fleet } from './fleet.ts';
+import { startHubTarget } from './hub-target.ts';
+import { integerOption } from './options.ts';
+import { type Figures, measureFigures } from './stack-figures.ts';
+import { prepareStack, startStackTarget } from './stack-target.ts';
+import type { FleetTarget } from './target.ts';
+
+const { values } = parseArgs({
+  options: {
+    devices: { type: 'string', default: '9000' },
+    rate: { type: 'string', default: '1000' },
+    steady: { type: 'string', default: '20' },
+    rounds: { type: 'string', default: '3' },
+  },
+});
+const devices = integerOption(values, 'devices', 1);
+const rate = integerOption(values, 'rate', 10);
+const steadyMs = 1000 * integerOption(values, 'steady', 1);
+const rounds = integerOption(values, 'rounds', 1);
+
+const startHub = (directory: string) =>
+  startHubTarget({
+    directory,
+    program: programOf(OWN_CHECKOUT),
+    nodes: 1,
+    unrelatedPartitions: 0,
+    usesTls: false,
+    usesPasswords: false,
+    memoryMiB: 1024,
+    connections: 2 * devices,
+  });
+const systems = [
+  { name: 'Polylog', start: startHub, runs: [] as Figures[] },
+  { name: 'Mosquitto, Kafka and a connector', start: startStackTarget, runs: [] as Figures[] },
+];
+const print = (line: string) => process.stdout.write(`${line}\n`);
+
+async function runOnce(start: (directory: string) => Promise<FleetTarget>): Promise<Figures> {
+  const directory = temporaryDirectory();
+  let target: FleetTarget | undefined;
+  try {
+    target = await start(directory.path);
+    const fleet = await Fleet.open(target, {
+      devices,
+      readsSettings: false,
+      retryMs: 1000,
+      readingsPerSecond: 0.9 * rate,
+      commandsPerSecond: 0.1 * rate,
+      unrelatedPerSecond: 0,
+    });
+    const figures = await measureFigures(target, fleet, steadyMs);
+    await fleet.close();
+    return figures;
+  } finally {
+    await target?.close();
+    await killChildrenExcept(new Set());
+    directory.remove();
+  }
+}
+
+const problem = await prepareStack();
+if (problem !== undefined) throw new Error(`The comparison cannot run: ${problem}.`);
+keepDefaultIoThreads();
+print(JSON.stringify(describeMachine()));
+for (let round = 1; round <= rounds; round++) {
+  for (const { name, start, runs } of systems) {
+    runs.push(await runOnce(start));
+    print(JSON.stringify({ system: name, round, ...runs.at(-1) }));
+  }
+}
+print(`\n| Measurement | ${systems.map(({ name }) => name).join(' | ')} |\n|---|---|---|`);
+for (const label of Object.keys(systems[0]!.runs[0]!)) {
+  const cells = systems.map(({ runs }) => formatNumber(median(runs.map((figures) => figures[label]!))));
+  print(`| ${label} | ${cells.join(' | ')} |`);
+}
+process.exit(0);
