@@ -31,7 +31,7 @@ export const mqttSchema = z
     }),
     portable_messages: z.boolean().prefault(true).meta({
       description:
-        'Keeps [text that MQTT clients may reject](../guides/mapping.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
+        'Keeps [text that MQTT clients may reject](../reference/mapping-reference.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
     }),
     queues: z.boolean().prefault(false).meta({
       description:

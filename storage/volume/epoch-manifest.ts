@@ -47,7 +47,7 @@ export async function readEpochManifest(
   if (typeof topic !== 'string' || typeof isActive !== 'boolean' || !entries?.every(isEntry))
     throw new StorageError(
       'corrupt',
-      `${path} is ${content === undefined ? 'missing' : 'corrupt'}; see "Restore a partition" in docs/cluster/shared-volume.md`,
+      `${path} is ${content === undefined ? 'missing' : 'corrupt'}; see "Restore a partition of a shared volume" in docs/operations/repair.md`,
     );
   return { topic, isActive, files: new Map(entries) };
 }

@@ -24,10 +24,9 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
   '[[access]]': 'One table for each [access rule](../operations/access-control.md).',
   '[security]': 'Settings that apply to all [logins](../operations/security.md) and access rules.',
   '[security.jwt]': 'Logins with JSON Web Tokens.',
-  '[security.http]':
-    'Logins that an existing [HTTP service](../operations/security.md#login-service) decides.',
+  '[security.http]': 'Logins that an existing [HTTP service](../operations/login-service.md) decides.',
   '[[user]]': 'One table for each user that is declared in the file.',
-  '[[quota]]': 'One table for each [quota](../operations/access-control.md#quotas).',
+  '[[quota]]': 'One table for each [quota](../operations/quotas.md).',
   '[kafka]': 'Limits and timeouts of the [Kafka](../guides/kafka.md) listeners, groups and transactions.',
   '[mqtt]': 'Features and limits of the [MQTT](../guides/mqtt.md) listeners and sessions.',
   '[delayed]': 'Limits on [delayed messages](../guides/delayed.md).',

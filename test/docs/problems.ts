@@ -5,12 +5,12 @@ const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
   'backup-at-risk':
-    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
+    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../reference/backup-reference.md#generations)',
   'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
   'backup-incomplete':
-    'The newest restore point [lacks an unavailable partition](../operations/backup.md#incomplete-points)',
+    'The newest restore point [lacks an unavailable partition](../reference/backup-reference.md#incomplete-points)',
   'trial-hub':
-    'The hub was restored as a [trial](../operations/backup.md#trial-restores), and runs no bridge, sink or backup',
+    'The hub was restored as a [trial](../operations/restore.md#trial-restores), and runs no bridge, sink or backup',
   'backup-overdue': 'The newest restore point is more than three intervals plus five minutes behind the hub',
   'bridge-down': 'A bridge has lost its connection or cannot connect',
   'bridge-filter-refused': 'The remote broker refuses a subscription',
@@ -21,11 +21,11 @@ const CONDITIONS: Record<string, string> = {
   'clock-not-trusted':
     'The [system clock](../operations/clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
   'compaction-failing':
-    'A partition cannot be compacted, for example for lack of [space](../operations/durability.md#full-disk)',
+    'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
   'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
   'delayed-overdue': 'Due messages cannot be appended to their topic',
   'disk-low':
-    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/durability.md#full-disk) within a day',
+    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/disk-space.md#full-disk) within a day',
   'retention-size-exceeded': 'The logs stay above `retention_size`, because the node cannot delete from them',
   'group-idle':
     'A group has lag, no members and no commit in the last 15 s. Delete a group that is no longer used',
@@ -34,7 +34,7 @@ const CONDITIONS: Record<string, string> = {
   'last-values-indexing':
     'Over a million records have yet to be indexed for [last values](../guides/last-values.md#restarts)',
   'login-service-failing':
-    'A request to the [login service](../operations/security.md#login-service) failed in the last minute',
+    'A request to the [login service](../operations/login-service.md) failed in the last minute',
   'memory-short':
     'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
   'connections-refused':
@@ -52,7 +52,7 @@ const CONDITIONS: Record<string, string> = {
   'queue-records-given-up':
     'A queue remembers [given-up records](../guides/queues.md#given-up-records). Send them back or dismiss them',
   'records-unreadable':
-    'Readers [skip damaged offsets](../operations/durability.md#damaged-records) of a partition that has no other replica',
+    'Readers [skip damaged offsets](../operations/repair.md#damaged-records) of a partition that has no other replica',
   'schema-mismatch':
     'A topic refused a value that does not match its [schema](../guides/schemas.md#validation), in the last 15 minutes',
   'schema-registry-failing':
@@ -60,7 +60,7 @@ const CONDITIONS: Record<string, string> = {
   'schema-registry-full':
     'The registry refused a change at a shared [limit](../reference/limits.md) in the last minute',
   'records-lost':
-    'A partition has [lost records](../operations/durability.md#damaged-records) for good in the last seven days',
+    'A partition has [lost records](../operations/repair.md#damaged-records) for good in the last seven days',
   'merge-failing':
     "A partition's small segments cannot be [merged](../internals/storage-format.md#merged-segments)",
   'segments-damaged': 'Segments have missing or corrupt records',

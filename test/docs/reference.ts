@@ -16,12 +16,16 @@ const IGNORED_TOPIC_CONFIGS = DEFINITIONS.filter(({ honoured }) => !honoured).ma
 const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> = {
   'docs/guides/admin-api.md': { errors: errorTable },
   'docs/reference/configuration.md': { keys: keySections, 'ignored topic configs': ignoredTopicConfigs },
-  'docs/operations/dashboard.md': {
+  'docs/operations/troubleshooting.md': {
     problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()),
   },
-  'docs/guides/kafka.md': { apis: () => renderApiTable(APIS) },
-  'docs/guides/mqtt.md': { reasons: reasonTable },
-  'docs/reference/mqtt-edge-cases.md': { packets: packetTable, properties: propertyTable, differences },
+  'docs/reference/kafka-edge-cases.md': { apis: () => renderApiTable(APIS) },
+  'docs/reference/mqtt-edge-cases.md': {
+    reasons: reasonTable,
+    packets: packetTable,
+    properties: propertyTable,
+    differences,
+  },
   'docs/reference/metrics.md': {
     metrics: () => metricTable(METRICS),
     'detailed metrics': () => metricTable(DETAILED_METRICS),

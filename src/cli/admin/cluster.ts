@@ -34,7 +34,7 @@ Exit codes: 0 success, 1 failure, 2 usage error.
 `;
 
 const OUT_OF_SPACE =
-  'etcd is out of space (NOSPACE alarm), so do not restart any node; see "Free space in etcd" in docs/cluster/cluster-operations.md';
+  'etcd is out of space (NOSPACE alarm), so do not restart any node; see "Free space in etcd" in docs/cluster/etcd.md';
 const TOPIC_NAMES_MAX = 10;
 
 export function addClusterCommands(cli: CommandLine, addConfigOptions: (command: Command) => Command): void {

@@ -33,7 +33,7 @@ const EXPECTED_ERROR_CODES = new Set([
 
 /** Only a corrupt MetaStore prevents startup. A corrupt log affects only its partition. */
 const CORRUPTION_HINT =
-  ': restore it from a backup or run `polylog log rebuild-meta` (see docs/operations/troubleshooting.md)';
+  ': restore it from a backup or run `polylog log rebuild-meta` (see docs/operations/repair.md)';
 
 export function startupProblem(error: unknown): StartupProblem {
   const { message, code, cause } = errorFields(error);

@@ -13,7 +13,7 @@ const CALL_TIMEOUT_MS = 1500;
 const LOGIN_TIMEOUT_MS = 5000;
 /** etcd rejects a request with one of these messages before applying it. Their status codes vary between releases. */
 const STALE_TOKEN = /invalid auth token|revision (?:of auth store|in header) is old|user name is empty/;
-const NO_SPACE_ADVICE = '; see "Free space in etcd" in docs/cluster/cluster-operations.md';
+const NO_SPACE_ADVICE = '; see "Free space in etcd" in docs/cluster/etcd.md';
 
 export class EtcdMember {
   readonly #address: string;

@@ -1,4 +1,4 @@
-// The limits of work queues; see docs/reference/limits.md.
+// The limits of work queues; see src/features/LIMITS.md.
 
 export const STATE_TOPIC = '__share_group_state';
 

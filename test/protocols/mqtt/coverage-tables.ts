@@ -1,4 +1,4 @@
-// Generates the reference tables of docs/guides/mqtt.md from the packet, property and reason code definitions.
+// Generates the reference tables of docs/reference/mqtt-edge-cases.md from the packet, property and reason code definitions.
 import { HANDLERS } from '../../../protocols/mqtt/handlers/handlers.ts';
 import { PROPERTY, PROPERTY_RULES, PROPERTY_SCOPE } from '../../../protocols/mqtt/packets/properties.ts';
 import { REASON } from '../../../protocols/mqtt/reason-codes.ts';
@@ -183,7 +183,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   PAYLOAD_FORMAT_INVALID: {
     sentIn: 'PUBACK, PUBREC',
     notes:
-      '[Schema validation](../guides/schemas.md#validation), or an invalid [`polylog.timestamp`](#timestamps)',
+      '[Schema validation](../guides/schemas.md#validation), or an invalid [`polylog.timestamp`](../guides/mqtt.md#timestamps)',
   },
   RETAIN_NOT_SUPPORTED: { notes: HOOK_ONLY },
   SHARED_SUBSCRIPTIONS_NOT_SUPPORTED: {

@@ -85,7 +85,11 @@ const HELP_ONLY_PAGES = [
   'docs/guides/bridges.md',
   'docs/operations/compression.md',
   'docs/operations/deployment.md',
-  'docs/operations/durability.md',
+  'docs/operations/kubernetes.md',
+  'docs/operations/repair.md',
+  'docs/operations/restore.md',
+  'docs/reference/backup-reference.md',
+  'docs/start/mosquitto-import.md',
   'docs/guides/schemas.md',
   'docs/guides/sinks.md',
 ];
@@ -139,6 +143,7 @@ async function run(line: string): Promise<string> {
       return curl(words);
     case 'npm':
       return npm(words);
+    case 'export':
     case 'touch':
       return '';
     case 'tsx':

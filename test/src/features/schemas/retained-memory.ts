@@ -211,7 +211,7 @@ const STORED: Record<string, () => object> = {
     references: list(100, (n) => ({ name: `n${n}`, subject: `s${lastId}-${n}`, version: 1 })),
   }),
 };
-/** The memory of a version that only the limit on their number bounds, as docs/reference/limits.md states it. */
+/** The memory of a version that only the limit on their number bounds, as src/features/LIMITS.md states it. */
 const VERSION_BYTES = 2560;
 /** The maps of an empty registry. */
 const STATE_BYTES = 16 * 1024;
