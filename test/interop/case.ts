@@ -19,6 +19,7 @@ export type ProgramName =
   | 'curl'
   | 'nginx'
   | 'pgbouncer'
+  | 'prometheus'
   | 'promtool'
   | 'systemd-analyze'
   | 'systemd-notify'

@@ -40,6 +40,7 @@ const INSTALLED_BY: Readonly<Record<Exclude<ProgramName, PreparedName>, string>>
   etcd: 'apt-get install etcd-server etcd-client',
   nginx: 'apt-get install nginx-light',
   pgbouncer: 'apt-get install pgbouncer',
+  prometheus: 'apt-get install prometheus',
   promtool: 'apt-get install prometheus',
   'systemd-analyze': 'apt-get install systemd',
   'systemd-notify': 'apt-get install systemd',

@@ -65,8 +65,8 @@ export const promtoolQueries: InteropCase = {
     ]);
     deepEqual(await promtool('series', [...range, `--match=${selector}`]), [named]);
     deepEqual(await promtool('labels', [...range, `--match=${selector}`], 'topic'), [topic]);
-    await rejects(queryRange(`rate(${selector}[5m])`), (error: Error) => {
-      match(error.message, /bad_data: function "rate" is not supported/);
+    await rejects(queryRange(`irate(${selector}[5m])`), (error: Error) => {
+      match(error.message, /bad_data: function "irate" is not supported/);
       return true;
     });
   },

@@ -39,6 +39,7 @@ import { postgresSinkCases } from './postgres-sink.ts';
 import { postgresWriterCases } from './postgres-writer.ts';
 import { missingPrograms } from './programs.ts';
 import { promtoolQueries } from './prometheus.ts';
+import { prometheusComparison } from './prometheus-comparison.ts';
 import { pythonClients } from './python-clients.ts';
 import { readmeTryIt } from './readme.ts';
 import { restarts } from './restarts.ts';
@@ -78,6 +79,7 @@ const cases: readonly InteropCase[] = [
   ...serializerCases,
   validatedJson,
   promtoolQueries,
+  prometheusComparison,
   ...goClients,
   ...javaClients,
   avroCompatibility,

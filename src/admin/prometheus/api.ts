@@ -1,21 +1,21 @@
 // The operations of Prometheus's HTTP API that Grafana uses.
 import { parseDateTime } from '../../../storage/base/time-spec.ts';
-import { epochGrid, type Grid, type TimeRange } from '../../series/query.ts';
 import type { Series } from '../../series/result.ts';
 import { AdminError } from '../http/errors.ts';
-import type { RequestQuery, SeriesRequest } from '../series/request.ts';
-import { type Evaluation, evaluate, LOOKBACK_MS, scanOf } from './evaluation.ts';
-import { badData, METRIC, parseExpression, parsePrometheusDuration } from './promql.ts';
+import type { SeriesRequest } from '../series/request.ts';
+import { badData } from './errors.ts';
+import { Evaluation, labeller, type OutputSeries } from './evaluation.ts';
+import { METRIC, parseExpression, parsePrometheusDuration, SELECTORS_MAX } from './promql.ts';
+import { Scans } from './scans.ts';
 import { Selector } from './selector.ts';
+import { ONE_BUCKET, type Steps, TIME_MS_MAX } from './windows.ts';
 
 /** Prometheus's own limit, which Grafana respects. */
 const STEPS_MAX = 11_000;
-const TIME_MS_MAX = 8.64e15;
-const SELECTORS_MAX = 8;
+const INDEXED_TOPICS_MAX = 20_000;
 /** Lists of labels fill menus, so they stop early. */
-const LISTING = { seriesMax: 10_000, timeoutMs: 5000 };
+const LISTING_TIMEOUT_MS = 5000;
 const LISTING_RANGE_MS = 3_600_000;
-const ONE_BUCKET = epochGrid(TIME_MS_MAX);
 
 export class PrometheusCall {
   readonly #request: SeriesRequest;
@@ -46,7 +46,7 @@ export class PrometheusCall {
       case 'query_range':
         return this.#query(this.#steps(), false);
       case 'series':
-        return this.#array((await this.#list(this.#selectors())).map((series) => labelsOf(series, true)));
+        return this.#array(await this.#list(this.#selectors()));
       case 'labels':
         return this.#array(['__name__', 'field', 'topic']);
       case 'metadata':
@@ -55,6 +55,8 @@ export class PrometheusCall {
         ];
       case 'query_exemplars':
         return ['[]'];
+      case 'rules':
+        return ['{"groups":[]}'];
       default:
         throw new AdminError(
           'not_found',
@@ -63,23 +65,12 @@ export class PrometheusCall {
     }
   }
 
-  async #query(
-    steps: Omit<Evaluation, 'rangeMs' | 'aggregate'>,
-    isInstant: boolean,
-  ): Promise<Iterable<string>> {
+  async #query(steps: Steps, isInstant: boolean): Promise<Iterable<string>> {
     const expression = parseExpression(this.#required('query'));
-    if (expression.kind === 'scalar') {
-      const { startMs, endMs, stepMs } = steps;
-      if (isInstant) return [`{"resultType":"scalar","result":${sample([startMs, expression.value])}}`];
-      const values = Array.from({ length: Math.floor((endMs - startMs) / stepMs) + 1 }, (_, index) =>
-        sample([startMs + index * stepMs, expression.value]),
-      );
-      return [`{"resultType":"matrix","result":[{"metric":{},"values":[${values}]}]}`];
-    }
-    const { aggregate = 'last', rangeMs = LOOKBACK_MS } = expression.kind === 'over-time' ? expression : {};
-    const evaluation = { ...steps, aggregate, rangeMs };
-    const { range, grid } = scanOf(evaluation);
-    return samples(await this.#find(new Selector(expression.matchers), range, grid), evaluation, isInstant);
+    if (expression.kind === 'scalar' && isInstant)
+      return [`{"resultType":"scalar","result":${sample(steps.startMs, expression.value)}}`];
+    const evaluation = new Evaluation(new Scans(this.#request), steps);
+    return samples(await evaluation.evaluate(expression), steps, isInstant);
   }
 
   async #labelValues(label: string): Promise<string[]> {
@@ -87,7 +78,7 @@ export class PrometheusCall {
     if (label === '__name__') return selectors.some(({ isEmpty }) => !isEmpty) ? [METRIC] : [];
     if (label !== 'topic' && label !== 'field') return [];
     const indexed = label === 'topic' ? await this.#indexedTopics(selectors) : undefined;
-    const values = new Set(indexed ?? (await this.#list(selectors)).map((series) => series[label]));
+    const values = new Set(indexed ?? (await this.#list(selectors)).map((labels) => labels[label] ?? ''));
     values.delete('');
     return [...values].sort();
   }
@@ -103,46 +94,32 @@ export class PrometheusCall {
     const values = await lastValues.find({
       filter: selector.filters[0]!,
       principal,
-      limit: LISTING.seriesMax + 1,
+      limit: INDEXED_TOPICS_MAX + 1,
     });
-    if (values.length > LISTING.seriesMax) return undefined;
+    if (values.length > INDEXED_TOPICS_MAX) return undefined;
     const topics: string[] = [];
     for (const { topic } of values) {
       await this.#request.waitForTurn();
-      if (selector.accepts(topic, '')) topics.push(topic);
+      if (selector.acceptsTopic(topic)) topics.push(topic);
     }
     return selector.hasSkipped ? undefined : topics;
   }
 
-  /** The series with a reading between `start` and `end`. */
-  async #list(selectors: readonly Selector[]): Promise<Series[]> {
+  /** The labels of the series with a reading between `start` and `end`. A menu may be partial, with a warning. */
+  async #list(selectors: readonly Selector[]): Promise<OutputSeries['labels'][]> {
     const endMs = this.#time('end', this.#nowMs);
     const range = { fromMs: this.#time('start', Math.max(0, endMs - LISTING_RANGE_MS)), toMs: endMs + 1 };
     const found = new Map<string, Series>();
-    for (const selector of selectors)
-      for (const series of await this.#find(selector, range, ONE_BUCKET, LISTING))
-        found.set(`${series.topic}\0${series.field}`, series);
-    return [...found.values()];
-  }
-
-  async #find(
-    selector: Selector,
-    range: TimeRange,
-    grid: Grid,
-    limits?: Partial<RequestQuery>,
-  ): Promise<Series[]> {
-    if (selector.isEmpty) return [];
-    const { filters, fields } = selector;
-    const result = await this.#request.run({
-      ...limits,
-      selection: { filters, fields, grid },
-      range,
-      partitions: await this.#request.partitionsOf(filters),
-      accepts: (topic, field) => selector.accepts(topic, field),
-    });
-    if (result.partial !== undefined) this.#warnings.add(`partial result: ${result.partial.message}`);
-    if (selector.hasSkipped) this.#warnings.add('partial result: some topics are too long for this pattern');
-    return result.list();
+    const scans = new Scans(this.#request);
+    for (const selector of selectors.filter(({ isEmpty }) => !isEmpty)) {
+      const result = await scans.run(selector, { range, grid: ONE_BUCKET, timeoutMs: LISTING_TIMEOUT_MS });
+      if (result.partial !== undefined) this.#warnings.add(`partial result: ${result.partial.message}`);
+      if (selector.hasSkipped)
+        this.#warnings.add('partial result: some topics are too long for this pattern');
+      for (const series of scans.keep(result)) found.set(`${series.topic}\0${series.field}`, series);
+    }
+    const list = [...found.values()];
+    return list.map(labeller(list));
   }
 
   #selectors(): Selector[] {
@@ -155,7 +132,7 @@ export class PrometheusCall {
     });
   }
 
-  #steps(): Pick<Evaluation, 'startMs' | 'endMs' | 'stepMs'> {
+  #steps(): Steps {
     const startMs = this.#time('start');
     const endMs = this.#time('end');
     const stepMs = parsePrometheusDuration(this.#required('step'));
@@ -198,34 +175,30 @@ function* envelope(data: Iterable<string>, warnings: readonly string[]): Generat
   yield warnings.length === 0 ? '}' : `,"warnings":${JSON.stringify(warnings)}}`;
 }
 
-function* samples(list: readonly Series[], evaluation: Evaluation, isInstant: boolean): Generator<string> {
+function* samples(
+  list: readonly OutputSeries[],
+  { startMs, stepMs }: Steps,
+  isInstant: boolean,
+): Generator<string> {
   yield `{"resultType":"${isInstant ? 'vector' : 'matrix'}","result":[`;
   let separator = '';
   for (const series of list) {
-    const values = evaluate(evaluation, series.buckets());
-    const first = values.next();
-    // Lets the response pause between series that have no samples.
-    yield '';
-    if (first.done) continue;
-    const metric = JSON.stringify(labelsOf(series, evaluation.aggregate === 'last'));
-    yield `${separator}{"metric":${metric},${isInstant ? '"value":' : '"values":['}${sample(first.value)}`;
-    for (const value of values) yield `,${sample(value)}`;
-    yield isInstant ? '}' : ']}';
+    const texts: string[] = [];
+    for (const [step, value] of (yield* series.compute()).entries())
+      if (value !== undefined) texts.push(sample(startMs + step * stepMs, value));
+    if (texts.length === 0) continue;
+    const values = isInstant ? `"value":${texts}` : `"values":[${texts}]`;
+    yield `${separator}{"metric":${JSON.stringify(series.labels)},${values}}`;
     separator = ',';
   }
   yield ']}';
 }
 
-function sample([timeMs, value]: readonly [number, number]): string {
+function sample(timeMs: number, value: number): string {
   const text = Number.isFinite(value)
     ? String(value)
     : String(value)
         .replace(/^Infinity/, '+Inf')
         .replace('inity', '');
   return `[${timeMs / 1000},"${text}"]`;
-}
-
-/** In Prometheus, an empty label is an absent one, and functions other than `last_over_time` drop the name. */
-function labelsOf({ topic, field }: Series, hasName: boolean): object {
-  return { ...(hasName && { __name__: METRIC }), ...(field !== '' && { field }), topic };
 }

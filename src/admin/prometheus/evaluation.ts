@@ -1,84 +1,173 @@
-// Evaluates an expression at evenly spaced times from buckets. The value at time t covers the readings in (t − range, t],
-// as in Prometheus 3. Each such window consists of whole buckets, so the result is exact.
-import { epochGrid, type Grid, type TimeRange } from '../../series/query.ts';
-import { averageOf, type Bucket } from '../../series/result.ts';
-import type { Aggregate } from './promql.ts';
+// Evaluates an expression. All scans end before the response starts, so an error can still replace it. Values are then
+// computed one series at a time, as the response is sent.
+import type { Series } from '../../series/result.ts';
+import { resolveResets } from './counter-resets.ts';
+import { ExecutionError } from './errors.ts';
+import { fieldLabel } from './field-label.ts';
+import { type Aggregate, type Expression, METRIC } from './promql.ts';
+import type { Scans } from './scans.ts';
+import { Selector } from './selector.ts';
+import { evaluateWindows, type Steps, scanOf, stepCount, type Values } from './windows.ts';
 
 /** A selector gives the last reading within this time. */
-export const LOOKBACK_MS = 5 * 60_000;
-/** One window needs no particular buckets. A fixed width lets its repetitions share cached ones. */
-const INSTANT_GRID = epochGrid(3_600_000);
+const LOOKBACK_MS = 5 * 60_000;
+/** Series times steps, per selector. It bounds the time of the evaluation. */
+const SAMPLES_MAX = 20_000_000;
 
-export interface Evaluation {
-  readonly startMs: number;
-  readonly endMs: number;
-  readonly stepMs: number;
-  readonly rangeMs: number;
-  readonly aggregate: Aggregate;
+/** In alphabetical order, so that equal labels have equal JSON. */
+type Labels = Readonly<Record<string, string>>;
+/** Yields wherever the response may pause. */
+type Computation = Generator<'', Values>;
+type Node<Kind> = Extract<Expression, { kind: Kind }>;
+
+export interface OutputSeries {
+  readonly labels: Labels;
+  compute(): Computation;
 }
 
-/** The readings and buckets that an evaluation needs. */
-export function scanOf({ startMs, endMs, stepMs, rangeMs }: Evaluation): { range: TimeRange; grid: Grid } {
-  const lastMs = endMs - ((endMs - startMs) % stepMs);
-  const range = { fromMs: Math.max(0, startMs - rangeMs + 1), toMs: lastMs + 1 };
-  if (lastMs === startMs) return { range, grid: INSTANT_GRID };
-  const splitMs = (stepMs - (rangeMs % stepMs)) % stepMs;
-  return { range, grid: { stepMs, phaseMs: (startMs + 1) % stepMs, splitMs } };
-}
+/** `min` and `max` ignore NaN unless every value is NaN. */
+const REDUCERS: Readonly<Record<Aggregate, (total: number, value: number) => number>> = {
+  sum: (total, value) => total + value,
+  avg: (total, value) => total + value,
+  count: (total) => total,
+  min: (total, value) => (value < total || Number.isNaN(total) ? value : total),
+  max: (total, value) => (value > total || Number.isNaN(total) ? value : total),
+};
 
-/** Yields a time and a value for each window with readings. @param buckets in time order, from {@link scanOf} */
-export function* evaluate(
-  { startMs, endMs, stepMs, rangeMs, aggregate }: Evaluation,
-  buckets: Iterator<Bucket>,
-): Generator<[timeMs: number, value: number]> {
-  const window = new SlidingWindow();
-  let next = buckets.next();
-  for (let timeMs = startMs; timeMs <= endMs; timeMs += stepMs) {
-    for (; !next.done && next.value.lastMs <= timeMs; next = buckets.next()) window.push(next.value);
-    const total = window.totalAfter(timeMs - rangeMs);
-    if (total !== undefined) yield [timeMs, aggregate === 'avg' ? averageOf(total) : total[aggregate]];
-  }
-}
+export class Evaluation {
+  readonly #scans: Scans;
+  readonly #steps: Steps;
 
-type Total = Pick<Bucket, 'count' | 'min' | 'max' | 'sum' | 'last' | 'lastMs'>;
-
-/** A queue made of two stacks, which gives its total in amortized constant time and without subtraction. */
-class SlidingWindow {
-  #newer: Total[] = [];
-  #newerTotal: Total | undefined;
-  /** Oldest last. Each entry has the total of its bucket and the newer ones of this stack, but its own `lastMs`. */
-  readonly #older: Total[] = [];
-
-  push(bucket: Total): void {
-    this.#newer.push(bucket);
-    this.#newerTotal = combine(this.#newerTotal, bucket);
+  constructor(scans: Scans, steps: Steps) {
+    this.#scans = scans;
+    this.#steps = steps;
   }
 
-  /** Removes the buckets up to `timeMs`, and returns the total of the others. */
-  totalAfter(timeMs: number): Total | undefined {
-    const older = this.#older;
-    for (;;) {
-      if (older.length === 0) {
-        for (const bucket of this.#newer.reverse())
-          older.push({ ...combine(bucket, older.at(-1))!, lastMs: bucket.lastMs });
-        this.#newer = [];
-        this.#newerTotal = undefined;
-      }
-      const oldest = older.at(-1);
-      if (oldest === undefined || oldest.lastMs > timeMs) return combine(oldest, this.#newerTotal);
-      older.pop();
+  /** @throws AdminError */
+  async evaluate(node: Expression): Promise<OutputSeries[]> {
+    switch (node.kind) {
+      case 'scalar':
+        return [
+          { labels: {}, compute: () => afterPause(() => Array(stepCount(this.#steps)).fill(node.value)) },
+        ];
+      case 'selector':
+        return this.#window({ ...node, kind: 'window', name: 'last_over_time', rangeMs: LOOKBACK_MS });
+      case 'window':
+        return this.#window(node);
+      case 'aggregate':
+        return this.#aggregate(node);
+      case 'map':
+        return this.#map(await this.evaluate(node.operand), (series) => ({
+          labels: node.keepsName ? series.labels : withoutName(series.labels),
+          compute: () => transform(series, node.apply),
+        }));
+      case 'unless':
+        return this.#unless(node);
     }
   }
+
+  async #window({ matchers, name, rangeMs }: Node<'window'>): Promise<OutputSeries[]> {
+    const selector = new Selector(matchers);
+    const windows = { ...this.#steps, name, rangeMs };
+    let list = await this.#scans.find(selector, scanOf(windows));
+    const steps = stepCount(windows);
+    if (list.length * steps > SAMPLES_MAX)
+      throw new ExecutionError(
+        'execution',
+        `${list.length} series of ${steps} steps exceed ${SAMPLES_MAX} samples; use a larger step or fewer series`,
+      );
+    if (name === 'rate' || name === 'increase') list = await resolveResets(this.#scans, selector, list);
+    const labelsOf = labeller(list);
+    return this.#map(list, (series) => ({
+      labels: name === 'last_over_time' ? labelsOf(series) : withoutName(labelsOf(series)),
+      compute: () => afterPause(() => evaluateWindows(windows, series.buckets())),
+    }));
+  }
+
+  async #aggregate({ name, by, operand }: Node<'aggregate'>): Promise<OutputSeries[]> {
+    const groups = new Map<string, { labels: Labels; members: OutputSeries[] }>();
+    await this.#map(await this.evaluate(operand), (series) => {
+      const labels = Object.fromEntries(
+        Object.entries(series.labels).filter(([label]) => by.includes(label)),
+      );
+      const key = JSON.stringify(labels);
+      if (!groups.has(key)) groups.set(key, { labels, members: [] });
+      groups.get(key)!.members.push(series);
+    });
+    return this.#map(groups.values(), ({ labels, members }) => ({
+      labels,
+      compute: () => aggregate(name, members, stepCount(this.#steps)),
+    }));
+  }
+
+  async #unless({ left, right }: Node<'unless'>): Promise<OutputSeries[]> {
+    // There is one metric, so series also differ without their name.
+    const keyOf = ({ labels }: OutputSeries): string => JSON.stringify(withoutName(labels));
+    const list = await this.evaluate(left);
+    const others = new Map<string, OutputSeries>();
+    await this.#map(await this.evaluate(right), (series) => others.set(keyOf(series), series));
+    return this.#map(list, (series) => {
+      const other = others.get(keyOf(series));
+      return other === undefined ? series : { labels: series.labels, compute: () => exclude(series, other) };
+    });
+  }
+
+  /** Takes turns with the event loop's other work. */
+  async #map<Item, Result>(items: Iterable<Item>, convert: (item: Item) => Result): Promise<Result[]> {
+    const results: Result[] = [];
+    for (const item of items) {
+      const turn = this.#scans.waitForTurn();
+      if (turn !== undefined) await turn;
+      results.push(convert(item));
+    }
+    return results;
+  }
 }
 
-function combine(older: Total | undefined, newer: Total | undefined): Total | undefined {
-  if (older === undefined || newer === undefined) return older ?? newer;
-  return {
-    count: older.count + newer.count,
-    min: Math.min(older.min, newer.min),
-    max: Math.max(older.max, newer.max),
-    sum: older.sum + newer.sum,
-    last: newer.last,
-    lastMs: newer.lastMs,
+/** Returns a function that gives each series distinct labels. In Prometheus, an empty label is an absent one. */
+export function labeller(list: readonly Series[]): (series: Series) => Labels {
+  const taken = new Set<string>();
+  if (list.some(({ field }) => field.includes('"')))
+    for (const { topic, field } of list) taken.add(`${topic}\0${field}`);
+  return ({ topic, field }) => {
+    let label = fieldLabel(field);
+    if (taken.has(`${topic}\0${label}`)) label = field;
+    else if (label !== field) taken.add(`${topic}\0${label}`);
+    return { __name__: METRIC, ...(label !== '' && { field: label }), topic };
   };
+}
+
+function withoutName({ __name__, ...labels }: Labels): Labels {
+  return labels;
+}
+
+function* afterPause(compute: () => Values): Computation {
+  yield '';
+  return compute();
+}
+
+function* transform(series: OutputSeries, apply: Node<'map'>['apply']): Computation {
+  return (yield* series.compute()).map((value) => (value === undefined ? undefined : apply(value)));
+}
+
+function* exclude(series: OutputSeries, other: OutputSeries): Computation {
+  const excluded = yield* other.compute();
+  return (yield* series.compute()).map((value, step) => (excluded[step] === undefined ? value : undefined));
+}
+
+function* aggregate(name: Aggregate, members: readonly OutputSeries[], steps: number): Computation {
+  const reduce = REDUCERS[name];
+  const totals: number[] = Array(steps).fill(0);
+  const counts: number[] = Array(steps).fill(0);
+  for (const member of members) {
+    const values = yield* member.compute();
+    for (let step = 0; step < steps; step++) {
+      const value = values[step];
+      if (value !== undefined) totals[step] = counts[step]!++ === 0 ? value : reduce(totals[step]!, value);
+    }
+  }
+  return counts.map((count, step) => {
+    if (count === 0) return undefined;
+    return name === 'count' ? count : totals[step]! / (name === 'avg' ? count : 1);
+  });
 }

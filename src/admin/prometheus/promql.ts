@@ -1,11 +1,27 @@
-// Parses the supported subset of PromQL: a selector, a function over time of one, and Grafana's health check.
-import { AdminError } from '../http/errors.ts';
+// Parses the supported subset of PromQL, and refuses the rest by name.
+import type { AdminError } from '../http/errors.ts';
+import { badData } from './errors.ts';
+import { COMPARISON, OPERATORS, POWER, UNLESS } from './operators.ts';
 
 export const METRIC = 'mqtt_value';
-const AGGREGATES = ['avg', 'min', 'max', 'sum', 'count', 'last'] as const;
+export const SELECTORS_MAX = 8;
 const MATCHERS_MAX = 16;
+/** Bounds the depth of recursion, and the work per sample. */
+const TERMS_MAX = 64;
+const AGGREGATES = ['sum', 'avg', 'min', 'max', 'count'] as const;
+const FUNCTIONS = [
+  'rate',
+  'increase',
+  'avg_over_time',
+  'min_over_time',
+  'max_over_time',
+  'sum_over_time',
+  'count_over_time',
+  'last_over_time',
+] as const;
 
 export type Aggregate = (typeof AGGREGATES)[number];
+export type WindowFunction = (typeof FUNCTIONS)[number];
 
 export interface Matcher {
   readonly label: string;
@@ -17,16 +33,33 @@ export type Expression =
   | { readonly kind: 'scalar'; readonly value: number }
   | { readonly kind: 'selector'; readonly matchers: readonly Matcher[] }
   | {
-      readonly kind: 'over-time';
+      readonly kind: 'window';
       readonly matchers: readonly Matcher[];
-      readonly aggregate: Aggregate;
+      readonly name: WindowFunction;
       readonly rangeMs: number;
-    };
+    }
+  | {
+      readonly kind: 'aggregate';
+      readonly name: Aggregate;
+      readonly by: readonly string[];
+      readonly operand: Expression;
+    }
+  | {
+      readonly kind: 'map';
+      readonly operand: Expression;
+      readonly keepsName: boolean;
+      /** Returns undefined to drop the sample. */
+      readonly apply: (value: number) => number | undefined;
+    }
+  | { readonly kind: 'unless'; readonly left: Expression; readonly right: Expression };
 
-const SUPPORTED = `use ${METRIC}{topic="…",field="…"}, or F_over_time(${METRIC}{…}[5m]) with F one of ${AGGREGATES.join(', ')}`;
-const TOKEN = /#.*|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`|[a-z_][\w:]*|\d[\w.]*|[=!]~|[=!<>]=|\S/giu;
+const SUPPORTED = `use ${METRIC}{topic="…",field="…"} with ${[...FUNCTIONS, ...AGGREGATES].join(', ')}, by, unless, and arithmetic or comparison with a number`;
+const TOKEN =
+  /#.*|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|`[^`]*`|[a-z_][\w:]*|\.?\d[\d.]*(?:e[+-]\d)?[\w.]*|[=!]~|[=!<>]=|\S/giu;
+const TOKENS_MAX = 2048;
 const NAME = /^[a-z_]/i;
 const STRING = /^["'`]./s;
+const NUMBER = /^(?:(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?|0x[\da-f]+|inf|nan)$/;
 const UNITS_MS: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,
@@ -52,11 +85,7 @@ const ESCAPES: Readonly<Record<string, string>> = {
 /** @throws AdminError invalid_request, which names what is not supported */
 export function parseExpression(text: string): Expression {
   const tokens = new Tokens(text);
-  if (tokens.rest() === '1+1') return { kind: 'scalar', value: 2 };
-  const isCall = NAME.test(tokens.peek()) && ['(', 'by', 'without'].includes(tokens.peek(1));
-  const expression: Expression = isCall
-    ? parseCall(tokens)
-    : { kind: 'selector', matchers: parseSelector(tokens) };
+  const expression = parseBinary(tokens, UNLESS);
   tokens.expect('');
   return expression;
 }
@@ -70,14 +99,99 @@ export function parsePrometheusDuration(text: string): number | undefined {
   return durationMs > 0 && Number.isSafeInteger(durationMs) ? durationMs : undefined;
 }
 
-export function badData(message: string): AdminError {
-  return new AdminError('invalid_request', message);
+/** Parses operands that are joined by operators of at least this precedence. */
+function parseBinary(tokens: Tokens, precedenceMin: number): Expression {
+  let left = parseOperand(tokens);
+  for (;;) {
+    const symbol = tokens.peek().toLowerCase();
+    const precedence = symbol === 'unless' ? UNLESS : OPERATORS.get(symbol)?.precedence;
+    if (precedence === undefined || precedence < precedenceMin) return left;
+    tokens.take();
+    const isBool = tokens.accept('bool');
+    if (isBool && precedence !== COMPARISON) throw badData('"bool" must follow a comparison operator');
+    for (const word of ['on', 'ignoring'])
+      if (tokens.accept(word))
+        throw badData(
+          `modifier "${word}" is not supported; aggregate both sides, as in count by (topic) (…)`,
+        );
+    // Only ^ associates to the right.
+    const right = parseBinary(tokens, Math.min(POWER, precedence + 1));
+    left =
+      symbol === 'unless'
+        ? { kind: 'unless', left: requireSeries(left, symbol), right: requireSeries(right, symbol) }
+        : operation(left, symbol, right, isBool);
+  }
+}
+
+function operation(left: Expression, symbol: string, right: Expression, isBool: boolean): Expression {
+  const { apply, precedence } = OPERATORS.get(symbol)!;
+  const isFilter = precedence === COMPARISON && !isBool;
+  const map = (operand: Expression, resultOf: (value: number) => number | boolean): Expression => ({
+    kind: 'map',
+    operand,
+    keepsName: isFilter,
+    apply: isFilter ? (value) => (resultOf(value) ? value : undefined) : (value) => Number(resultOf(value)),
+  });
+  if (left.kind === 'scalar' && right.kind === 'scalar') {
+    if (isFilter) throw badData(`a comparison of two numbers must be written "${symbol} bool"`);
+    return { kind: 'scalar', value: Number(apply(left.value, right.value)) };
+  }
+  if (right.kind === 'scalar') return map(left, (value) => apply(value, right.value));
+  if (left.kind === 'scalar') return map(right, (value) => apply(left.value, value));
+  throw badData(`operator "${symbol}" between two series is not supported; one side must be a number`);
+}
+
+function requireSeries(operand: Expression, name: string): Expression {
+  if (operand.kind === 'scalar') throw badData(`"${name}" takes series, not a number`);
+  return operand;
+}
+
+function parseOperand(tokens: Tokens): Expression {
+  if (++tokens.terms > TERMS_MAX) throw badData(`a query may have at most ${TERMS_MAX} terms`);
+  if (tokens.accept('+')) return parseBinary(tokens, POWER);
+  if (tokens.accept('-'))
+    return operation({ kind: 'scalar', value: -1 }, '*', parseBinary(tokens, POWER), false);
+  const word = tokens.peek().toLowerCase();
+  if (word === '(') return parseParentheses(tokens);
+  if (NUMBER.test(word)) return { kind: 'scalar', value: parseNumber(tokens.take()) };
+  if (!NAME.test(word) || !/^(?:\(|by|without)$/i.test(tokens.peek(1)))
+    return { kind: 'selector', matchers: parseSelector(tokens) };
+  const name = AGGREGATES.find((candidate) => tokens.accept(candidate));
+  if (name === undefined) return parseCall(tokens);
+  const by = parseGrouping(tokens);
+  const operand = requireSeries(parseParentheses(tokens), name);
+  return { kind: 'aggregate', name, by: by ?? parseGrouping(tokens) ?? [], operand };
+}
+
+function parseNumber(token: string): number {
+  if (/^0[0-7]+$/.test(token)) return Number.parseInt(token, 8);
+  return token.toLowerCase() === 'inf' ? Infinity : Number(token);
+}
+
+function parseParentheses(tokens: Tokens): Expression {
+  tokens.expect('(');
+  const expression = parseBinary(tokens, UNLESS);
+  tokens.expect(')');
+  return expression;
+}
+
+function parseGrouping(tokens: Tokens): string[] | undefined {
+  if (tokens.accept('without'))
+    throw badData('modifier "without" is not supported; write by (topic) or by (field)');
+  if (!tokens.accept('by')) return undefined;
+  const labels: string[] = [];
+  tokens.expect('(');
+  while (!tokens.accept(')')) {
+    labels.push(parseLabel(tokens));
+    if (tokens.peek() !== ')') tokens.expect(',');
+  }
+  return labels;
 }
 
 function parseCall(tokens: Tokens): Expression {
-  const name = tokens.take();
-  const aggregate = AGGREGATES.find((candidate) => name === `${candidate}_over_time`);
-  if (aggregate === undefined) throw unsupported(`function "${name}"`);
+  const word = tokens.take();
+  const name = FUNCTIONS.find((candidate) => candidate === word);
+  if (name === undefined) throw unsupported(`function "${word}"`);
   tokens.expect('(');
   if (NAME.test(tokens.peek()) && tokens.peek(1) === '(')
     throw unsupported(`nested function "${tokens.peek()}"`);
@@ -88,10 +202,12 @@ function parseCall(tokens: Tokens): Expression {
   if (rangeMs === undefined) throw badData(`"${range}" is not a duration; write a range such as [5m]`);
   tokens.expect(']');
   tokens.expect(')');
-  return { kind: 'over-time', matchers, aggregate, rangeMs };
+  return { kind: 'window', matchers, name, rangeMs };
 }
 
 function parseSelector(tokens: Tokens): Matcher[] {
+  if (++tokens.selectors > SELECTORS_MAX)
+    throw badData(`a query may have at most ${SELECTORS_MAX} selectors`);
   const matchers: Matcher[] = [];
   if (NAME.test(tokens.peek())) matchers.push({ label: '__name__', operator: '=', value: tokens.take() });
   if (matchers.length > 0 && tokens.peek() !== '{') return matchers;
@@ -106,10 +222,14 @@ function parseSelector(tokens: Tokens): Matcher[] {
   return matchers;
 }
 
-function parseMatcher(tokens: Tokens): Matcher {
+function parseLabel(tokens: Tokens): string {
   const name = tokens.take();
   if (!NAME.test(name) && !STRING.test(name)) throw badData(`expected a label name instead of "${name}"`);
-  const label = NAME.test(name) ? name : unquote(name);
+  return NAME.test(name) ? name : unquote(name);
+}
+
+function parseMatcher(tokens: Tokens): Matcher {
+  const label = parseLabel(tokens);
   const operator = tokens.take();
   if (operator !== '=' && operator !== '!=' && operator !== '=~' && operator !== '!~')
     throw badData(`expected =, !=, =~ or !~ after label "${label}"`);
@@ -136,11 +256,18 @@ function unsupported(construct: string): AdminError {
 
 /** The empty token is the end of the query. */
 class Tokens {
-  readonly #tokens: readonly string[];
+  terms = 0;
+  selectors = 0;
+  readonly #tokens: string[] = [];
   #at = 0;
 
   constructor(text: string) {
-    this.#tokens = (text.match(TOKEN) ?? []).filter((token) => !token.startsWith('#'));
+    for (const [token] of text.matchAll(TOKEN)) {
+      if (!token.startsWith('#')) this.#tokens.push(token);
+      if (this.#tokens.length > TOKENS_MAX) throw badData(`a query may have at most ${TOKENS_MAX} tokens`);
+      // No rule accepts an unclosed quote, and each further one would search to the end again.
+      if (token === '"' || token === "'") break;
+    }
   }
 
   peek(ahead = 0): string {
@@ -151,8 +278,11 @@ class Tokens {
     return this.#tokens[this.#at++] ?? '';
   }
 
-  rest(): string {
-    return this.#tokens.slice(this.#at).join('');
+  /** Takes the next token if it is this symbol or keyword. */
+  accept(wanted: string): boolean {
+    const isNext = this.peek().toLowerCase() === wanted;
+    if (isNext) this.#at++;
+    return isNext;
   }
 
   expect(wanted: string): void {
@@ -161,7 +291,7 @@ class Tokens {
     if (token === '[') throw unsupported('a range selector or subquery outside a function');
     if (token === ':') throw unsupported('a subquery');
     if (token === 'offset' || token === '@') throw unsupported(`modifier "${token}"`);
-    if (/^(?:[-+*/%^<>]|[=!<>]=|and|or|unless|atan2)$/.test(token)) throw unsupported(`operator "${token}"`);
+    if (/^(?:and|or|atan2)$/i.test(token)) throw unsupported(`operator "${token}"`);
     const describe = (text: string): string =>
       text === '' ? 'the end of the query' : `"${text.slice(0, 100)}"`;
     throw badData(`expected ${describe(wanted)} instead of ${describe(token)}; ${SUPPORTED}`);

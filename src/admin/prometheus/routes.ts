@@ -3,8 +3,11 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { JSON_CONTENT_TYPE, type SeriesContext, SeriesRequest } from '../series/request.ts';
+import { ExecutionError } from './errors.ts';
 
 const ROOT = '/prometheus/';
+/** A Grafana variable lists every selected device in the query. */
+const BODY_BYTES_MAX = 512 * 1024;
 const ERROR_TYPES: Readonly<Record<number, string>> = {
   404: 'not_found',
   429: 'unavailable',
@@ -35,19 +38,19 @@ export function prometheusRoutes(server: HttpServer, context: SeriesContext): vo
       method: ['GET', 'POST'],
       url: `${ROOT}api/v1/*`,
       config: { role: 'user', isSelfAudited: true },
+      bodyLimit: BODY_BYTES_MAX,
       handler,
     });
   });
 }
 
 /** Converts an error to Prometheus's form, if the path is under its root. */
-export function prometheusErrorBody(
-  url: string,
-  { code, status, message, hint }: AdminError,
-): object | undefined {
+export function prometheusErrorBody(url: string, cause: AdminError): object | undefined {
   if (!url.startsWith(ROOT)) return undefined;
+  const { code, status, message, hint } = cause;
   const text = hint === undefined ? message : `${message}; ${hint}`;
   const error =
     code === 'unsupported_media_type' ? 'the body must be application/x-www-form-urlencoded' : text;
-  return { status: 'error', errorType: ERROR_TYPES[status] ?? 'bad_data', error };
+  const errorType = cause instanceof ExecutionError ? cause.errorType : (ERROR_TYPES[status] ?? 'bad_data');
+  return { status: 'error', errorType, error };
 }

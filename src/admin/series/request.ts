@@ -65,11 +65,18 @@ export class SeriesRequest {
     this.#reply = reply;
     this.messaging = context.target.messaging;
     this.#quota = admitRead(context.target.hub, request.principal, reply.raw);
-    reply.raw.once('close', context.limits.series.acquire(request.principal));
+    const release = context.limits.series.acquire(request.principal);
     const { access, memory } = context.target.hub;
     this.pointsMax = Math.min(POINTS_MAX, Math.floor(memory.buffers.bytesMax / BUDGET_BYTES_PER_POINT));
     this.#holder = { owner: resourceOwner(access, request.principal), evict: () => request.socket.destroy() };
-    reply.raw.once('close', () => context.limits.seriesResults.release(this.#holder));
+    reply.raw.once('close', () => {
+      release();
+      context.limits.seriesResults.release(this.#holder);
+    });
+  }
+
+  get isAbandoned(): boolean {
+    return this.#request.socket.destroyed;
   }
 
   /**

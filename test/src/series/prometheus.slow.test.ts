@@ -41,6 +41,47 @@ it("answers Grafana's health check", async () => {
   expect(await get('status/buildinfo')).toMatchObject({ status: 404, body: { status: 'error' } });
 });
 
+it('has no rule groups', async () => {
+  expect((await get('rules')).body).toEqual({ status: 'success', data: { groups: [] } });
+});
+
+it('selects a field with a dot by the label that it lists, and by its quoted path', async () => {
+  const [partition] = await hub.createTopic('air');
+  const timeMs = T0 - HOUR;
+  await appendReadings(partition, [
+    { topic: 'air/a', timeMs, value: '{"PM2.5":1,"SDS":{"PM2.5":2}}' },
+    { topic: 'air/b', timeMs, value: '{"PM2.5":3,"PM2":{"5":4}}' },
+  ]);
+  const time = timeMs / 1000;
+  const find = async (query) =>
+    (await post('query', { query, time })).body.data.result.map(
+      ({ metric, value }) => `${metric.field}=${value[1]}`,
+    );
+  const listed = await get('label/field/values', { end: time, 'match[]': '{topic="air/a"}' });
+  expect(listed.body.data).toEqual(['PM2.5', 'SDS.PM2.5']);
+  expect(await find(String.raw`{topic="air/a",field=~"(PM2\\.5|SDS\\.PM2\\.5)"}`)).toEqual([
+    'PM2.5=1',
+    'SDS.PM2.5=2',
+  ]);
+  expect(await find(`{field='"PM2.5"'}`)).toEqual(['PM2.5=1', 'PM2.5=3']);
+  expect(await find('{field!="PM2.5"}')).toEqual(['SDS.PM2.5=2']);
+  expect(await find('{field="PM2.5"}')).toEqual(['PM2.5=1', '"PM2.5"=3', 'PM2.5=4']);
+});
+
+it.each([
+  ['-2 ^ 2 + 2 ^ 3 ^ 2 - 8 / 4 / 2', ['507']],
+  ['sum(mqtt_value) by (field) * 1e+1', ['10', '10', '20']],
+  ['avg(mqtt_value{field="celsius"})', ['0.5']],
+  ['1 < mqtt_value', ['2']],
+  ['mqtt_value{field="celsius"} > bool .5', ['0', '1']],
+  ['mqtt_value unless mqtt_value * 1 == 1', ['0', '2']],
+  ['rate(mqtt_value[5m])', []],
+])('evaluates %s', async (query, expected) => {
+  const time = T0 / 1000;
+  const { body } = await post('query_range', { query, start: time, end: time, step: 1 });
+  expect(body.data.result.map(({ values }) => values[0][1])).toEqual(expected);
+});
+
 it('equals a direct evaluation for any start, step and window', async () => {
   const functions = {
     avg: (numbers) => functions.sum(numbers) / numbers.length,
@@ -116,6 +157,9 @@ it('never scans fewer topics than a pattern matches', () => {
     '.',
     '[/|]',
     '\\/',
+    '(a|b)',
+    '(|b/)',
+    `(a|b/|${'x'.repeat(1024)})`,
     '(?i)',
     '(?:',
     '{0,2}',
@@ -128,12 +172,19 @@ it('never scans fewer topics than a pattern matches', () => {
     const value = parts.join('');
     let expected: string[];
     try {
-      const pattern = RE2JS.compile(value);
+      const pattern = RE2JS.compile(value.replace(/x+/g, 'x'));
       expected = topics.filter((topic) => pattern.matches(topic));
     } catch {
       continue;
     }
-    const selector = new Selector([{ label: 'topic', operator: '=~', value }]);
+    let selector: Selector;
+    try {
+      selector = new Selector([{ label: 'topic', operator: '=~', value }]);
+    } catch (error) {
+      // A long list is refused if it is repeated, nested or next to an assertion.
+      if (value.length > 1024 && error.message.includes('too long')) continue;
+      throw error;
+    }
     const found = topics.filter(
       (topic) =>
         selector.accepts(topic, '') && selector.filters.some((filter) => matchesFilter(filter, topic)),
@@ -161,10 +212,18 @@ it('lists labels, their values and series', async () => {
 });
 
 it.each([
-  ['rate(mqtt_value[5m])', 'function "rate" is not supported'],
-  ['sum by (topic) (mqtt_value)', 'function "sum" is not supported'],
+  ['irate(mqtt_value[5m])', 'function "irate" is not supported'],
+  ['stddev by (topic) (mqtt_value)', 'function "stddev" is not supported'],
+  ['sum without (topic) (mqtt_value)', 'modifier "without" is not supported'],
+  ['mqtt_value unless on (topic) mqtt_value', 'modifier "on" is not supported'],
+  ['mqtt_value or mqtt_value', 'operator "or" is not supported'],
+  ['mqtt_value unless 1', 'takes series'],
+  ['sum by (topic', 'the end of the query'],
+  ['1 > 2', '"> bool"'],
+  ['('.repeat(100), 'at most 64 terms'],
+  [Array(9).fill('up').join(' unless '), 'at most 8 selectors'],
   ['max_over_time(abs(mqtt_value)[5m])', 'function "abs" is not supported'],
-  ['mqtt_value * 2', 'operator "*" is not supported'],
+  ['mqtt_value * mqtt_value', 'operator "*" between two series is not supported'],
   ['mqtt_value offset 5m', 'modifier "offset" is not supported'],
   ['max_over_time(mqtt_value[5m:1m])', 'a subquery is not supported'],
   ['mqtt_value[5m]', 'a range selector'],

@@ -1,0 +1,91 @@
+// Runs the scans of one request, which share its limits of time and memory.
+import type { Grid, TimeRange } from '../../series/query.ts';
+import type { Series, SeriesResult } from '../../series/result.ts';
+import { type SeriesRequest, TIMEOUT_MS } from '../series/request.ts';
+import { ExecutionError } from './errors.ts';
+import type { Selector } from './selector.ts';
+
+const SERIES_MAX = 100_000;
+/** With its labels, a series takes the memory of about this many points. */
+const POINTS_PER_SERIES = 3;
+const POINT_BYTES = 200;
+
+export interface Scan {
+  readonly range: TimeRange;
+  readonly grid: Grid;
+  readonly timeoutMs?: number;
+}
+
+export type SeriesFilter = Pick<Selector, 'filters' | 'fields' | 'accepts' | 'acceptsTopic'> & {
+  /** Narrows the scan, within the partitions of `filters`. */
+  readonly topics?: readonly string[];
+};
+
+export class Scans {
+  readonly #request: SeriesRequest;
+  #keptBytes = 0;
+
+  constructor(request: SeriesRequest) {
+    this.#request = request;
+  }
+
+  get isAbandoned(): boolean {
+    return this.#request.isAbandoned;
+  }
+
+  get pointsLeft(): number {
+    return Math.max(0, this.#request.pointsMax - Math.ceil(this.#keptBytes / POINT_BYTES));
+  }
+
+  /** Returns every selected series. @throws AdminError */
+  async find(selector: Selector, scan: Scan): Promise<Series[]> {
+    if (selector.isEmpty) return [];
+    const result = await this.run(selector, scan);
+    requireComplete(result);
+    if (selector.hasSkipped)
+      throw new ExecutionError(
+        'execution',
+        'some topics are too long for this pattern; simplify the pattern',
+      );
+    return this.keep(result);
+  }
+
+  /** Counts the result against the limits of the later scans. */
+  keep(result: SeriesResult): Series[] {
+    this.#keptBytes += result.byteLength;
+    return result.list();
+  }
+
+  /** The result may be partial. */
+  async run(filter: SeriesFilter, { range, grid, timeoutMs }: Scan): Promise<SeriesResult> {
+    const { filters, fields } = filter;
+    const request = this.#request;
+    const query = {
+      selection: { filters: filter.topics ?? filters, fields, grid, isNumbersOnly: true },
+      range,
+      partitions: await request.partitionsOf(filters),
+      accepts: (topic: string, field: string) => filter.accepts(topic, field),
+      acceptsTopic: (topic: string) => filter.acceptsTopic(topic),
+      seriesMax: Math.min(SERIES_MAX, Math.floor(this.pointsLeft / POINTS_PER_SERIES)),
+      pointsMax: this.pointsLeft,
+      timeoutMs: timeoutMs ?? TIMEOUT_MS - request.scanMs,
+    };
+    return request.run(query, this.#keptBytes);
+  }
+
+  waitForTurn(): Promise<void> | undefined {
+    return this.#request.waitForTurn();
+  }
+}
+
+/** Alerts ignore warnings, so a partial result is an error. @throws ExecutionError */
+export function requireComplete({ partial }: SeriesResult): void {
+  if (partial === undefined) return;
+  if (partial.reason === 'time')
+    throw new ExecutionError(
+      'timeout',
+      `the query did not finish within ${TIMEOUT_MS / 1000} s; repeat it, or use a shorter range or fewer series`,
+    );
+  const isTemporary = ['unavailable', 'indexing'].includes(partial.reason);
+  throw new ExecutionError(isTemporary ? 'unavailable' : 'execution', partial.message);
+}
