@@ -71,7 +71,11 @@ export class BlockCache {
     // Each refresh adds the few records since the last one.
     if (
       previous?.block.end === block.start &&
-      !isFullSize(previous.block.scannedBytes, previous.block.bucketBytes)
+      !isFullSize(
+        previous.block.scannedBytes,
+        previous.block.bucketBytes,
+        previous.block.buckets?.columns.length,
+      )
     ) {
       this.#remove(previous);
       const joined = joinBlocks(previous.block, block);

@@ -10,6 +10,9 @@ export const SCANNED_BYTES_MAX = 16 * 1024 * 1024;
 const REDUCTION = 64;
 /** Bounds the time that the main thread spends on one block. */
 export const BUCKET_BYTES_MAX = 2 * 1024 * 1024;
+/** A block of a large fleet may be larger. It would otherwise hold one reading per series, and summarize nothing. */
+const BUCKET_BYTES_PER_SERIES = 768;
+const FLEET_BUCKET_BYTES_MAX = 4 * BUCKET_BYTES_MAX;
 
 /** The offsets from `start` up to, but excluding, `end`. */
 export interface Offsets {
@@ -33,10 +36,14 @@ export function isOutside({ minMs, maxMs }: Pick<Block, 'minMs' | 'maxMs'>, rang
   return maxMs < range.fromMs || minMs >= range.toMs;
 }
 
+export function bucketBytesMax(seriesCount: number): number {
+  return Math.min(FLEET_BUCKET_BYTES_MAX, Math.max(BUCKET_BYTES_MAX, seriesCount * BUCKET_BYTES_PER_SERIES));
+}
+
 /** Whether a block is large enough to stay separate from the next one. */
-export function isFullSize(scannedBytes: number, bucketBytes: number): boolean {
+export function isFullSize(scannedBytes: number, bucketBytes: number, seriesCount = 0): boolean {
   const wantedBytes = Math.min(SCANNED_BYTES_MAX, Math.max(SCANNED_BYTES_MIN, REDUCTION * bucketBytes));
-  return scannedBytes >= wantedBytes || bucketBytes >= BUCKET_BYTES_MAX / 2;
+  return scannedBytes >= wantedBytes || bucketBytes >= bucketBytesMax(seriesCount) / 2;
 }
 
 /** Joins adjacent blocks. */

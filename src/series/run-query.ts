@@ -18,7 +18,9 @@ export async function runQuery(engine: SeriesEngine, options: QueryOptions): Pro
     const scan = new PartitionScan(query, partition);
     await query.waitForTurn();
     const pieces = query.isStopped() ? [] : await guard(query, scan, scan.plan());
-    return (pieces ?? []).flatMap(split).map((piece) => ({ scan, piece }));
+    return (pieces ?? [])
+      .flatMap((piece) => (options.isOrdered ? piece : split(piece)))
+      .map((piece) => ({ scan, piece }));
   });
   await mapConcurrently(plans.flat(), engine.threads.countMax, ({ scan, piece }) =>
     guard(query, scan, scan.scan(piece)),

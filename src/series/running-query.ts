@@ -17,6 +17,8 @@ import { type ResultLimits, SeriesResult } from './result.ts';
 export interface QueryOptions extends ResultLimits {
   readonly selection: Selection;
   readonly range: TimeRange;
+  /** Scans each gap in offset order instead of in parallel, so that buckets keep their counter resets. */
+  readonly isOrdered?: boolean;
   readonly partitions: readonly Partition[];
   /** These may have acknowledged records that this node does not know of. */
   readonly unconfirmed: ReadonlySet<Partition>;

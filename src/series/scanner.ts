@@ -5,7 +5,7 @@ import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts'
 import { isSchemaHeader } from '../../protocols/records/schema-attribute.ts';
 import { AttributeFilter, type BatchCursor } from '../../storage/read/index.ts';
 import { readSchemaId } from '../features/schemas/formats/wire.ts';
-import { type Block, BUCKET_BYTES_MAX, isFullSize, SCANNED_BYTES_MAX } from './block.ts';
+import { type Block, BUCKET_BYTES_MAX, bucketBytesMax, isFullSize, SCANNED_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { FieldReader, type OnReading } from './fields.ts';
 import { bucketStart } from './query.ts';
@@ -66,7 +66,7 @@ export class Scanner {
       if (this.#skipIfLate(range)) continue;
       this.#scan(range);
       if (this.encoded !== undefined || this.#end < range.nextOffset) break;
-      if (!isFullSize(this.#scannedBytes, this.#table.byteLength)) continue;
+      if (!isFullSize(this.#scannedBytes, this.#table.byteLength, this.#table.columns.length)) continue;
       const isLarge = this.#table.byteLength >= BUCKET_BYTES_MAX / 2;
       this.#closeBlock();
       if (isLarge) break;
@@ -126,7 +126,10 @@ export class Scanner {
         const topic = timestampMs >= fromMs && timestampMs < toMs ? selector.select(cursor) : undefined;
         if (topic === undefined) continue;
         if (!this.#addPlainValue(topic)) encodedTopics.set(offset, topic);
-        if (this.#table.byteLength >= BUCKET_BYTES_MAX || encodedTopics.size === ENCODED_RECORDS_MAX)
+        if (
+          this.#table.byteLength >= bucketBytesMax(this.#table.columns.length) ||
+          encodedTopics.size === ENCODED_RECORDS_MAX
+        )
           end = offset + 1;
       }
     }

@@ -1,5 +1,5 @@
 // Finds the counter resets of buckets whose readings were merged out of time order, by reading them again one by one.
-// Late records, a series in several partitions and parallel scans all cause such buckets.
+// Late records, a series in several partitions and gaps in the cache all cause such buckets.
 import { counterReset } from '../../series/buckets.ts';
 import { epochGrid, type TimeRange } from '../../series/query.ts';
 import type { Bucket, Series } from '../../series/result.ts';
@@ -41,7 +41,6 @@ export async function resolveResets(scans: Scans, selector: SeriesFilter, list: 
     filters: selector.filters,
     fields: selector.fields,
     accepts: (topic, field) => recounts.has(keyOf({ topic, field })),
-    acceptsTopic: (topic) => topics.has(topic),
     ...(topics.size <= FILTERS_MAX && { topics: [...topics] }),
   };
   for (const range of coveringRanges([...recounts.values()].flat()))

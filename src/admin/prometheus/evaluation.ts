@@ -69,14 +69,15 @@ export class Evaluation {
   async #window({ matchers, name, rangeMs }: Node<'window'>): Promise<OutputSeries[]> {
     const selector = new Selector(matchers);
     const windows = { ...this.#steps, name, rangeMs };
-    let list = await this.#scans.find(selector, scanOf(windows));
+    const isCounter = name === 'rate' || name === 'increase';
+    let list = await this.#scans.find(selector, { ...scanOf(windows), isOrdered: isCounter });
     const steps = stepCount(windows);
     if (list.length * steps > SAMPLES_MAX)
       throw new ExecutionError(
         'execution',
         `${list.length} series of ${steps} steps exceed ${SAMPLES_MAX} samples; use a larger step or fewer series`,
       );
-    if (name === 'rate' || name === 'increase') list = await resolveResets(this.#scans, selector, list);
+    if (isCounter) list = await resolveResets(this.#scans, selector, list);
     const labelsOf = labeller(list);
     return this.#map(list, (series) => ({
       labels: name === 'last_over_time' ? labelsOf(series) : withoutName(labelsOf(series)),

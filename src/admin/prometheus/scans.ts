@@ -14,9 +14,10 @@ export interface Scan {
   readonly range: TimeRange;
   readonly grid: Grid;
   readonly timeoutMs?: number;
+  readonly isOrdered?: boolean;
 }
 
-export type SeriesFilter = Pick<Selector, 'filters' | 'fields' | 'accepts' | 'acceptsTopic'> & {
+export type SeriesFilter = Pick<Selector, 'filters' | 'fields' | 'accepts'> & {
   /** Narrows the scan, within the partitions of `filters`. */
   readonly topics?: readonly string[];
 };
@@ -57,7 +58,10 @@ export class Scans {
   }
 
   /** The result may be partial. */
-  async run(filter: SeriesFilter, { range, grid, timeoutMs }: Scan): Promise<SeriesResult> {
+  async run(
+    filter: SeriesFilter,
+    { range, grid, timeoutMs, isOrdered = false }: Scan,
+  ): Promise<SeriesResult> {
     const { filters, fields } = filter;
     const request = this.#request;
     const query = {
@@ -65,7 +69,7 @@ export class Scans {
       range,
       partitions: await request.partitionsOf(filters),
       accepts: (topic: string, field: string) => filter.accepts(topic, field),
-      acceptsTopic: (topic: string) => filter.acceptsTopic(topic),
+      isOrdered,
       seriesMax: Math.min(SERIES_MAX, Math.floor(this.pointsLeft / POINTS_PER_SERIES)),
       pointsMax: this.pointsLeft,
       timeoutMs: timeoutMs ?? TIMEOUT_MS - request.scanMs,

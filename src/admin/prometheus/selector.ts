@@ -60,8 +60,9 @@ export class Selector {
     this.fields = fieldsOf(narrowest(fieldTests));
   }
 
+  /** The field `*` stands for readings that could not be decoded, which may belong to any field. */
   accepts(topic: string, field: string): boolean {
-    return this.acceptsTopic(topic) && this.#acceptsField(field);
+    return this.acceptsTopic(topic) && (field === ALL_FIELDS || this.#acceptsField(field));
   }
 
   #passes({ matches, isNegated }: Test, value: string): boolean {

@@ -42,7 +42,7 @@ export interface SeriesContext {
 }
 
 export type RequestQuery = Pick<QueryOptions, 'selection' | 'range' | 'partitions'> &
-  Partial<Pick<QueryOptions, 'accepts' | 'seriesMax' | 'pointsMax' | 'timeoutMs'>>;
+  Partial<Pick<QueryOptions, 'accepts' | 'isOrdered' | 'seriesMax' | 'pointsMax' | 'timeoutMs'>>;
 
 export class SeriesRequest {
   readonly messaging: MessagingDirectory | undefined;

@@ -79,6 +79,14 @@ it.each([
   expect(body.data.result[0].value[1]).toBe(`${count}`);
 });
 
+it("caches one bucket for a device's readings, also in a large fleet", async () => {
+  for (const clear of hub.hub.memory.pressure.caches) clear();
+  await instant(`count(last_over_time(${FLEET}[1d]))`);
+  const bytesPerDevice = (await hub.metric('series_cache_bytes')) / names.length;
+  expect(bytesPerDevice).toBeGreaterThan(100);
+  expect(bytesPerDevice).toBeLessThan(300);
+});
+
 it('fails past the limits of samples, series and points', async () => {
   expect(await post('query_range', { ...PANEL, query: FLEET, step: 1 })).toMatchObject(
     failure(422, 'execution', 'samples'),
