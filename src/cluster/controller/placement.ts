@@ -5,6 +5,7 @@ import { configDefaultsOf } from '../../hub/topics/topic.ts';
 import { conditionsOf } from '../metadata/impairment.ts';
 import { NO_LEADER, type PartitionRecord } from '../metadata/records.ts';
 import { isAvailable, type Membership } from '../metadata/view.ts';
+import { orderReplicas, stripeAt } from './stripes.ts';
 
 /**
  * Extends `existing` to `count` replicas, or to all nodes if there are fewer. Prefers available nodes, of those the
@@ -23,30 +24,17 @@ export function placeReplicas(
   const tierOf = (nodeId: number) =>
     isAvailable(membership, nodeId) ? Math.min(1, conditionsOf(membership, nodeId).length) : 2;
   for (const tier of [0, 1, 2]) {
-    const ordered = orderReplicas(
-      all.filter((nodeId) => tierOf(nodeId) === tier),
-      position,
-    );
-    const candidates = ordered.filter((nodeId) => !existing.includes(nodeId));
+    if (replicas.length >= count) break;
+    const nodeIds = all.filter((nodeId) => tierOf(nodeId) === tier);
+    const nodes = nodeIds.map((nodeId) => ({ nodeId, rack: rackOf(nodeId) }));
+    const ordered = new Set([...stripeAt(nodes, count, position), ...orderReplicas(nodeIds, position)]);
+    const candidates = [...ordered].filter((nodeId) => !existing.includes(nodeId));
     while (replicas.length < count && candidates.length > 0) {
       const counts = candidates.map(inSameRack);
       replicas.push(...candidates.splice(counts.indexOf(Math.min(...counts)), 1));
     }
   }
   return replicas;
-}
-
-/**
- * Consecutive positions rotate the leader and, after each full rotation, its followers, so that the partitions of a
- * failed node move to different successors.
- */
-export function orderReplicas(nodeIds: readonly number[], position: number): number[] {
-  const ring = rotate(nodeIds, position);
-  return [...ring.slice(0, 1), ...rotate(ring.slice(1), Math.floor(position / ring.length))];
-}
-
-function rotate(items: readonly number[], steps: number): number[] {
-  return items.map((_, index) => items[(index + steps) % items.length]!);
 }
 
 /** `min.insync.replicas` for a partition with this many replicas, capped at that number. */

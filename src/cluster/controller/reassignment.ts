@@ -2,7 +2,8 @@
 import type { PartitionRecord } from '../metadata/records.ts';
 import { hasLiveLeader, isAvailable, type Membership } from '../metadata/view.ts';
 import { availableSuccessor, withLeader, withMinIsr } from './election.ts';
-import { orderReplicas, placeReplicas } from './placement.ts';
+import { placeReplicas } from './placement.ts';
+import { orderReplicas } from './stripes.ts';
 
 /** Starts to add available nodes to a partition that has fewer than `factor` replicas. */
 export function grow(

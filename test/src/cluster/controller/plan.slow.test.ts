@@ -186,6 +186,44 @@ describe('placement', () => {
       ).toEqual(['a', 'b', 'c']);
   });
 
+  function countsOf(racks: string, factor: number, partitions: number, rank?: number): number[] {
+    const metadata = metadataOf({ racks });
+    const ids = range(partitions).flatMap((position) => {
+      const replicas = placeReplicas(metadata, position, factor);
+      expect(new Set(replicas.map((id) => racks[id - 1])).size).toBe(Math.min(factor, new Set(racks).size));
+      return rank === undefined ? replicas : [replicas[rank]];
+    });
+    return range(racks.length).map((at) => ids.filter((id) => id === at + 1).length);
+  }
+
+  it.each(['aabb', 'abba', 'aaabbb', 'aabbcc', 'aaabbbccc', 'abcabcabc'])(
+    'is exactly even in %s',
+    (racks) => {
+      for (const factor of [1, 2, 3, 4])
+        for (const rounds of [1, 4, 10]) {
+          expect(new Set(countsOf(racks, factor, rounds * racks.length))).toEqual(new Set([rounds * factor]));
+          expect(new Set(countsOf(racks, factor, rounds * racks.length, 0))).toEqual(new Set([rounds]));
+        }
+    },
+  );
+
+  it.each([
+    ['aabbc', 2, [240, 240, 240, 240, 240]],
+    ['aabbc', 3, [300, 300, 300, 300, 600]],
+    ['aaabb', 2, [200, 200, 200, 300, 300]],
+    ['aaabb', 3, [360, 360, 360, 360, 360]],
+    ['aaaabbbcc', 3, [150, 150, 150, 150, 200, 200, 200, 300, 300]],
+  ])('is as even as the racks %s allow with %i replicas', (racks, factor, ideal) => {
+    for (const [at, count] of countsOf(racks, factor, 600).entries())
+      expect(Math.abs(count - ideal[at])).toBeLessThanOrEqual(2);
+  });
+
+  it('gives a leader successors on all nodes of the other racks', () => {
+    const metadata = metadataOf({ racks: 'aaabbbccc' });
+    const pairs = range(72).map((position) => placeReplicas(metadata, position, 3).slice(0, 2).join());
+    expect(new Set(pairs).size).toBe(9 * 6);
+  });
+
   it('uses unavailable nodes last', () => {
     expect(placeReplicas(metadataOf({ down: [1], draining: [2] }), 0, 3)).toEqual([3, 4, 1]);
   });
