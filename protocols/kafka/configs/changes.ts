@@ -13,10 +13,8 @@ import {
   queueResourceError,
   RESOURCE_TYPES,
   type ResourceError,
+  THROTTLE_CONFIGS,
 } from './resources.ts';
-
-/** The broker configs that Kafka's reassignment tool sets for `--throttle`. */
-const THROTTLE_CONFIGS = ['leader.replication.throttled.rate', 'follower.replication.throttled.rate'];
 
 interface Resource {
   readonly resourceType: number;

@@ -13,8 +13,11 @@ export const RESOURCE_TYPES = {
   group: 32,
 } as const;
 
-/** Kafka's DYNAMIC_TOPIC_CONFIG, STATIC_BROKER_CONFIG, DEFAULT_CONFIG and DYNAMIC_GROUP_CONFIG. */
-export const CONFIG_SOURCES = { topic: 1, hub: 4, default: 5, group: 8 } as const;
+/** Kafka's config sources. `hub` is STATIC_BROKER_CONFIG, `default` is DEFAULT_CONFIG, and the others are dynamic. */
+export const CONFIG_SOURCES = { topic: 1, broker: 2, allBrokers: 3, hub: 4, default: 5, group: 8 } as const;
+
+/** The broker configs that Kafka's reassignment tool sets for `--throttle`. */
+export const THROTTLE_CONFIGS = ['follower.replication.throttled.rate', 'leader.replication.throttled.rate'];
 
 export const CONFIG_TYPES = {
   boolean: 1,

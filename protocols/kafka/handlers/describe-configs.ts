@@ -1,5 +1,5 @@
-// DescribeConfigs for topics, this broker and groups. Cluster defaults, loggers and client metrics have no configs. As
-// in Kafka, a null or empty key list selects all configs.
+// DescribeConfigs for topics, brokers and groups. Loggers and client metrics have no configs. As in Kafka, a null or
+// empty key list selects all configs.
 
 import type { TopicConfigEntry } from '../../port/index.ts';
 import { authorize, authorizeCluster, type Call, defineApi } from '../api.ts';
@@ -18,6 +18,7 @@ import {
   queueResourceError,
   RESOURCE_TYPES,
   type ResourceError,
+  THROTTLE_CONFIGS,
 } from '../configs/resources.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { DescribeConfigsRequest, DescribeConfigsResponse } from '../messages/describe-configs.ts';
@@ -101,10 +102,12 @@ function readResourceConfigs(
       );
     case RESOURCE_TYPES.broker:
       if (!mayDescribeCluster(call)) return authorizationError('the cluster');
-      if (name === '') return [];
+      if (name === '') return throttleConfigs(call, CONFIG_SOURCES.allBrokers);
       return (
-        checkBrokerResource(call, name) ??
-        brokerConfigs(call).map((config) => brokerConfigResult(config, true))
+        checkBrokerResource(call, name) ?? [
+          ...brokerConfigs(call).map((config) => brokerConfigResult(config, true)),
+          ...throttleConfigs(call, CONFIG_SOURCES.broker),
+        ]
       );
     case RESOURCE_TYPES.brokerLogger:
       if (!mayDescribeCluster(call)) return authorizationError('the cluster');
@@ -120,6 +123,23 @@ function readResourceConfigs(
     default:
       return { code: ERROR_CODES.INVALID_REQUEST, message: `Unknown resource type ${resourceType}.` };
   }
+}
+
+/** The cluster's one rate limit for reassignments, while it is set. */
+function throttleConfigs(call: Call, source: number): ConfigResult[] {
+  const rate = call.kafka.hub.cluster.multiNode?.operations.moveRate ?? 0;
+  if (rate === 0) return [];
+  const value = String(rate);
+  return THROTTLE_CONFIGS.map((name) => ({
+    name,
+    value,
+    readOnly: false,
+    isSensitive: false,
+    synonyms: [{ name, value, source }],
+    configSource: source,
+    configType: CONFIG_TYPES.long,
+    documentation: 'The bytes per second that each node sends to new replicas.',
+  }));
 }
 
 async function readGroupConfigs(call: Call, name: string): Promise<readonly ConfigResult[] | ResourceError> {

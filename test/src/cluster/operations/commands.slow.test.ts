@@ -5,7 +5,9 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import type { HubPartition } from '../../../../src/hub/partition.ts';
 import { packageVersion } from '../../../../src/package-files.ts';
 import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
+import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
 import { Queue } from '../../../helpers/mqtt-clients.ts';
+import { api } from '../../../protocols/kafka/kafka-requests.ts';
 import { connectMqtt } from '../../../release/application.ts';
 import { runCommand } from '../../cli/run-command.ts';
 import { createTopic, publish } from '../records.ts';
@@ -71,6 +73,29 @@ describe('a replicated cluster', () => {
     await succeed('partitions move moved:0 --to 3,2');
     expect(await succeed('partitions elect moved:0')).toBe('moved:0: leader 3\n');
     expect(hub().cluster.leaderOf('moved', 0)).toBe(3);
+  });
+
+  it('reports the rate limit in DescribeConfigs on every node, until it is removed', async () => {
+    const names = ['follower.replication.throttled.rate', 'leader.replication.throttled.rate'];
+    const described = async (nodeId: number, resourceName = `${nodeId}`) => {
+      const socket = await KafkaSocket.connect(cluster.node(nodeId).kafkaPort);
+      const resources = [{ resourceType: 4, resourceName, configurationKeys: names }];
+      return (await socket.request(api.describeConfigs, 4, { resources })).results[0].configs;
+    };
+    const client = await KafkaSocket.connect(cluster.node(1).kafkaPort);
+    const alter = (configOperation: number, value: string | null) => {
+      const configs = names.map((name) => ({ name, configOperation, value }));
+      const resources = [{ resourceType: 4, resourceName: '1', configs }];
+      return client.request(api.incrementalAlterConfigs, 1, { resources, validateOnly: false });
+    };
+    const both = (value: string, configSource: number) =>
+      names.map((name) => ({ name, value, configSource, readOnly: false }));
+    await alter(0, '300000');
+    for (const nodeId of [1, 2, 3]) expect(await described(nodeId)).toMatchObject(both('300000', 2));
+    await succeed('partitions move --rate 1KiB');
+    expect(await described(2, '')).toMatchObject(both('1024', 3));
+    await alter(1, null);
+    expect([await described(3), await described(3, '')]).toEqual([[], []]);
   });
 
   it('holds a move at its rate limit, cancels it, and completes it once the limit is lifted', async () => {
