@@ -1,6 +1,7 @@
 // The interface between connections and request handlers. Each file in handlers/ defines one `Api`.
 
 import type { ListenerView, Operation, Principal, QuotaKey, ResourceKind, Topics } from '../port/index.ts';
+import type { AutoCreation } from './auto-creation.ts';
 import type { FetchContext } from './fetch/encoding.ts';
 import type { FetchSessions } from './fetch/sessions.ts';
 import type { GroupAdministration } from './groups/administration.ts';
@@ -30,6 +31,7 @@ export interface KafkaContext extends FetchContext {
   readonly transactionalOffsets: TransactionalOffsets;
   readonly groupAdministration: GroupAdministration;
   readonly transactions: TransactionCoordinator;
+  readonly autoCreation: AutoCreation;
   readonly refusedBatches: RefusedBatches;
   readonly fetchSessions: FetchSessions;
   readonly shareSessions: ShareSessions;

@@ -17,6 +17,7 @@ import type {
 } from '../port/index.ts';
 import type { KafkaContext } from './api.ts';
 import { APIS } from './apis.ts';
+import { AutoCreation } from './auto-creation.ts';
 import { EncodedRangeCache } from './fetch/encoded-range-cache.ts';
 import { FetchSessions } from './fetch/sessions.ts';
 import { FetchThreads } from './fetch/threads.ts';
@@ -78,6 +79,7 @@ export async function openKafkaContext(
     transactionalOffsets,
     transactions,
     groupAdministration: new GroupAdministration(groups),
+    autoCreation: new AutoCreation(hub),
     refusedBatches: new RefusedBatches(hub.clock),
     fetchSessions: new FetchSessions(settings.fetchSessions, hub.clock, hub.random),
     shareSessions: new ShareSessions(),
@@ -228,13 +230,14 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#kafka.groups.drain();
     this.#kafka.transactions.drain();
     for (const connection of this.#connections()) connection.drain();
-    await listenersStopped;
+    await Promise.all([listenersStopped, this.#kafka.autoCreation.stop()]);
   }
 
   async close(): Promise<void> {
     this.#stopWatchingLogins();
     this.#stopWatchingRules();
     this.#idleTimer?.cancel();
+    void this.#kafka.autoCreation.stop();
     this.#kafka.offsets.close();
     this.#kafka.groups.close();
     this.#kafka.transactions.close();

@@ -1,8 +1,7 @@
-// Metadata. A missing topic is auto-created if both the request and the configuration allow it, and its leaders appear
-// in the same response. Supports authorized operations (KIP-430) and topic ids (KIP-516). Never requests a rebootstrap
-// (KIP-1102).
+// Metadata. A missing topic is auto-created if both the request and the configuration allow it. Supports authorized
+// operations (KIP-430) and topic ids (KIP-516). Never requests a rebootstrap (KIP-1102).
 
-import { ownerOf } from '../../access/owners.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { TopicView } from '../../port/index.ts';
 import { DELAY_TOPIC } from '../../records/delay-topic.ts';
 import {
@@ -14,7 +13,8 @@ import {
   hasClusterRule,
   type Reply,
 } from '../api.ts';
-import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from '../error-codes.ts';
+import { CREATION_WAIT_MS } from '../auto-creation.ts';
+import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { MetadataRequest, MetadataResponse } from '../messages/metadata.ts';
 import { clusterOperations, OPERATIONS_UNKNOWN, topicOperations } from '../requests/authorized-operations.ts';
 import { brokerIds, brokers, controllerId, isIsolatedSelf } from '../requests/nodes.ts';
@@ -101,12 +101,20 @@ async function describeTopics(request: MetadataRequest, call: Call): Promise<Top
   }
   // As in Kafka, names are ignored if any topic is requested by id.
   const requestedTopics = topics.some(hasId) ? topics.filter(hasId) : topics;
-  const results: TopicResult[] = [];
+  const results: (TopicResult | string)[] = [];
   for (const topic of distinctTopics(requestedTopics)) {
     const result = describeTopic(request, call, topic);
-    results.push(withOperations(request, call, result instanceof Promise ? await result : result));
+    results.push(result instanceof Promise ? await result : result);
   }
-  return results;
+  const missing = results.filter((result) => typeof result === 'string');
+  const { kafka, principal, clientId } = call;
+  const outcomes =
+    missing.length > 0 ? await kafka.autoCreation.create(missing, { principal, clientId }) : undefined;
+  return results
+    .map((result) =>
+      typeof result === 'string' ? newTopicResult(call, result, outcomes?.get(result)) : result,
+    )
+    .map((result) => withOperations(request, call, result));
 }
 
 function hasId({ topicId }: TopicRequest): boolean {
@@ -121,11 +129,11 @@ function distinctTopics(topics: readonly TopicRequest[]): Iterable<TopicRequest>
 
 /** The delay topic is internal, so neither the settings of auto-creation nor the right to create topics apply. */
 async function createDelayTopic(call: Call, topic: TopicRequest): Promise<TopicResult> {
-  const { delays, topics } = call.kafka.hub;
-  const refusal = await delays?.open();
+  const { delays, topics, clock } = call.kafka.hub;
+  const refusal = delays && (await withDeadline(clock, CREATION_WAIT_MS, delays.open()));
   const view = topics.get(DELAY_TOPIC);
   if (view !== undefined) return topicMetadata(call, view);
-  const isTransient = refusal?.refused === 'unavailable';
+  const isTransient = refusal === 'deadline' || refusal?.refused === 'unavailable';
   return failure(
     call,
     topic,
@@ -133,12 +141,12 @@ async function createDelayTopic(call: Call, topic: TopicRequest): Promise<TopicR
   );
 }
 
-/** Synchronous unless the topic is created. */
+/** Returns only the name if the topic is to be auto-created. */
 function describeTopic(
   request: MetadataRequest,
   call: Call,
   topic: TopicRequest,
-): TopicResult | Promise<TopicResult> {
+): TopicResult | string | Promise<TopicResult> {
   const { topics, settings } = call.kafka.hub;
   if (hasId(topic) || topic.name === null) {
     const view = topics.getById(topic.topicId);
@@ -159,19 +167,17 @@ function describeTopic(
     return failure(call, topic, ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   if (!hasClusterRule(call, 'create') && !authorize(call, 'create', 'topic', topic.name))
     return failure(call, topic, ERROR_CODES.TOPIC_AUTHORIZATION_FAILED);
-  return createTopic(call, topic, topic.name);
+  return topic.name;
 }
 
-async function createTopic(call: Call, topic: TopicRequest, name: string): Promise<TopicResult> {
-  const { topics, access } = call.kafka.hub;
-  const created = await topics.ensure(name, call.principal, ownerOf(access, call.principal));
-  if (!('error' in created)) return topicMetadata(call, created);
-  const isTransient = created.error === 'conflict' || created.error === 'unknown-outcome';
-  return failure(
-    call,
-    topic,
-    isTransient ? ERROR_CODES.LEADER_NOT_AVAILABLE : TOPIC_ERROR_CODES[created.error],
-  );
+/** An unfinished creation is LEADER_NOT_AVAILABLE, the only Metadata error that KafkaJS retries. */
+function newTopicResult(call: Call, name: string, outcome: ErrorCode = ERROR_CODES.NONE): TopicResult {
+  const topic = { name, topicId: ZERO_UUID };
+  if (outcome !== ERROR_CODES.NONE) return failure(call, topic, outcome);
+  const view = call.kafka.hub.topics.get(name);
+  return view === undefined
+    ? failure(call, topic, ERROR_CODES.LEADER_NOT_AVAILABLE)
+    : topicMetadata(call, view);
 }
 
 function topicMetadata(call: Call, topic: TopicView, liveIds = brokerIds(call)): TopicResult {
