@@ -88,6 +88,8 @@ export interface Acquired {
   readonly lockMs: number;
   /** The most records that a {@link FilterMember} may hold, if the queue sets that. */
   readonly window?: number | undefined;
+  /** Aborted records must be skipped. A grant has them if they were first delivered under `read_uncommitted`. */
+  readonly isReadCommitted?: boolean | undefined;
 }
 
 export interface Acknowledged {

@@ -25,6 +25,8 @@ export interface Demand {
   readonly takesExcluded: boolean;
   /** False if memory is short. Redeliveries continue. */
   readonly mayAdmit: boolean;
+  /** Set under `read_committed`. Records from this offset on are not redelivered yet. */
+  readonly lastStableOffset?: number | undefined;
   /** Set for an MQTT member, whose `MemberWindow` times the locks. */
   readonly window?: WindowDemand | undefined;
 }
@@ -169,7 +171,7 @@ export class Deliveries {
     for (const record of this.#records(lanes)) {
       const { holder, cause, declinedBy, deliveryCount, dueAtMs, groupMax } = record;
       if (holder !== undefined || cause !== undefined || dueAtMs !== undefined) continue;
-      if (declinedBy?.has(demand.holder)) continue;
+      if (declinedBy?.has(demand.holder) || record.offset >= (demand.lastStableOffset ?? NEVER)) continue;
       if (demand.window !== undefined) {
         if (deliveryCount > 0 && !demand.window.takesRetries) continue;
         // A busy member still takes a suspect, as its last record. Waiting for an empty window could take forever.

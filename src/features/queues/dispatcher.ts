@@ -11,6 +11,7 @@ import type {
   Timer,
   TopicView,
 } from '../../../protocols/port/index.ts';
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import { DeadLetters } from './dead-letters.ts';
 import { queueError, UNAVAILABLE, unknownQueue } from './errors.ts';
 import { WAIT_MS_MAX, WORKER_IDLE_MS } from './limits.ts';
@@ -31,6 +32,8 @@ interface Waiter {
 
 /** How long a request that may not wait still waits for the log to be examined. */
 const SCAN_WAIT_MS = 250;
+/** A scan covers one of two lanes, and one in progress may have missed the newest records. */
+const SCANS_PER_POLL_MAX = 3;
 /** Stands for the version of the filters in a queue that has no filter. */
 const NO_FILTER = -1;
 /** A larger backlog has enough for every worker, and small shares would only cost requests. */
@@ -46,6 +49,8 @@ export class Dispatcher {
   coverageFailure: string | undefined;
   /** The longest waiting worker is served first. */
   readonly #waiters = new Map<Worker, Waiter>();
+  /** Scans that have exceeded SCAN_WAIT_MS. A slow partition must not delay every poll. */
+  readonly #overdueScans = new WeakSet<Promise<void>>();
   /** The version of the filters for which all partitions have been started. */
   #coveredVersion: number | undefined;
   /** Rotates the partition that a request tries first. */
@@ -130,18 +135,44 @@ export class Dispatcher {
 
   async acquire(worker: Worker, request: AcquireRequest): Promise<Acquired | QueueError> {
     const { queue } = this;
+    const { latestGrants } = worker;
     this.cover();
     worker.isStalled = request.isStalled === true;
     const refusal = request.partitions && (await this.#prepare(request.partitions));
     if (refusal !== undefined) return refusal;
     const keys = request.partitions?.map(partitionKey) ?? this.#filterKeys();
+    // An MQTT member has no polls, and asks again at once.
+    if (worker.window === undefined) await this.#scanBacklog(keys, request.recordsMax);
+    // A later request has replaced this one during the wait, so nobody would receive its grants.
+    if (worker.latestGrants !== latestGrants) return UNAVAILABLE;
     const grants = request.recordsMax > 0 ? await this.#takeOrWait(worker, keys, request) : [];
     // A deposed coordinator must not hand out a record that its successor has finished.
     if (queue.state === 'unloaded' || (grants.length > 0 && !(await queue.storage.confirm()))) {
       this.giveBack(worker, grants);
       return UNAVAILABLE;
     }
-    return { grants, lockMs: queue.settings.lockMs, window: queue.settings.mqttWindow };
+    const { lockMs, mqttWindow, isReadCommitted } = queue.settings;
+    return { grants, lockMs, window: mqttWindow, isReadCommitted };
+  }
+
+  /** Examines the logs unless enough records are known, so that one poll returns all of a small backlog. */
+  async #scanBacklog(keys: readonly string[], recordsMax: number): Promise<void> {
+    const { hub, partitions, settings } = this.queue;
+    const untilMs = hub.clock.monotonic() + SCAN_WAIT_MS;
+    for (let round = 0; round < SCANS_PER_POLL_MAX; round++) {
+      const polled = keys.flatMap((key) => partitions.get(key) ?? []);
+      const knownCount = polled.reduce((sum, { deliveries }) => sum + deliveries.availableCount(settings), 0);
+      if (knownCount >= recordsMax) return;
+      const scans = polled
+        .flatMap((partition) => partition.scan() ?? [])
+        .filter((scan) => !this.#overdueScans.has(scan));
+      if (scans.length === 0) return;
+      const waitMs = Math.max(1, Math.ceil(untilMs - hub.clock.monotonic()));
+      if ((await withDeadline(hub.clock, waitMs, Promise.all(scans))) === 'deadline') {
+        for (const scan of scans) this.#overdueScans.add(scan);
+        return;
+      }
+    }
   }
 
   /** Starts the partitions that a worker names for the first time. */
@@ -216,6 +247,7 @@ export class Dispatcher {
         recordsMax,
         takesExcluded: window === undefined,
         mayAdmit: queue.context.shares.records.refusal(queue.owner) === undefined,
+        lastStableOffset: queue.settings.isReadCommitted ? partition.log?.lastStableOffset : undefined,
         window: window && { heldCount: window.size, takesRetries },
       };
       return partition.deliveries.acquire(demand, queue.settings, queue.hub.clock.monotonic());

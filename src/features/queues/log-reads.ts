@@ -7,6 +7,7 @@ import type { Run } from './lane.ts';
 const SCAN_BYTES = 1024 * 1024;
 /** Bounds the memory of a lane whose filter matches scattered records. */
 const SCAN_RUNS_MAX = 256;
+const SCAN_READS_MAX = 256;
 const LOOKUP_BYTES = 64 * 1024;
 
 export interface Scan {
@@ -22,9 +23,29 @@ export async function scanLog(
   { isReadCommitted, test }: { readonly isReadCommitted: boolean; readonly test: RecordTest | undefined },
 ): Promise<Scan | string> {
   const upTo = isReadCommitted ? 'lastStable' : 'highWatermark';
-  const range = await partition.read({ offset, maxBytes: SCAN_BYTES, upTo });
-  if (range.refused !== undefined) return range.message;
+  const visibleEnd = isReadCommitted ? partition.lastStableOffset : partition.highWatermark;
   const runs: Run[] = [];
+  let endOffset = offset;
+  // A read ends with its segment or cached buffer, however small that is.
+  for (let reads = 0, bytes = 0; reads < SCAN_READS_MAX && bytes < SCAN_BYTES / 2; reads++) {
+    const range = await partition.read({ offset: endOffset, maxBytes: SCAN_BYTES - bytes, upTo });
+    if (range.refused !== undefined) return reads === 0 ? range.message : { runs, endOffset };
+    const rangeBytes = range.end - range.start;
+    bytes += rangeBytes;
+    endOffset = scanRange(cursor, range, endOffset, test, runs);
+    if (rangeBytes === 0 || endOffset >= visibleEnd || runs.length >= SCAN_RUNS_MAX) break;
+  }
+  return { runs, endOffset };
+}
+
+/** Adds the deliverable offsets to `runs`, and releases the range. Returns the first offset that was not examined. */
+function scanRange(
+  cursor: RecordCursor,
+  range: RecordRange,
+  offset: number,
+  test: RecordTest | undefined,
+  runs: Run[],
+): number {
   const add = (firstOffset: number, lastOffset: number): void => {
     const run = runs.at(-1);
     if (run?.[1] === firstOffset - 1) run[1] = lastOffset;
@@ -40,15 +61,16 @@ export async function scanLog(
       else
         while (runs.length < SCAN_RUNS_MAX && cursor.nextRecord())
           if (cursor.offset >= offset && test?.(cursor) !== false) add(cursor.offset, cursor.offset);
-      if (runs.length >= SCAN_RUNS_MAX) return { runs, endOffset: runs.at(-1)![1] + 1 };
+      if (runs.length >= SCAN_RUNS_MAX) return runs.at(-1)![1] + 1;
     }
-    return { runs, endOffset: Math.max(offset, range.nextOffset) };
+    return Math.max(offset, range.nextOffset);
   } finally {
     range.release?.();
   }
 }
 
-function withoutAborted({ bytes, view, start, end, nextOffset, aborted }: RecordRange): RecordRange {
+/** A view in which a cursor skips markers and aborted batches. Only the original can be released. */
+export function withoutAborted({ bytes, view, start, end, nextOffset, aborted }: RecordRange): RecordRange {
   return { bytes, view, start, end, nextOffset, aborted, committedOnly: true };
 }
 

@@ -18,6 +18,7 @@ import type {
   RecordRange,
 } from '../../../protocols/port/index.ts';
 import { UNAVAILABLE } from './errors.ts';
+import { withoutAborted } from './log-reads.ts';
 import type { Ask, WorkerIdentity } from './messages.ts';
 
 const READ_BYTES_MAX = 1024 * 1024;
@@ -38,6 +39,8 @@ export class LocalWorker implements QueueWorker {
   #closing: Promise<void> | undefined;
   /** The stored size of an offset in the last read. */
   #bytesPerOffset = 256;
+  /** The queue's isolation level at the latest `acquire`. */
+  #isReadCommitted = false;
 
   constructor(hub: Hub, ask: Ask, queue: string, member: FilterMember | string) {
     this.#hub = hub;
@@ -54,6 +57,7 @@ export class LocalWorker implements QueueWorker {
     if (this.#acquiring === next.sequence) this.#acquiring = undefined;
     if (this.#closing !== undefined) return 'error' in reply ? reply : { ...reply, grants: [] };
     this.#undelivered.clear();
+    if (!('error' in reply)) this.#isReadCommitted = reply.isReadCommitted === true;
     for (const grant of 'error' in reply ? [] : reply.grants)
       this.#undelivered.set(grant, new GrantProgress(grant.runs));
     return reply;
@@ -119,6 +123,10 @@ export class LocalWorker implements QueueWorker {
       void this.acknowledge([{ topicId, partition, acknowledgements }], 'each');
   }
 
+  #endOffset(log: Partition): number {
+    return this.#isReadCommitted ? log.lastStableOffset : log.highWatermark;
+  }
+
   /** The coordinator's node can learn of a commit before this one. */
   #waitForOffset(log: Partition, offset: number): Promise<void> {
     return new Promise((resolve) => {
@@ -129,7 +137,7 @@ export class LocalWorker implements QueueWorker {
       };
       const timer = this.#hub.clock.setTimer(CATCH_UP_MS, end);
       const stopListening = log.onAdvance(() => {
-        if (offset < log.highWatermark) end();
+        if (offset < this.#endOffset(log)) end();
       });
     });
   }
@@ -138,16 +146,17 @@ export class LocalWorker implements QueueWorker {
     progress.settleBelow(log.logStartOffset, 'gap');
     if (progress.isDone) return true;
     const { offset } = progress;
-    if (offset >= log.highWatermark) await this.#waitForOffset(log, offset);
+    if (offset >= this.#endOffset(log)) await this.#waitForOffset(log, offset);
     const maxBytes = Math.min(READ_BYTES_MAX, Math.ceil(progress.span * this.#bytesPerOffset));
-    const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
+    const upTo = this.#isReadCommitted ? 'lastStable' : 'highWatermark';
+    const range = await log.read({ offset, maxBytes, upTo });
     if (range.refused !== undefined) return offset < log.logStartOffset;
     if (range.nextOffset <= offset || this.#closing !== undefined) {
       range.release?.();
       return false;
     }
     this.#bytesPerOffset = Math.max(16, (range.end - range.start) / (range.nextOffset - offset));
-    outlet.open(range, log);
+    outlet.open(range.aborted?.length ? withoutAborted(range) : range, log);
     try {
       sendRange(range, progress, outlet);
     } finally {
@@ -160,7 +169,7 @@ export class LocalWorker implements QueueWorker {
 function sendRange({ nextOffset }: RecordRange, progress: GrantProgress, outlet: RecordOutlet): void {
   while (!progress.isDone && progress.offset < nextOffset) {
     const offset = outlet.next(progress.offset);
-    // Compaction may have removed records since the coordinator saw them.
+    // Compaction may have removed records since the coordinator saw them. Aborted records are gaps too.
     progress.settleBelow(offset < 0 ? nextOffset : offset, 'gap');
     if (progress.isDone || progress.offset !== offset) continue;
     const result = outlet.send(progress.deliveryCount);
