@@ -35,6 +35,7 @@ export function encodeRanges(
       fromOffset: nextOffset,
       bytesMax: limits.bytesMax - partitionBytes,
       atLeastOne: limits.atLeastOne && partitionBytes === 0,
+      isContinuation: partitionBytes > 0,
     };
     const encoded = encodeBatches(encoder, cursor, range, options);
     ({ nextOffset } = encoded);

@@ -17,6 +17,8 @@ import type { FetchThreads } from './threads.ts';
 /** Smaller responses are cheap enough to encode on demand. */
 const PREFETCH_BYTES_MIN = 64 * 1024;
 const PREFETCH_BYTES_MAX = 1024 * 1024;
+/** Bounds the stored bytes that the main thread holds for a prefetch. */
+const STORED_PER_ENCODED_BYTE_MAX = 3;
 /** A thread encodes the second range while the main thread sends the first. */
 const THREAD_RANGES_AHEAD = 2;
 /**
@@ -122,11 +124,15 @@ async function prefetchRange(
         items: [item],
         upTo,
         bytesMax,
+        minBytes: 0,
+        heldBytes: 0,
+        heldBytesMax: STORED_PER_ENCODED_BYTE_MAX * bytesMax,
+        heldPerByteMax: STORED_PER_ENCODED_BYTE_MAX,
         isById: false,
         cursor,
         rangeCache,
       };
-      await readItem(readContext, item, bytesMax, false);
+      await readItem(readContext, item, bytesMax, 0);
     }
     if (item.ranges.length > 0) {
       encoder.reset();

@@ -1,12 +1,15 @@
 // Reads the partitions of a Fetch, up to the request and partition limits. The first non-empty batch is read whatever
 // its size (KIP-74); the encoder splits it if necessary. Ranges emptied by compaction are skipped and do not count
 // towards `minBytes`.
+//
+// The client's limits count encoded bytes. The memory that the stored ranges take has a separate limit.
 
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts';
 import { EMPTY_RANGE_SCAN_BYTES, hasRecordFrom } from '../records/empty-range.ts';
 import { SPLIT_BYTES_MIN } from '../records/record-mapping.ts';
 import type { CachedRange, EncodedRangeCache, Prefetch } from './encoded-range-cache.ts';
+import { estimateEncodedBytes } from './encoded-size.ts';
 import { needsRead, readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition } from './session.ts';
 
@@ -40,6 +43,12 @@ export interface FetchReadContext {
   /** The offset at which reading stops, as set by the isolation level. */
   readonly upTo: Visibility;
   readonly bytesMax: number;
+  readonly minBytes: number;
+  /** The stored and cached bytes that the items hold. At most one batch exceeds `heldBytesMax`. */
+  heldBytes: number;
+  readonly heldBytesMax: number;
+  /** An item may hold this multiple of its limit, so that the first items leave memory for the others. */
+  readonly heldPerByteMax: number;
   /** Topics are named by id. */
   readonly isById: boolean;
   readonly cursor: RecordCursor;
@@ -52,22 +61,32 @@ export interface FetchReadContext {
 /** The default `max.message.bytes`. A batch is read whole, however little the request asks for. */
 const TYPICAL_BATCH_BYTES_MAX = 1024 * 1024;
 
+/** Limits on the stored bytes that a fetch reads beyond its limit: per unread record, per byte of the limit, and in total. */
+const OVERHEAD_PER_RECORD_MAX = 256;
+const OVERHEAD_PER_BYTE_MAX = 7;
+const OVERHEAD_BYTES_MAX = 6 * 1024 * 1024;
+/** The encoder copies each range into its arena, so a read is enlarged only up to this size. */
+const ENLARGED_READ_BYTES_MAX = 1024 * 1024;
+/** This share of a limit is not worth another read or an estimate. */
+const NEGLIGIBLE_SHARE = 1 / 16;
+
 /** Limit on cached ranges per partition, since each is a separate chunk of the socket write. */
 const CACHED_RANGES_MAX = 32;
 
-/** Reads the items in order, up to the request's limit. Returns the stored plus cached bytes read. */
+/** Reads the items in order, up to the request's limit. Returns their estimated encoded size. */
 export async function readItems(fetch: FetchReadContext): Promise<number> {
   let bytes = 0;
+  fetch.heldBytes = 0;
   for (const item of fetch.items) {
     releaseItem(item);
     if (item.errorCode !== ERROR_CODES.NONE || item.divergingEpoch !== undefined || isAtEnd(item, fetch.upTo))
       continue;
-    const bytesLeft = fetch.bytesMax - bytes;
+    const bytesLeft = Math.min(fetch.bytesMax - bytes, fetch.heldBytesMax - fetch.heldBytes);
     for (let pending = pendingPrefetch(fetch, item, bytesLeft); pending !== undefined; ) {
       await pending;
       pending = pendingPrefetch(fetch, item, bytesLeft);
     }
-    bytes += await readItem(fetch, item, bytesLeft, bytes > 0);
+    bytes += await readItem(fetch, item, bytesLeft, bytes);
   }
   return bytes;
 }
@@ -84,21 +103,38 @@ function pendingPrefetch(
 }
 
 /** The memory that {@link readItems} is expected to take; 0 if no item has records. An oversized batch can exceed it. */
-export function readableBytesMax({ items, upTo, bytesMax }: FetchReadContext): number {
+export function planMemory({ items, upTo, bytesMax }: FetchReadContext): {
+  wantedBytes: number;
+  heldPerByteMax: number;
+} {
   let bytes = 0;
+  let unreadCount = 0;
   for (const item of items) {
-    if (item.errorCode === ERROR_CODES.NONE && !isAtEnd(item, upTo))
-      bytes += Math.max(1, item.request.partitionMaxBytes);
+    const { partition, request } = item;
+    if (item.errorCode !== ERROR_CODES.NONE || partition === undefined || isAtEnd(item, upTo)) continue;
+    bytes += Math.max(1, request.partitionMaxBytes);
+    unreadCount += Math.max(0, readableEndOffset(partition, upTo) - request.fetchOffset);
   }
-  return bytes === 0 ? 0 : Math.max(TYPICAL_BATCH_BYTES_MAX, Math.min(bytes, bytesMax));
+  if (bytes === 0) return { wantedBytes: 0, heldPerByteMax: 1 };
+  const limit = Math.max(1, Math.min(bytes, bytesMax));
+  const overhead = Math.min(
+    unreadCount * OVERHEAD_PER_RECORD_MAX,
+    limit * OVERHEAD_PER_BYTE_MAX,
+    OVERHEAD_BYTES_MAX,
+  );
+  const wantedBytes = Math.max(TYPICAL_BATCH_BYTES_MAX, limit + overhead);
+  return { wantedBytes, heldPerByteMax: wantedBytes / limit };
 }
 
-/** @param hasBytes the response already has records, so the limits are strict (KIP-74) */
+/**
+ * Returns the item's estimated encoded size.
+ * @param earlierBytes the size of the earlier items. If they have records, the limits are strict (KIP-74).
+ */
 export async function readItem(
   fetch: FetchReadContext,
   item: FetchItem,
   bytesLeft: number,
-  hasBytes: boolean,
+  earlierBytes: number,
 ): Promise<number> {
   const { partition, request } = item;
   if (partition === undefined) return 0;
@@ -107,18 +143,30 @@ export async function readItem(
     return 0;
   }
   const maxBytes = Math.min(request.partitionMaxBytes, bytesLeft);
+  const heldBytesMax = Math.min(
+    fetch.heldBytesMax,
+    fetch.heldBytes + Math.floor(maxBytes * fetch.heldPerByteMax),
+  );
   item.leaderEpoch = partition.leaderEpoch;
   item.compactionCount = partition.compactionCount;
   let bytes = appendCachedRanges(fetch, item, partition, maxBytes);
+  fetch.heldBytes += bytes;
   let offset = item.cachedEndOffset;
+  const minBytes = fetch.minBytes - earlierBytes;
   // If cached ranges fill over half of the limit, stop here, so that the next fetch starts at the same offset as those
   // of other consumers.
-  if (2 * bytes > maxBytes) return bytes;
+  if (2 * bytes > maxBytes && bytes >= minBytes) return bytes;
+  const enoughBytes = Math.min(maxBytes, Math.max(minBytes, maxBytes * (1 - NEGLIGIBLE_SHARE)));
+  let storedPerEncodedByte = 1;
   while (needsRead(partition, offset, fetch.upTo)) {
-    const isFirst = !hasBytes && bytes === 0;
-    if (!isFirst && bytes >= maxBytes) break;
+    const isFirst = earlierBytes + bytes === 0;
+    const roomBytes = heldBytesMax - fetch.heldBytes;
+    if (!isFirst && (bytes >= enoughBytes || roomBytes <= 0)) break;
     const isSkipping = item.ranges.length === 0 && item.emptyEndOffset >= 0;
-    const readBytes = Math.max(isSkipping ? EMPTY_RANGE_SCAN_BYTES : 1, maxBytes - bytes);
+    const missingBytes = maxBytes - bytes;
+    const enlargedBytes = Math.min(Math.floor(missingBytes * storedPerEncodedByte), ENLARGED_READ_BYTES_MAX);
+    const wantedBytes = Math.min(roomBytes, Math.max(missingBytes, enlargedBytes));
+    const readBytes = Math.max(isSkipping ? EMPTY_RANGE_SCAN_BYTES : 1, wantedBytes);
     const { upTo, batchBytesMax } = fetch;
     const range = await partition.read({ offset, maxBytes: readBytes, upTo, batchBytesMax });
     if (range.refused !== undefined) {
@@ -136,14 +184,23 @@ export async function readItem(
       item.emptyEndOffset = offset;
       continue;
     }
-    // An oversized batch counts in full towards the request's limit, which bounds the memory that one fetch holds.
+    // A consumer at the end of the log is usually far from every limit.
+    const isSizeIrrelevant =
+      minBytes <= 1 &&
+      rangeBytes <= missingBytes &&
+      fetch.heldBytes + rangeBytes <= fetch.bytesMax * NEGLIGIBLE_SHARE &&
+      !needsRead(partition, range.nextOffset, upTo);
+    const encodedBytes = isSizeIrrelevant ? rangeBytes : estimateEncodedBytes(fetch.cursor, range, offset);
     const maySplit = isFirst || (bytes === 0 && maxBytes >= SPLIT_BYTES_MIN);
-    if (!maySplit && bytes + rangeBytes > maxBytes) {
+    const mayFit = rangeBytes <= wantedBytes || (encodedBytes <= missingBytes && rangeBytes <= roomBytes);
+    if (!maySplit && !mayFit) {
       range.release?.();
       break;
     }
     item.ranges.push(range);
-    bytes += rangeBytes;
+    bytes += encodedBytes;
+    fetch.heldBytes += rangeBytes;
+    storedPerEncodedByte = Math.min(rangeBytes / encodedBytes, 1 + OVERHEAD_PER_BYTE_MAX);
     offset = range.nextOffset;
   }
   return bytes;

@@ -1,9 +1,10 @@
 // Delays a Fetch until enough bytes arrive, it times out, a topic is deleted, access rules change or it is cancelled.
 // The wait is driven by partition notifications and counts only new bytes.
 
-import type { Hub, Partition, Visibility } from '../../port/index.ts';
+import type { Hub, Partition, RecordCursor, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { checkLeadership } from '../leadership.ts';
+import { estimateEncodedBytes } from './encoded-size.ts';
 import { readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition, FetchSession } from './session.ts';
 
@@ -19,10 +20,11 @@ export interface FetchWait {
   readonly watched: readonly WatchedPartition[];
   /** The fetch session, if any. It reports new records in its caught-up partitions, which are not in `watched`. */
   readonly session: FetchSession | undefined;
-  /** Stored bytes still needed; at least 1. */
+  /** Encoded bytes still needed; at least 1. */
   readonly missingBytes: number;
   readonly maxWaitMs: number;
   readonly upTo: Visibility;
+  readonly cursor: RecordCursor;
   readonly histogram: { observe(seconds: number): void };
   onCancel(listener: (reason: 'disconnected' | 'stopping') => void): () => void;
 }
@@ -52,6 +54,7 @@ export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'disco
 class MinBytesWatcher {
   readonly #hub: Hub;
   readonly #upTo: Visibility;
+  readonly #cursor: RecordCursor;
   readonly #onComplete: () => void;
   readonly #session: FetchSession | undefined;
   readonly #watchedPartitions: Map<FetchedPartition, WatchedPartition>;
@@ -64,6 +67,7 @@ class MinBytesWatcher {
   constructor(hub: Hub, wait: FetchWait, onComplete: () => void) {
     this.#hub = hub;
     this.#upTo = wait.upTo;
+    this.#cursor = wait.cursor;
     this.#onComplete = onComplete;
     this.#missingBytes = wait.missingBytes;
     this.#session = wait.session;
@@ -120,7 +124,11 @@ class MinBytesWatcher {
       return;
     }
     this.#advancedPartitions.add(watched);
-    if (!this.#isCounting) void this.#countNewBytes();
+    if (this.#isCounting) return;
+    // The fetch's own read reports the failure.
+    this.#countNewBytes().catch(() => {
+      if (!this.#isClosed) this.#onComplete();
+    });
   }
 
   /** Measures the new data by reading it. The store still has it in memory. */
@@ -130,14 +138,16 @@ class MinBytesWatcher {
       this.#advancedPartitions.delete(watched);
       const { partition, countedUpTo: offset } = watched;
       const range = await partition.read({ offset, maxBytes: this.#missingBytes, upTo: this.#upTo });
-      if (range.refused === undefined) range.release?.();
+      if (range.refused === undefined) {
+        this.#missingBytes -= estimateEncodedBytes(this.#cursor, range, offset, offset > watched.fetchOffset);
+        range.release?.();
+      }
       if (this.#isClosed) return;
       if (range.refused !== undefined) {
         this.#hub.log.debug('kafka-fetch-refused', { topic: partition.topic, reason: range.message });
         this.#onComplete();
         return;
       }
-      this.#missingBytes -= range.end - range.start;
       watched.countedUpTo = range.nextOffset;
       if (this.#missingBytes <= 0) {
         this.#onComplete();

@@ -15,7 +15,7 @@ import {
   appendCachedRanges,
   type FetchItem,
   type FetchReadContext,
-  readableBytesMax,
+  planMemory,
   readItems,
   releaseItem,
   releaseRanges,
@@ -63,6 +63,8 @@ interface Fetch extends FetchReadContext {
   items: readonly FetchItem[];
   /** Lowered before a read if the owner is short of memory. */
   bytesMax: number;
+  heldBytesMax: number;
+  heldPerByteMax: number;
   batchBytesMax: number | undefined;
   /** Ranges to prefetch after the response is sent. */
   readonly prefetchTargets: PrefetchTarget[];
@@ -99,6 +101,10 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     context,
     upTo,
     bytesMax,
+    minBytes: request.minBytes,
+    heldBytes: 0,
+    heldPerByteMax: 1,
+    heldBytesMax: bytesMax,
     batchBytesMax: undefined,
     withheldBytes: undefined,
     items,
@@ -135,7 +141,7 @@ async function runFetch(fetch: Fetch): Promise<void> {
     call.resources.hold(0);
     const missingBytes = minBytes - bytes;
     const { hub, timings } = call.kafka;
-    const wait = { watched, session, missingBytes, maxWaitMs, upTo };
+    const wait = { watched, session, missingBytes, maxWaitMs, upTo, cursor: fetch.cursor };
     const outcome = await waitForBytes(hub, {
       ...wait,
       histogram: timings.fetchWait,
@@ -155,7 +161,8 @@ async function readWithinBudget(fetch: Fetch, reservedBytes = 0): Promise<number
   const { kafka, owner, resources } = fetch.call;
   fetch.batchBytesMax = reservedBytes === 0 ? UNRESERVED_BATCH_BYTES_MAX : undefined;
   fetch.withheldBytes = undefined;
-  const wantedBytes = readableBytesMax(fetch);
+  const { wantedBytes, heldPerByteMax } = planMemory(fetch);
+  fetch.heldPerByteMax = heldPerByteMax;
   if (wantedBytes === 0) return readItems(fetch);
   const reserved = kafka.hub.memory.work.reserve(owner, wantedBytes);
   const lease = reserved instanceof Promise ? await reserved : reserved;
@@ -166,9 +173,11 @@ async function readWithinBudget(fetch: Fetch, reservedBytes = 0): Promise<number
     if (reservedBytes === 0) {
       const roomBytes = Math.max(SHORT_RESPONSE_BYTES, Math.floor(resources.room() / 4));
       fetch.bytesMax = Math.min(fetch.bytesMax, roomBytes);
+      // Batches above the partition limits may take the whole request limit, so that each partition gets a part.
+      fetch.heldBytesMax = Math.min(Math.max(wantedBytes, fetch.bytesMax), roomBytes);
     }
     bytes = await readItems(fetch);
-    resources.hold(bytes);
+    resources.hold(fetch.heldBytes);
   } finally {
     lease.release();
   }
@@ -179,7 +188,7 @@ async function readWithinBudget(fetch: Fetch, reservedBytes = 0): Promise<number
 async function readOversized(fetch: Fetch, batchBytes: number, bytes: number): Promise<number> {
   const { call } = fetch;
   if (bytes > 0 && call.resources.room() === 0) return bytes;
-  const isReserved = await holdWhenRoom(call.kafka.hub.clock, call, bytes + batchBytes);
+  const isReserved = await holdWhenRoom(call.kafka.hub.clock, call, fetch.heldBytes + batchBytes);
   return isReserved ? readWithinBudget(fetch, batchBytes) : bytes;
 }
 
@@ -389,7 +398,8 @@ function encodeItem(
     const bytes = appendCachedRanges(fetch, item, partition, bytesMax - partitionBytes);
     partitionBytes += bytes;
     // As in `readItem`, end on a cached range once over half of the limit is filled.
-    if (bytes > 0 && 2 * partitionBytes > bytesMax) releaseRanges(item);
+    if (bytes > 0 && 2 * partitionBytes > bytesMax && encodedBytes + partitionBytes >= fetch.minBytes)
+      releaseRanges(item);
   }
   const atLeastOne = encodedBytes + partitionBytes === 0;
   const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - partitionBytes, atLeastOne });

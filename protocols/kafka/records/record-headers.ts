@@ -87,7 +87,7 @@ export class PreviousHeaders {
   }
 }
 
-function currentHeaderByteLength(cursor: RecordCursor): number {
+export function currentHeaderByteLength(cursor: RecordCursor): number {
   const valueBytes = cursor.itemStart < 0 ? -1 : cursor.itemEnd - cursor.itemStart;
   return headerByteLength(cursor.nameEnd - cursor.nameStart, valueBytes);
 }

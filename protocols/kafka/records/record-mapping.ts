@@ -14,6 +14,7 @@ import { type InvalidRecord, invalidRecord, RecordsError, tooLarge } from './err
 import { BATCH_HEADER_BYTES, checkBatchCrc, type RecordBatch, readRecordBatch } from './record-batch.ts';
 import { encodeRecordWithHeaders, PreviousHeaders } from './record-headers.ts';
 import { RecordReader } from './record-reader.ts';
+import { RECORD_BYTES_MIN, STORED_BATCH_FRAME_BYTES, STORED_RECORD_BYTES_MIN } from './record-sizes.ts';
 
 /** Upper bounds on the bytes that storage adds per record and per batch, used to compute `byteLengthHint`. */
 const STORED_RECORD_BYTES = 48;
@@ -244,6 +245,8 @@ export interface EncodeOptions {
   readonly bytesMax: number;
   /** Guarantees progress (KIP-74): the first batch may exceed `bytesMax`, up to SPLIT_BYTES_MIN or a single record. */
   readonly atLeastOne: boolean;
+  /** The range follows other records of its partition in the response, so none of its batches is split. */
+  readonly isContinuation?: boolean;
 }
 
 export interface EncodedBatches {
@@ -267,7 +270,7 @@ export function encodeBatches(
   range: RecordRange,
   options: EncodeOptions,
 ): EncodedBatches {
-  const { fromOffset, bytesMax, atLeastOne } = options;
+  const { fromOffset, bytesMax, atLeastOne, isContinuation = false } = options;
   const outputStart = encoder.length;
   let nextOffset = fromOffset;
   let emptyStartOffset = -1;
@@ -276,9 +279,9 @@ export function encodeBatches(
   const previousHeaders = new PreviousHeaders();
   cursor.reset(range);
   const splitBytes = Math.max(bytesMax, SPLIT_BYTES_MIN);
-  const maySplit = atLeastOne || bytesMax >= SPLIT_BYTES_MIN;
+  const maySplit = atLeastOne || (!isContinuation && bytesMax >= SPLIT_BYTES_MIN);
   // Copying the whole range is not worthwhile if less than half of it fits the output.
-  if (range.end - range.start > 2 * splitBytes) encoder.borrow(range.bytes);
+  if (!isContinuation && range.end - range.start > 2 * splitBytes) encoder.borrow(range.bytes);
   else encoder.stage(range.bytes, range.start, range.end);
   while (cursor.nextBatch()) {
     if (cursor.batchLastOffset < fromOffset) continue;
@@ -291,7 +294,14 @@ export function encodeBatches(
     }
     const byteLength = encoder.length - outputStart;
     const fits = byteLength + cursor.batchByteLength <= bytesMax;
-    if (!fits && (byteLength > 0 || !maySplit)) break;
+    // The stored size is only an upper bound. A batch that may still fit is encoded separately, so that it can be undone.
+    const isTrial = !fits && (byteLength > 0 || !maySplit);
+    if (isTrial) {
+      if (byteLength + optimisticByteLength(cursor) > bytesMax) break;
+      openBatch.close();
+    }
+    const isWhole = fits || isTrial;
+    let batchRecords = 0;
     openBatch.mergeOrStart(cursor, fromOffset);
     if (cursor.batchIsControl) {
       encoder.controlRecord(
@@ -301,30 +311,46 @@ export function encodeBatches(
         cursor.controlCoordinatorEpoch,
       );
     } else {
-      const lengthMax = fits ? UNLIMITED : outputStart + splitBytes;
+      const lengthMax = isWhole ? UNLIMITED : outputStart + splitBytes;
       if (!encodeRecord(encoder, cursor, previousHeaders, atLeastOne ? UNLIMITED : lengthMax)) {
         openBatch.discard();
         break;
       }
       let hasMore: boolean;
+      let lastOffset: number;
       do {
-        records++;
-        nextOffset = cursor.offset + 1;
-        // A batch that fits is never split, so `nextOffset` is set again at its end.
-        if (fits && cursor.headerCount + cursor.attributeCount === 0) records += encoder.plainRecords(cursor);
+        batchRecords++;
+        // Only a split needs `lastOffset`, so plain records need not update it.
+        lastOffset = cursor.offset;
+        if (isWhole && cursor.headerCount + cursor.attributeCount === 0)
+          batchRecords += encoder.plainRecords(cursor);
         hasMore = cursor.nextRecord();
       } while (hasMore && encodeRecord(encoder, cursor, previousHeaders, lengthMax));
       if (hasMore) {
-        openBatch.close(nextOffset - 1);
+        records += batchRecords;
+        nextOffset = lastOffset + 1;
+        openBatch.close(lastOffset);
         break;
       }
     }
+    if (isTrial && encoder.length - outputStart > bytesMax) {
+      openBatch.discard();
+      break;
+    }
+    records += batchRecords;
     nextOffset = cursor.batchLastOffset + 1;
   }
   openBatch.close();
   if (emptyStartOffset >= 0 && encoder.length === outputStart)
     encodeEmptyRange(encoder, emptyStartOffset, nextOffset);
   return { bytes: encoder.slice(outputStart), nextOffset, records };
+}
+
+/** A low estimate of the current batch's encoded size. */
+function optimisticByteLength({ batchByteLength, batchRecordCount }: RecordCursor): number {
+  const contentBytes =
+    batchByteLength - STORED_BATCH_FRAME_BYTES - batchRecordCount * STORED_RECORD_BYTES_MIN;
+  return BATCH_HEADER_BYTES + Math.max(contentBytes, batchRecordCount * RECORD_BYTES_MIN);
 }
 
 /** The v2 batch that stored batches are being encoded into. */

@@ -15,10 +15,16 @@ const RANGE_OFFSETS = 10;
 const CACHED_BYTES = 10_000;
 const READ_ERROR: ReadResult = { refused: 'storage', message: 'cannot be read' };
 
-/** A cursor that always finds a record. */
+let batchesLeft = 0;
+/** A cursor that finds one batch in every range. */
 const cursor = {
-  reset: () => undefined,
-  nextBatch: () => true,
+  reset: () => {
+    batchesLeft = 1;
+  },
+  nextBatch: () => batchesLeft-- > 0,
+  nextRecord: () => false,
+  batchByteLength: RANGE_BYTES,
+  batchFirstTimestampMs: 0,
   batchRecordCount: 1,
   batchBaseOffset: Number.MAX_SAFE_INTEGER,
   batchLastOffset: Number.MAX_SAFE_INTEGER,
@@ -64,6 +70,10 @@ function fetchOf(read: (range: ReadResult) => ReadResult) {
     items: [item],
     upTo: 'highWatermark',
     bytesMax: 1e6,
+    minBytes: 1,
+    heldBytes: 0,
+    heldBytesMax: 1e6,
+    heldPerByteMax: 1,
     isById: false,
     cursor,
     rangeCache: new EncodedRangeCache({ monotonic: () => 0, setTimer: () => ({ cancel() {} }) }),
@@ -103,7 +113,8 @@ test('captures the leader epoch and compaction count before reading', async () =
     Object.assign(partition, { leaderEpoch: 2, compactionCount: 1 });
     return range;
   });
-  expect(await readItems(fetch)).toBe(10 * RANGE_BYTES);
+  await readItems(fetch);
+  expect(fetch.heldBytes).toBe(10 * RANGE_BYTES);
   expect(item).toMatchObject({ leaderEpoch: 1, compactionCount: 0 });
 });
 
@@ -124,4 +135,11 @@ test('drops cached ranges that no longer fit, and the data after them', async ()
     expect([item.cachedRanges.length, item.ranges.length]).toEqual([stay, ranges]);
     expect(released() - before).toBe(7 - ranges);
   }
+});
+
+test('an item holds no more than its share of the memory, however small its encoding', async () => {
+  const { fetch, item } = fetchOf((range) => range);
+  Object.assign(item.request, { partitionMaxBytes: 4.5 * RANGE_BYTES });
+  await readItems(fetch);
+  expect(fetch.heldBytes).toBe(4 * RANGE_BYTES);
 });

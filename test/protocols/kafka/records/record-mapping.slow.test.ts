@@ -443,10 +443,19 @@ describe('a fetched range', () => {
   });
 
   it('stops at the size limit, but always includes the first batch', async () => {
-    const stored = [0, 1, 2].map((offset) => ({ records: [record(offset)], byteLength: 1000 }));
+    const value = Buffer.alloc(1000);
+    const stored = [0, 1, 2].map((offset) => ({ records: [record(offset, { value })], byteLength: 1120 }));
     expect((await fetch(stored, { bytesMax: 1 })).map(spanOf)).toEqual([[0, 0, 1]]);
-    expect((await fetch(stored, { bytesMax: 1080 })).map(spanOf)).toEqual([[0, 1, 2]]);
+    expect((await fetch(stored, { bytesMax: 2300 })).map(spanOf)).toEqual([[0, 1, 2]]);
     expect(await fetch(stored, { bytesMax: 1, atLeastOne: false })).toEqual([]);
+  });
+
+  it('includes a later batch exactly if its encoding fits', async () => {
+    const value = Buffer.alloc(1000);
+    const stored = [0, 1].map((offset) => ({ records: [record(offset, { value })], byteLength: 1115 }));
+    const bytesMax = 2 * encode(new BatchEncoder(), stored.slice(0, 1)).length;
+    expect((await fetch(stored, { bytesMax })).flatMap(({ records }) => records)).toHaveLength(2);
+    expect((await fetch(stored, { bytesMax: bytesMax - 1 })).map(spanOf)).toEqual([[0, 0, 1]]);
   });
 
   it('limits the size of merged batches', async () => {
