@@ -71,18 +71,12 @@ function parseUrl(text: string): PostgresUrl | string {
   const hosts = hostsOf(authority, given['host'], given['port']);
   if (hosts === undefined) return 'needs one port from 1 to 65535, or one for each host';
   const channelBinding = (given['channel_binding'] ?? 'prefer') as PostgresTarget['channelBinding'];
-  const {
-    sslmode = channelBinding === 'require' ? 'prefer' : undefined,
-    sslrootcert,
-    sslcert,
-    sslkey,
-  } = given;
+  const { sslmode = 'prefer', sslrootcert, sslcert, sslkey } = given;
   if (sslmode === 'disable' && channelBinding === 'require')
     return 'requires channel binding, but disables TLS';
   const optionalTls = sslmode === 'prefer' || sslmode === 'allow' ? sslmode : undefined;
   const hasFiles = (sslrootcert ?? sslcert ?? sslkey) !== undefined;
-  const requiresTls =
-    sslmode !== 'disable' && (hasFiles || (sslmode !== undefined && optionalTls === undefined));
+  const requiresTls = sslmode !== 'disable' && (hasFiles || optionalTls === undefined);
   return {
     connection: {
       ...hosts[0]!,

@@ -26,13 +26,14 @@ const urls = postgresCase("connects with libpq's URLs", async (server, keys) => 
   const expectTls = async (url: string, isTls: string) =>
     deepEqual([url, (await connect(url))[0]], [url, isTls]);
   await expectTls(`${url}?sslmode=prefer`, 't');
+  await expectTls(`${url}?sslmode=disable`, 'f');
   await expectTls(`${url}?sslmode=allow`, 'f');
   await expectTls(`${url}?channel_binding=require`, 't');
   await expectTls(`${url}?sslmode=verify-full&sslrootcert=${caFile}&channel_binding=require`, 't');
   await expectTls(`postgres:///postgres?host=${socketDirectory}&port=${port}&user=hub&sslmode=prefer`, 'f');
   await expectTls(`postgres://hub@${encodeURIComponent(socketDirectory)}:${port}/postgres`, 'f');
-  deepEqual(await connect(url), ['f', 'polylog sink out']);
-  deepEqual(await connect(`${url}?application_name=plant%201&connect_timeout=30`), ['f', 'plant 1']);
+  deepEqual(await connect(url), ['t', 'polylog sink out']);
+  deepEqual(await connect(`${url}?application_name=plant%201&connect_timeout=30`), ['t', 'plant 1']);
 
   const [[rules]] = (await server.query('SHOW hba_file')) as [[string]];
   const admin = await server.connect();

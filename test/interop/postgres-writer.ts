@@ -2,6 +2,7 @@
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import pg from 'pg';
 import { closedAddress } from '../helpers/ports.ts';
 import {
   neverAborted,
@@ -16,6 +17,7 @@ import {
 import { until } from '../helpers/wait.ts';
 import type { InteropCase } from './case.ts';
 import { columnsOf, postgresCase } from './postgres-case.ts';
+import { POSTGRES_PASSWORD } from './postgres-server.ts';
 
 const TIME = '2026-01-02 03:04:05.678+00';
 const SQL_TEXT = `'); DROP TABLE readings; -- "\\`;
@@ -566,8 +568,43 @@ const fencing = postgresCase('fences a second writer, even during a write', (ser
   ),
 );
 
+const sqlAscii = postgresCase(
+  'writes JSON with Unicode escapes to a SQL_ASCII database',
+  async (server, keys) => {
+    await server.query("CREATE DATABASE legacy TEMPLATE template0 ENCODING 'SQL_ASCII' LOCALE 'C'");
+    const url = new URL('/legacy', server.url);
+    const legacy = { ...keys, url: url.href };
+    url.password = POSTGRES_PASSWORD;
+    const client = new pg.Client({ connectionString: url.href });
+    await client.connect();
+    try {
+      const select = async (text: string) => (await client.query({ text, rowMode: 'array' })).rows;
+      const json = String.raw`{"unit":"\u00b0C \uD83D\uDE00 \\u00b0 \u0022 é"}`;
+      const notJson = String.raw`21\u00b0`;
+      await writeOnce(legacy, [sinkRecord(0, json), sinkRecord(1, notJson)]);
+      deepEqual(await select('SELECT value, value_text FROM readings ORDER BY "offset"'), [
+        [JSON.parse(json), null],
+        [null, notJson],
+      ]);
+      await client.query('CREATE TABLE typed (unit text, raw text)');
+      const columns = columnsOf({ unit: 'value.unit', raw: 'value' });
+      await writeOnce({ ...legacy, table: 'typed', columns }, [
+        sinkRecord(0, json),
+        sinkRecord(1, '{"unit":"\\u0000"}'),
+      ]);
+      deepEqual(await select('SELECT * FROM typed'), [
+        [JSON.parse(json).unit, json],
+        ['\ufffd', '{"unit":"\\u0000"}'],
+      ]);
+    } finally {
+      await client.end();
+    }
+  },
+);
+
 export const postgresWriterCases: readonly InteropCase[] = [
   defaultTable,
+  sqlAscii,
   typedColumns,
   deviceValues,
   ambiguousDates,

@@ -11,6 +11,8 @@ it.each([
     { host: '::1', port: 6432, database: 'my db', tls: {} },
   ],
   ['postgres://localhost?host=/run/postgresql', { host: '/run/postgresql', database: undefined }],
+  ['postgres://db/iot', { optionalTls: 'prefer', tls: undefined }],
+  ['postgres://db/iot?sslmode=disable', { optionalTls: undefined, tls: undefined }],
   ['postgres://db/iot?sslmode=prefer', { optionalTls: 'prefer', tls: undefined }],
   ['postgres://db/iot?sslmode=require&channel_binding=require', { channelBinding: 'require', tls: {} }],
   ['postgres://db/iot?channel_binding=require', { channelBinding: 'require', optionalTls: 'prefer' }],

@@ -11,6 +11,8 @@ const KEEP_ALIVE_MS = 60_000;
 /** Several hosts share this time, or the sink's timeout if that is shorter, so that a silent one leaves time for the next. */
 const CONNECT_MS = 10_000;
 const UNVERIFIED_TLS: ConnectionOptions = { rejectUnauthorized: false };
+/** The message of pg. It does not explain why the unencrypted attempt failed. */
+const NO_TLS = 'The server does not support SSL connections';
 const NO_CHANNEL_BINDING = 'channel_binding=require, but the server does not offer SCRAM-SHA-256-PLUS';
 
 export class PostgresConnection implements PooledConnection {
@@ -120,8 +122,8 @@ export class PostgresConnection implements PooledConnection {
     } catch (first) {
       if (optionalTls === undefined || this.#socket!.bytesRead === 0) throw first;
       await this.#logIn(address, !prefersTls && UNVERIFIED_TLS, timeoutMs).catch((second: unknown) => {
-        const reasons = new Set([describeFailure(first), describeFailure(second)]);
-        throw new Error([...reasons].join('; '));
+        const reasons = [describeFailure(first), describeFailure(second)];
+        throw reasons[0] === reasons[1] || reasons[0] === NO_TLS ? second : new Error(reasons.join('; '));
       });
     }
   }

@@ -11,6 +11,7 @@ import {
   isJsonb,
   isText,
   toJsonb,
+  unescapeUnicode,
   type Value,
   type ValueType,
 } from './postgres-values.ts';
@@ -66,6 +67,11 @@ export const DEFAULT_COLUMNS = {
 
 const readValue: ReadBytes = ({ value, decoded }) => decoded?.value ?? value;
 const readKey: ReadBytes = ({ key, decoded }) => decoded?.key ?? key;
+/** A value that is not JSON keeps its bytes. */
+const readUnescapedValue: ReadBytes = (record) => {
+  const value = readValue(record);
+  return value?.includes('\\u') && isJsonb(value) ? unescapeUnicode(value) : value;
+};
 
 export class RowSource {
   readonly columns: string[] = [];
@@ -101,7 +107,7 @@ export class RowSource {
       rows.#fill('value', 'element');
       return rows;
     }
-    const { bytes, isReadable } = rows.#fillPair('value', readValue, 'jsonb', isJsonb);
+    const { bytes, isReadable } = rows.#fillPair('value', readUnescapedValue, 'jsonb', isJsonb);
     if (hasValueText) {
       const isPlain = rows.#test('value is text', readValue, isText);
       rows.#fill(

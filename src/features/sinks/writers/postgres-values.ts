@@ -86,11 +86,25 @@ export function isJsonb(bytes: Buffer): boolean {
 
 /** Like {@link isJsonb}, but first replaces escaped NULs and unpaired surrogates by U+FFFD. Returns the bytes that fit. */
 export function toJsonb(bytes: Buffer): Buffer | undefined {
-  if (isJsonb(bytes)) return bytes;
+  if (isJsonb(bytes)) return unescapeUnicode(bytes);
   const escapes = /\\(?:ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|(u0000|ud[89a-f][\da-f]{2})|.)/gi;
   const text = bytes.toString('latin1').replace(escapes, (found, invalid) => (invalid ? '\\ufffd' : found));
   const repaired = Buffer.from(text, 'latin1');
-  return isJsonb(repaired) ? repaired : undefined;
+  return isJsonb(repaired) ? unescapeUnicode(repaired) : undefined;
+}
+
+/**
+ * Replaces the escapes of non-ASCII characters by UTF-8, which gives the same `jsonb` value. A SQL_ASCII database
+ * refuses those escapes, but stores the characters. Requires {@link isJsonb}.
+ */
+export function unescapeUnicode(json: Buffer): Buffer {
+  if (!json.includes('\\u')) return json;
+  const text = json
+    .toString()
+    .replace(/\\(?:u(?!00[0-7])([\da-fA-F]{4})|.)/g, (found, hex?: string) =>
+      hex === undefined ? found : String.fromCharCode(Number.parseInt(hex, 16)),
+    );
+  return Buffer.from(text);
 }
 
 /** Rejects NUL, unpaired surrogates, deep nesting and numbers beyond `numeric`. `json` must be valid. */
