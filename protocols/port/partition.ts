@@ -150,6 +150,8 @@ export interface Partition {
   readonly isEpochCommitted: boolean;
   /** False until this process has led the partition or heard from a leader. Its offsets can be arbitrarily old until then. */
   readonly hasKnownEnd: boolean;
+  /** Disjoint ranges of offsets that recovery has skipped. Only a node with a replica knows them. */
+  readonly lostRanges?: readonly { readonly offset: number; readonly endOffset: number }[] | undefined;
   readonly logStartOffset: number;
   readonly logEndOffset: number;
   readonly highWatermark: number;

@@ -133,6 +133,10 @@ export class HubPartition implements Partition {
     return this.#leadership !== undefined && this.highWatermark >= this.#leadership.epochStartOffset;
   }
 
+  get lostRanges(): Partition['lostRanges'] {
+    return this.log?.losses.stored.gaps;
+  }
+
   get hasKnownEnd(): boolean {
     return this.#hasCommittedEpoch || this.isEpochCommitted || this.proxy?.hasCommittedReport === true;
   }

@@ -9,6 +9,7 @@ import type {
   Topics,
   TopicView,
 } from '../../protocols/port/index.ts';
+import { lagFrom } from '../../protocols/records/lag.ts';
 import { ageMs, clockStatus } from '../../storage/base/wall-time.ts';
 import type { ScrubStatus, StoreCounters } from '../../storage/index.ts';
 
@@ -157,8 +158,8 @@ function collectGroups(groups: GroupAdmin, topics: Topics, sink: MetricSink): vo
     let lag = -1;
     for (const { topic, partition, committed } of groups.offsets(groupId) ?? []) {
       scannedOffsets++;
-      const end = topics.partition(topic, partition)?.highWatermark;
-      if (end !== undefined && committed >= 0) lag = Math.max(lag, end - committed);
+      const log = topics.partition(topic, partition);
+      if (log !== undefined && committed >= 0) lag = Math.max(lag, lagFrom(log, committed));
     }
     if (lag >= 0) lags.push({ group: groupId, lag });
   }

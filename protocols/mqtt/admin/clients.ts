@@ -1,5 +1,7 @@
 // Admin API view of connected clients.
+
 import type { ClientView, MqttClientAdmin, SubscriptionView } from '../../port/index.ts';
+import { lagFrom } from '../../records/lag.ts';
 import type { Client, Context } from '../client.ts';
 import { VERSION_NAMES } from '../devices/departure.ts';
 import { disconnectedByAdmin } from '../errors.ts';
@@ -81,7 +83,7 @@ function countBacklog({ lag }: Session): number {
   return (
     lag
       ?.laggingPartitions()
-      .reduce((sum, [source, offset]) => sum + Math.max(0, source.position - offset), 0) ?? 0
+      .reduce((sum, [source, offset]) => sum + lagFrom(source.partition, offset, source.position), 0) ?? 0
   );
 }
 

@@ -12,6 +12,7 @@ import type {
   MqttSubscriberAdmin,
   Principal,
 } from '../../port/index.ts';
+import { lagFrom } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { isFailure } from '../reason-codes.ts';
@@ -190,10 +191,7 @@ export class LocalSession {
       context.clients.get(this.clientId)?.session?.inflightCount ??
       context.sessions.summaryOf(this.clientId)?.inFlightCount ??
       0;
-    const lag = positions.reduce(
-      (sum, { partition, offset }) => sum + Math.max(0, partition.highWatermark - offset),
-      inflight,
-    );
+    const lag = positions.reduce((sum, { partition, offset }) => sum + lagFrom(partition, offset), inflight);
     return { lag, queued, queuedIsEstimate };
   }
 

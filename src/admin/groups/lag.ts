@@ -1,6 +1,8 @@
 // A consumer group's total lag, and the part of it that is unknown for lack of commits.
+
 import * as z from 'zod';
 import type { GroupOffset, GroupView, Partition, Topics } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
 import { count } from '../http/schemas.ts';
 
 export interface GroupLag {
@@ -21,9 +23,7 @@ export const uncommittedPartitionsSchema = z.array(uncommittedPartitionSchema).o
 });
 
 export function lagIn(partition: Partition | undefined, offset: number | null): number {
-  return partition === undefined || offset === null || offset < 0
-    ? 0
-    : Math.max(0, partition.highWatermark - offset);
+  return partition === undefined || offset === null || offset < 0 ? 0 : lagFrom(partition, offset);
 }
 
 function recordsIn(partition: Partition | undefined): number {

@@ -10,6 +10,7 @@ import type {
   Topics,
   TopicView,
 } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
@@ -308,14 +309,13 @@ function partitionItem(
 ): ConsumedPartition {
   const { topic, partition } = commit ?? owner!;
   const committed = commit !== undefined && commit.committed >= 0 ? commit.committed : null;
-  const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
+  const log = topics.partition(topic, partition);
   return {
     topic,
     partition,
     committed,
-    logEnd,
-    // A recreated topic can end before the committed offset.
-    lag: committed === null || logEnd === null ? null : Math.max(0, logEnd - committed),
+    logEnd: log?.highWatermark ?? null,
+    lag: committed === null || log === undefined ? null : lagFrom(log, committed),
     metadata: commit?.metadata ?? null,
     leaderEpoch: commit !== undefined && commit.leaderEpoch >= 0 ? commit.leaderEpoch : null,
     committedAtMs: commit?.committedAtMs ?? null,

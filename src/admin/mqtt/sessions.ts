@@ -1,6 +1,8 @@
 // Routes that list, describe and delete persistent MQTT sessions.
+
 import * as z from 'zod';
 import type { MqttMappingAdmin, SessionDetail, SessionView, Topics } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -162,13 +164,13 @@ function partitionItems(
   const isSubscribed = ({ topic, partition }: SessionDetail['cursors'][number]): boolean =>
     partitionsByTopic === undefined || partitionsByTopic.get(topic)?.has(partition) === true;
   return cursors.filter(isSubscribed).map(({ topic, partition, offset }) => {
-    const logEnd = topics.partition(topic, partition)?.highWatermark ?? null;
+    const log = topics.partition(topic, partition);
     return {
       topic,
       partition,
       committed: offset,
-      logEnd,
-      lag: logEnd === null ? null : Math.max(0, logEnd - offset),
+      logEnd: log?.highWatermark ?? null,
+      lag: log === undefined ? null : lagFrom(log, offset),
       metadata: null,
       leaderEpoch: null,
       committedAtMs: null,

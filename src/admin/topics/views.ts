@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
 import type { Hub, Topics, TopicView } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
 import { DEFINITION_BY_NAME } from '../../config/definitions/topic-configs.ts';
 import { unavailableNodesSchema } from '../http/nodes.ts';
 import { count } from '../http/schemas.ts';
@@ -76,7 +77,7 @@ export function topicItem(
     bytes += size.diskBytes;
     uncompressedBytes += size.byteSize;
     segments += size.segmentCount;
-    records += Math.max(0, partition.highWatermark - partition.logStartOffset);
+    records += lagFrom(partition, 0);
   }
   return {
     topic: topic.name,

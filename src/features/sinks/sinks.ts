@@ -13,6 +13,7 @@ import type {
   SinkView,
   Timer,
 } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { Cancellation } from './cancellation.ts';
 import { type Cursor, CursorTable } from './cursor-table.ts';
@@ -268,5 +269,5 @@ export class Sinks implements SinkAdmin {
 }
 
 function lagOf({ partition, offset }: SinkPosition): number {
-  return Math.max(0, partition.lastStableOffset - Math.max(offset, partition.logStartOffset));
+  return lagFrom(partition, offset, partition.lastStableOffset);
 }

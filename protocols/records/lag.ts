@@ -1,0 +1,10 @@
+import type { Partition } from '../port/index.ts';
+
+/** Counts the offsets from `offset` to `endOffset`, without those that were deleted or are recorded as lost. */
+export function lagFrom(partition: Partition, offset: number, endOffset = partition.highWatermark): number {
+  const start = Math.max(offset, partition.logStartOffset);
+  let lag = Math.max(0, endOffset - start);
+  for (const lost of partition.lostRanges ?? [])
+    lag -= Math.max(0, Math.min(lost.endOffset, endOffset) - Math.max(lost.offset, start));
+  return lag;
+}
