@@ -32,6 +32,7 @@ interface DeleteOptions extends AdminOptions {
 
 interface ImportOptions extends AdminOptions {
   readonly dryRun?: boolean;
+  readonly plain?: boolean;
   readonly overwrite?: boolean;
 }
 
@@ -90,8 +91,10 @@ export function addUserCommands(cli: CommandLine): void {
   addAdminCommand(users, 'import', 'add the users of a Mosquitto password file', [
     'users import /etc/mosquitto/passwd --dry-run',
     'users import /etc/mosquitto/passwd',
+    'users import passwords.txt --plain',
   ])
     .argument('<file>', 'the password file, or - for standard input')
+    .option('--plain', 'the lines are name:password, with plaintext passwords')
     .option('--dry-run', 'list the users that would be imported')
     .option('--overwrite', 'replace the passwords of existing users instead of skipping them')
     .action(
@@ -172,7 +175,10 @@ async function importUsers(
   io: CliIo,
 ): Promise<void> {
   const { parseMosquittoPasswords } = await import('../../security/users/mosquitto-passwords.ts');
-  const { users, problems } = parseMosquittoPasswords(await readImportFile(file, io));
+  const { users, problems } = parseMosquittoPasswords(
+    await readImportFile(file, io),
+    options.plain ? 'password' : 'hash',
+  );
   rejectInvalidLines(file, problems);
   if (users.length === 0) throw new CommandError(`${file} contains no users.`);
   const sources = new Map<string, UserItem['source']>();
@@ -195,9 +201,9 @@ async function importUsers(
     return printItems(io, options, names, ['USER'], ({ name }) => [name]);
   }
   let imported = 0;
-  await mapConcurrently(accepted, IMPORT_CONCURRENCY, async ({ name, passwordHash }) => {
-    if (sources.has(name)) await admin.request('PATCH', userPath(name), { body: { passwordHash } });
-    else await admin.request('POST', USERS_PATH, { body: { name, passwordHash } });
+  await mapConcurrently(accepted, IMPORT_CONCURRENCY, async ({ name, password, passwordHash }) => {
+    if (sources.has(name)) await admin.request('PATCH', userPath(name), { body: { password, passwordHash } });
+    else await admin.request('POST', USERS_PATH, { body: { name, password, passwordHash } });
     imported++;
     io.progress?.(`${imported} of ${accepted.length}`);
   }).finally(() => io.progress?.(''));

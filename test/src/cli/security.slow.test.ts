@@ -155,6 +155,30 @@ it('adds and tests a client ID rule', async () => {
   await output(`access delete ${id}`);
 });
 
+it('imports plaintext passwords', async () => {
+  const file = '\ufeff# site\r\nmeter-1:pass:wörd #1\r\n\r\nmeter-2 : second \r\n';
+  expect((await run('users import -', file)).err).toContain('add --plain');
+  for (const [line, reason] of [
+    ['meter-3:', '1 to 1024 bytes'],
+    ['meter-3,hunter2', 'name:password'],
+    ['meter-3:$7$101$hunter2$AAAA', 'already hashed'],
+    ['"meter-3":"hunter2"', 'Quotes'],
+    ['Username:Password', 'heading'],
+  ]) {
+    const { err } = await run('users import - --plain', `${line}\nmeter-1:x`);
+    expect(err).toMatch(new RegExp(`^-:1: .*${reason}.*Nothing was imported`, 's'));
+    expect(err).not.toContain('hunter2');
+  }
+  expect(await output('users import - --plain', file)).toBe('Users imported: 2. Skipped: 0.\n');
+  const origin = { listener: 'mqtt', remoteAddress: '127.0.0.1' };
+  const logIn = async (name, password) =>
+    (await hub.hub.authenticator.password(origin, name, Buffer.from(password))).principal?.name;
+  expect(await logIn('meter-1', 'pass:wörd #1')).toBe('meter-1');
+  expect(await logIn('meter-2', 'second')).toBe('meter-2');
+  await output('users import - --plain --overwrite', 'meter-2:third');
+  expect(await logIn('meter-2', 'third')).toBe('meter-2');
+});
+
 it('imports Mosquitto passwords and rules', async () => {
   const salt = 'twelve bytes';
   const line = (password: string) =>
