@@ -138,11 +138,11 @@ const services = ({
 ];
 
 export async function importStoredPrincipals(): Promise<StoredPrincipals[]> {
-  const modules = await Promise.all([
-    import('../protocols/mqtt/state-records/record-users.ts'),
-    import('./features/delayed/records.ts'),
-    import('./features/queues/state-records.ts'),
-  ]);
+  const modules = [
+    await import('../protocols/mqtt/state-records/record-users.ts'),
+    await import('./features/delayed/records.ts'),
+    await import('./features/queues/state-records.ts'),
+  ];
   return modules.map(({ STORED_PRINCIPALS }) => STORED_PRINCIPALS);
 }
 
@@ -152,6 +152,8 @@ const importMqtt = () => import('../protocols/mqtt/front-end.ts');
 /** @throws StorageError, HubError or BrokerError with a user-facing message, after closing everything it opened */
 export function startBroker(config: BrokerConfig, log: Logger, options: StartOptions = {}): Promise<Broker> {
   const starting = runBroker(config, log, services(options), options);
+  // An embedded hub may run under Jest, whose loader fails on concurrent imports that share a module.
+  if (options.configOrigin?.kind === 'embedded') return starting;
   const hasListener = (...protocols: string[]) =>
     config.listeners.some(({ protocol }) => protocols.includes(protocol));
   void preload([

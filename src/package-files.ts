@@ -1,6 +1,7 @@
 // Locates files in the package. Searches upwards, because this module runs from both src/ and dist/.
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 
 export function packageFile(...segments: string[]): string {
   return path.join(packageRoot(), ...segments);
@@ -13,10 +14,12 @@ export function packageVersion(): string {
 }
 
 function packageRoot(): string {
-  let directory = import.meta.dirname;
+  // Jest 29 does not set `import.meta.dirname`.
+  const start = import.meta.dirname ?? path.dirname(fileURLToPath(import.meta.url));
+  let directory = start;
   while (!existsSync(path.join(directory, 'package.json'))) {
     const parent = path.dirname(directory);
-    if (parent === directory) throw new Error(`no package.json above ${import.meta.dirname}`);
+    if (parent === directory) throw new Error(`no package.json above ${start}`);
     directory = parent;
   }
   return directory;

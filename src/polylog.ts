@@ -90,10 +90,9 @@ export class PolylogConfigError extends Error {
 export async function startPolylog(options: PolylogOptions = {}): Promise<Polylog> {
   const { config = {}, workingDirectory = process.cwd(), log = SILENT_LOGGER, mqttHooks = {} } = options;
   warnAboutUnknownOptions(options);
-  const [{ readConfig }, { Configuration }] = await Promise.all([
-    import('./config/load.ts'),
-    import('./config/configuration.ts'),
-  ]);
+  // One at a time: Jest's loader fails on concurrent imports that share a module.
+  const { readConfig } = await import('./config/load.ts');
+  const { Configuration } = await import('./config/configuration.ts');
   // Going through TOML gives the same validation and messages as a configuration file.
   const loadOptions = { file: 'options', environment: {}, settings: [], workingDirectory, isEmbedded: true };
   const result = readConfig(stringify(withoutUndefined(config)), loadOptions);
@@ -112,6 +111,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const { startBroker } = await import('./broker.ts');
   const broker = await startBroker(result.config.broker, log, {
     alwaysOpen: ['mqtt'],
+    configOrigin: { kind: 'embedded' },
     mqttHooks,
     startAdmin: async (target, listeners) => {
       const { startAdmin } = await import('./admin/start-admin.ts');

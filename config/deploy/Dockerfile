@@ -15,6 +15,9 @@ RUN npm run build && npm prune --omit=dev --ignore-scripts
 
 FROM node:24-bookworm-slim
 ENV NODE_ENV=production
+ENV POLYLOG_CONFIG=/etc/polylog/polylog.toml
+# A published port does not reach the container's loopback address.
+ENV POLYLOG_DEMO_HOST=0.0.0.0
 WORKDIR /opt/polylog
 COPY --from=build /build/package.json ./
 COPY --from=build /build/node_modules node_modules
@@ -32,4 +35,4 @@ EXPOSE 9093 19093 8883 8084 9643
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog", "health", "--live"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["polylog"]
-CMD ["start", "--config", "/etc/polylog/polylog.toml"]
+CMD ["start"]

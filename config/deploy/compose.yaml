@@ -6,6 +6,9 @@
 # Kafka is at localhost:9093 from the host and polylog:19093 from other containers. MQTT is on port 8883 for both.
 # Ports are published on loopback only. For remote clients, use "9093:9093" and set POLYLOG_OUTSIDE to the
 # host:port that they connect to. Add that host to --host.
+# For development without security, use compose-open.yaml.
+name: polylog
+
 services:
   polylog:
     image: polylog
@@ -28,6 +31,7 @@ services:
     # Shutdown takes up to 5 s, including 2 s to drain connections.
     stop_grace_period: 30s
     read_only: true
+    tmpfs: [/tmp]
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     ulimits:

@@ -43,6 +43,13 @@ data:
     tls = { cert = "/etc/polylog-secrets/hub.pem", key = "/etc/polylog-secrets/hub.key" }
     auth = ["plain"]
 
+    # For the polylog command inside the pod.
+    [[listener]]
+    name = "local"
+    protocol = "http"
+    bind = "127.0.0.1:9640"
+    auth = ["plain"]
+
     [[user]]
     name = "admin"
     role = "admin"

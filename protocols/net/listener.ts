@@ -129,6 +129,7 @@ export class Listener {
       port: this.#port,
       connections: this.#sockets.size,
       ...(clock.monotonic() - this.#refusedAtMs < RECENT_REFUSAL_MS && { refusals: this.#refusals }),
+      ...(this.#tls.error && { certificateError: this.#tls.error.message }),
       ...(files && { certificateExpiresAtMs: files.expiresAtMs }),
       ...(files && Number.isFinite(files.crlExpiresAtMs) && { crlExpiresAtMs: files.crlExpiresAtMs }),
     };

@@ -35,6 +35,11 @@ export class TlsReloader {
     return this.#acceptor;
   }
 
+  /** Set while the files are unreadable or invalid. */
+  get error(): Error | undefined {
+    return this.#options && this.#error;
+  }
+
   /** Reads the files now and whenever they change. Returns the error if they are invalid. */
   configure(options: TlsOptions | undefined): Error | undefined {
     this.stop();

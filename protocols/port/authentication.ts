@@ -47,6 +47,8 @@ export interface Authenticator {
   acceptsNameless?(listener: string): boolean;
   /** The reason why a request to the login service failed, if one did in the last minute. */
   serviceFailure?(): string | undefined;
+  /** Whether the last attempt to load the JWT keys failed. */
+  hasJwksFailure?(): boolean;
   /** Calls the listener when a login may have been revoked. Returns a function that unsubscribes. */
   onRevocation(listener: () => void): () => void;
 }

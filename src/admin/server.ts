@@ -171,7 +171,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   volumeRoutes(server, target);
   clusterRoutes(server, target.hub, version);
   replicaRoutes(server, target.hub);
-  overviewRoutes(server, target, options.history);
+  overviewRoutes(server, target, options.history, operations);
   operationRoutes(server, target.hub);
   metricsRoutes(server, target, options.metrics);
   configRoutes(server, target, operations);

@@ -57,7 +57,7 @@ Examples:
   polylog log dump data orders:0 --from 1000 | head      inspect log files
   polylog transactions list                              list the transactions of a running hub
 
---config defaults to polylog.toml in the working directory, or else the packaged configuration.
+--config defaults to POLYLOG_CONFIG, then polylog.toml in the working directory, then the packaged configuration.
 Exit codes: 0 success, 1 failure, 2 usage error, 3 a running hub cannot be reached.
 `;
 

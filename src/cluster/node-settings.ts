@@ -8,6 +8,7 @@ import {
   needsExactEnd,
 } from '../../protocols/mapping/history.ts';
 import { compileRules } from '../../protocols/mapping/rule.ts';
+import type { BrokerConfig } from '../config/broker-config.ts';
 import { needsLevel2, RULES_NEED_UPGRADE } from '../config/definitions/access-rule.ts';
 import { isSecured } from '../config/security-mode.ts';
 import { checkDefaults, declareTopic, type LiveSettings, type LocalHub } from '../hub/hub.ts';
@@ -22,11 +23,17 @@ import {
   cachedMappingHistory,
   cachedSettings,
   differingSections,
+  hasReplaced,
   hasSecurity,
   settingsOf,
   storeSettings,
   withSettings,
 } from './metadata/settings.ts';
+
+export interface OutdatedFile {
+  readonly sections: readonly string[];
+  readonly effective: BrokerConfig;
+}
 
 export class NodeSettings {
   readonly live: LiveSettings;
@@ -35,6 +42,8 @@ export class NodeSettings {
   file: MemberConfig;
   readonly #context: NodeContext;
   #shared: ClusterSettings;
+  /** Whether the cluster-wide settings have changed since this node started. */
+  #hasSeenChange = false;
 
   constructor(context: NodeContext, file: MemberConfig) {
     const shared = cachedSettings(context.metadata);
@@ -65,11 +74,25 @@ export class NodeSettings {
   refresh(topics: HubTopics): boolean {
     const shared = cachedSettings(this.#context.metadata);
     if (shared === undefined || shared === this.#shared) return false;
+    this.#hasSeenChange ||= differingSections(this.#shared, shared).length > 0;
     this.#shared = shared;
     this.live.defaults = shared.topics;
     this.declared.replace(shared.declaredTopics);
     topics.applyDefaults();
     return true;
+  }
+
+  /**
+   * Defined if the file's cluster-wide settings have not changed since newer ones were stored. It compares contents,
+   * because modification times depend on clocks and change whenever a file is deployed.
+   */
+  findOutdated(file: BrokerConfig): OutdatedFile | undefined {
+    const next = settingsOf(file);
+    const sections = differingSections(this.#shared, next);
+    const isEdited = differingSections(settingsOf(this.file), next).length > 0;
+    if (sections.length === 0 || isEdited) return undefined;
+    if (!this.#hasSeenChange && !hasReplaced(this.#shared, next)) return undefined;
+    return { sections, effective: withSettings(file, this.#shared) };
   }
 
   /** Stores a reloaded file's cluster-wide settings, if they differ. @throws ClusterError or HubError */

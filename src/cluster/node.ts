@@ -1,10 +1,12 @@
 // Assembles one node of a cluster from injected parts.
+
 import { FEATURE_LEVEL } from '../../protocols/cluster/feature-level.ts';
 import { Mappings } from '../../protocols/mapping/mappings.ts';
 import { REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
 import type { Clock, Endpoint, Logger, MetricSink, Random, Security } from '../../protocols/port/index.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
 import type { LogStore } from '../../storage/index.ts';
+import type { BrokerConfig } from '../config/broker-config.ts';
 import { mappingSettingsOf } from '../config/mapping-settings.ts';
 import { createTopics, LocalHub } from '../hub/hub.ts';
 import { RESTORE_KEY, readLastRestore } from '../hub/restore-records.ts';
@@ -27,7 +29,7 @@ import { ProducerIds } from './metadata/producer-ids.ts';
 import { cachedMappingHistory } from './metadata/settings.ts';
 import { retryAtStartup } from './metadata/startup-retry.ts';
 import { isDraining, MetadataView } from './metadata/view.ts';
-import { NodeSettings } from './node-settings.ts';
+import { NodeSettings, type OutdatedFile } from './node-settings.ts';
 import { openPeerNetwork } from './peers/network.ts';
 import type { PeerNetwork } from './peers/peer-network.ts';
 import type { PeerTransport } from './peers/transport.ts';
@@ -139,9 +141,14 @@ class ClusterNode {
     });
   }
 
-  /** Applies a reloaded file, and its cluster-wide settings on every node. @throws ClusterError or HubError */
-  reconfigure(config: MemberConfig): Promise<void> {
-    return this.#settings.publish(config, this.hub);
+  findOutdated(file: BrokerConfig): OutdatedFile | undefined {
+    return this.#settings.findOutdated(file);
+  }
+
+  /** Applies a reloaded file, and with `all` its cluster-wide settings on every node. @throws ClusterError or HubError */
+  async reconfigure(config: MemberConfig, scope: 'all' | 'node' = 'all'): Promise<void> {
+    if (scope === 'all') await this.#settings.publish(config, this.hub);
+    else this.#settings.file = config;
   }
 
   /** Reasons why the node is not ready, in addition to the hub's. A node that falls behind later stays ready. */

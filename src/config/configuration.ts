@@ -21,8 +21,13 @@ export interface ReloadLists {
 
 /** A failed reload lists in `applied` any changes that took effect before the failure, such as a disk error. */
 export type ReloadResult =
-  | (ReloadLists & { readonly issues?: undefined })
+  | (ReloadLists & { readonly issues?: undefined; readonly warning?: string })
   | { readonly issues: readonly ConfigIssue[]; readonly applied: readonly string[] };
+
+export interface ReloadOptions {
+  /** In a cluster, stores the file's cluster-wide settings even if the cluster has newer ones. */
+  readonly force?: boolean;
+}
 
 export interface ValueInEffect extends EffectiveValue {
   /** The value in the file, if it takes effect only after a restart. */
@@ -34,9 +39,9 @@ export interface ConfigurationOptions {
   readonly options: LoadOptions;
   /**
    * Applies a configuration. If it throws, nothing has changed except the keys that a PartlyAppliedError lists. The
-   * error message is shown to the operator.
+   * error message is shown to the operator, and so is a returned warning.
    */
-  apply(broker: BrokerConfig, log: LogConfig): Promise<void>;
+  apply(broker: BrokerConfig, log: LogConfig, options: ReloadOptions): Promise<string | undefined>;
   readonly log: Logger;
 }
 
@@ -46,6 +51,8 @@ export class Configuration {
   readonly isFile: boolean;
   /** Reload counts by result. */
   readonly reloads = { applied: 0, refused: 0 };
+  /** Undefined until the first reload. */
+  lastReload: ReloadResult | undefined;
   readonly #options: LoadOptions;
   readonly #log: Logger;
   readonly #apply: ConfigurationOptions['apply'];
@@ -73,8 +80,8 @@ export class Configuration {
   }
 
   /** Validation and apply failures are returned as issues, not thrown. */
-  reload(): Promise<ReloadResult> {
-    const reloaded = this.#reloading.then(() => this.#reload());
+  reload(options: ReloadOptions = {}): Promise<ReloadResult> {
+    const reloaded = this.#reloading.then(() => this.#reload(options));
     this.#reloading = reloaded.then(
       (result) => this.#report(result),
       () => undefined, // the caller handles the rejection
@@ -118,15 +125,16 @@ export class Configuration {
     return { issues: [{ source: { kind: 'file', file: this.file, line: undefined }, key: '', message }] };
   }
 
-  async #reload(): Promise<ReloadResult> {
+  async #reload(options: ReloadOptions): Promise<ReloadResult> {
     const result = this.#requireSameSecurityMode(await loadConfig(this.#reloadOptions()));
     if (result.issues !== undefined) return { issues: result.issues, applied: [] };
     const next = result.config;
     const changes = diffConfigs(this.#loaded.validated, next.validated);
     const locate = (path: readonly (string | number)[]) => formatSource(sourceOf(next.raw, path));
     const broker = resolveBroker(changes.merged, this.#options.workingDirectory, locate);
+    let applyWarning: string | undefined;
     try {
-      await this.#apply(broker, changes.merged.log);
+      applyWarning = await this.#apply(broker, changes.merged.log, options);
     } catch (error) {
       const message = error instanceof Error ? error.message : String(error);
       const source = { kind: 'file', file: this.file, line: undefined } as const;
@@ -136,7 +144,7 @@ export class Configuration {
     this.#effectiveValues = this.#valuesAfterReload(next, new Set(changes.needsRestart));
     this.#loaded = { ...next, validated: changes.merged, broker };
     for (const warning of next.warnings) this.#log.warn('config-warning', { problem: formatIssue(warning) });
-    return this.#includeChangedTlsFiles(changes);
+    return { ...this.#includeChangedTlsFiles(changes), ...(applyWarning && { warning: applyWarning }) };
   }
 
   /** Reports a TLS setting as applied if its path is the same but the file's content has changed. */
@@ -152,6 +160,7 @@ export class Configuration {
   }
 
   #report(result: ReloadResult): void {
+    this.lastReload = result;
     if (result.applied.length > 0)
       auditChange(this.#log, undefined, 'config-applied', { keys: result.applied });
     this.reloads[result.issues === undefined ? 'applied' : 'refused']++;

@@ -1,13 +1,16 @@
 // Checks the configuration against the host: ports in use, free disk space and DNS. These conditions can change, so
 // they are reported as warnings.
+
 import { lookup } from 'node:dns/promises';
 import { readdir, readFile, statfs } from 'node:fs/promises';
 import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
 import { probeListen } from './listen-probe.ts';
 import type { LoadedConfig } from './load.ts';
+import { accessProblem } from './paths.ts';
 import { listeningPorts, lockHolder } from './processes.ts';
 import { listenersInFileOrder } from './resolve.ts';
 import type { Path } from './schema-tree.ts';
@@ -23,6 +26,7 @@ export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]>
     checkDataDirectory(config, hubPid),
     checkDisk(config),
     checkVolumes(config),
+    checkBackupDirectory(config),
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
   ]);
@@ -105,6 +109,22 @@ async function readVolumeNames(dataDirectory: string): Promise<{ known: string[]
   } catch {
     return { known: [], used: [] };
   }
+}
+
+async function checkBackupDirectory(config: LoadedConfig): Promise<ConfigIssue[]> {
+  const url = config.broker.backup?.url ?? '';
+  if (!/^file:/i.test(url)) return [];
+  const warning = (message: string, hint?: string) => [issueAt(config, ['backup', 'url'], message, hint)];
+  let directory: string;
+  try {
+    directory = fileURLToPath(url);
+  } catch {
+    return warning('is not a valid file URL', 'write a percent sign as %25');
+  }
+  const problem = await accessProblem(directory);
+  if (problem === 'missing')
+    return warning(`${directory} does not exist, so backups would fail`, 'mount the disk and create it');
+  return problem === undefined ? [] : warning(`${directory} ${problem}, so backups would fail`);
 }
 
 async function checkDisk(config: LoadedConfig): Promise<ConfigIssue[]> {

@@ -36,6 +36,10 @@ export const httpLoginsSchema = z.strictObject({
   insecure_auth: z.boolean().optional().meta({
     description: 'Allows an http `url` beyond loopback, which sends passwords unencrypted.',
   }),
+  allow_empty_password: z.boolean().optional().meta({
+    description:
+      'Also asks the service about an MQTT user name without a password, such as a device token. Unset: false.',
+  }),
   tls: z.strictObject(clientTlsKeys('the service')).optional(),
   timeout: duration(10, 25_000)
     .optional()
@@ -99,6 +103,7 @@ export function resolveHttpLogins(section: z.output<typeof httpLoginsSchema>, wo
     // The schema has checked each header.
     headers: (section.headers ?? []).map((header) => parseHeader(header)!),
     tls: resolveClientTls(section.tls, workingDirectory),
+    allowsEmptyPassword: section.allow_empty_password ?? false,
     timeoutMs: section.timeout ?? 5000,
     concurrency: section.concurrency ?? 32,
     cacheTtlMs: section.cache_ttl ?? 30_000,

@@ -81,7 +81,7 @@ async function directoryProblem(directory: string): Promise<string | undefined> 
     : 'cannot be created: its parent directory does not exist';
 }
 
-async function accessProblem(directory: string): Promise<string | undefined> {
+export async function accessProblem(directory: string): Promise<string | undefined> {
   try {
     if (!(await stat(directory)).isDirectory()) return 'is not a directory';
     await access(directory, constants.R_OK | constants.W_OK | constants.X_OK);

@@ -114,10 +114,11 @@ export async function openClusterMember(
         new Map(listeners.map((bound) => [bound.name, advertised.get(bound.name) ?? bound])),
       );
     },
-    reconfigure: async ({ cluster = node.config.cluster, ...next }) => {
+    findOutdated: (file) => node.findOutdated(file),
+    reconfigure: async ({ cluster = node.config.cluster, ...next }, scope) => {
       const previous = node.config.cluster;
       tcp.reconfigure(cluster);
-      await node.reconfigure({ ...next, cluster }).catch((error: unknown) => {
+      await node.reconfigure({ ...next, cluster }, scope).catch((error: unknown) => {
         tcp.reconfigure(previous);
         throw error;
       });

@@ -34,7 +34,12 @@ export interface OpenNode {
   restrict?(config: BrokerConfig): BrokerConfig;
   /** Called once the listeners are open, and after each reload. */
   onListening(listeners: readonly ListenerView[]): Promise<void>;
-  reconfigure(next: BrokerConfig): Promise<void>;
+  /** Defined if a reloaded file predates the cluster-wide settings. `effective` is the file with those settings. */
+  findOutdated?(
+    file: BrokerConfig,
+  ): { readonly sections: readonly string[]; readonly effective: BrokerConfig } | undefined;
+  /** The scope `node` leaves the cluster-wide settings unchanged. */
+  reconfigure(next: BrokerConfig, scope: 'all' | 'node'): Promise<void>;
   /** The replaced mapping rules, as stored with the latest configuration. */
   mappingHistory(): readonly EarlierRules[];
   /** Reasons why the node is not ready; empty if it is. */

@@ -24,6 +24,7 @@ import {
   type StoreCounters,
 } from '../../storage/index.ts';
 import type { BrokerConfig, ListenerConfig } from '../config/broker-config.ts';
+import type { ReloadOptions } from '../config/configuration.ts';
 import { automaticIoThreads, type IoThreadsSetting } from '../config/io-threads.ts';
 import { mappingSettingsOf } from '../config/mapping-settings.ts';
 import { availableMemory } from '../config/memory.ts';
@@ -32,9 +33,11 @@ import type { LocalHub } from '../hub/hub.ts';
 import { warnOfOpenedHistory } from '../security/rules/opened-history.ts';
 import { BrokerError } from './broker-error.ts';
 import type { ClusterConnections } from './cluster-member.ts';
+import type { ConfigOrigin } from './last-config.ts';
 import { type AdminServer, Listeners } from './listeners.ts';
 import type { OnClose, OpenNode } from './node.ts';
 import type { Recovery } from './recovery.ts';
+import { retentionSettingsOf, warnOfShortenedRetention } from './retention-changes.ts';
 import type { Admins, ServiceDefinition, ShutdownStep } from './service-definition.ts';
 import { Services } from './services.ts';
 import { openSingleNode } from './single-node.ts';
@@ -61,9 +64,10 @@ export interface Broker extends Admins {
   ready(): readonly string[];
   /**
    * Applies the reloadable settings (docs/reference/configuration.md).
+   * @returns a warning if the cluster-wide settings were left out
    * @throws HubError or BrokerError if nothing was changed, or PartlyAppliedError, which lists the changes made
    */
-  reconfigure(next: BrokerConfig): Promise<void>;
+  reconfigure(next: BrokerConfig, options?: ReloadOptions): Promise<string | undefined>;
   /** Resolves with the reason if the broker begins to stop by itself. */
   readonly halted: Promise<string>;
   /** Resolves within 5 s of the call or of the last progress, even if a step hangs. Idempotent. */
@@ -81,6 +85,7 @@ export interface BrokerOptions {
   readonly imports?: readonly (() => Promise<unknown>)[];
   /** Called whenever the shutdown closes a connection or a log, or stores a session, which restarts the time limit. */
   readonly onStopProgress?: () => void;
+  readonly configOrigin?: ConfigOrigin;
   readonly clock?: Clock;
   readonly random?: Random;
   readonly fileSystem?: FileSystem;
@@ -204,11 +209,22 @@ class RunningBroker implements Broker {
     return this.#config;
   }
 
-  reconfigure(next: BrokerConfig): Promise<void> {
-    return this.#serialize(() => this.#reconfigure(this.#node?.restrict?.(next) ?? next));
+  reconfigure(next: BrokerConfig, { force = false }: ReloadOptions = {}): Promise<string | undefined> {
+    return this.#serialize(async () => {
+      const file = this.#node?.restrict?.(next) ?? next;
+      const outdated = force ? undefined : this.#node?.findOutdated?.(file);
+      await this.#reconfigure(file, outdated?.effective);
+      if (outdated === undefined) return undefined;
+      const { sections } = outdated;
+      this.#log.warn('cluster-settings-kept', { sections });
+      return (
+        `the cluster has newer settings than this file (${sections.join(', ')}), so only this node's own settings were reloaded; ` +
+        'update the file, or replace them with "polylog reload --force"'
+      );
+    });
   }
 
-  #serialize(work: () => Promise<void>): Promise<void> {
+  #serialize<Result>(work: () => Promise<Result>): Promise<Result> {
     const done = this.#reconfiguring.then(work);
     this.#reconfiguring = done.catch(() => undefined); // the caller handles the error
     return done;
@@ -313,7 +329,7 @@ class RunningBroker implements Broker {
     const onClose: OnClose = (name, work) => this.#closeSteps.push({ name, work });
     const beganAtMs = this.#clock.monotonic();
     if (cluster === undefined) {
-      this.#node = await openSingleNode(this.#config, environment, onClose);
+      this.#node = await openSingleNode(this.#config, environment, onClose, this.#options.configOrigin);
     } else {
       const { openClusterMember } = await import('./cluster-member.ts');
       this.#node = await openClusterMember({ ...this.#config, cluster }, environment, onClose, {
@@ -361,8 +377,11 @@ class RunningBroker implements Broker {
     }
   }
 
-  /** Steps that can fail run first, so that they can be rolled back. */
-  async #reconfigure(next: BrokerConfig): Promise<void> {
+  /**
+   * Steps that can fail run first, so that they can be rolled back.
+   * @param next the configuration to run, if the file's cluster-wide settings do not apply
+   */
+  async #reconfigure(file: BrokerConfig, next = file): Promise<void> {
     this.#requireStarted();
     const { node } = this.#components;
     const currentConfig = this.#config;
@@ -372,7 +391,7 @@ class RunningBroker implements Broker {
     try {
       // First, because a declared topic may name a new volume.
       await node.store.logDirs.configure(next.logDirs ?? []);
-      await node.reconfigure(next);
+      await node.reconfigure(file, next === file ? 'all' : 'node');
       this.#requireStarted();
     } catch (error) {
       // This fails only if a new volume has partitions by now, and it must then stay.
@@ -385,6 +404,7 @@ class RunningBroker implements Broker {
     this.#services.reconfigure(next);
     this.#listeners.change(next);
     this.#config = next;
+    warnOfShortenedRetention(retentionSettingsOf(currentConfig), retentionSettingsOf(next), this.#log);
     this.#settingsFaults = [];
     await applyServices();
     // Not awaited: it lasts as long as etcd is unreachable.

@@ -31,12 +31,14 @@ import { readTopicEntry, TOPIC_PREFIX } from '../hub/topics/meta-records.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
 import { type MappingRules, warnOfOpenedHistory } from '../security/rules/opened-history.ts';
 import { openSecurity } from '../security/security.ts';
+import { type ConfigOrigin, checkLastConfig, storeLastConfig } from './last-config.ts';
 import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
 
 export async function openSingleNode(
   config: BrokerConfig,
   environment: NodeEnvironment,
   onClose: OnClose,
+  origin?: ConfigOrigin,
 ): Promise<OpenNode> {
   const { dataDirectory, nodeId, rack, storage } = config;
   let openedMetaStore: MetaStore | undefined;
@@ -45,6 +47,7 @@ export async function openSingleNode(
     directory: dataDirectory,
     onOwned: async () => {
       openedMetaStore ??= await openCheckedMetaStore(config, environment.log);
+      if (origin) await checkLastConfig(openedMetaStore, config, origin, environment.log);
     },
     partitionCounts: async () => {
       openedMetaStore = await openCheckedMetaStore(config, environment.log);
@@ -97,6 +100,7 @@ export async function openSingleNode(
   };
   let history = await storeRules(hub, metaStore, stored, config.mqtt.mappings);
   mappings.configure({ history });
+  if (origin) await storeLastConfig(metaStore, config, origin);
   warnOfOpenedHistory(hub, stored.rules, config.mqtt.mappings);
   const backups = new Backups(hub, store, metaStore);
   onClose('backup', () => backups.close());
@@ -117,6 +121,7 @@ export async function openSingleNode(
     reconfigure: async (next) => {
       await hub.reconfigure(hubSettingsOf(next));
       history = await storeRules(hub, metaStore, mappings.settings, next.mqtt.mappings);
+      if (origin) await storeLastConfig(metaStore, next, origin);
     },
     mappingHistory: () => history,
     faults: () => hub.faults(),

@@ -70,6 +70,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',
     'mqtt-delivery-held':
       'A persistent session may read none of its subscriptions. Its messages wait for an access rule.',
+    'mqtt-prefix-disabled':
+      'A client used `$delayed/`, `$queue/` or `$last/`, which is an ordinary name until `key` is true.',
     'mqtt-connect-refused': 'A CONNECT was rejected.',
     'mqtt-connected': 'A client connected.',
     'mqtt-connection-failed': 'A connection was closed after an internal error.',
@@ -157,6 +159,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'trial-hub': 'The data directory was restored as a trial, so no bridge, sink or backup runs.',
     'cluster-settings-differ':
       "The node's file differs from the cluster-wide settings, which take precedence.",
+    'cluster-settings-kept':
+      "A reload left out the file's cluster-wide settings, because the cluster has newer ones.",
     'cluster-settings-not-applied':
       'Changed cluster-wide settings could not be applied. The node is not ready.',
     'cluster-settings-stored': 'A reload changed the cluster-wide settings.',
@@ -302,6 +306,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'compression.failed': 'A segment could not be compressed. It is unchanged, and is retried.',
     'disk-space-back': 'Free disk space is above the reserve again. Appends are accepted.',
     'disk-space-short': 'Free disk space is below the reserve. Appends are rejected; reads continue.',
+    'retention-shortened': 'A setting keeps less data than in the previous configuration.',
     'retention-size-exceeded': 'The logs exceed `retention_size`, and this node cannot delete the excess.',
     'disk-space-unknown': 'Free disk space could not be determined.',
     'index.damaged': 'The index database is corrupt and will be rebuilt from the logs.',

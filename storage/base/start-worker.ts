@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
 import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
 
 /**
@@ -30,8 +31,9 @@ export function startWorkerProcess(entry: `${string}.worker`, nodeFlags: readonl
 }
 
 function locate(entry: string): { file: string; script?: undefined } | { file?: undefined; script: string } {
-  const dirname = import.meta.dirname;
   const url = import.meta.url;
+  // Jest 29 does not set `import.meta.dirname`.
+  const dirname = import.meta.dirname ?? path.dirname(fileURLToPath(url));
   // In a bundle, the build replaces the URL with a plain path (esbuild.config.mjs).
   if (path.isAbsolute(url)) return { file: path.join(dirname, `${path.basename(entry)}.cjs`) };
   const file = path.join(dirname, '../..', entry);

@@ -17,6 +17,12 @@ const CONDITIONS: Record<string, string> = {
   'bridge-held':
     'The remote broker refuses every message, for example because a write rule is missing, or the link keeps cutting an upload',
   'bridge-taken-over': "Another client has connected with a bridge's client ID three times in ten minutes",
+  'certificate-expired': "A listener's certificate has expired",
+  'certificate-refused':
+    "A listener's TLS files are unreadable or invalid. Any previous certificate stays in use",
+  'crl-expired': "A listener's revocation list has expired, so its authority's clients are rejected",
+  'jwks-failing': 'The last attempt to load the JWT keys failed. The previous keys stay in use',
+  'reload-refused': 'The last reload failed. Correct the file and reload again',
   'client-events-delayed': '[Client events](../operations/devices.md#client-events) cannot be written now',
   'clock-not-trusted':
     'The [system clock](../operations/clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',

@@ -125,14 +125,13 @@ async function checkImage(root: string, lines: [string, string][]): Promise<void
   const argumentsOf = (instruction: string): string =>
     lines.find(([name]) => name === instruction)?.[1] ?? '';
   const entry = JSON.parse(argumentsOf('ENTRYPOINT')) as string[];
-  const command = (JSON.parse(argumentsOf('CMD')) as string[]).map((word) =>
-    isAbsolute(word) ? join(root, word) : word,
-  );
+  const command = JSON.parse(argumentsOf('CMD')) as string[];
   const health = JSON.parse(/CMD (\[.*\])$/.exec(argumentsOf('HEALTHCHECK'))?.[1] ?? '[]') as string[];
   const volume = join(root, argumentsOf('VOLUME'));
   const secrets = join(root, 'etc/polylog-secrets');
   const passwordFile = join(secrets, 'admin.password');
   const environment: Record<string, string> = {
+    POLYLOG_CONFIG: join(root, /POLYLOG_CONFIG=(\S+)/.exec(lines.join('\n'))![1]!),
     POLYLOG_SECRETS: secrets,
     POLYLOG__USER__ADMIN__PASSWORD_FILE: passwordFile,
     PATH: `${join(root, 'usr/local/bin')}:${process.env['PATH']}`,

@@ -17,6 +17,7 @@ import { groupCases } from './groups.ts';
 import { imageCases } from './image.ts';
 import { secureInit } from './init.ts';
 import { javaClients } from './java-clients.ts';
+import { jestCases } from './jest.ts';
 import { kafkaSecurity } from './kafka-security.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { kafkaWriterCase } from './kafka-writer.ts';
@@ -72,6 +73,7 @@ const cases: readonly InteropCase[] = [
   logDirs,
   ...logFiles,
   ...packageCases,
+  ...jestCases,
   ...imageCases,
   secureInit,
   ...supervisionCases,
@@ -113,6 +115,7 @@ const ALONE = new Set([readmeTryIt, ...mqttDifferential, ...mqttDelivery, ...fle
 const BESIDE = new Set([
   ...manualCases,
   ...packageCases,
+  ...jestCases,
   ...imageCases,
   ...supervisionCases,
   ...bridges,

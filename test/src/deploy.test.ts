@@ -246,7 +246,10 @@ describe('kubernetes.yaml', () => {
     const { volumeMounts } = container as unknown as { volumeMounts: { name: string; mountPath: string }[] };
     expect(volumeMounts).toEqual([
       { name: 'data', mountPath: '/var/lib/polylog' },
-      { name: 'config', mountPath: path.dirname((JSON.parse(argumentsOf('CMD')[0]!) as string[]).at(-1)!) },
+      {
+        name: 'config',
+        mountPath: path.dirname(/POLYLOG_CONFIG=(\S+)/.exec(argumentsOf('ENV').join(' '))![1]!),
+      },
       { name: 'secrets', mountPath: '/etc/polylog-secrets', readOnly: true },
     ]);
     const { serviceName } = statefulSet!.spec as unknown as { serviceName: string };

@@ -1,7 +1,13 @@
 // SUBSCRIBE (section 3.8). Unless it requests a replay, a subscription receives exactly the records that become
 // readable after this packet is handled.
 
-import { isShared, levelCount, parseQueueFilter, wildcardCount } from '../../mapping/topic-filter.ts';
+import {
+  isShared,
+  levelCount,
+  parseQueueFilter,
+  QUEUE_PREFIX,
+  wildcardCount,
+} from '../../mapping/topic-filter.ts';
 import type { Partition } from '../../port/index.ts';
 import { checkTopicFilter } from '../check-topic-filter.ts';
 import type { ConnectedClient, Context, PacketHandler } from '../client.ts';
@@ -9,7 +15,7 @@ import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { readableEndOf } from '../delivery/log-reads.ts';
 import { protocolError } from '../errors.ts';
-import { stripLastPrefix } from '../last/last-filter.ts';
+import { LAST_PREFIX, stripLastPrefix } from '../last/last-filter.ts';
 import { awaitTurn, nextPortion } from '../limits/packet-turns.ts';
 import type { MqttOptions } from '../options.ts';
 import { encodeSuback } from '../packets/cold-packets.ts';
@@ -56,6 +62,7 @@ export const subscribeHandler: PacketHandler = {
     client.context.dispatchers.subscribe(subscriptions);
     client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);
+    warnOfDisabledPrefixes(client, packet);
     progress.reason ??= settleQueues(client, packet);
     if (packet.requests.some((request) => isLastMisplaced(client, request)))
       progress.reason ??= '$last/ cannot be combined with another prefix or a replay';
@@ -141,6 +148,17 @@ interface ReplayableRequest extends SubscriptionRequest {
 
 interface ReplayablePacket extends SubscribePacket {
   readonly requests: readonly ReplayableRequest[];
+}
+
+const OPTIONAL_PREFIXES = [
+  { prefix: QUEUE_PREFIX, option: 'queues', key: 'mqtt.queues' },
+  { prefix: LAST_PREFIX, option: 'lastValues', key: 'mqtt.last_values' },
+] as const;
+
+function warnOfDisabledPrefixes({ context, session }: ConnectedClient, { requests }: SubscribePacket): void {
+  for (const { prefix, option, key } of OPTIONAL_PREFIXES)
+    if (!context.options[option] && requests.some(({ filter }) => filter.startsWith(prefix)))
+      context.hub.log.warn('mqtt-prefix-disabled', { prefix, key, clientId: session.clientId });
 }
 
 function parseRequests(packet: SubscribePacket, { shared, queues, options }: Context): ReplayablePacket {

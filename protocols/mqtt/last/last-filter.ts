@@ -1,7 +1,7 @@
 // The filter `$last/<filter>`, which subscribes to `<filter>` and first delivers the last value of each topic.
 import type { MqttOptions } from '../options.ts';
 
-const LAST_PREFIX = '$last/';
+export const LAST_PREFIX = '$last/';
 
 /** Returns the filter after the prefix. Undefined if there is none, or if `mqtt.last_values` is off. */
 export function stripLastPrefix(

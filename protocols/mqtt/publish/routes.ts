@@ -237,8 +237,10 @@ export class Routes {
         'Topic name must not contain wildcards [MQTT-3.3.2-2]',
       );
     }
-    if (this.#limits.delayedPublish && topic.startsWith(DELAYED_PREFIX))
-      return this.#createDelayed(key, topic);
+    if (topic.startsWith(DELAYED_PREFIX)) {
+      if (this.#limits.delayedPublish) return this.#createDelayed(key, topic);
+      this.#hub.log.warn('mqtt-prefix-disabled', { prefix: DELAYED_PREFIX, key: 'mqtt.delayed_publish' });
+    }
     const mapping = this.#mappings.map(topic);
     const isAllowed =
       !isReservedTopic(topic) &&

@@ -7,6 +7,7 @@ import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { detailsQuery, unavailableNodesSchema } from '../http/nodes.ts';
 import { pageSchema } from '../http/paging.ts';
+import type { ProcessControls } from '../http/process-controls.ts';
 import { largest } from '../http/ranking.ts';
 import { count, errorResponses, integerQuery, milliseconds, optionalQueueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -83,7 +84,12 @@ const historySchema = pageSchema(
 
 const problemPage = pageSchema(problemSchema, 'ProblemList', 'The current problems, errors first.');
 
-export function overviewRoutes(server: HttpServer, target: AdminTarget, history: History): void {
+export function overviewRoutes(
+  server: HttpServer,
+  target: AdminTarget,
+  history: History,
+  { configuration }: ProcessControls,
+): void {
   const { hub } = target;
   const authorize = (principal: Principal) =>
     requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
@@ -102,7 +108,7 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
     handler: async ({ principal, query }) => {
       authorize(principal);
       const lastMinute = history.last(1);
-      const problems = await nodeProblems({ target, principal, lastMinute });
+      const problems = await nodeProblems({ target, principal, lastMinute, configuration });
       const disk = await hub.diskSpace();
       const isVisible = ({ topic }: { topic: string }) =>
         hub.access.allows(principal, 'describe', 'topic', topic);
@@ -145,7 +151,7 @@ export function overviewRoutes(server: HttpServer, target: AdminTarget, history:
     handler: async ({ principal }) => {
       authorize(principal);
       const { multiNode, nodeId } = hub.cluster;
-      const own = await nodeProblems({ target, principal, lastMinute: history.last(1) });
+      const own = await nodeProblems({ target, principal, lastMinute: history.last(1), configuration });
       const located = multiNode === undefined ? own : own.map((problem) => ({ ...problem, nodeId }));
       return { items: errorsFirst([...clusterProblems(target), ...located]), next: null };
     },

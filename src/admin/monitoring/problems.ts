@@ -2,8 +2,10 @@
 
 import * as z from 'zod';
 import type { Principal } from '../../../protocols/port/index.ts';
-import { ageMs } from '../../../storage/base/wall-time.ts';
+import { ageMs, systemTimeMs } from '../../../storage/base/wall-time.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';
+import type { Configuration } from '../../config/configuration.ts';
+import { formatSource } from '../../config/sources.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { clockProblem } from '../node/clock.ts';
 import { partitionHealth } from '../node/cluster.ts';
@@ -41,12 +43,15 @@ export interface CheckContext {
   /** May describe the cluster. A check must hide the topics and groups that it may not describe. */
   readonly principal: Principal;
   readonly lastMinute: readonly Sample[];
+  readonly configuration?: Configuration | undefined;
 }
 
 type Check = (context: CheckContext) => Iterable<Problem> | AsyncIterable<Problem>;
 
 const NODE_CHECKS: readonly Check[] = [
   readiness,
+  refusedReload,
+  keysAndCertificates,
   diskSpace,
   storage,
   unreadableRecords,
@@ -109,6 +114,45 @@ export function errorsFirst(problems: readonly Problem[]): Problem[] {
 
 function* readiness({ target }: CheckContext): Generator<Problem> {
   for (const reason of target.ready()) yield error('not-ready', reason, pageLink('cluster'));
+}
+
+/** Omits the errors, which can quote settings that only an admin may see. */
+function* refusedReload({ configuration }: CheckContext): Generator<Problem> {
+  const issue = configuration?.lastReload?.issues?.[0];
+  if (issue === undefined) return;
+  const message = `the last reload was refused (${formatSource(issue.source)}), and a restart may fail. Run "polylog reload" to see the errors`;
+  yield error('reload-refused', message, pageLink('overview'));
+}
+
+function* keysAndCertificates({ target }: CheckContext): Generator<Problem> {
+  const link = pageLink('overview');
+  const isPast = (atMs: number | undefined) => atMs !== undefined && atMs <= systemTimeMs(target.hub.clock);
+  for (const { name, certificateError, certificateExpiresAtMs, crlExpiresAtMs } of target.listeners()) {
+    if (certificateError !== undefined)
+      yield error(
+        'certificate-refused',
+        `listener "${name}" cannot load its TLS files: ${certificateError}`,
+        link,
+      );
+    if (isPast(certificateExpiresAtMs))
+      yield error(
+        'certificate-expired',
+        `the certificate of listener "${name}" has expired; renew tls.cert`,
+        link,
+      );
+    if (isPast(crlExpiresAtMs))
+      yield error(
+        'crl-expired',
+        `the revocation list of listener "${name}" has expired; replace tls.crl`,
+        link,
+      );
+  }
+  if (target.hub.authenticator.hasJwksFailure?.())
+    yield warning(
+      'jwks-failing',
+      'the keys of security.jwt cannot be loaded; see jwks-refresh-failed in the log',
+      pageLink('security'),
+    );
 }
 
 async function* diskSpace({ target: { hub } }: CheckContext): AsyncGenerator<Problem> {

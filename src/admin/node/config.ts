@@ -66,6 +66,10 @@ const outcomeSchema = z
     applied: keys.meta({ description: 'Keys that take effect immediately.' }),
     needsRestart: keys.meta({ description: 'Keys that take effect after a restart.' }),
     unchanged: keys,
+    warning: z
+      .string()
+      .optional()
+      .meta({ description: "Set if the file's cluster-wide settings are outdated, and were left out." }),
   })
   .meta({ id: 'ReloadOutcome', description: 'The result of a reload or check.' });
 
@@ -121,11 +125,17 @@ export function configRoutes(server: HttpServer, { hub }: AdminTarget, controls:
       operationId: 'reloadConfig',
       summary: 'Reload the configuration file. On failure, `applied` lists any changes already made.',
       tags: ['config'],
+      querystring: z.object({
+        force: z.enum(['true', 'false']).optional().meta({
+          description: "Stores the file's cluster-wide settings even if the cluster has newer ones.",
+        }),
+      }),
       response: { 200: outcomeSchema, ...errorResponses },
     },
-    handler: async () => {
+    handler: async ({ query }) => {
       const configuration = requireConfiguration(controls);
-      if (configuration.isFile) return toReloadOutcome(await configuration.reload());
+      if (configuration.isFile)
+        return toReloadOutcome(await configuration.reload({ force: query.force === 'true' }));
       throw new AdminError('conflict', 'an embedded hub has no configuration file to reload');
     },
   });
@@ -159,13 +169,14 @@ function toReloadOutcome(result: ReloadResult): z.output<typeof outcomeSchema> {
       unchanged: [],
     };
   }
-  const { applied, needsRestart, unchanged } = result;
+  const { applied, needsRestart, unchanged, warning } = result;
   return {
     ok: true,
     problems: [],
     applied: [...applied],
     needsRestart: [...needsRestart],
     unchanged: [...unchanged],
+    ...(warning && { warning }),
   };
 }
 

@@ -15,6 +15,7 @@ interface ReloadOutcome {
   readonly applied: readonly string[];
   readonly needsRestart: readonly string[];
   readonly unchanged: readonly string[];
+  readonly warning?: string;
 }
 
 const EXAMPLES = `
@@ -28,21 +29,27 @@ If the file is invalid, the hub keeps its configuration, and the command prints 
 
 export function addReloadCommand(cli: CommandLine): void {
   const { program, io } = cli;
-  addAdminCommand(program, 'reload', 'reload the configuration of a running hub', EXAMPLES).action(
-    adminAction(cli, async (admin, options: AdminOptions) => {
-      const outcome = await admin.request<ReloadOutcome>('POST', '/api/v1/config:reload');
-      if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
-      if (!outcome.ok) {
-        const { applied } = outcome;
-        const summary =
-          applied.length === 0
-            ? 'Nothing has changed.'
-            : `Applied despite the errors: ${applied.join(', ')}.`;
-        throw new CommandError([...outcome.problems.map(formatProblem), summary].join('\n'));
-      }
-      if (options.output === 'table') io.out(formatOutcome(outcome));
-    }),
-  );
+  addAdminCommand(program, 'reload', 'reload the configuration of a running hub', EXAMPLES)
+    .option('--force', "replace newer cluster-wide settings with those of this node's file")
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions & { readonly force?: boolean }) => {
+        const outcome = await admin.request<ReloadOutcome>(
+          'POST',
+          `/api/v1/config:reload${options.force ? '?force=true' : ''}`,
+        );
+        if (outcome.warning !== undefined) io.err(`warning: ${outcome.warning}\n`);
+        if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
+        if (!outcome.ok) {
+          const { applied } = outcome;
+          const summary =
+            applied.length === 0
+              ? 'Nothing has changed.'
+              : `Applied despite the errors: ${applied.join(', ')}.`;
+          throw new CommandError([...outcome.problems.map(formatProblem), summary].join('\n'));
+        }
+        if (options.output === 'table') io.out(formatOutcome(outcome));
+      }),
+    );
 }
 
 function formatProblem({ source, key, message, hint }: ConfigProblem): string {

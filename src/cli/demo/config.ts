@@ -1,6 +1,7 @@
 // The demo's configuration file.
 import { createServer } from 'node:net';
 import { stringify } from 'smol-toml';
+import { formatAddress, isWildcard } from '../../config/address.ts';
 
 const HOST = '127.0.0.1';
 const LISTENERS = [
@@ -10,12 +11,28 @@ const LISTENERS = [
   { name: 'admin', protocol: 'http', port: 9640 },
 ];
 
-/** @param settings the values of --set */
-export async function demoConfig(sinkPort: number, settings: readonly string[]): Promise<string> {
+/**
+ * @param settings the values of --set
+ * @param host the address to bind instead of loopback
+ */
+export async function demoConfig(
+  sinkPort: number,
+  settings: readonly string[],
+  host = HOST,
+): Promise<string> {
   const listener = await Promise.all(
     LISTENERS.map(async ({ name, protocol, port }) => {
       const isOverridden = settings.some((setting) => setting.startsWith(`listener.${name}.`));
-      return { name, protocol, bind: `${HOST}:${isOverridden ? 0 : await preferredPort(port)}` };
+      const bound = isOverridden ? 0 : await preferredPort(port);
+      // A container's own address is not reachable through a published port.
+      const isPublished = protocol === 'kafka' && isWildcard(host) && bound !== 0;
+      return {
+        name,
+        protocol,
+        bind: formatAddress({ host, port: bound }),
+        anonymous: true,
+        ...(isPublished && { advertised: `localhost:${bound}` }),
+      };
     }),
   );
   return stringify({

@@ -25,12 +25,13 @@ export async function startDemo({ config, set = [] }: ConfigOptions, io: CliIo):
   const endpoint = await openSinkEndpoint();
   try {
     const file = path.join(directory, 'polylog.toml');
-    writeFileSync(file, await demoConfig((endpoint.address() as AddressInfo).port, set));
+    const host = io.environment['POLYLOG_DEMO_HOST'] || undefined;
+    writeFileSync(file, await demoConfig((endpoint.address() as AddressInfo).port, set, host));
     // Inherited, not copied: reading some members of `io` has side effects.
     const demoIo: CliIo = Object.setPrototypeOf({ environment: {}, workingDirectory: directory }, io);
     return await start({ config: file, set }, demoIo, {
       notice: [
-        'DEMO: all devices and data are simulated, and are deleted when the hub stops.',
+        'DEMO: all devices and data are simulated, and are deleted when the hub stops. Clients need no login.',
         ...(config === undefined ? [] : [`The demo does not read ${config}.`]),
       ].join('\n'),
       simulate: async (broker, log) => (await import('./simulation.ts')).simulate(broker, log),

@@ -16,7 +16,8 @@ Above 2 GiB, it deletes the oldest records, even unread ones. Both settings are 
 
 /** Omits the schema directive, whose path is relative to the package. */
 export async function packagedConfig(profile: Profile): Promise<string> {
-  return (await readFile(packageFile('config', ...FILES[profile]), 'utf8')).replace(/^#:schema .*\n/, '');
+  const text = await readFile(packageFile('config', ...FILES[profile]), 'utf8');
+  return text.replaceAll('\r\n', '\n').replace(/^#:schema .*\n/, '');
 }
 
 /** The edge profile's opening comment on its trade-offs, and its storage and topic tables. */

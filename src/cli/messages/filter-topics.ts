@@ -6,7 +6,7 @@ import type { CliIo } from '../terminal/cli-io.ts';
 import { topicPath } from './consumer.ts';
 
 interface ResolvedFilter {
-  readonly topics: readonly { readonly topic: string; readonly rules: readonly unknown[] }[];
+  readonly topics: readonly { readonly topic: string }[];
 }
 
 export async function topicsOfFilter(
@@ -20,10 +20,12 @@ export async function topicsOfFilter(
   });
   if (topics.length === 0)
     throw new CommandError(`No topic stores messages for "${filter}" yet. Use polylog sub to wait for them.`);
+  // The read itself reports why the only topic is refused.
+  if (topics.length === 1) return [topics[0]!.topic];
   const selected: string[] = [];
-  for (const { topic, rules } of topics) {
-    // Other users' redirects add topics that no rule selects. Those must not block the rest.
-    const refusal = rules.length === 0 ? await readRefusal(admin, topic, partition) : undefined;
+  for (const { topic } of topics) {
+    // Rules and redirects can select other users' topics. Those must not block the rest.
+    const refusal = await readRefusal(admin, topic, partition);
     if (refusal === undefined) selected.push(topic);
     else io.err(`warning: skipped topic ${topic}, which may hold matches: ${refusal}\n`);
   }

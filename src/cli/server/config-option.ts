@@ -1,9 +1,12 @@
 // Handles the --config and --set options.
-import { existsSync } from 'node:fs';
+
+import { existsSync, realpathSync } from 'node:fs';
 import path from 'node:path';
+import { expandHome } from '../../config/data-directory.ts';
 import { type LoadedConfig, type LoadOptions, loadConfig } from '../../config/load.ts';
 import { checkPaths } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
+import type { ConfigOrigin } from '../../lifecycle/last-config.ts';
 import { packageFile } from '../../package-files.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 
@@ -15,11 +18,35 @@ export interface ConfigOptions {
 export function toLoadOptions({ config, set }: ConfigOptions, io: CliIo): LoadOptions {
   const { environment, workingDirectory } = io;
   return {
-    file: config ?? defaultFile(workingDirectory),
+    file: config ?? (environment['POLYLOG_CONFIG'] || defaultFile(workingDirectory)),
     environment,
     settings: set ?? [],
     workingDirectory,
   };
+}
+
+/** @param file the file that {@link toLoadOptions} selected */
+export function originOf(
+  { config }: ConfigOptions,
+  file: string,
+  { environment, workingDirectory }: CliIo,
+): ConfigOrigin {
+  const absolute = path.resolve(workingDirectory, expandHome(file));
+  const isPackaged = realPathOf(absolute) === realPathOf(packageFile('config', 'polylog.toml'));
+  // The script of `npm start` names the packaged file, although the user has not.
+  const isNpmDefault =
+    isPackaged && environment['npm_lifecycle_event'] === 'start' && config === 'config/polylog.toml';
+  const isFallback = isNpmDefault || (config === undefined && !environment['POLYLOG_CONFIG']);
+  return { kind: isPackaged ? 'packaged' : 'file', file: absolute, isFallback };
+}
+
+/** A pipe, as in `--config <(...)`, has no real path. */
+function realPathOf(file: string): string {
+  try {
+    return realpathSync(file);
+  } catch {
+    return file;
+  }
 }
 
 /** Prints the errors and returns undefined if the configuration is invalid. */

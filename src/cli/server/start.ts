@@ -5,13 +5,13 @@ import { TRIAL_NOTICE } from '../../backup/outputs.ts';
 import { Configuration } from '../../config/configuration.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import { formatIssue } from '../../config/sources.ts';
-import type { Broker } from '../../lifecycle/running-broker.ts';
+import type { Broker, BrokerOptions } from '../../lifecycle/running-broker.ts';
 import { createLogger, type HubLogger } from '../../logging/logger.ts';
 import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
 import { enableBufferTransfer } from './buffer-transfer.ts';
-import { type ConfigOptions, configFromOptions, toLoadOptions } from './config-option.ts';
+import { type ConfigOptions, configFromOptions, originOf, toLoadOptions } from './config-option.ts';
 import { retainEventLoopClasses } from './hidden-classes.ts';
 import { raiseInliningBudget } from './inlining.ts';
 import { limitOldGenerationGrowth } from './old-generation.ts';
@@ -47,15 +47,19 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
     loaded: config,
     options,
     log,
-    apply: async (nextConfig, { level }) => {
+    apply: async (nextConfig, { level }, reloadOptions) => {
       if (brokerRef.broker === undefined) throw new Error('the hub is starting');
-      await brokerRef.broker.reconfigure(nextConfig);
+      const warning = await brokerRef.broker.reconfigure(nextConfig, reloadOptions);
       log.levels.configure(level);
+      return warning;
     },
   });
   process.on('SIGHUP', () => void configuration.reload());
   const controls = { configuration, levels: log.levels, isDemo: demo !== undefined };
-  const broker = await openBroker(config, log, controls, io, signals.extendDeadline);
+  const broker = await openBroker(config, log, controls, io, {
+    onStopProgress: signals.extendDeadline,
+    configOrigin: originOf(flags, config.file, io),
+  });
   if (!broker) return EXIT.failed;
   brokerRef.broker = broker;
   const stopSimulation = await demo?.simulate(broker, log);
@@ -79,7 +83,7 @@ async function openBroker(
   log: HubLogger,
   operations: ProcessControls,
   io: CliIo,
-  onStopProgress: () => void,
+  options: Pick<BrokerOptions, 'onStopProgress' | 'configOrigin'>,
 ): Promise<Broker | undefined> {
   const version = packageVersion();
   const importServer = () => import('../../admin/server.ts');
@@ -90,7 +94,7 @@ async function openBroker(
       processMemory: PROCESS_MEMORY,
       defaultIoThreads: 'auto',
       imports: config.broker.listeners.some(({ protocol }) => protocol === 'http') ? [importServer] : [],
-      onStopProgress,
+      ...options,
       startAdmin: async (target, listeners) => {
         const { startAdmin } = await import('../../admin/start-admin.ts');
         return startAdmin({

@@ -1,4 +1,5 @@
 // The part of the configuration that is stored in etcd and applies to every node.
+import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { type EarlierRules, HISTORY_KEY } from '../../../protocols/mapping/history.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
@@ -16,8 +17,11 @@ export interface ClusterSettings
   readonly isSecured: boolean;
   /** Excludes users declared with a plaintext password, which must not reach etcd. */
   readonly users: readonly DeclaredUser[];
+  /** Digests of earlier settings, oldest first, by which a restarted node recognizes an outdated file. */
+  readonly replaced?: readonly string[];
 }
 
+const REPLACED_MAX = 1000;
 /** Below etcd's request limit of 1.5 MiB. */
 const SETTINGS_BYTES_MAX = 1024 * 1024;
 
@@ -61,7 +65,14 @@ export function withSettings(config: BrokerConfig, settings: ClusterSettings): B
 
 /** The names of the configuration sections that differ. The file positions of declarations are ignored. */
 export function differingSections(left: ClusterSettings, right: ClusterSettings): string[] {
-  const sectionsOf = (settings: ClusterSettings): Record<string, unknown> => ({
+  const [leftSections, rightSections] = [sectionsOf(left), sectionsOf(right)];
+  return Object.keys(leftSections).filter(
+    (name) => !isDeepStrictEqual(leftSections[name], rightSections[name]),
+  );
+}
+
+function sectionsOf(settings: ClusterSettings): Record<string, unknown> {
+  return {
     topics: settings.topics,
     topic: settings.declaredTopics.map(({ origin: _, ...topic }) => topic),
     mapping: settings.mappings.map(({ declaredAt: _, ...rule }) => rule),
@@ -70,11 +81,22 @@ export function differingSections(left: ClusterSettings, right: ClusterSettings)
     user: settings.users,
     access: settings.access,
     quota: settings.quotas,
-  });
-  const [leftSections, rightSections] = [sectionsOf(left), sectionsOf(right)];
-  return Object.keys(leftSections).filter(
-    (name) => !isDeepStrictEqual(leftSections[name], rightSections[name]),
-  );
+  };
+}
+
+export function hasReplaced(current: ClusterSettings, earlier: ClusterSettings): boolean {
+  return current.replaced?.includes(digestOf(earlier)) === true;
+}
+
+function digestOf(settings: ClusterSettings): string {
+  const sortKeys = (_key: string, value: unknown): unknown =>
+    typeof value === 'object' && value !== null && !Array.isArray(value)
+      ? Object.fromEntries(Object.entries(value).sort(([left], [right]) => (left < right ? -1 : 1)))
+      : value;
+  return createHash('sha256')
+    .update(JSON.stringify(sectionsOf(settings), sortKeys))
+    .digest('base64url')
+    .slice(0, 16);
 }
 
 export function cachedSettings(metadata: ClusterStore): ClusterSettings | undefined {
@@ -97,9 +119,14 @@ export async function storeSettings(
   settings: ClusterSettings,
   history?: readonly EarlierRules[],
 ): Promise<void> {
+  const previous = cachedSettings(metadata);
+  const replaced = previous ? [...(previous.replaced ?? []), digestOf(previous)].slice(-REPLACED_MAX) : [];
   const { outcome } = await metadata.transact({
     if: [unchanged(SETTINGS_KEY, metadata.cached(SETTINGS_KEY)?.revision)],
-    put: [{ key: SETTINGS_KEY, value: settings }, ...(history ? [{ key: HISTORY_KEY, value: history }] : [])],
+    put: [
+      { key: SETTINGS_KEY, value: { ...settings, replaced } },
+      ...(history ? [{ key: HISTORY_KEY, value: history }] : []),
+    ],
   });
   const stored = (await metadata.sync()) ? cachedSettings(metadata) : undefined;
   if (stored !== undefined && (outcome === 'applied' || differingSections(stored, settings).length === 0))

@@ -49,6 +49,7 @@ interface Settings {
   /** The protocol of each Kafka and MQTT listener. */
   readonly protocols: ReadonlyMap<string, string>;
   readonly hasQueues: boolean;
+  readonly allowsEmptyPassword: boolean;
 }
 
 export class LoginService {
@@ -94,6 +95,7 @@ export class LoginService {
         cache: new PermitCache(config.cacheTtlMs),
         protocols: new Map(served.map(({ name, protocol }) => [name, protocol])),
         hasQueues: mqtt.queues,
+        allowsEmptyPassword: config.allowsEmptyPassword,
       };
     };
   }
@@ -110,7 +112,7 @@ export class LoginService {
   async verify(request: LoginRequest): Promise<Exclude<Answer, 'invalid'> | 'malformed' | 'invalid-name'> {
     const { origin, user, password, generation, signal } = request;
     // An LDAP server behind the service may accept any name with an empty password, as an unauthenticated bind.
-    if (password.length === 0 && user !== '') return 'malformed';
+    if (password.length === 0 && user !== '' && !this.#settings?.allowsEmptyPassword) return 'malformed';
     if (password.length > PASSWORD_BYTES_MAX || !isUtf8(password)) return 'malformed';
     if (CERTIFICATE_SUBJECT.test(user)) return 'invalid-name';
     if (this.#settings === undefined) return 'busy';

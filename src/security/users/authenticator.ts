@@ -177,6 +177,10 @@ export class HubAuthenticator implements Authenticator {
     return this.#parts.loginService()?.recentFailure;
   }
 
+  hasJwksFailure(): boolean {
+    return this.#parts.jwtKeys.isFailing;
+  }
+
   onRevocation(listener: () => void): () => void {
     this.#parts.revocationListeners.add(listener);
     return () => void this.#parts.revocationListeners.delete(listener);

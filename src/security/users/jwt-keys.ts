@@ -20,6 +20,8 @@ type KeySet = ReadonlyMap<string, SigningKey>;
 
 export class JwtKeys {
   refreshFailures = 0;
+  /** Whether the last refresh failed. */
+  isFailing = false;
   readonly #context: Pick<SecurityContext, 'clock' | 'log'>;
   readonly #onChange: () => void;
   #config: JwtConfig | undefined;
@@ -66,6 +68,7 @@ export class JwtKeys {
       this.close();
       this.#abort = new AbortController();
       this.#config = next;
+      this.isFailing = false;
       this.#keys = keys ?? this.#keys;
       if (keys === undefined) this.#refresh();
       else this.#schedule();
@@ -104,6 +107,7 @@ export class JwtKeys {
     if (signal.aborted) return;
     this.#refreshing = undefined;
     this.#schedule();
+    this.isFailing = typeof result === 'string';
     if (typeof result === 'string') {
       this.refreshFailures++;
       this.#context.log.warn('jwks-refresh-failed', { reason: result, keysKept: this.#keys.size });

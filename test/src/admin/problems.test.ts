@@ -171,3 +171,13 @@ it('reports repeated failed logins for a minute', async () => {
   for (let sample = 0; sample < 11; sample++) await clock.jump(SAMPLE_INTERVAL_MS);
   expect(await problemsAfterSample()).not.toMatch(/failed logins/);
 });
+
+it('reports an expired certificate and an expired revocation list', async () => {
+  const expired = { name: 'mqtt', certificateExpiresAtMs: 1, crlExpiresAtMs: 1 };
+  const spy = vi.spyOn(admin.broker, 'listeners').mockReturnValue([expired]);
+  onTestFinished(() => spy.mockRestore());
+  const problems = await nodeProblems({ target: admin.broker, principal: { name: 'admin' }, lastMinute: [] });
+  expect(problems.map(({ kind }) => kind)).toEqual(
+    expect.arrayContaining(['certificate-expired', 'crl-expired']),
+  );
+});

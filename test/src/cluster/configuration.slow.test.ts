@@ -110,3 +110,37 @@ it('admits one of two nodes that join together when there is room for one', asyn
   );
   expect(outcomes.sort()).toEqual(['joined', `the cluster already has the maximum of ${NODES_MAX} nodes`]);
 });
+
+it('reloads only the own settings of an outdated file, unless it is edited or forced', async () => {
+  cluster = await startCluster({ nodes: 2 });
+  const file = (id, partitions, ...own) =>
+    cluster.configOf(id, { settings: [`topics.partitions=${partitions}`, ...own] });
+  const reload = (config, options?) => cluster.node(config.nodeId).broker.reconfigure(config, options);
+  const expectEverywhere = (partitions) =>
+    expect
+      .poll(() => [1, 2].map((id) => cluster.node(id).broker.config.topics.partitions))
+      .toEqual([partitions, partitions]);
+  const restart = async (config) => {
+    await cluster.node(2).stop();
+    await cluster.start(2, config);
+  };
+  await reload(file(2, 4));
+  await expectEverywhere(4);
+  expect(await reload(file(1, 5))).toBeUndefined();
+  await expectEverywhere(5);
+  for (const inflightMax of [7, 8]) {
+    expect(await reload(file(2, 4, `mqtt.inflight_max=${inflightMax}`))).toMatch(/\(topics\).*--force/);
+    expect(cluster.node(2).broker.config).toMatchObject({ mqtt: { inflightMax }, topics: { partitions: 5 } });
+  }
+  await restart(file(2, 4));
+  expect(await reload(file(2, 4))).toContain('--force');
+  await expectEverywhere(5);
+  expect(await reload(file(2, 4), { force: true })).toBeUndefined();
+  await expectEverywhere(4);
+  // An edit counts even if it returns to earlier settings, or was made while the node was stopped.
+  await reload(file(2, 5));
+  await expectEverywhere(5);
+  await restart(file(2, 6));
+  await reload(file(2, 6));
+  await expectEverywhere(6);
+});

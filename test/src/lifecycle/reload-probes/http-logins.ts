@@ -55,6 +55,16 @@ export const HTTP_LOGIN_PROBES: Probes = {
     (hub) => async () => (await requestsFor(hub, 1))[0]?.headers['x-key'],
     SERVICE,
   ),
+  'security.http.allow_empty_password': probe(
+    [false, true],
+    ['credentials', 'accepted'],
+    (hub) => async () => {
+      const token = hub.newName();
+      loginService.replies.set(token, (response: ServerResponse) => response.end('{"result":"allow"}'));
+      return (await hub.hub.authenticator.password(ORIGIN, token, Buffer.alloc(0))).failed ?? 'accepted';
+    },
+    SERVICE,
+  ),
   'security.http.cache_ttl': probe(
     ['1h', '0s'],
     [1, 2],
