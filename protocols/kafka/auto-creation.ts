@@ -1,19 +1,20 @@
 // Creates the missing topics of Metadata requests. A connection's responses are sent in order, so the wait for a
 // creation also delays its writes. That wait is limited, and the creations continue in the background.
 
+import { Semaphore } from '../../storage/base/semaphore.ts';
 import { type Deadline, withDeadline } from '../../storage/base/timeout.ts';
 import { ownerOf } from '../access/owners.ts';
 import type { Hub, Principal, TopicError, TopicView } from '../port/index.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from './error-codes.ts';
 import { reportInternalError } from './internal-errors.ts';
 
-/** Concurrent creations per request. More would delay the flushes of existing topics. */
+/** Concurrent creations for one small request, and for all large requests together. More would delay the flushes of existing topics. */
 const CONCURRENCY = 8;
 /** Requests for at most CONCURRENCY topics wait until a creation is this old. */
 export const CREATION_WAIT_MS = 2000;
 /** A larger request waits only long enough to report immediate refusals. */
 const BULK_WAIT_MS = 20;
-/** Beyond this, a request starts only CONCURRENCY creations, and its retries start the others. */
+/** Beyond this, a request waits for CONCURRENCY of its topics instead, and its retries create the others. */
 const QUEUED_TOPICS_MAX = 10_000;
 
 interface Requester {
@@ -30,6 +31,8 @@ export class AutoCreation {
   readonly #hub: Hub;
   /** The unfinished topics of large requests, which a retry must not queue again. */
   readonly #queued = new Set<string>();
+  /** Each large request has at most CONCURRENCY waiters here, so a long one cannot starve the others. */
+  readonly #permits = new Semaphore(CONCURRENCY);
   /** Keyed by the promise of `Topics.ensure`, which all callers for one topic share. */
   readonly #running = new Map<Promise<TopicView | TopicError>, Creation>();
   #isStopped = false;
@@ -51,15 +54,19 @@ export class AutoCreation {
     await Promise.allSettled(this.#running.keys());
   }
 
-  async #createMany(names: readonly string[], requester: Requester): Promise<Map<string, ErrorCode>> {
-    const room = Math.max(CONCURRENCY, QUEUED_TOPICS_MAX - this.#queued.size);
-    const added = names.filter((name) => !this.#queued.has(name)).slice(0, room);
+  async #createMany(names: readonly string[], requester: Requester): Promise<ReadonlyMap<string, ErrorCode>> {
+    const room = QUEUED_TOPICS_MAX - this.#queued.size;
+    const unqueued = names.filter((name) => !this.#queued.has(name));
+    if (room < CONCURRENCY) return this.create(unqueued.slice(0, CONCURRENCY), requester);
+    const added = unqueued.slice(0, room);
     for (const name of added) this.#queued.add(name);
     const outcomes = new Map<string, ErrorCode>();
     const remaining = added.values();
     const workers = Array.from({ length: CONCURRENCY }, async () => {
       for (const name of remaining) {
-        if (!this.#isStopped) outcomes.set(name, await this.#start(name, requester).done);
+        await this.#permits.run(async () => {
+          if (!this.#isStopped) outcomes.set(name, await this.#start(name, requester).done);
+        });
         this.#queued.delete(name);
       }
     });

@@ -45,6 +45,28 @@ test.each([1, 200])('writes continue while %i topics are being created', async (
   expect(await codesOf(names)).toEqual(names.map(() => 0));
 });
 
+test('large requests share one limit on concurrent creations, and take turns', async () => {
+  const { kafka, resume, codesOf, createdCount } = await openStalled();
+  const ensure = vi.spyOn(kafka.hub.topics, 'ensure');
+  for (const count of [30, 40]) await codesOf(namesOf(count));
+  const startedCount = ensure.mock.calls.length;
+  resume();
+  await expect.poll(createdCount, { timeout: 30_000 }).toBe(40);
+  expect(startedCount).toBe(8);
+  expect(ensure.mock.calls[8][0]).toBe('new-30');
+});
+
+test('a request creates some of its topics while the queue is full', async () => {
+  const { kafka, resume, codesOf } = await openStalled();
+  await codesOf(namesOf(10_000));
+  vi.spyOn(kafka.store, 'openPartition').mockRestore();
+  await codesOf(namesOf(20).map((name) => `other-${name}`));
+  const drained = kafka.frontEnd.drain();
+  resume();
+  await drained;
+  expect(kafka.hub.topics.list().filter(({ name }) => name.startsWith('other-'))).toHaveLength(8);
+});
+
 test('a large request reports the limit on auto-creation', async () => {
   const { codesOf } = await openStalled(1);
   expect(await codesOf(namesOf(50))).toEqual(Array(50).fill(ERROR_CODES.POLICY_VIOLATION));
