@@ -16,17 +16,24 @@ const RECORDS_PER_SAMPLE = 32;
 /** Offset deltas below this take one byte. */
 const ONE_BYTE_DELTAS = 64;
 
+export interface EncodedSize {
+  readonly bytes: number;
+  /** The size of the smallest batch, including its records below `fromOffset`; 0 if there is none. */
+  readonly batchBytesMin: number;
+}
+
 /**
  * Estimates the encoded size of the records from `fromOffset` on, from the batch frames and a sample of the records.
  * @param isMerged the range will be encoded together with the records before it
  */
-export function estimateEncodedBytes(
+export function estimateEncodedSize(
   cursor: RecordCursor,
   range: RecordRange,
   fromOffset: number,
   isMerged = false,
-): number {
+): EncodedSize {
   let bytes = 0;
+  let batchBytesMin = 0;
   let savedBytes = 0;
   let recordsUntilSample = 0;
   let mergedCount = 0;
@@ -53,9 +60,11 @@ export function estimateEncodedBytes(
       count * (varlongByteLength(cursor.batchFirstTimestampMs - baseTimestampMs) - 1);
     const recordBytes = cursor.batchByteLength - STORED_BATCH_FRAME_BYTES - count * savedBytes;
     const share = Math.min(1, (batchLastOffset + 1 - fromOffset) / (batchLastOffset + 1 - batchBaseOffset));
-    bytes += share * (Math.max(count * RECORD_BYTES_MIN, recordBytes) + longDeltaBytes);
+    const batchBytes = Math.max(count * RECORD_BYTES_MIN, recordBytes) + longDeltaBytes;
+    if (batchBytesMin === 0 || batchBytes < batchBytesMin) batchBytesMin = batchBytes;
+    bytes += share * batchBytes;
   }
-  return Math.ceil(bytes);
+  return { bytes: Math.ceil(bytes), batchBytesMin };
 }
 
 /** The current record's stored size minus its encoded size, if its deltas take one byte each. */

@@ -9,7 +9,7 @@ import { ERROR_CODES, type ErrorCode, READ_ERROR_CODES } from '../error-codes.ts
 import { EMPTY_RANGE_SCAN_BYTES, hasRecordFrom } from '../records/empty-range.ts';
 import { SPLIT_BYTES_MIN } from '../records/record-mapping.ts';
 import type { CachedRange, EncodedRangeCache, Prefetch } from './encoded-range-cache.ts';
-import { estimateEncodedBytes } from './encoded-size.ts';
+import { estimateEncodedSize } from './encoded-size.ts';
 import { needsRead, readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition } from './session.ts';
 
@@ -70,6 +70,10 @@ const ENLARGED_READ_BYTES_MAX = 1024 * 1024;
 /** This share of a limit is not worth another read or an estimate. */
 const NEGLIGIBLE_SHARE = 1 / 16;
 
+/** Stored bytes per encoded byte in each partition's latest read. Without it, every lease would assume tiny records. */
+const storedRatios = new WeakMap<Partition, number>();
+const STORED_RATIO_MARGIN = 1.25;
+
 /** Limit on cached ranges per partition, since each is a separate chunk of the socket write. */
 const CACHED_RANGES_MAX = 32;
 
@@ -109,17 +113,19 @@ export function planMemory({ items, upTo, bytesMax }: FetchReadContext): {
 } {
   let bytes = 0;
   let unreadCount = 0;
+  let storedRatio = 1;
   for (const item of items) {
     const { partition, request } = item;
     if (item.errorCode !== ERROR_CODES.NONE || partition === undefined || isAtEnd(item, upTo)) continue;
     bytes += Math.max(1, request.partitionMaxBytes);
     unreadCount += Math.max(0, readableEndOffset(partition, upTo) - request.fetchOffset);
+    storedRatio = Math.max(storedRatio, storedRatios.get(partition) ?? Number.POSITIVE_INFINITY);
   }
   if (bytes === 0) return { wantedBytes: 0, heldPerByteMax: 1 };
   const limit = Math.max(1, Math.min(bytes, bytesMax));
   const overhead = Math.min(
     unreadCount * OVERHEAD_PER_RECORD_MAX,
-    limit * OVERHEAD_PER_BYTE_MAX,
+    Math.ceil(limit * Math.min(OVERHEAD_PER_BYTE_MAX, storedRatio * STORED_RATIO_MARGIN - 1)),
     OVERHEAD_BYTES_MAX,
   );
   const wantedBytes = Math.max(TYPICAL_BATCH_BYTES_MAX, limit + overhead);
@@ -158,6 +164,7 @@ export async function readItem(
   if (2 * bytes > maxBytes && bytes >= minBytes) return bytes;
   const enoughBytes = Math.min(maxBytes, Math.max(minBytes, maxBytes * (1 - NEGLIGIBLE_SHARE)));
   let storedPerEncodedByte = 1;
+  let itemHeldBytes = bytes;
   while (needsRead(partition, offset, fetch.upTo)) {
     const isFirst = earlierBytes + bytes === 0;
     const roomBytes = heldBytesMax - fetch.heldBytes;
@@ -190,7 +197,8 @@ export async function readItem(
       rangeBytes <= missingBytes &&
       fetch.heldBytes + rangeBytes <= fetch.bytesMax * NEGLIGIBLE_SHARE &&
       !needsRead(partition, range.nextOffset, upTo);
-    const encodedBytes = isSizeIrrelevant ? rangeBytes : estimateEncodedBytes(fetch.cursor, range, offset);
+    const size = isSizeIrrelevant ? undefined : estimateEncodedSize(fetch.cursor, range, offset);
+    const encodedBytes = size?.bytes ?? rangeBytes;
     const maySplit = isFirst || (bytes === 0 && maxBytes >= SPLIT_BYTES_MIN);
     const mayFit = rangeBytes <= wantedBytes || (encodedBytes <= missingBytes && rangeBytes <= roomBytes);
     if (!maySplit && !mayFit) {
@@ -201,7 +209,12 @@ export async function readItem(
     bytes += encodedBytes;
     fetch.heldBytes += rangeBytes;
     storedPerEncodedByte = Math.min(rangeBytes / encodedBytes, 1 + OVERHEAD_PER_BYTE_MAX);
+    itemHeldBytes += rangeBytes;
     offset = range.nextOffset;
+    if (size === undefined) continue;
+    storedRatios.set(partition, storedPerEncodedByte);
+    // A read returns at least one whole batch, which would probably be discarded.
+    if (itemHeldBytes >= maxBytes && bytes >= minBytes && bytes + size.batchBytesMin > maxBytes) break;
   }
   return bytes;
 }

@@ -4,7 +4,7 @@
 import type { Hub, Partition, RecordCursor, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { checkLeadership } from '../leadership.ts';
-import { estimateEncodedBytes } from './encoded-size.ts';
+import { estimateEncodedSize } from './encoded-size.ts';
 import { readableEndOffset } from './readable-end.ts';
 import type { FetchedPartition, FetchSession } from './session.ts';
 
@@ -139,7 +139,8 @@ class MinBytesWatcher {
       const { partition, countedUpTo: offset } = watched;
       const range = await partition.read({ offset, maxBytes: this.#missingBytes, upTo: this.#upTo });
       if (range.refused === undefined) {
-        this.#missingBytes -= estimateEncodedBytes(this.#cursor, range, offset, offset > watched.fetchOffset);
+        const isMerged = offset > watched.fetchOffset;
+        this.#missingBytes -= estimateEncodedSize(this.#cursor, range, offset, isMerged).bytes;
         range.release?.();
       }
       if (this.#isClosed) return;

@@ -45,7 +45,7 @@ async function open({
   }
   const fetch = async (offset: number, options: FetchOptions) =>
     (await client.request(api.fetch, 11, fetchOf('t', offset, options))).responses[0].partitions[0].records;
-  return { partition, fill, fetch };
+  return { kafka, partition, fill, fetch };
 }
 
 describe.each([
@@ -90,6 +90,24 @@ test('records below the fetch offset do not count towards minBytes', async () =>
   await Promise.race([parked, polled]);
   await fill(1);
   expect((await polled).length).toBeGreaterThan(5000);
+});
+
+test('the batch after a large one is not read only to be discarded', async () => {
+  const { partition, fill, fetch } = await open({ batchSize: 500, valueBytes: 100 });
+  await fill(2 * LIMIT);
+  const read = vi.spyOn(partition, 'read');
+  await fetch(0, { maxBytes: LIMIT });
+  expect(read).toHaveBeenCalledOnce();
+});
+
+test('a backlog of ordinary records leases less than twice the limit after the first fetch', async () => {
+  const { kafka, fill, fetch } = await open({ valueBytes: 100 });
+  const partitionMaxBytes = 1024 * 1024;
+  await fill(3 * partitionMaxBytes);
+  await fetch(0, { partitionMaxBytes });
+  const reserve = vi.spyOn(kafka.hub.memory.work, 'reserve');
+  expect((await fetch(100, { partitionMaxBytes })).length).toBeGreaterThan(0.9 * partitionMaxBytes);
+  expect(reserve.mock.lastCall[1]).toBeLessThan(2 * partitionMaxBytes);
 });
 
 test('a cached range below minBytes is extended', async () => {
