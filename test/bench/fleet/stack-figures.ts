@@ -12,7 +12,7 @@ const TIMEOUT_MS = 120_000;
 const RATE_STEP = 1.25;
 const FIRST_RATE_FACTOR = 4;
 const SUSTAINED_SHARE = 0.95;
-const SUSTAINED_P99_MS = 1000;
+const SUSTAINED_P99_MS = 500;
 const ABSENCE_MS = 5000;
 
 export type Figures = Record<string, number>;
@@ -46,7 +46,7 @@ async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, dur
     seconds: performance.now() / 1000,
     servers: sum(target.pids, processCpuSeconds),
     clients: processCpuSeconds(process.pid),
-    received: readings.received + commands.received,
+    sent: readings.sent + commands.sent,
   });
   const before = usage();
   fleet.startTraffic(factor);
@@ -63,7 +63,7 @@ async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, dur
   return {
     cpuShare: perSecond('servers'),
     clientCpuShare: perSecond('clients'),
-    rate: perSecond('received'),
+    rate: perSecond('sent'),
     memoryMiB,
     readingsMs: readings.takeLatencies(),
     commandsMs: commands.takeLatencies(),
