@@ -69,6 +69,8 @@ export interface ConvertedAcl {
 export type AclClient = Pick<Principal, 'name' | 'clientId'> & {
   /** `mqtt.queues`. Without it, `$queue/` starts an ordinary filter. */
   readonly hasQueues: boolean;
+  /** Whether the client sent a token as its user name, and `name` is the token's digest. */
+  readonly isToken?: boolean;
 };
 
 /** @throws UnsupportedDenyRule */
@@ -108,6 +110,8 @@ function topicProblem(
 ): string | undefined {
   if (name.includes('${')) return 'has a placeholder other than username and clientid, or one after "eq"';
   if (PLACEHOLDER.test(source.replaceAll('${', ''))) return 'has {user} or {client_id} as literal text';
+  // EMQX would insert the token, which must not be stored with the rules.
+  if (client.isToken && name.includes('{user}')) return 'has the placeholder username, which is a token';
   // A queue subscription is checked by its group and its plain filter, so this rule would never match it.
   if (client.hasQueues && name.startsWith('$queue/') && !action.startsWith('pub'))
     return 'has a topic that must be a plain filter, without $queue and the group';

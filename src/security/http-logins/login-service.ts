@@ -2,9 +2,8 @@
 // local users, and guesses meet the same backoff as theirs.
 
 import { isUtf8 } from 'node:buffer';
-import { createHmac, randomBytes } from 'node:crypto';
+import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { truncate } from '../../../protocols/access/audit.ts';
-import { ANONYMOUS } from '../../../protocols/access/principals.ts';
 import { TlsFileError } from '../../../protocols/net/tls-files.ts';
 import type { MetricSink, Origin } from '../../../protocols/port/index.ts';
 import { systemTimeMs } from '../../../storage/base/wall-time.ts';
@@ -17,12 +16,13 @@ import { PermitCache } from './permit-cache.ts';
 import { isOutage, type Permit, parseResponse } from './response.ts';
 import { ServiceClient } from './service-client.ts';
 
-/** Leaves room for a token in the password field. */
-const PASSWORD_BYTES_MAX = 16 * 1024;
+/** Leaves room for a token in the password or the user name. */
+const SECRET_BYTES_MAX = 16 * 1024;
 const RECENT_FAILURE_MS = 60_000;
 const UNPROVEN_URL = 'no login has been allowed yet; check security.http.url';
 /** Rules for a certificate subject must not apply to a client that merely takes it as its name. */
 const CERTIFICATE_SUBJECT = /(?:^|,)\s*CN=/i;
+const TOKEN_USER = /^token-[\da-f]{32}$/;
 
 type Context = Pick<SecurityContext, 'clock' | 'log' | 'allowsFeature'>;
 
@@ -30,6 +30,8 @@ export interface LoginRequest {
   readonly origin: Origin;
   /** Empty for an MQTT client without a user name. */
   readonly user: string;
+  /** The principal's name: `user`, `ANONYMOUS` or the result of {@link LoginService.tokenUserOf}. */
+  readonly name: string;
   readonly password: Buffer;
   /** The user's generation, so that a deletion also invalidates the cache. */
   readonly generation: number;
@@ -108,13 +110,27 @@ export class LoginService {
     return this.#settings?.protocols.get(listener)?.startsWith('mqtt') === true;
   }
 
+  /**
+   * Defined if the user name counts as a token. The name is a digest, because a principal's name is logged, listed and
+   * stored. Sessions and rules refer to it, so its form must not change.
+   */
+  tokenUserOf(listener: string, user: string, password: Buffer): string | undefined {
+    if (user === '' || password.length > 0) return undefined;
+    if (!this.#settings?.allowsEmptyPassword || !this.servesMqtt(listener)) return undefined;
+    return `token-${createHash('sha256').update(user).digest('hex').slice(0, 32)}`;
+  }
+
   /** Resolves to `busy` if the service gave no decision, and otherwise to the permit or a reason for the audit log. */
   async verify(request: LoginRequest): Promise<Exclude<Answer, 'invalid'> | 'malformed' | 'invalid-name'> {
-    const { origin, user, password, generation, signal } = request;
+    const { origin, user, name, password, generation, signal } = request;
+    const isToken = user !== '' && user !== name;
     // An LDAP server behind the service may accept any name with an empty password, as an unauthenticated bind.
-    if (password.length === 0 && user !== '' && !this.#settings?.allowsEmptyPassword) return 'malformed';
-    if (password.length > PASSWORD_BYTES_MAX || !isUtf8(password)) return 'malformed';
-    if (CERTIFICATE_SUBJECT.test(user)) return 'invalid-name';
+    if (password.length === 0 && user !== '' && !isToken) return 'malformed';
+    if (Buffer.byteLength(isToken ? user : password) > SECRET_BYTES_MAX || !isUtf8(password))
+      return 'malformed';
+    if (CERTIFICATE_SUBJECT.test(name)) return 'invalid-name';
+    // An account of this name would share the sessions and rules of a token.
+    if (!isToken && this.#settings?.allowsEmptyPassword && TOKEN_USER.test(name)) return 'invalid-name';
     if (this.#settings === undefined) return 'busy';
     // An older node would decide wills and shared messages without the login's deny rules, and drop them from its session.
     if (this.#context.allowsFeature?.('login-service') === false)
@@ -131,7 +147,8 @@ export class LoginService {
     // The service may decide by any field, so all of them identify a cache entry.
     const digest = createHmac('sha256', this.#digestKey).update(`${generation} ${json}`).digest('base64');
     const client = {
-      name: user || ANONYMOUS,
+      name,
+      isToken,
       hasQueues,
       ...(origin.clientId && { clientId: origin.clientId }),
     };
@@ -143,7 +160,7 @@ export class LoginService {
       refusal = answer === 'invalid' ? 'busy' : answer;
       return undefined;
     };
-    const attempt = { address: origin.remoteAddress, user, clientId: origin.clientId, signal, verify };
+    const attempt = { address: origin.remoteAddress, user: name, clientId: origin.clientId, signal, verify };
     return this.#cached(digest) ?? (await queue.attempt(attempt)) ?? refusal;
   }
 

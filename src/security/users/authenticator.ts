@@ -17,7 +17,7 @@ import type {
 import { systemTimeMs } from '../../../storage/base/wall-time.ts';
 import type { ScramHash } from '../../config/definitions/password-hashes.ts';
 import { isValidPassword, userNameProblem } from '../../config/definitions/user-names.ts';
-import type { LoginService } from '../http-logins/login-service.ts';
+import type { LoginRequest, LoginService } from '../http-logins/login-service.ts';
 import type { SecurityContext } from '../service.ts';
 import { type Credential, type CredentialFactory, isScram } from './credentials.ts';
 import type { UserDirectory } from './directory.ts';
@@ -74,11 +74,17 @@ export class HubAuthenticator implements Authenticator {
     signal?: AbortSignal,
   ): Promise<Login | LoginFailure> {
     const service = this.#parts.loginService();
+    // Not the client ID: the client chooses it, and would get the rules of the user with that name.
     if (user === '' && service?.servesMqtt(origin.listener))
-      return this.#askService(service, origin, user, password, signal);
+      return this.#askService(service, { origin, user, name: ANONYMOUS, password, signal });
+    const tokenUser = service?.tokenUserOf(origin.listener, user, password);
+    if (service && tokenUser !== undefined) {
+      if (this.#isLocal(user) || this.#isLocal(tokenUser)) return this.#reject(origin, 'plain', 'malformed');
+      return this.#askService(service, { origin, user, name: tokenUser, password, signal });
+    }
     if (userNameProblem(user) !== undefined) return this.#reject(origin, 'plain', 'malformed');
     if (service?.serves(origin.listener) && !this.#isLocal(user))
-      return this.#askService(service, origin, user, password, signal);
+      return this.#askService(service, { origin, user, name: user, password, signal });
     if (!isValidPassword(password)) return this.#reject(origin, 'plain', 'malformed');
     // The caller's buffer may be reused while the attempt is queued.
     const candidate = Buffer.from(password);
@@ -197,16 +203,12 @@ export class HubAuthenticator implements Authenticator {
 
   async #askService(
     service: LoginService,
-    origin: Origin,
-    user: string,
-    password: Buffer,
-    signal: AbortSignal | undefined,
+    request: Omit<LoginRequest, 'generation'>,
   ): Promise<Login | LoginFailure> {
     const { directory, generations, loginService } = this.#parts;
-    // Not the client ID: the client chooses it, and would get the rules of the user with that name.
-    const name = user || ANONYMOUS;
+    const { origin, name } = request;
     const generation = generations.of(name);
-    const permit = await service.verify({ origin, user, password, generation, signal });
+    const permit = await service.verify({ ...request, generation });
     if (permit === 'busy') return this.#busy('http');
     if (typeof permit === 'string') return this.#reject(origin, 'http', permit);
     // The generation returns to 0 when an earlier deletion is forgotten.

@@ -7,11 +7,11 @@ import { readConfig } from '../../../../src/config/load.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
-import { connect, connectPacket } from '../../../helpers/mqtt-operations.ts';
+import { connect, connectPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
 import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
-import { credentials, listener } from '../../../protocols/mqtt/security/fixture.ts';
+import { credentials, listener, persistent } from '../../../protocols/mqtt/security/fixture.ts';
 import { accepted, ORIGIN, REJECTED, userToml } from '../users/fixture.ts';
 import { acl, type MockService, startMockService } from './mock-service.ts';
 
@@ -352,4 +352,57 @@ it.each([
     expect.stringContaining(message),
   ]);
   expect(JSON.stringify(issues)).not.toContain('a-secret');
+});
+
+describe('a token as the user name', () => {
+  /** The digest of "abc" is an example of FIPS 180-2. */
+  const USER_OF_ABC = 'token-ba7816bf8f01cfea414140de5dae2223';
+
+  async function allowToken(token: string, fields = {}, toml = ''): Promise<void> {
+    service.replies.set(token, { result: 'allow', ...fields });
+    await reloadForTest(`${standardConfig()}allow_empty_password = true\n${toml}`);
+  }
+
+  it.each([20, 16_384])('of %d bytes reaches only the service', async (bytes) => {
+    const username = 'device-secret'.padEnd(bytes, 'x');
+    await allowToken(username);
+    const options = { username, ...persistent(`bearer-${bytes}`) };
+    const client = await connect(running.port('mqtt'), options);
+    expect(await subscribe(client, 'open/a', 't/closed')).toEqual([1, 0x87]);
+    expect(service.requestsOf(username)).toMatchObject([{ body: { password: '' } }]);
+    const headers = { authorization: `Basic ${btoa('root:local')}` };
+    const list = async (name: string) =>
+      (await fetch(`http://127.0.0.1:${running.port('http')}/api/v1/mqtt/${name}`, { headers })).text();
+    for (const text of [await list('devices'), running.logged.join()]) {
+      expect(text).toMatch(/token-[\da-f]{32}/);
+      expect(text).not.toContain('device-secret');
+    }
+    expect(await list('sessions')).not.toContain('device-secret');
+    expect((await connect(running.port('mqtt'), options)).connack.sessionPresent).toBe(true);
+  });
+
+  it('is a user that can be deleted, and whose name no other client can take', async () => {
+    await allowToken('abc');
+    const login = accepted(await logIn('abc', ''));
+    expect(login.principal.name).toBe(USER_OF_ABC);
+    expect(await logIn(USER_OF_ABC)).toEqual(REJECTED);
+    await running.hub.users.removeExternal(TEST_ACTOR, USER_OF_ABC);
+    expect(login.isValid()).toBe(false);
+    await allowToken('abc', {}, `[[user]]\nname = "${USER_OF_ABC}"\nrole = "admin"`);
+    expect(await logIn('abc', '')).toEqual(REJECTED);
+  });
+
+  it.each([
+    ['that is too long', 'x'.repeat(16_385), 'mqtt'],
+    ['of a Kafka client', 'kafka-token', 'kafka'],
+  ])('%s is refused without a request', async (_name, token, listener) => {
+    await allowToken(token);
+    expect(await logIn(token, '', { listener })).toEqual(REJECTED);
+    expect(service.requestsOf(token)).toEqual([]);
+  });
+
+  it('is refused if a deny rule would need it', async () => {
+    await allowToken('restricted', acl(`deny all t/\${username}/#`, 'allow all t/#'));
+    expect(await logIn('restricted', '')).toEqual(REJECTED);
+  });
 });
