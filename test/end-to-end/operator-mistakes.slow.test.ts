@@ -1,4 +1,5 @@
 // Mistakes in starting and configuring the built command.
+import { generateKeyPairSync } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
@@ -94,6 +95,36 @@ it('reports a refused reload and an unusable key until each is fixed', LONG, asy
   await certificates.renew();
   await output(`reload --admin ${url}`);
   expect(await problems()).toEqual([]);
+});
+
+it('reports JWT keys that cannot be loaded until they are fixed', LONG, async () => {
+  const { path, output, start } = site();
+  const keys = JSON.stringify({ keys: [generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' })] });
+  writeFileSync(join(path, 'jwks.json'), keys);
+  const { child, url } = await start(
+    `${listener('http', 'auth = ["plain", "jwt"]')}
+[security.jwt]
+issuer = "idp"
+audience = "hub"
+jwks_file = "jwks.json"
+[[user]]
+name = "ann"
+password = "ann-password"
+role = "admin"
+`,
+    [],
+  );
+  const environment = { POLYLOG_ADMIN: url, POLYLOG_USER: 'ann', POLYLOG_PASSWORD: 'ann-password' };
+  const problems = async (authorization = `Basic ${btoa('ann:ann-password')}`) =>
+    (await fetch(`${url}/api/v1/problems`, { headers: { authorization } })).text();
+  writeFileSync(join(path, 'jwks.json'), '');
+  // An unknown key makes the hub read the file again.
+  await problems(`Bearer ${Buffer.from('{"alg":"EdDSA","kid":"next"}').toString('base64url')}.e30.AAAA`);
+  await child.waitFor(/jwks-refresh-failed/);
+  expect(await problems()).toContain('jwks-failing');
+  writeFileSync(join(path, 'jwks.json'), keys);
+  await output('reload', { environment });
+  expect(JSON.parse(await problems()).items.map(({ kind }) => kind)).not.toContain('jwks-failing');
 });
 
 it('names the key that a special MQTT prefix needs', LONG, async () => {

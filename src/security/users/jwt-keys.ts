@@ -68,7 +68,7 @@ export class JwtKeys {
       this.close();
       this.#abort = new AbortController();
       this.#config = next;
-      this.isFailing = false;
+      if (keys !== undefined) this.isFailing = false;
       this.#keys = keys ?? this.#keys;
       if (keys === undefined) this.#refresh();
       else this.#schedule();

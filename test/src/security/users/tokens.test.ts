@@ -159,9 +159,11 @@ test('starts during a provider outage, keeps the last good keys and follows a ro
   }).listen(0, '127.0.0.1');
   onTestFinished(() => void server.close());
   await once(server, 'listening');
-  const { logIn, authenticator } = await open(
-    `jwks_url = "http://127.0.0.1:${(server.address() as AddressInfo).port}/"`,
-  );
+  const url = `jwks_url = "http://127.0.0.1:${(server.address() as AddressInfo).port}/"`;
+  const { logIn, authenticator, prepare } = await open(url);
+  expect(await logIn(first.sign())).toEqual({ failed: 'busy' });
+  (await prepare(configWith(url)))();
+  expect(authenticator.hasJwksFailure()).toBe(true);
   expect(await logIn(first.sign())).toEqual({ failed: 'busy' });
   body = first.jwks;
   clock.jump(10_000);
