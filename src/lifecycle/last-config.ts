@@ -6,8 +6,10 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { MetaStore } from '../../storage/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
+import { isSecured } from '../config/security-mode.ts';
 import { BrokerError } from './broker-error.ts';
 import {
+  findShortenedRetention,
   type RetentionSettings,
   retentionSettingsOf,
   warnOfShortenedRetention,
@@ -24,8 +26,7 @@ export interface ConfigOrigin {
 }
 
 interface LastConfig extends Pick<ConfigOrigin, 'kind' | 'file'> {
-  /** From the data directory, which identifies the file after both were copied. */
-  readonly relativeFile?: string;
+  readonly isSecured: boolean;
   readonly retention: RetentionSettings;
 }
 
@@ -43,7 +44,7 @@ export async function checkLastConfig(
     const [user, remedy] =
       last.file === undefined
         ? ['by an embedded hub', 'Start that application']
-        : [`with ${last.file}`, `Start with --config ${last.file}`];
+        : [`with ${last.file}`, 'Name that file or its copy with --config'];
     throw new BrokerError(
       'data-directory',
       `${config.dataDirectory} was last used ${user}, and the default file may keep less data or need no login. ` +
@@ -65,16 +66,21 @@ export async function storeLastConfig(
 }
 
 function mayFallBack(last: LastConfig, next: LastConfig): boolean {
-  if (last.kind === 'packaged') return true;
-  if (last.file === undefined || next.kind === 'packaged') return false;
-  // A file that is gone has been renamed or moved.
-  return last.file === next.file || last.relativeFile === next.relativeFile || !existsSync(last.file);
+  if (last.file === undefined || next.file === undefined) return false;
+  if (last.file === next.file) return true;
+  // `polylog init` may follow a first start, but the packaged file never replaces a user's.
+  if (last.kind !== next.kind) return last.kind === 'packaged';
+  // A restore, an upgrade or a deployment changes the path. The file may also be a new one with the defaults.
+  const mayBeCopy = path.basename(last.file) === path.basename(next.file) || !existsSync(last.file);
+  const keepsData = findShortenedRetention(last.retention, next.retention).length === 0;
+  return mayBeCopy && keepsData && (next.isSecured || !last.isSecured);
 }
 
 function describe(config: BrokerConfig, { kind, file }: ConfigOrigin): LastConfig {
   return {
     kind,
-    ...(file !== undefined && { file, relativeFile: path.relative(config.dataDirectory, file) }),
+    ...(file !== undefined && { file }),
+    isSecured: isSecured(config),
     retention: retentionSettingsOf(config),
   };
 }

@@ -1,4 +1,4 @@
-// Logs the settings with which a new configuration keeps less data than the previous one.
+// Finds the settings with which a new configuration keeps less data than the previous one.
 import type { Logger } from '../../protocols/port/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { effectiveLogConfig } from '../hub/topics/configs.ts';
@@ -11,6 +11,12 @@ export interface RetentionSettings {
   readonly declared: readonly (readonly [topic: string, config: Values])[];
   /** The `retention_size` keys that are set. */
   readonly sizes: Readonly<Record<string, number>>;
+}
+
+interface Shortening {
+  readonly key: string;
+  readonly from: number | 'unlimited';
+  readonly to: number;
 }
 
 const TOPIC_CONFIGS = ['retention.ms', 'retention.bytes', 'cleanup.policy'];
@@ -38,9 +44,13 @@ export function warnOfShortenedRetention(
   after: RetentionSettings,
   log: Logger,
 ): void {
+  for (const change of findShortenedRetention(before, after)) log.warn('retention-shortened', { ...change });
+}
+
+export function findShortenedRetention(before: RetentionSettings, after: RetentionSettings): Shortening[] {
+  const changes: Shortening[] = [];
   const compare = (key: string, from: number, to: number): void => {
-    if (to < from)
-      log.warn('retention-shortened', { key, from: Number.isFinite(from) ? from : 'unlimited', to });
+    if (to < from) changes.push({ key, from: Number.isFinite(from) ? from : 'unlimited', to });
   };
   const compareTopic = (section: string, previous: Values, next: Values): void => {
     // A topic keeps an override that the file no longer declares.
@@ -57,6 +67,7 @@ export function warnOfShortenedRetention(
   const declaredBefore = new Map(before.declared);
   for (const [topic, config] of after.declared)
     compareTopic(`topic.${topic}`, declaredBefore.get(topic) ?? {}, config);
+  return changes;
 }
 
 function limitsOf(topic: Values, defaults: Values): { ms: number; bytes: number } {

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { readConfig } from '../../../src/config/load.ts';
 import { checkLastConfig, storeLastConfig } from '../../../src/lifecycle/last-config.ts';
+import { packageFile } from '../../../src/package-files.ts';
 
 const EXISTING = { kind: 'file', file: import.meta.filename };
 const LOCAL = { kind: 'file', file: '/site/polylog.toml', isFallback: true };
@@ -42,6 +43,21 @@ it.each([
   [{ kind: 'file', file: '/site/renamed.toml' }, LOCAL],
 ])('after %j, accepts the fallback %j', async (first, second) => {
   expect(await startTwice(first, second)).toEqual([]);
+});
+
+const YEAR = '[topics.config]\n"retention.ms" = "365d"';
+const LOGINS = `[[listener]]\nname = "m"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\nauth = ["plain"]
+[[user]]\nname = "ann"\npassword = "ann-password"\nrole = "admin"`;
+
+it.each([
+  ['a deployment in another directory', { kind: 'file', file: packageFile('config', 'polylog.toml') }, LOCAL],
+  ['a restore on another machine', { kind: 'file', file: '/lost/prod.toml' }, LOCAL],
+  ['an edited packaged file', PACKAGED, { ...PACKAGED, file: '/other/polylog.toml' }],
+])('after %s, accepts a copy of the file but not the defaults', async (_name, first, second) => {
+  for (const toml of [YEAR, LOGINS]) {
+    expect(await startTwice(first, second, toml, toml)).toEqual([]);
+    await expect(startTwice(first, second, toml, '')).rejects.toThrow('was last used');
+  }
 });
 
 const topic = (config) => `[[topic]]\nname = "t"\nconfig = { ${config} }`;
