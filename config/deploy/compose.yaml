@@ -7,8 +7,9 @@
 # Ports are published on loopback only. For remote clients, use "9093:9093" and set POLYLOG_OUTSIDE to the
 # host:port that they connect to. Add that host to --host.
 # For development without security, use compose-open.yaml.
-name: polylog
-
+#
+# The volumes are named after the project, which defaults to this directory's name. Setting `name` here would start an
+# existing hub on empty volumes. To name a new project, pass `-p NAME` to every command.
 services:
   polylog:
     image: polylog

@@ -69,9 +69,20 @@ it('answers polylog health in the Kubernetes pod', LONG, async () => {
   await expectHealthy(root, { ...JSON.parse(inside(JSON.stringify(IMAGE_VARIABLES))), ...variables });
 });
 
+it('keeps the volume names of the released Compose file', () => {
+  const { name, volumes } = parse(read('compose.yaml'));
+  expect({ name, volumes }).toEqual({ name: undefined, volumes: { data: null, secrets: null } });
+});
+
+it('does not open a demo listener to the network by its address alone', async () => {
+  const settings = ['listener.admin.bind=0.0.0.0:0'];
+  const options = { file: 'demo.toml', environment: {}, settings, workingDirectory: '/' };
+  expect(JSON.stringify(readConfig(await demoConfig(1, settings), options).issues)).toContain('anonymous');
+});
+
 it('runs the open Compose file in its own project, and publishes its ports on loopback', LONG, async () => {
   const { name, services } = parse(read('compose-open.yaml'));
-  expect([parse(read('compose.yaml')).name, name]).toEqual(['polylog', 'polylog-open']);
+  expect(name).toBe('polylog-open');
   const listeners = await expectHealthy(temporaryRoot(), {
     ...IMAGE_VARIABLES,
     ...services.polylog.environment,

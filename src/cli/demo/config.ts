@@ -30,7 +30,7 @@ export async function demoConfig(
         name,
         protocol,
         bind: formatAddress({ host, port: bound }),
-        anonymous: true,
+        ...(host !== HOST && { anonymous: true }),
         ...(isPublished && { advertised: `localhost:${bound}` }),
       };
     }),
