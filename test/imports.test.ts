@@ -10,7 +10,7 @@ import { describe, expect, it } from 'vitest';
 const LAYERS = {
   '': 'test src protocols storage',
   'storage/':
-    'backup inspect replica repair volume log-dirs state merging compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb clock files format base',
+    'import backup inspect replica repair volume log-dirs state merging compression compaction partition recovery read write journal producers indexes cache segments compressed leveldb clock files format base',
   'protocols/': 'kafka mqtt writes mapping net records access cluster port',
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
@@ -18,13 +18,13 @@ const LAYERS = {
     'admin bridge handlers transports cluster standalone system security queue share retained last persistence devices delivery backlog order publish session state-records subscriptions output records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/':
-    'dashboard aedes cli embedded admin series lifecycle cluster backup security hub metrics logging config features',
+    'dashboard aedes cli embedded admin series lifecycle cluster import backup security hub metrics logging config features',
   'src/features/': 'delayed sinks queues schemas',
   'src/admin/':
     'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
-  'src/cli/': 'demo backup bench log messages admin init server credentials terminal',
+  'src/cli/': 'demo import backup bench log messages admin init server credentials terminal',
 };
 
 /** The only imports into a protocol's folder from outside, as [importer, imported] patterns. */
@@ -33,6 +33,9 @@ const PROTOCOL_IMPORTS = [
   [/^src\/fetch\.worker\.ts$/, /^protocols\/kafka\/fetch\/span-encoding\.ts$/],
   [/^src\/polylog\.ts$/, /^protocols\/mqtt\/hooks\.ts$/],
   [/^src\/cli\/(bench|demo)\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
+  [/^src\/cli\/credentials\/kafka-login\.ts$/, /^protocols\/kafka\/client\//],
+  [/^src\/import\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
+  [/^src\/import\//, /^protocols\/kafka\/(coordinator-state|groups\/state-records|security\/acls)\.ts$/],
   [/^src\/features\/sinks\/writers\/kafka/, /^protocols\/kafka\/(client\/|messages\/|error-codes)/],
 ];
 

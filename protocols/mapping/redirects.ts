@@ -1,8 +1,9 @@
 // The index of redirects: records whose MQTT topic the rules do not assign to the Kafka topic that holds them. Writers add
 // the first level of such an MQTT topic, so that a reader of a filter need not search every Kafka topic.
-import type { Hub, Partition, TopicView } from '../port/index.ts';
+import type { Hub, Partition, RecordCursor, TopicView } from '../port/index.ts';
 import type { Pattern } from './pattern.ts';
 import { type RedirectStore, RedirectWriter } from './redirect-writer.ts';
+import { RoutingHeaders } from './routing-headers.ts';
 
 /** Followed by `<topic ID>/` and an entry. An entry is only ever added or deleted, so nodes cannot conflict. */
 export const REDIRECTS_PREFIX = 'mapping/redirect/';
@@ -79,9 +80,7 @@ export class Redirects {
     const topic = this.#host.topics.getById(topicId);
     if (topic === undefined) return undefined;
     const entries = this.#entriesOf(topicId);
-    const levelEnd = mqttTopic.indexOf('/');
-    let entry = entryOf(kind, levelEnd < 0 ? mqttTopic : mqttTopic.slice(0, levelEnd));
-    if (!entries.has(entry) && entries.size >= ENTRIES_PER_TOPIC_MAX) entry = entryOf(kind, EVERY_LEVEL);
+    const entry = entryToAdd(entries, kind, mqttTopic);
     if (entries.has(entry)) return entries.get(entry);
     const stored = this.#writer.put(keyOf(topicId, entry), topic.name).then(() => {
       entries.set(entry, undefined);
@@ -151,6 +150,48 @@ export class Redirects {
       for (const offset of offsets) this.#writer.delete(startKeyOf(topicId, partition, offset), name);
     this.#starts.delete(topicId);
   }
+}
+
+/** Builds the index of a topic that is written without a hub. The rules are unknown, so every topic header counts. */
+export class ImportedRedirects {
+  readonly #topicId: string;
+  readonly #headers = new RoutingHeaders();
+  readonly #entries = new Set<string>();
+  /** By partition. */
+  readonly #startOffsets = new Map<number, number>();
+
+  constructor(topicId: string) {
+    this.#topicId = topicId;
+  }
+
+  /** Each partition's records must be added in order. */
+  add(partition: number, record: RecordCursor): void {
+    const { topicStart, topicEnd, looksCopied } = this.#headers.read(record);
+    if (topicEnd < 0) return;
+    const mqttTopic = record.bytes.toString('utf8', topicStart, topicEnd);
+    this.#entries.add(entryToAdd(this.#entries, looksCopied ? 'copy' : 'record', mqttTopic));
+    if (!this.#startOffsets.has(partition)) this.#startOffsets.set(partition, record.offset);
+  }
+
+  /** The MetaStore keys to set to `true`. */
+  keys(): string[] {
+    return [
+      ...Array.from(this.#entries, (entry) => keyOf(this.#topicId, entry)),
+      ...Array.from(this.#startOffsets, ([partition, offset]) =>
+        startKeyOf(this.#topicId, partition, offset),
+      ),
+    ];
+  }
+}
+
+function entryToAdd(
+  entries: Pick<ReadonlySet<string>, 'has' | 'size'>,
+  kind: RedirectKind,
+  mqttTopic: string,
+): string {
+  const levelEnd = mqttTopic.indexOf('/');
+  const entry = entryOf(kind, levelEnd < 0 ? mqttTopic : mqttTopic.slice(0, levelEnd));
+  return entries.has(entry) || entries.size < ENTRIES_PER_TOPIC_MAX ? entry : entryOf(kind, EVERY_LEVEL);
 }
 
 const keyOf = (topicId: string, entry: string): string => `${REDIRECTS_PREFIX}${topicId}/${entry}`;

@@ -35,6 +35,7 @@ import { addBackupCommands } from './backup/commands.ts';
 import { addBenchCommands } from './bench/command.ts';
 import { addCompletionCommand } from './completion.ts';
 import { addExplainCommand } from './explain.ts';
+import { addImportCommands } from './import/command.ts';
 import { addInitCommand } from './init/command.ts';
 import { addLogCommands } from './log/commands.ts';
 import { addConsumeCommands } from './messages/consume.ts';
@@ -182,6 +183,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addUserCommands(cli);
   addAccessCommands(cli);
   addBackupCommands(cli);
+  addImportCommands(cli);
   addLogCommands(cli);
   addQueueCommands(cli);
   addTransactionCommands(cli);

@@ -43,6 +43,10 @@ export class RestoreTarget {
     this.#lock = lock;
   }
 
+  static async isEmpty(directory: string): Promise<boolean> {
+    return (await fs.readdir(directory)).every((name) => IGNORED_ENTRIES.includes(name));
+  }
+
   /**
    * Creates, locks and marks the directory.
    * @param volumes absolute paths of pool volumes, by name
@@ -54,7 +58,7 @@ export class RestoreTarget {
   ): Promise<RestoreTarget> {
     const pool = await RestoredPool.open(volumes);
     await prepareDirectory(nodeFileSystem, directory);
-    if ((await fs.readdir(directory)).some((name) => !IGNORED_ENTRIES.includes(name)))
+    if (!(await RestoreTarget.isEmpty(directory)))
       throw new StorageError(
         'data-directory',
         `${directory} is not empty; restore into a new or empty directory`,

@@ -163,7 +163,7 @@ export async function readNodeIdentity(
   if (fields['restoring'] === true) {
     throw new StorageError(
       'data-directory',
-      `${dirname(path)} holds an unfinished restore; empty it and run \`polylog restore\` again`,
+      `${dirname(path)} holds an unfinished restore or import; empty it and run \`polylog restore\` or \`polylog import\` again`,
     );
   }
   checkFormatVersion(fields['formatVersion'], path, LAYOUT_VERSION_MAX);

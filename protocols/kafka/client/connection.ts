@@ -1,4 +1,4 @@
-// The client side of one connection to a Kafka broker. It supports only non-flexible API versions.
+// The client side of one connection to a Kafka broker.
 import { connect, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { ScramClient } from '../../net/scram-client.ts';
@@ -96,8 +96,9 @@ export class ClientConnection {
     return this.#socket.writable;
   }
 
-  close(): void {
-    this.#socket.destroy();
+  /** @param reason the error of the requests in flight */
+  close(reason?: Error): void {
+    this.#socket.destroy(reason);
   }
 
   async request<Request extends Fields, Response extends Fields>(
@@ -114,7 +115,9 @@ export class ClientConnection {
     const frame = await new Promise<Buffer>((resolve, reject) =>
       this.#inFlight.push({ correlationId, resolve, reject }),
     );
-    return api.response.read(new WireReader(frame, CORRELATION_ID_BYTES), api.version);
+    const reader = new WireReader(frame, CORRELATION_ID_BYTES);
+    if (api.response.hasFlexibleHeader(api.version)) reader.skipTaggedFields();
+    return api.response.read(reader, api.version);
   }
 
   /** @returns false if the listener does not use SASL */

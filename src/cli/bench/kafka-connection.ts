@@ -1,6 +1,6 @@
 // A minimal Kafka client for `polylog bench`: one broker, non-flexible API versions and no compression.
 
-import { ClientConnection, type SaslLogin } from '../../../protocols/kafka/client/connection.ts';
+import { ClientConnection } from '../../../protocols/kafka/client/connection.ts';
 import { FetchRequest, FetchResponse } from '../../../protocols/kafka/messages/fetch.ts';
 import { ListOffsetsRequest, ListOffsetsResponse } from '../../../protocols/kafka/messages/list-offsets.ts';
 import { MetadataRequest, MetadataResponse } from '../../../protocols/kafka/messages/metadata.ts';
@@ -13,6 +13,7 @@ import {
   readRecordBatch,
 } from '../../../protocols/kafka/records/record-batch.ts';
 import { RecordReader } from '../../../protocols/kafka/records/record-reader.ts';
+import { kafkaLoginOf } from '../credentials/kafka-login.ts';
 import type { Credentials } from '../credentials/options.ts';
 
 const PRODUCE = { key: 0, version: 3, request: ProduceRequest, response: ProduceResponse };
@@ -52,7 +53,7 @@ export class KafkaConnection {
     });
     try {
       await connection.connected;
-      const login = loginOf(credentials, usesTls);
+      const login = kafkaLoginOf(credentials, usesTls);
       // The listener may have no SASL: in `bench bridge`, the credentials can be meant only for the MQTT listener.
       if (login !== undefined) await connection.logIn(login);
       return new KafkaConnection(connection);
@@ -120,13 +121,6 @@ export class KafkaConnection {
       if (nextOffset !== undefined) offsets.set(partitionIndex, nextOffset);
     }
   }
-}
-
-function loginOf(credentials: Credentials, usesTls: boolean): SaslLogin | undefined {
-  // By default, the password is never sent unencrypted.
-  const { user = '', password, token, mechanism = usesTls ? 'plain' : 'scram-sha-256' } = credentials;
-  if (token !== undefined) return { mechanism: 'oauthbearer', token };
-  return password === undefined ? undefined : { mechanism, user, password };
 }
 
 function throwOnError(errorCode: number, resource: string): void {

@@ -1,0 +1,76 @@
+import { describe, expect, it } from 'vitest';
+import { toRules } from '../../../src/import/access.ts';
+import { FetchedRecords, splitBatches } from '../../../src/import/fetched-records.ts';
+import { toOverrides } from '../../../src/import/topic-configs.ts';
+import { ImportEncoder } from '../../../storage/import/batches.ts';
+import { recordBatch } from '../../helpers/raw-kafka.ts';
+
+const SOURCES = { topic: 1, broker: 4, default: 5 };
+
+it.each([
+  ['retention.ms', '604800000', 'default', true, false],
+  ['retention.ms', '7776000000', 'broker', true, true],
+  ['segment.ms', '604800000', 'default', false, false],
+  ['message.timestamp.after.max.ms', '9223372036854775807', 'default', true, false],
+  ['min.insync.replicas', '1', 'broker', false, false],
+  ['min.insync.replicas', '2', 'topic', true, false],
+  ['flush.messages', '9223372036854775807', 'default', false, false],
+  ['flush.messages', '1000', 'topic', false, true],
+  ['message.format.version', '3.0-IV1', 'default', false, false],
+  ['remote.storage.enable', 'true', 'topic', false, true],
+  ['unclean.leader.election.enable', 'true', 'broker', false, true],
+  ['vendor.setting', 'on', 'topic', false, true],
+])('the config %s=%s from the %s: kept %s, listed %s', (name, value, source, isKept, isListed) => {
+  expect(toOverrides('orders', [{ name, value, configSource: SOURCES[source] }])).toEqual({
+    config: isKept ? { [name]: value } : {},
+    omitted: isListed ? [expect.stringContaining(`${name}=${value}`)] : [],
+  });
+});
+
+it.each([{ principal: 'Group:ops' }, { resourceType: 6 }, { host: 'gateway' }, { resourceName: '{user}' }])(
+  'an ACL with %o is listed, and the others are kept',
+  (change) => {
+    const acl = {
+      resourceType: 3,
+      resourceName: 'billing',
+      patternType: 3,
+      principal: 'User:app',
+      host: '*',
+      operation: 3,
+      permissionType: 2,
+    };
+    expect(toRules([{ ...acl, ...change }, acl])).toMatchObject({
+      rules: [{ user: 'app', effect: 'deny', kind: 'group', name: 'billing' }],
+      omitted: [expect.stringContaining('DENY')],
+    });
+  },
+);
+
+describe('fetched records', () => {
+  const record = (bytes: number) => ({ key: null, value: Buffer.alloc(bytes), headers: [] });
+  const read = (bytes: Buffer) => new FetchedRecords(splitBatches(bytes, [])[0].batch, bytes, 0);
+
+  it.each([
+    [-1, 0],
+    [-5, 1],
+    [2 ** 60, 1],
+  ])('with the timestamp %d get none', (timestampMs, invalidTimestamps) => {
+    const records = read(recordBatch([record(1)], { timestampsMs: [timestampMs] }));
+    records.nextRecord();
+    expect(records).toMatchObject({ timestampMs: -1, invalidTimestamps });
+  });
+
+  it('end before a batch that is cut at any byte', () => {
+    const batch = recordBatch([record(1)]);
+    for (let length = 0; length < batch.length; length++)
+      expect(splitBatches(Buffer.concat([batch, batch.subarray(0, length)]), [])).toHaveLength(1);
+  });
+
+  it('are stored in batches of about 1 MiB', () => {
+    const batches = new ImportEncoder().records(read(recordBatch([600_000, 600_000, 1].map(record))));
+    expect(Array.from(batches, ({ baseOffset, endOffset }) => [baseOffset, endOffset])).toEqual([
+      [0, 2],
+      [2, 3],
+    ]);
+  });
+});
