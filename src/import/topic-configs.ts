@@ -37,10 +37,10 @@ export function toOverrides(
     if (value === null || (isBuiltIn && !ALWAYS_SET.includes(name))) continue;
     const reason = reasonToOmit(name, value);
     if (reason === undefined) config[name] = value;
-    if (isBuiltIn || configSource === CONFIG_SOURCE.default) continue;
-    if (reason !== undefined)
+    if (reason !== undefined && configSource !== CONFIG_SOURCE.default)
       omitted.push(`${name}=${value} of ${isOverride ? `topic "${topic}"` : 'the brokers'}: ${reason}.`);
-    else if (!isOverride)
+    // Only the value shows a broker's setting: Kafka reports `log.retention.hours` as a default.
+    if (reason === undefined && !isOverride && !isBuiltIn)
       omitted.push(`${name}=${value} as the default of new topics: set it in [topics.config].`);
   }
   return { config, omitted };

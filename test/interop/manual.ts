@@ -9,6 +9,7 @@ import { Child } from '../helpers/child.ts';
 import { OWN_PROGRAM, temporaryDirectory } from '../helpers/hub-process.ts';
 import { freePort } from '../helpers/ports.ts';
 import type { InteropCase, ProgramName } from './case.ts';
+import { withOldSite } from './old-site.ts';
 import { startPostgres } from './postgres-server.ts';
 import { kafkaPythonInterpreter, mqttPythonInterpreter } from './python.ts';
 
@@ -25,6 +26,7 @@ const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
   [/\bkcat\b/, 'kcat'],
   [/\bmosquitto_[ps]ub\b/, 'mosquitto_pub', 'mosquitto_sub'],
   [/^mosquitto /m, 'mosquitto'],
+  [/^polylog import kafka /m, 'kafka-broker', 'mosquitto'],
   [/\bcurl\b/, 'curl'],
   [/^etcd$/m, 'etcd'],
   [/\bpromtool\b/, 'promtool'],
@@ -41,7 +43,7 @@ export const manualCases: readonly InteropCase[] = MANUAL_PAGES.flatMap((file) =
       name: `manual: ${basename(file, '.md')}, ${name}`,
       needs,
       timeoutMs: EXAMPLE_MS,
-      run: () => runExample([...hubSteps, ...steps], needs.includes('postgres')),
+      run: () => runExample([...hubSteps, ...steps], needs),
     };
   }),
 );
@@ -50,16 +52,22 @@ function commandStep(command: string): Step {
   return { kind: 'command', command, mode: 'succeeds', prints: [] };
 }
 
-async function runExample(steps: readonly Step[], needsPostgres: boolean): Promise<void> {
+async function runExample(steps: readonly Step[], needs: readonly ProgramName[]): Promise<void> {
   const directory = temporaryDirectory();
   const ports = new Map<number, number>();
   for (const port of [...DEFAULT_PORTS, ...CLUSTER_PORTS]) ports.set(port, await freePort());
-  const postgres = needsPostgres ? await startPostgres() : undefined;
+  const postgres = needs.includes('postgres') ? await startPostgres() : undefined;
   ports.set(5432, postgres?.port ?? (await freePort()));
   const terminal = new Terminal(directory.path, ports);
   try {
     await postgres?.query("ALTER USER hub PASSWORD 'secret'");
-    for (const step of steps) await terminal.perform(step);
+    const perform = async (): Promise<void> => {
+      for (const step of steps) await terminal.perform(step);
+    };
+    const oldPorts = { kafka: ports.get(9092)!, mqtt: ports.get(1883)! };
+    await (needs.includes('kafka-broker')
+      ? withOldSite(join(directory.path, 'work'), oldPorts, perform)
+      : perform());
   } finally {
     await terminal.close();
     await postgres?.stop();

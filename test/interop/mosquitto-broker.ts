@@ -16,9 +16,10 @@ interface Mosquitto {
 export async function withMosquitto<Result>(
   settings: string,
   use: (broker: Mosquitto) => Promise<Result>,
+  fixedPort?: number,
 ): Promise<Result> {
   const directory = temporaryDirectory();
-  const port = await freePort();
+  const port = fixedPort ?? (await freePort());
   const file = join(directory.path, 'mosquitto.conf');
   const storage = `user ${userInfo().username}\npersistence_location ${directory.path}/`;
   writeFileSync(

@@ -259,11 +259,11 @@ it('docs/reference/cli.md lists every command', async () => {
   );
 });
 
-describe('docs/start/migration.md', () => {
+describe('docs/reference/other-brokers.md', () => {
   const keys = [...read('docs/reference/configuration.md').matchAll(/^\| `([^`]+)`/gm)].map(
     ([, key]) => key!,
   );
-  const rows = read('docs/start/migration.md')
+  const rows = read('docs/reference/other-brokers.md')
     .split(/^#+ /m)
     .filter((section) => /^.* settings\n/.test(section))
     .flatMap((section) => [...section.matchAll(/^\| (`.*?) +\| +(.*?) *\|/gm)]);
@@ -277,7 +277,7 @@ describe('docs/start/migration.md', () => {
   });
 
   it('covers every [mqtt] and [kafka] key', () => {
-    const text = read('docs/start/migration.md');
+    const text = read('docs/reference/other-brokers.md');
     const missing = keys.filter((key) => /^(?:mqtt|kafka)\./.test(key) && !text.includes(`\`${key}\``));
     expect(missing).toEqual([]);
   });

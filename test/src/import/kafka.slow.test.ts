@@ -85,7 +85,7 @@ function afterFirstFetch(action) {
   let acting: Promise<unknown> | undefined;
   vi.spyOn(ClientConnection.prototype, 'request').mockImplementation(async function (api, body) {
     const response = await request.call(this, api, body);
-    if (api === FETCH) acting ??= Promise.resolve(action(response, this));
+    if (api === FETCH) acting ??= Promise.resolve(action(response));
     await acting;
     return response;
   });
@@ -99,11 +99,12 @@ async function sendLarge(at: number, topic: string, partition = 0) {
 
 describe('the copy', () => {
   it('has the same records, bounds and configs, and a group continues with no gap or repeat', async () => {
-    const ends = () =>
-      source.broker.hub.topics.list().map(({ partitions }) => partitions.map((log) => log.highWatermark));
-    const before = ends();
+    const { calls } = vi.spyOn(ClientConnection.prototype, 'request').mock;
     const report = await imported('--node-id 7');
-    expect(ends()).toEqual(before);
+    for (const [{ request }, body] of calls) {
+      expect(request.name).toMatch(/^(ApiVersions|Metadata|Describe|List|Fetch|OffsetFetch)/);
+      if (request.name === 'MetadataRequest') expect(body.allowAutoTopicCreation).toBe(false);
+    }
     expect(report.omitted).toContainEqual(expect.stringContaining('Passwords'));
     const hub = await startCopy(['server.node_id=7', 'topics.state_partitions=3']);
     await checkSite(port, hub.kafkaPort);
@@ -136,11 +137,11 @@ describe('the copy', () => {
     await using(
       kafkajsOn(kafkaPort).consumer({ groupId: 'billing', maxWaitTimeInMs: 50 }),
       async (consumer) => {
-        const lags = [];
-        consumer.on(consumer.events.END_BATCH_PROCESS, ({ payload }) => lags.push(payload.lastOffset));
+        const reached = [];
+        consumer.on(consumer.events.END_BATCH_PROCESS, ({ payload }) => reached.push(payload.lastOffset));
         await consumer.subscribe({ topic: 'payments' });
         await consumer.run({ eachMessage: async () => {} });
-        await expect.poll(() => lags, { timeout: 10_000 }).toContain('8');
+        await expect.poll(() => reached, { timeout: 10_000 }).toContain('8');
       },
     );
   });

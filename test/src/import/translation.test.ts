@@ -10,8 +10,9 @@ const SOURCES = { topic: 1, broker: 4, default: 5 };
 it.each([
   ['retention.ms', '604800000', 'default', true, false],
   ['retention.ms', '7776000000', 'broker', true, true],
+  ['retention.ms', '7776000000', 'default', true, true],
   ['segment.ms', '604800000', 'default', false, false],
-  ['message.timestamp.after.max.ms', '9223372036854775807', 'default', true, false],
+  ['message.timestamp.after.max.ms', '9223372036854775807', 'default', true, true],
   ['min.insync.replicas', '1', 'broker', false, false],
   ['min.insync.replicas', '2', 'topic', true, false],
   ['flush.messages', '9223372036854775807', 'default', false, false],
