@@ -1,5 +1,6 @@
 // The packet handlers' view of a connection, and the context that all connections share.
 
+import type { LazyMap } from '../../storage/base/lazy-map.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
@@ -18,11 +19,10 @@ import type { WorkTurns } from './limits/work-turns.ts';
 import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
 import type { Output } from './output/output.ts';
-import type { WillPacket } from './packets/connect.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
 import type { Attachment, SessionClient, Sessions } from './persistence/sessions.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
-import type { PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
+import type { PublishCallbacks, PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, PublishRejection, Route, Routes } from './publish/routes.ts';
 import type { QueueSubscriptions } from './queue/queue-subscriptions.ts';
 import type { RetainedMessages } from './retained/retained-messages.ts';
@@ -30,6 +30,7 @@ import type { Authentication } from './security/authentication.ts';
 import type { Forwarder } from './session/forwarder.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares } from './share/shares.ts';
+import type { StoredWill } from './state-records/session-records.ts';
 import type { SubscriptionTree } from './subscriptions/subscription-tree.ts';
 import type { SysTopics } from './system/sys-topics.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
@@ -69,13 +70,11 @@ export interface Context {
   readonly subscriptionLimits: SubscriptionLimits;
 }
 
-export interface Client extends SessionClient, Arrival {
+export interface Client extends SessionClient, Arrival, PublishCallbacks {
   readonly context: Context;
   /** Set if the listener has already decided to reject CONNECT. */
   readonly rejection: ConnectRejection | undefined;
   readonly slot: ConnectionSlot | undefined;
-  /** Resolves when the socket has closed. */
-  readonly closed: Promise<void>;
   readonly output: Output;
   readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
@@ -83,7 +82,7 @@ export interface Client extends SessionClient, Arrival {
   readonly receivedAtMs: number;
   /** Time between the previous input and those bytes. */
   readonly pauseMs: number;
-  readonly will: WillPacket | undefined;
+  readonly will: StoredWill | undefined;
   /** The error from auto-creating the current publish's topic. Cleared when read. */
   topicError: PublishRejection | undefined;
   /** Orders this node's connections by the arrival of their CONNECT. */
@@ -115,7 +114,7 @@ export interface AcceptedConnection {
   readonly receiveMaximum: number;
   readonly session: Session;
   readonly publishes: PublishFlow;
-  readonly will: WillPacket | undefined;
+  readonly will: StoredWill | undefined;
   readonly attachment: Attachment;
   readonly isBridge: boolean;
   /** The idle timeout, which is 1.5 times the client's Keep Alive; 0 disables it. */
@@ -132,13 +131,13 @@ export interface ConnectedClient extends Client {
   /** The client is an MQTT 3 bridge of another broker. */
   readonly isBridge: boolean;
   /** Encoded record attributes (`mqtt.topic` etc.), cached by route, then by QoS and retain flag. */
-  readonly attributes: Map<Route, (Uint8Array | undefined)[]>;
-  /** The entry of `attributes` that was used last. A device usually keeps to one topic. */
+  readonly attributes: LazyMap<Route, (Uint8Array | undefined)[]>;
+  /** The entry that was used last. It enters `attributes` only when another follows, because most devices keep to one topic. */
   lastRoute: Route | undefined;
   lastAttributes: (Uint8Array | undefined)[] | undefined;
   readonly clientRoutes: ClientRoutes;
   /** Topic aliases set by the client. */
-  readonly aliases: Map<number, Route>;
+  readonly aliases: LazyMap<number, Route>;
   /** Estimated memory of `aliases`. */
   aliasBytes: number;
 }

@@ -2,6 +2,7 @@
 // connection.
 
 import { pollSockets } from '../../storage/base/event-loop.ts';
+import { LazyMap } from '../../storage/base/lazy-map.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
 import type { ClientStream } from '../net/socket-source.ts';
@@ -21,33 +22,29 @@ import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
 import { Handshake, type HandshakeHost } from './handshake.ts';
-import { KeepAlive } from './keep-alive.ts';
+import { KeepAlive, type KeepAliveHost } from './keep-alive.ts';
 import { ConnectionBuffers } from './limits/connection-buffers.ts';
 import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts';
 import type { AuthPacket } from './packets/auth.ts';
 import { encodeDisconnect } from './packets/cold-packets.ts';
-import type { WillPacket } from './packets/connect.ts';
 import { FRAME, findFrame, hasValidFlags, PACKET_TYPE } from './packets/framing.ts';
 import { InputBuffer } from './packets/input-buffer.ts';
-import type { PublishCallbacks, PublishFlow } from './publish/publish-flow.ts';
+import type { PublishFlow } from './publish/publish-flow.ts';
 import type { ClientRoutes, PublishRejection, Route } from './publish/routes.ts';
 import { PublishThrottle } from './publish/throttle.ts';
 import { REASON } from './reason-codes.ts';
-import { type AuthChannel, Authentication, type TransportSecurity } from './security/authentication.ts';
+import { type AuthChannel, Authentication } from './security/authentication.ts';
 import type { Session } from './session/session.ts';
+import type { StoredWill } from './state-records/session-records.ts';
+import type { IncomingStream } from './transports/listener.ts';
 import type { ConnectRejection } from './transports/rejection.ts';
 
-interface ConnectionOptions {
-  readonly stream: ClientStream;
-  readonly isWebSocket: boolean;
-  readonly listener: string;
-  readonly remoteAddress: string;
-  readonly rejection: ConnectRejection | undefined;
-  readonly security: TransportSecurity;
-  readonly slot?: ConnectionSlot | undefined;
-  readonly context: Context;
+/** The parts that all connections of a front end share. */
+export interface ConnectionHost {
   readonly buffers: OutputBuffers;
   readonly flushQueue: FlushQueue;
+  /** Called when the socket has closed and the session has been detached. */
+  onClosed(connection: Connection): void;
 }
 
 const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ length: 16 }, (_, type) =>
@@ -73,7 +70,7 @@ const HUB_SHUTDOWN: Cause = { reason: 'hub-shutdown' };
 /** In the `ending` state, the final packet is being sent and input is discarded. */
 type State = 'awaiting-connect' | 'connected' | 'draining' | 'ending' | 'closed';
 
-export class Connection implements Client, AuthChannel, HandshakeHost {
+export class Connection implements Client, AuthChannel, HandshakeHost, KeepAliveHost {
   readonly context: Context;
   /** Both are set by {@link accept}. */
   session: Session | undefined;
@@ -85,13 +82,11 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
   readonly output: Output;
   readonly buffers: ConnectionBuffers;
   readonly authentication: Authentication;
-  readonly attributes = new Map<Route, (Uint8Array | undefined)[]>();
+  readonly attributes = new LazyMap<Route, (Uint8Array | undefined)[]>();
   lastRoute: Route | undefined;
   lastAttributes: (Uint8Array | undefined)[] | undefined;
-  readonly clientRoutes: ClientRoutes = new Map();
-  readonly aliases = new Map<number, Route>();
-  /** Resolves when the socket has closed and the session has been detached. */
-  readonly closed: Promise<void>;
+  readonly clientRoutes: ClientRoutes = new LazyMap();
+  readonly aliases = new LazyMap<number, Route>();
   announced = NOTHING_ANNOUNCED;
   connectNumber = 0;
   receivedAtMs = 0;
@@ -101,11 +96,11 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
 
   readonly #socket: ClientStream;
   readonly #isWebSocket: boolean;
-  #resolveClosed: () => void = () => undefined;
+  readonly #host: ConnectionHost;
   readonly #input = new InputBuffer();
   #state: State = 'awaiting-connect';
   #accepted: AcceptedConnection | undefined;
-  #will: WillPacket | undefined;
+  #will: StoredWill | undefined;
   /** Why the connection ends. */
   #cause = CONNECTION_LOST;
   /** A handler has deferred the current packet. */
@@ -123,32 +118,30 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
   /** The rest of a departure that waits for its turn. The state is then `ending`, but the session is still registered. */
   #departure: (() => void) | undefined;
 
-  constructor(options: ConnectionOptions) {
-    const { stream: socket, context } = options;
+  constructor(incoming: IncomingStream, context: Context, host: ConnectionHost) {
+    const { stream: socket } = incoming;
     this.context = context;
-    this.listener = options.listener;
-    this.remoteAddress = options.remoteAddress;
-    this.rejection = options.rejection;
-    this.slot = options.slot;
-    this.authentication = new Authentication(context.hub, this, options.security);
+    this.listener = incoming.listener;
+    this.remoteAddress = incoming.remoteAddress;
+    this.rejection = incoming.rejection;
+    this.slot = incoming.slot;
+    this.authentication = new Authentication(context.hub, this, incoming.security);
     this.#throttle = new PublishThrottle(this, this.#continueReading);
-    this.output = new Output(socket, options.buffers, options.flushQueue);
+    this.output = new Output(socket, host.buffers, host.flushQueue);
     this.buffers = new ConnectionBuffers(this, context.budgets);
     this.#socket = socket;
-    this.#isWebSocket = options.isWebSocket;
-    this.closed = new Promise((resolve) => {
-      this.#resolveClosed = resolve;
-    });
+    this.#isWebSocket = incoming.isWebSocket;
+    this.#host = host;
     this.#handshake = new Handshake(context.hub.clock, context.options.connectTimeoutMs, this);
     readChunks(socket, this.#receive.bind(this));
     // Buffered packets must still be handled after the client closes its side.
     socket.allowHalfOpen = true;
-    socket.on('end', () => this.#read());
+    socket.on('end', this.#continueReading);
     socket.on('drain', () => {
       this.output.flush();
       this.onDrain();
     });
-    if (options.isWebSocket)
+    if (incoming.isWebSocket)
       socket.on('partial', (bytes: number) => {
         this.#keepAlive?.recordPartialPacket(bytes);
         this.#countInput(false);
@@ -157,7 +150,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     socket.on('close', () => this.#onSocketClosed());
   }
 
-  get will(): WillPacket | undefined {
+  get will(): StoredWill | undefined {
     return this.#will;
   }
 
@@ -215,7 +208,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     this.context.clients.set(accepted.session.clientId, this);
     countConnection(this.context.counters, 'accepted', this.#isWebSocket);
     this.#handshake.finish();
-    if (accepted.keepAliveMs > 0) this.#keepAlive = this.#startKeepAlive(accepted.keepAliveMs);
+    if (accepted.keepAliveMs > 0)
+      this.#keepAlive = new KeepAlive(this.context.hub.clock, accepted.keepAliveMs, this);
     this.context.hub.log.debug('mqtt-connected', this.#logFields());
   }
 
@@ -227,19 +221,12 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     if (this.#throttle.reconfigure() && this.#isThrottled) this.#read();
   }
 
-  #startKeepAlive(keepAliveMs: number): KeepAlive {
-    return new KeepAlive({
-      clock: this.context.hub.clock,
-      keepAliveMs,
-      pollInput: () => this.pollInput(),
-      isReading: () => this.#isReading(),
-      onTimeout: () =>
-        this.#depart(() =>
-          this.#close(
-            this.#noteFailure(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
-          ),
-        ),
-    });
+  onKeepAliveTimeout(): void {
+    this.#depart(() =>
+      this.#close(
+        this.#noteFailure(new MqttError('keep-alive', REASON.KEEP_ALIVE_TIMEOUT, 'Keep Alive timeout')),
+      ),
+    );
   }
 
   reject(connack: Buffer | undefined, reason: string): void {
@@ -368,7 +355,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     const input = this.#input;
     const unreadBytes = input.length;
     try {
-      while (this.#isReading() && this.#handleNextPacket());
+      while (this.isReading() && this.#handleNextPacket());
     } catch (error) {
       this.fail(error);
     }
@@ -377,8 +364,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     if (this.#state === 'ending') input.start = input.end;
     input.release();
     this.#countInput(input.length < unreadBytes);
-    if (this.#socket.readableEnded && this.#isReading()) this.#depart(() => this.#close(undefined));
-    else if (this.#isReading() || this.#state === 'ending') this.#resume();
+    if (this.#socket.readableEnded && this.isReading()) this.#depart(() => this.#close(undefined));
+    else if (this.isReading() || this.#state === 'ending') this.#resume();
     else if (this.#state === 'connected') this.#pause();
     else if (this.#state === 'awaiting-connect') this.#watchPendingConnect();
   }
@@ -399,8 +386,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     this.#socket.resume();
   }
 
-  /** Whether input may be handled now. A method, because a private getter would cost 10 ns more per packet. */
-  #isReading(): boolean {
+  /** Whether input may be handled now. */
+  isReading(): boolean {
     const isOpen = this.#state === 'awaiting-connect' || this.#state === 'connected';
     return isOpen && !this.#isPacketDeferred && !this.#isThrottled && !this.#isAwaitingDrain;
   }
@@ -471,7 +458,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
   #handleBeforeConnack(firstByte: number, bytes: Buffer, start: number, end: number): boolean {
     if (!this.#handshake.isAwaitingAuth) {
       this.connectNumber = this.context.counters.received[PACKET_TYPE.CONNECT]!;
-      const pendingConnect = handleConnect(this, this.#publishCallbacks, firstByte, bytes, start, end);
+      const pendingConnect = handleConnect(this, firstByte, bytes, start, end);
       if (pendingConnect !== undefined) this.#pauseUntil(pendingConnect);
       return pendingConnect === undefined;
     }
@@ -506,16 +493,18 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     });
   }
 
-  readonly #publishCallbacks: PublishCallbacks = {
-    onProgress: () => {
-      if (this.#state === 'draining') this.#disconnectWhenAcknowledged();
-      else if (this.#state === 'connected' && this.#isThrottled) this.#read();
-    },
-    onFatalRejection: (reasonCode: number, message: string) =>
-      this.fail(new MqttError('refused', reasonCode, message)),
-    onRejected: (reasonCode: number, message: string) =>
-      this.context.hub.log.warn('mqtt-publish-refused', { ...this.#logFields(), reasonCode, message }),
-  };
+  onProgress(): void {
+    if (this.#state === 'draining') this.#disconnectWhenAcknowledged();
+    else if (this.#state === 'connected' && this.#isThrottled) this.#read();
+  }
+
+  onFatalRejection(reasonCode: number, message: string): void {
+    this.fail(new MqttError('refused', reasonCode, message));
+  }
+
+  onRejected(reasonCode: number, message: string): void {
+    this.context.hub.log.warn('mqtt-publish-refused', { ...this.#logFields(), reasonCode, message });
+  }
 
   /** Closes after an error. Only a connected MQTT 5 client is sent DISCONNECT [MQTT-4.13.1-1]. */
   fail(error: unknown): void {
@@ -592,7 +581,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     const { clients, dispatchers } = this.context;
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
-    const departure = { ...this.#cause, activity: activityOf(session, this.receivedAtMs) };
+    const { reason, detail } = this.#cause;
+    const departure = { reason, detail, activity: activityOf(session, this.receivedAtMs) };
     this.#accepted?.attachment.release(this.#will !== undefined, this.publishes, departure);
     session.close();
     if (session.durable !== undefined) session.retained?.suspend();
@@ -626,7 +616,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost {
     this.output.close();
     this.context.unstored.cancelWait(this.session?.owner, this.#continueReading);
     this.buffers.close();
-    this.#resolveClosed();
+    this.#host.onClosed(this);
   }
 
   #logFields(): object {

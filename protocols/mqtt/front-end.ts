@@ -2,9 +2,7 @@
 
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
-import { nextTurn } from '../../storage/base/event-loop.ts';
 import { FairShare } from '../../storage/base/fair-share.ts';
-import { timers } from '../../storage/base/timers.ts';
 import { mappingOf } from '../mapping/hub-mapping.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import type { SocketSource } from '../net/socket-source.ts';
@@ -23,7 +21,7 @@ import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
 import type { NodeFilter, NodeFilterOptions } from './cluster/node-filter.ts';
 import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
-import { Connection } from './connection.ts';
+import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
 import { BacklogIndexer } from './delivery/backlog-indexer.ts';
@@ -44,7 +42,6 @@ import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
-import { FlushQueue, OutputBuffers } from './output/output.ts';
 import { QueueLimits } from './persistence/queue-limits.ts';
 import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
@@ -107,12 +104,6 @@ const REJECTING_PER_ADDRESS_MAX = 8;
  */
 const CACHE_LIFETIME_MS = 3_600_000;
 
-/**
- * Connections that a stopping cluster node ends per turn. It must meanwhile begin to follow the partitions that it has
- * handed over, because the last writes of these connections commit only once it has replicated them.
- */
-const CLUSTER_STOPS_PER_TURN = 16;
-
 const ROUTING_OPTIONS = ['delayedPublish', 'queues', 'topicLevelsMax', 'topicBytesMax'] as const;
 
 class ListeningFrontEnd implements MqttFrontEnd {
@@ -127,12 +118,9 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #opening: Promise<Context> | undefined;
   #retained: RetainedMessages | undefined;
   #messaging: MessagingDirectory | undefined;
-  readonly #buffers = new OutputBuffers();
-  // Flushing after the event loop's I/O phase coalesces output into one write per client.
-  readonly #flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
   readonly #listeners: MqttListener[] = [];
   #removedListenerBytesSent = 0;
-  readonly #connections = new Set<Connection>();
+  readonly #connections: Connections;
   #bridges: Bridges | undefined;
   #wills: Wills | undefined;
   #indexer: BacklogIndexer | undefined;
@@ -145,6 +133,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#hub = hub;
     this.#options = options;
     this.#hooks = hooks;
+    this.#connections = new Connections(hub.cluster.multiNode !== undefined);
     this.#addresses = new AddressCounts(() => options.connectionsPerAddressMax, REJECTING_PER_ADDRESS_MAX);
   }
 
@@ -183,7 +172,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       addresses: this.#addresses,
       onAccepted: () => context.arrivals.noteAccepted(),
       pressure: this.#hub.memory.pressure,
-      serve: (incoming) => this.#serve(context, incoming),
+      serve: (incoming) => this.#connections.serve(context, incoming),
     });
     await listener.tcp.bind();
     this.#listeners.push(listener);
@@ -191,7 +180,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   async accept(incoming: IncomingStream): Promise<void> {
-    this.#serve(await this.#ensureOpen(), incoming);
+    this.#connections.serve(await this.#ensureOpen(), incoming);
   }
 
   reconfigure(options: Partial<MqttOptions>): void {
@@ -244,9 +233,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (listener === undefined) return;
     this.#listeners.splice(this.#listeners.indexOf(listener), 1);
     const connections = [...this.#connections].filter((connection) => connection.listener === name);
-    const stopped = listener.tcp.stop();
-    for (const connection of connections) connection.drain();
-    await Promise.all([stopped, ...connections.map(({ closed }) => closed)]);
+    await Promise.all([listener.tcp.stop(), this.#connections.end(connections, 'drain')]);
     this.#removedListenerBytesSent += listener.tcp.bytesSent;
   }
 
@@ -257,22 +244,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const options: MqttOptions = Object.assign(Object.create(context.options), exemptions);
     const { listener, remoteAddress } = principal;
     const security = { settings: {}, localPrincipal: principal };
-    this.#serve(
+    this.#connections.serve(
       { ...context, hooks: ALLOW_ALL, options },
       { stream, listener, remoteAddress, isWebSocket: false, rejection: undefined, security },
     );
-  }
-
-  #serve(context: Context, incoming: IncomingStream): Connection {
-    const connection = new Connection({
-      ...incoming,
-      context,
-      buffers: this.#buffers,
-      flushQueue: this.#flushQueue,
-    });
-    this.#connections.add(connection);
-    void connection.closed.then(() => this.#connections.delete(connection));
-    return connection;
   }
 
   collect(sink: MetricSink): void {
@@ -294,11 +269,11 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   async drain(onProgress?: () => void): Promise<void> {
-    await this.#stop((connection) => connection.drain(), onProgress);
+    await this.#stop('drain', onProgress);
   }
 
   async close(onProgress?: () => void): Promise<void> {
-    await this.#stop((connection) => connection.destroy(), onProgress);
+    await this.#stop('destroy', onProgress);
     this.#listeners.length = 0;
     for (const stop of this.#stopListening ?? []) stop();
     // If the context never opened, there is nothing more to close.
@@ -322,18 +297,11 @@ class ListeningFrontEnd implements MqttFrontEnd {
   }
 
   /** Resolves when all connections are closed and their wills are published. */
-  async #stop(end: (connection: Connection) => void, onProgress?: () => void): Promise<void> {
+  async #stop(how: 'drain' | 'destroy', onProgress?: () => void): Promise<void> {
     this.#onStopProgress = onProgress;
     const stopped = this.#listeners.map((listener) => listener.tcp.stop());
     if (this.#options.bridges.length > 0) await this.#bridges?.close();
-    const connections = [...this.#connections];
-    const isCluster = this.#hub.cluster.multiNode !== undefined;
-    for (const [index, connection] of connections.entries()) {
-      end(connection);
-      onProgress?.();
-      if (isCluster && (index + 1) % CLUSTER_STOPS_PER_TURN === 0) await nextTurn();
-    }
-    await Promise.all([...stopped, ...connections.map(({ closed }) => closed.then(onProgress))]);
+    await Promise.all([...stopped, this.#connections.end([...this.#connections], how, onProgress)]);
     await this.#wills?.settled();
   }
 

@@ -7,6 +7,8 @@ import { PACKET_TYPE } from './packets/framing.ts';
 /** Replaces the CONNECT deadline while the client waits for the hub: for a password check, its turn or its session. */
 const EXTENDED_TIMEOUT_MS = 60_000;
 
+const CLOSED = new Error('The connection has closed');
+
 export interface HandshakeHost {
   pollInput(): Promise<void>;
   onHandshakeTimeout(): void;
@@ -87,7 +89,8 @@ export class Handshake {
   }
 
   abort(): void {
-    this.#verification?.abort();
+    // The default reason is an exception, whose stack trace is costly when a fleet gives up together.
+    this.#verification?.abort(CLOSED);
     this.finish();
   }
 }

@@ -5,10 +5,9 @@
 // the socket's internal fields; if they are missing, the socket stays an ordinary stream.
 import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../storage/base/slabs.ts';
 
 const READ_BYTES = 64 * 1024;
-/** A chunk up to this size is a view of a slab, which it keeps alive. A larger one has its own memory. */
-export const SLAB_CHUNK_BYTES_MAX = 1024;
 /** Consecutive small chunks after which a socket changes over, for good. Copying bulk input costs more than it saves. */
 export const SMALL_CHUNKS_MIN = 3;
 /** A smaller chunk is cheaper to copy whole than frame by frame. */
@@ -28,16 +27,8 @@ const FIELDS = Object.getOwnPropertySymbols(new Socket());
 const BUFFER_FIELD = FIELDS.find(({ description }) => description === 'kBuffer');
 const CALLBACK_FIELD = FIELDS.find(({ description }) => description === 'kBufferCb');
 
-/** `Buffer.from` and `subarray` each make a native call before they reach this constructor. */
-const BufferView: new (memory: ArrayBuffer, start: number, length: number) => Buffer = Reflect.get(
-  Buffer,
-  Symbol.species,
-);
-
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
-/** Separate from Node's pool, where short-lived input would fill the slabs that cached values keep alive. */
-let slab = new ArrayBuffer(0);
-let slabUsedBytes = SLAB_BYTES;
+const slabs = new Slabs(SLAB_BYTES);
 
 /**
  * Like `stream.on('data', onChunk)`, but `onChunk` must be the only consumer, and cannot be removed. A chunk is never
@@ -74,7 +65,7 @@ export function readChunks(
 function afterSmallChunks(stream: Duplex, callback: () => void): void {
   let smallChunks = 0;
   stream.on('data', function countChunk({ length }: Buffer) {
-    smallChunks = length > SLAB_CHUNK_BYTES_MAX ? 0 : smallChunks + 1;
+    smallChunks = length > SLAB_VIEW_BYTES_MAX ? 0 : smallChunks + 1;
     if (smallChunks !== SMALL_CHUNKS_MIN || stream.destroyed) return;
     stream.off('data', countChunk);
     callback();
@@ -88,20 +79,10 @@ function onRead(this: DirectSocket, length: number): boolean {
     this.onLentChunk(readBuffer.subarray(0, length));
     return true;
   }
-  const chunk = allocate(length);
+  const chunk = slabs.allocate(length);
   if (length < LOOP_BYTES_MAX) for (let at = 0; at < length; at++) chunk[at] = readBuffer[at]!;
   else readBuffer.copy(chunk, 0, 0, length);
   if (!isFlowing) return this.push(chunk);
   this.onChunk(chunk);
   return true;
-}
-
-function allocate(length: number): Buffer {
-  if (length > SLAB_CHUNK_BYTES_MAX) return Buffer.allocUnsafeSlow(length);
-  if (slabUsedBytes + length > SLAB_BYTES) {
-    slab = new ArrayBuffer(SLAB_BYTES);
-    slabUsedBytes = 0;
-  }
-  slabUsedBytes += length;
-  return new BufferView(slab, slabUsedBytes - length, length);
 }

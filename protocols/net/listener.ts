@@ -92,6 +92,8 @@ export class Listener {
   readonly #sockets = new Map<ClientSocket, ClientSocket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
   readonly #pendingSockets = new Set<ClientSocket>();
+  /** The address under which each socket counts in the per-address limit. */
+  readonly #countedAddresses = new Map<ClientSocket, string>();
   #security: ListenerSecurity;
   #connectionsMax = 0;
   #trustedProxies: AddressList | undefined;
@@ -239,17 +241,31 @@ export class Listener {
       onTimeout(`handshake not completed within ${timeoutMs} ms`);
       socket.destroy();
     });
-    socket.once('close', () => timer.cancel());
-    return timer;
+    const cancel = (): void => {
+      timer.cancel();
+      socket.off('close', cancel);
+    };
+    socket.on('close', cancel);
+    return { cancel };
   }
 
-  /** A WebSocket stream outlives its socket until the protocol has read its input, and counts in the limits meanwhile. */
-  #onceClosed(tcp: ClientSocket, onClosed: () => void): void {
-    tcp.once('close', () => {
-      const stream = this.#sockets.get(tcp);
-      if (stream instanceof AcceptedWebSocket && !stream.destroyed) stream.once('close', onClosed);
-      else onClosed();
-    });
+  #onClosed(tcp: ClientSocket, slot: ConnectionSlot): void {
+    // A WebSocket stream outlives its socket until the protocol has read its input, and counts in the limits meanwhile.
+    const stream = this.#sockets.get(tcp);
+    if (stream instanceof AcceptedWebSocket && !stream.destroyed)
+      stream.once('close', () => this.#release(tcp, slot));
+    else this.#release(tcp, slot);
+  }
+
+  #release(tcp: ClientSocket, slot: ConnectionSlot): void {
+    const address = this.#countedAddresses.get(tcp);
+    if (address !== undefined) this.#handler.addresses?.remove(address);
+    this.#countedAddresses.delete(tcp);
+    this.#sockets.delete(tcp);
+    slot.release();
+    this.#pendingSockets.delete(tcp);
+    this.#closedSocketBytes += totalBytesWritten(tcp);
+    if (this.#sockets.size === 0) this.#onLastClosed?.();
   }
 
   #accept(socket: ClientSocket): void {
@@ -270,13 +286,7 @@ export class Listener {
     const slot = this.#slots.open(socket);
     this.#sockets.set(socket, socket);
     this.#pendingSockets.add(socket);
-    this.#onceClosed(socket, () => {
-      this.#sockets.delete(socket);
-      slot.release();
-      this.#pendingSockets.delete(socket);
-      this.#closedSocketBytes += totalBytesWritten(socket);
-      if (this.#sockets.size === 0) this.#onLastClosed?.();
-    });
+    socket.on('close', () => this.#onClosed(socket, slot));
     if (this.#trustedProxies === undefined) this.#admit(socket, address, slot);
     else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address, slot);
     else this.#drop(socket, 'untrusted-proxy', address);
@@ -301,7 +311,7 @@ export class Listener {
       this.#drop(socket, 'address-limit', remoteAddress);
       return;
     }
-    this.#onceClosed(socket, () => addresses?.remove(remoteAddress));
+    this.#countedAddresses.set(socket, remoteAddress);
     const proceed = (exceededLimit?: ExceededLimit) => {
       const peer = { remoteAddress, exceededLimit, slot };
       if (this.#security.tls === undefined) this.#upgradeIfWebSocket(socket, socket, peer);

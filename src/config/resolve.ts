@@ -113,9 +113,6 @@ export function listenersInFileOrder(config: {
   return listeners.toSpliced(peerIndex, 0, { ...cluster.peer, protocol: 'peer' });
 }
 
-/** Default limit on new connections per second for an MQTT listener. */
-const DEFAULT_CONNECT_RATE = 1000;
-
 function resolveListener(
   listener: ValidatedListener,
   workingDirectory: string,
@@ -128,8 +125,7 @@ function resolveListener(
     port: listener.bind.port,
     ...(listener.advertised === undefined ? {} : { advertised: listener.advertised }),
     connectionsMax: listener.limits.connections ?? defaultConnections(listener.protocol, memory),
-    connectRateMax:
-      listener.limits.connect_rate ?? (listener.protocol.startsWith('mqtt') ? DEFAULT_CONNECT_RATE : 0),
+    connectRateMax: listener.limits.connect_rate ?? 0,
     ...(listener.proxy_trusted === undefined
       ? {}
       : { [listener.protocol === 'http' ? 'forwardingProxies' : 'proxyTrusted']: listener.proxy_trusted }),

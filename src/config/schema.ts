@@ -75,7 +75,7 @@ export const listenerSchema = z.strictObject({
       }),
       connect_rate: z.int().min(0).max(1_000_000).optional().meta({
         description:
-          'MQTT: maximum new connections per second. Excess connections are delayed, or closed without a CONNACK if the delay would exceed 5 s. 0: unlimited. Unset: 1000.',
+          'MQTT: maximum new connections per second. Excess connections are delayed, or closed without a CONNACK if the delay would exceed 5 s. 0 or unset: clients are admitted as fast as the hub can serve them.',
       }),
     })
     .prefault({}),

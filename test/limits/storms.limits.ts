@@ -1,6 +1,6 @@
 // Thousands of well-behaved clients that act at the same moment.
 import { expect, it, onTestFinished } from 'vitest';
-import { mapConcurrently } from '../../storage/base/concurrently.ts';
+import { hashPassword } from '../../src/security/users/hashing.ts';
 import { api, produceOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 import { kafkaClients } from './harness/greedy-loads.ts';
@@ -11,6 +11,7 @@ import { assertOthersServed, assertServedDuring } from './harness/ordinary-user.
 import { startLimitedHub } from './harness/start.ts';
 
 const TRANSACTIONAL = 0x10;
+const CONNECT_TIMEOUT_MS = 5000;
 
 async function restart(hub: LimitedHub, heapMiB?: number): Promise<LimitedHub> {
   const next = await hub.restart(heapMiB);
@@ -18,24 +19,30 @@ async function restart(hub: LimitedHub, heapMiB?: number): Promise<LimitedHub> {
   return next;
 }
 
-it('admits 1,000 devices with their own passwords while it serves a connected client, also after kill -9', async () => {
-  const names = times(1000, (index) => `device-${index}`);
-  const first = await startLimitedHub();
-  await mapConcurrently(names, 16, async (name) => {
-    const body = JSON.stringify({ name, password: passwordOf(name) });
-    const response = await first.http('admin', '/users', { method: 'POST', body });
-    expect(response.ok, await response.text()).toBe(true);
-  });
+it('admits 3,000 impatient devices with passwords while it serves a connected client, also after kill -9', async () => {
+  const names = times(3000, (index) => `device-${index}`);
+  // Each user's login needs its own hash, even if the passwords are equal.
+  const password = Buffer.from(passwordOf('device'));
+  const hash = await hashPassword(String(password));
+  const first = await startLimitedHub(
+    names.map((name) => `[[user]]\nname = "${name}"\npassword_hash = "${hash}"`).join('\n'),
+  );
   const connectFleet = async (hub: LimitedHub, sessionPresent: boolean) => {
-    const session = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+    const session = { password, clean: false, properties: { sessionExpiryInterval: 3600 } };
     const connected = await hub.mqtt('ordinary');
-    const logIn = async (name: string): Promise<void> => {
-      const { connack } = await MqttSocket.connect(hub, name, { ...session, clientId: name });
-      // On a slow machine the hub closes the connections that have waited too long, and devices then try again.
-      if (connack === undefined) return logIn(name);
-      expect(connack).toMatchObject({ reasonCode: 0, sessionPresent });
+    const logIn = async (name: string, isRetry = false): Promise<void> => {
+      const { connack } = await MqttSocket.connect(
+        hub,
+        name,
+        { ...session, clientId: name },
+        CONNECT_TIMEOUT_MS,
+      );
+      if (connack === undefined) return logIn(name, true);
+      expect(connack.reasonCode).toBe(0);
+      // An attempt that timed out may have created the session.
+      if (sessionPresent || !isRetry) expect(connack.sessionPresent).toBe(sessionPresent);
     };
-    const logins = names.map(logIn);
+    const logins = names.map((name) => logIn(name));
     await Promise.race(logins);
     const published = connected.publishAsync('ordinary/a', 'x', { qos: 1 }).then(() => 'published');
     expect(await Promise.race([published, Promise.all(logins)])).toBe('published');
@@ -44,7 +51,7 @@ it('admits 1,000 devices with their own passwords while it serves a connected cl
   };
   await connectFleet(first, false);
   await connectFleet(await restart(first), true);
-});
+}, 600_000);
 
 it('restarts with 5,000 groups and 1,000 open transactions', async () => {
   const first = await startLimitedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"');

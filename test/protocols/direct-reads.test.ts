@@ -4,8 +4,9 @@ import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { describe, expect, it, vi } from 'vitest';
-import { readChunks, SLAB_CHUNK_BYTES_MAX, SMALL_CHUNKS_MIN } from '../../protocols/net/direct-reads.ts';
+import { readChunks, SMALL_CHUNKS_MIN } from '../../protocols/net/direct-reads.ts';
 import { nextTurn, pollSockets } from '../../storage/base/event-loop.ts';
+import { SLAB_VIEW_BYTES_MAX } from '../../storage/base/slabs.ts';
 import { untilTrue } from '../helpers/wait.ts';
 import { socketPair } from './socket-pair.ts';
 
@@ -30,8 +31,8 @@ async function usedPair(size = 1) {
 
 describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
   it.each([
-    [SLAB_CHUNK_BYTES_MAX, false],
-    [SLAB_CHUNK_BYTES_MAX + 1, true],
+    [SLAB_VIEW_BYTES_MAX, false],
+    [SLAB_VIEW_BYTES_MAX + 1, true],
   ])('after reads of %i bytes, uses the stream: %s', async (size, usesStream) => {
     const { client, socket, input } = await usedPair(size);
     const push = vi.spyOn(socket, 'push');
@@ -48,8 +49,8 @@ describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
       1,
       127,
       128,
-      ...Array(20).fill(SLAB_CHUNK_BYTES_MAX),
-      SLAB_CHUNK_BYTES_MAX + 1,
+      ...Array(20).fill(SLAB_VIEW_BYTES_MAX),
+      SLAB_VIEW_BYTES_MAX + 1,
       200_000,
     ];
     const transfers = pairs.map(async ({ client, socket }) => {

@@ -4,7 +4,6 @@ import type { Client, Context } from '../client.ts';
 import { activityOf } from '../devices/departure.ts';
 import type { LiveDevice, LiveQuery } from '../devices/directory.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
-import { toStoredWill } from '../system/will.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions } from './subscriptions.ts';
 
@@ -48,7 +47,7 @@ function toLiveDevice(
     keepaliveSeconds: session.connectInfo?.keepAliveSeconds,
     inflight: session.inflightCount,
     subscriptions: liveSubscriptions(session),
-    will: client.will && toDeviceWill(toStoredWill(client.will, session.principal)),
+    will: client.will && toDeviceWill(client.will),
   };
   return { ...device, detail };
 }

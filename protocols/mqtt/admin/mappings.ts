@@ -17,7 +17,7 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
     const bytes = Buffer.from(topic);
     try {
       const topicRoute = routes.find(bytes, 0, bytes.length).target;
-      const route = topicRoute.usesClientId ? topicRoute.forClient(new Map(), clientId) : topicRoute;
+      const route = topicRoute.forClient(clientId);
       const { rule } = mappings.map(route.mqttTopic);
       const storageTopic = route.storageTopic();
       return {

@@ -2,6 +2,7 @@
 // messages, and rejoins live delivery at the dispatchers' positions. It works in passes, which end when the client is
 // blocked, so a stalled client soon holds only offsets and does not delay other clients.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { Timer } from '../../port/index.ts';
 import type { BacklogIndex, BacklogQuery, MessageSelection } from '../backlog/backlog-index.ts';
@@ -46,7 +47,7 @@ export class CatchUp implements Lag {
   readonly #options: CatchUpOptions;
   readonly #limits: LagLimits | undefined;
   readonly #sender: BacklogSender;
-  readonly #cursors = new Map<LogSource, LagCursor>();
+  readonly #cursors = new LazyMap<LogSource, LagCursor>();
   /** No cursors and no pause. In a large fan-out, asking the map would cost CPU cache misses for each delivery. */
   #isLive = true;
   /** The cursors being merged: all except those of unreadable partitions, which wait for `#retryTimer`. */
@@ -54,7 +55,7 @@ export class CatchUp implements Lag {
   /** Restored cursors that were ahead of their dispatchers. The session is live there, but must not store a lower one. */
   #aheadOffsets: Map<LogSource, number> | undefined;
   #query: BacklogQuery | undefined;
-  /** Created by the first pass. */
+  /** Exists from the first pass until the session has caught up. */
   #openRanges: OpenRanges | undefined;
   /** True while in-flight messages are being resent. */
   #isPaused = false;
@@ -222,6 +223,7 @@ export class CatchUp implements Lag {
     }
     if (this.#merged.size === 0) {
       this.#openRanges?.closeAll();
+      this.#openRanges = undefined;
       this.#yieldToRetained();
     }
     this.#isRunning = false;

@@ -1,5 +1,6 @@
 // Runs one dispatcher per partition while at least one subscription exists.
 
+import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { BacklogIndex } from '../backlog/backlog-index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
@@ -10,7 +11,7 @@ import { fromEpochStart, isEpochStart, toEpochStart } from '../state-records/epo
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import type { Lag, LogSource } from '../subscriptions/log-source.ts';
+import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import { BacklogSources } from './backlog-sources.ts';
@@ -43,6 +44,7 @@ interface DispatchersOptions
 export class Dispatchers {
   readonly backlog = new BacklogIndex();
   readonly turns = new WorkTurns();
+  readonly cursorSources: CursorSources;
   readonly #options: DispatcherOptions & CatchUpOptions;
   readonly #dispatchers = new Map<Partition, Dispatcher>();
   readonly #snapshots: PositionSnapshots;
@@ -69,6 +71,12 @@ export class Dispatchers {
       onSettled: () => this.#stopIfIdle(),
     };
     this.#snapshots = new PositionSnapshots(this.#dispatchers, () => options.hub.random.uuid());
+    this.cursorSources = {
+      all: this.#dispatchers,
+      snapshots: this.#snapshots,
+      mappings: options.mappings,
+      sourceOf: (position) => this.sourceOf(position),
+    };
     options.mappings.onReplaced(() => {
       for (const dispatcher of this.#dispatchers.values()) dispatcher.rulesReplaced();
     });
@@ -205,18 +213,6 @@ export class Dispatchers {
       if (offset > 0) positions.push(toLogPosition(dispatcher, offset));
     }
     return positions;
-  }
-
-  /** Returns a live view of the session's cursors for state-records/cursor-changes.ts. */
-  cursorSources(session: Session): CursorSources {
-    return {
-      all: this.#dispatchers,
-      snapshots: this.#snapshots,
-      mappings: this.#options.mappings,
-      cursorOf: (source) => sessionCursor(session, source),
-      divergent: () => session.lag?.divergentSources() ?? [],
-      sourceOf: (position) => this.sourceOf(position),
-    };
   }
 
   /** Returns the given subscriptions in stored form, with the start offsets that are still ahead of the cursors. */
@@ -414,11 +410,6 @@ export class Dispatchers {
   }
 }
 
-/** The session's next offset in a partition, whether live or lagging. */
-function sessionCursor(session: Session, source: LogSource): number {
-  return session.lag?.offsetOf(source) ?? source.position;
-}
-
 function lowestStart(startsOfFilters: Iterable<ReadonlyMap<Dispatcher, number>>, source: Dispatcher): number {
   let lowest = Number.POSITIVE_INFINITY;
   for (const starts of startsOfFilters) lowest = Math.min(lowest, starts.get(source) ?? 0);
@@ -429,7 +420,7 @@ function lowestStart(startsOfFilters: Iterable<ReadonlyMap<Dispatcher, number>>,
 function createSubscription(
   subscriber: Session,
   { filter, qos, noLocal, retainAsPublished, identifier }: Omit<SessionSubscription, 'subscriber' | 'starts'>,
-  starts = new Map<LogSource, number>(),
+  starts = new LazyMap<LogSource, number>(),
 ): SessionSubscription {
   return { subscriber, filter, qos, noLocal, retainAsPublished, identifier, starts };
 }

@@ -15,6 +15,7 @@ const RECONNECT_BUCKETS = 6;
 /** Estimated memory, apart from two bytes for each character. */
 const RECORD_BYTES = 256;
 const EVENT_BYTES = 176;
+const NO_RECONNECTS: readonly number[] = Array.from({ length: RECONNECT_BUCKETS }, () => 0);
 const NONE: readonly never[] = [];
 
 export class DeviceRecord {
@@ -32,7 +33,7 @@ export class DeviceRecord {
   lastSeenMs: number | undefined;
   lastPublished: LastPublished | undefined;
   /** Counts per bucket, newest first. */
-  #reconnects: readonly number[] = NONE;
+  #reconnects = NO_RECONNECTS;
   #newestBucket = 0;
 
   constructor(partition: number) {
@@ -131,7 +132,7 @@ export class DeviceRecord {
   #countReconnect(nowMs: number): void {
     const bucket = Math.max(this.#newestBucket, Math.floor(nowMs / RECONNECT_BUCKET_MS));
     const shift = bucket - this.#newestBucket;
-    const counts = Array.from({ length: RECONNECT_BUCKETS }, (_, age) => this.#reconnects[age - shift] ?? 0);
+    const counts = NO_RECONNECTS.map((_, age) => (age < shift ? 0 : this.#reconnects[age - shift]!));
     counts[0]!++;
     this.#reconnects = counts;
     this.#newestBucket = bucket;

@@ -20,7 +20,7 @@ import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
 import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/session-rules.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
-import { type PublishCallbacks, PublishFlow } from '../publish/publish-flow.ts';
+import { PublishFlow } from '../publish/publish-flow.ts';
 import { CONNACK_3, REASON } from '../reason-codes.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { type Identified, identify } from '../security/identify.ts';
@@ -28,6 +28,7 @@ import { withGeneration } from '../security/session-owner.ts';
 import { authorizeFlags, authorizePublish } from '../security/topic-access.ts';
 import { Session } from '../session/session.ts';
 import { rejoinGroups } from '../share/shares.ts';
+import type { StoredWill } from '../state-records/session-records.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { toStoredWill } from '../system/will.ts';
 import { checkWill } from '../system/will-check.ts';
@@ -42,7 +43,6 @@ const ARRIVAL_STEPS = 4000;
 
 export function handleConnect(
   client: Client,
-  callbacks: PublishCallbacks,
   firstByte: number,
   bytes: Buffer,
   start: number,
@@ -63,9 +63,9 @@ export function handleConnect(
       throw malformed('Invalid fixed header flags in CONNECT [MQTT-2.1.3-1]');
     checkPacket(client, packet);
     const identity = identify(client, packet);
-    if (!(identity instanceof Promise)) return accept(client, callbacks, packet, identity)?.catch(reject);
+    if (!(identity instanceof Promise)) return accept(client, packet, identity)?.catch(reject);
     return identity
-      .then((result) => (client.isAwaitingConnect ? accept(client, callbacks, packet, result) : undefined))
+      .then((result) => (client.isAwaitingConnect ? accept(client, packet, result) : undefined))
       .catch(reject);
   } catch (error) {
     reject(error);
@@ -166,18 +166,18 @@ function badClientId(message: string): MqttError {
 
 function accept(
   client: Client,
-  callbacks: PublishCallbacks,
   packet: ConnectPacket,
   { principal, authenticationData }: Identified,
 ): undefined | Promise<void> {
   const { context } = client;
   const clientId = packet.clientId === '' ? `auto-${context.hub.random.uuid()}` : packet.clientId;
+  const identity = withGeneration(context.hub.users, extendPrincipal(principal, { clientId }));
   const connect = withoutForbiddenWill({
     client,
-    callbacks,
     packet,
     clientId,
-    principal: withGeneration(context.hub.users, extendPrincipal(principal, { clientId })),
+    principal: identity,
+    will: packet.will && toStoredWill(packet.will, identity),
     authenticationData,
     expirySeconds: grantedExpirySeconds(requestedExpirySeconds(packet), context.options),
   });
@@ -187,10 +187,10 @@ function accept(
   context.clients.get(clientId)?.finishDeparture();
   claimSlot(connect);
   const owner = ownerOf(context.hub.access, principal);
-  context.loginRuleLimits.admit(owner, principal, client.closed);
+  context.loginRuleLimits.admit(owner, principal, client.buffers);
   chargeClientEvents(context.hub, connect.principal, clientId);
   const { will } = connect.packet;
-  const quotaWait = will && context.willLimits.admit(connect.principal, will, client.closed);
+  const quotaWait = will && context.willLimits.admit(connect.principal, will, client.buffers);
   const check = (): Promise<void> | undefined =>
     will && client.isAwaitingConnect ? checkWill(context, connect, will) : undefined;
   // A device can return under a new client ID, and its old will must precede its new messages.
@@ -223,7 +223,7 @@ function startSession(connect: ConnectAttempt): undefined | Promise<void> {
     expirySeconds,
     clean: packet.clean,
     protocol: VERSION_NAMES[packet.version],
-    will: packet.will && toStoredWill(packet.will, principal),
+    will: connect.will,
     checkConnack: () => checkConnack(connect),
     checkResumption: (records) => checkResumption(connect, records),
   });
@@ -269,10 +269,10 @@ async function awaitGrant(connect: ConnectAttempt, pending: Promise<Grant | unde
 
 interface ConnectAttempt extends Identified {
   readonly client: Client;
-  readonly callbacks: PublishCallbacks;
   readonly packet: ConnectPacket;
   readonly clientId: string;
   readonly expirySeconds: number;
+  readonly will: StoredWill | undefined;
 }
 
 /** Discards a will that the client may not publish, or throws. The check is repeated when the will is published. */
@@ -287,7 +287,7 @@ function withoutForbiddenWill(connect: ConnectAttempt): ConnectAttempt {
   // A bridge sets its state as a will by default, and must be able to connect without access to it.
   if (options.deniedAction === 'disconnect' && !isBridgeStateTopic(packet.will.topic))
     throw notAuthorized('Not authorized to publish to the will topic');
-  return { ...connect, packet: { ...packet, will: undefined } };
+  return { ...connect, will: undefined, packet: { ...packet, will: undefined } };
 }
 
 /** Resuming a session loads its subscriptions, which took no part of their memory limit while it was offline. */
@@ -333,13 +333,14 @@ function encodeSuccessConnack(
   { client, packet, clientId, expirySeconds, authenticationData }: ConnectAttempt,
   isSessionPresent: boolean,
 ): Buffer {
-  const { authenticationMethod } = packet;
+  const { version, authenticationMethod } = packet;
+  if (version < 5) return encodeConnack(version, REASON.SUCCESS, isSessionPresent && version > 3);
   const properties = {
     ...capabilities(client.context, packet, clientId, expirySeconds),
     // [MQTT-4.12.0-5]
     ...(authenticationMethod && authenticationData ? { authenticationMethod, authenticationData } : {}),
   };
-  return encodeConnack(packet.version, REASON.SUCCESS, isSessionPresent && packet.version > 3, properties);
+  return encodeConnack(version, REASON.SUCCESS, isSessionPresent, properties);
 }
 
 /** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
@@ -407,7 +408,7 @@ function effectiveKeepAlive(
 }
 
 function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedConnection {
-  const { client, callbacks, packet, clientId, principal } = connect;
+  const { client, packet, clientId, principal } = connect;
   const { context, listener, remoteAddress } = client;
   const hookClient = { clientId, listener, remoteAddress };
   const { hub, options, counters } = context;
@@ -449,7 +450,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     unstored: context.unstored,
     publishesMax: options.receiveMaximum,
     bytesMax: options.unstoredBytesMax,
-    ...callbacks,
+    callbacks: client,
   });
   const { packetBytesMax, receiveMaximum, topicAliasMaximum } = options;
   return {
@@ -458,7 +459,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     receiveMaximum: packet.receiveMaximum,
     session,
     publishes,
-    will: packet.will,
+    will: connect.will,
     attachment,
     isBridge: packet.isBridge,
     keepAliveMs: keepAliveSeconds * KEEP_ALIVE_MS_PER_SECOND,

@@ -3,6 +3,7 @@
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
 // connection stops reading, so a client's publishes are never reordered.
 
+import { Slabs } from '../../../storage/base/slabs.ts';
 import { isBridgeStateTopic } from '../../mapping/bridge-names.ts';
 import { keyEquals } from '../../mapping/byte-keyed-cache.ts';
 import { OVERFLOW_TOPIC } from '../../mapping/overflow-topic.ts';
@@ -37,6 +38,8 @@ const CACHED_CLIENT_ID_BYTES_MAX = 256;
 const ROUTE_BYTES = 512;
 /** The slot of a route's cached attributes that holds the schema ID which they include. */
 const SCHEMA_SLOT = 6;
+
+const attributeSlabs = new Slabs();
 
 // Reused across packets, which is safe because handling is synchronous.
 const bounds: PublishBounds = publishBounds();
@@ -288,8 +291,8 @@ function resolveRoute(client: ConnectedClient, bytes: Buffer): Route {
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
   if (!route.usesClientId) return route;
   return route.forClient(
-    clientRoutes,
     session.clientId,
+    clientRoutes,
     cacheEntriesPerClient(context.options, context.clients.size),
   );
 }
@@ -426,24 +429,24 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   const isLong =
     route.key.length > CACHED_TOPIC_BYTES_MAX ||
     client.session.clientIdBytes.length > CACHED_CLIENT_ID_BYTES_MAX;
-  if (hasOtherNumber || isLong) return publishAttributes(client, route);
+  // A connection's first publish is often its only one to that topic, such as a status.
+  if (hasOtherNumber || isLong || client.session.published === 0) return publishAttributes(client, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
   const variant = bounds.qos + (bounds.retain ? 3 : 0);
-  if (route !== client.lastRoute) {
-    client.lastAttributes = client.attributes.get(route) ?? addCacheEntry(client, route);
-    client.lastRoute = route;
-  }
+  if (route !== client.lastRoute) switchRoute(client, route);
   const variants = client.lastAttributes!; // set with `lastRoute`
   if (variants[SCHEMA_SLOT] !== schemaId) variants.fill(undefined)[SCHEMA_SLOT] = schemaId;
-  const cached = variants[variant] ?? publishAttributes(client, route);
+  const cached = variants[variant] ?? attributeSlabs.copy(publishAttributes(client, route));
   variants[variant] = cached;
   if (bounds.qos === 2) patchPacketId(cached, bounds.packetId, client.context.order.attributeBytes);
   return cached;
 }
 
-function addCacheEntry({ attributes, context }: ConnectedClient, route: Route): (Uint8Array | undefined)[] {
+function switchRoute(client: ConnectedClient, route: Route): void {
+  const { attributes, context, lastRoute, lastAttributes } = client;
+  client.lastRoute = route;
+  client.lastAttributes = attributes.get(route) ?? new Array(SCHEMA_SLOT + 1).fill(undefined);
+  if (lastRoute === undefined || attributes.has(lastRoute)) return;
   if (attributes.size >= cacheEntriesPerClient(context.options, context.clients.size)) attributes.clear();
-  const variants: (Uint8Array | undefined)[] = new Array(SCHEMA_SLOT + 1).fill(undefined);
-  attributes.set(route, variants);
-  return variants;
+  attributes.set(lastRoute, lastAttributes!); // set with `lastRoute`
 }

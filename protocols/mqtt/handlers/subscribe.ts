@@ -57,9 +57,9 @@ export const subscribeHandler: PacketHandler = {
       countMax: client.context.subscriptionLimits.remainingCount(session),
     };
     const codes = packet.requests.map((request) => decideSubackCode(client, request, added));
-    const subscriptions = grantedSubscriptions(client, packet, codes);
+    const changed = grantedSubscriptions(client, packet, codes).filter(({ filter }) => !repeated.has(filter));
     const requests = retainedRequests(client, packet, codes);
-    client.context.dispatchers.subscribe(subscriptions);
+    client.context.dispatchers.subscribe(changed);
     client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);
     warnOfDisabledPrefixes(client, packet);
@@ -68,8 +68,7 @@ export const subscribeHandler: PacketHandler = {
       progress.reason ??= '$last/ cannot be combined with another prefix or a replay';
     preparationByClient.delete(client);
     refreshedClients.delete(client);
-    const changed = subscriptions.map(({ filter }) => filter).filter((filter) => !repeated.has(filter));
-    if (changed.length > 0) session.durable?.recordSubscribed(changed);
+    if (changed.length > 0) session.durable?.recordSubscribed(changed.map(({ filter }) => filter));
     progress.codes.push(...codes);
     const isComplete = progress.codes.length === all.length;
     if (isComplete) {
@@ -168,9 +167,11 @@ function parseRequests(packet: SubscribePacket, { shared, queues, options }: Con
     const qosMax = queues.isQueue(filter) ? 1 : isShared(filter) ? shared.qosMax : 2;
     const qos = Math.min(request.qos, qosMax) as SubscriptionRequest['qos'];
     return {
-      ...request,
       filter,
       qos,
+      noLocal: request.noLocal,
+      retainAsPublished: request.retainAsPublished,
+      retainHandling: request.retainHandling,
       requestedQos: request.qos,
       from: from ?? packet.from,
       isLast: lastFilter !== undefined,

@@ -1,4 +1,6 @@
-// One connection's part of the hub-wide budgets for input and output.
+// One connection's part of the hub-wide budgets for input, output, wills and login rules.
+
+import type { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Owner } from '../../access/owners.ts';
 import { MqttError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
@@ -21,11 +23,19 @@ interface BufferedConnection {
   evict(error: MqttError): void;
 }
 
+interface Charge {
+  readonly memory: FairShare;
+  readonly owner: Owner;
+  readonly bytes: number;
+  readonly next: Charge | undefined;
+}
+
 export class ConnectionBuffers implements InputHolder, OutputHolder {
   outputAllowance = FREE_OUTPUT_BYTES;
   readonly #connection: BufferedConnection;
   readonly #budgets: BufferBudgets;
   #isInputCounted = false;
+  #charges: Charge | undefined;
   #isClosed = false;
 
   constructor(connection: BufferedConnection, budgets: BufferBudgets) {
@@ -51,8 +61,17 @@ export class ConnectionBuffers implements InputHolder, OutputHolder {
     this.#budgets.input.set(this, this.owner, isCounted ? bytes : 0, hasProgressed);
   }
 
+  /** Takes bytes of `memory` until {@link close}. Returns false if they do not fit. */
+  tryCharge(memory: FairShare, owner: Owner, bytes: number): boolean {
+    if (this.#isClosed || !memory.tryTake(owner, bytes)) return false;
+    this.#charges = { memory, owner, bytes, next: this.#charges };
+    return true;
+  }
+
   close(): void {
     this.#isClosed = true;
+    for (; this.#charges !== undefined; this.#charges = this.#charges.next)
+      this.#charges.memory.release(this.#charges.owner, this.#charges.bytes);
     this.#budgets.input.remove(this);
     this.#budgets.output.remove(this);
   }

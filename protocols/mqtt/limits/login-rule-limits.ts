@@ -4,6 +4,7 @@ import type { Owner } from '../../access/owners.ts';
 import type { Principal } from '../../port/index.ts';
 import { MqttError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
+import type { ConnectionBuffers } from './connection-buffers.ts';
 import { stringBytes } from './strings.ts';
 
 /** The string's header and the field that refers to it. */
@@ -21,16 +22,15 @@ export class LoginRuleLimits {
     this.#memory = new FairShare(bytesMax);
   }
 
-  /** Charges the principal's rules until `closed` resolves. @throws MqttError if they do not fit */
-  admit(owner: Owner, principal: Principal, closed: Promise<void>): void {
+  /** Charges the principal's rules until its connection closes. @throws MqttError if they do not fit */
+  admit(owner: Owner, principal: Principal, buffers: ConnectionBuffers): void {
     const bytes = loginRuleBytes(principal);
     if (bytes === 0) return;
-    if (!this.#memory.tryTake(owner, bytes))
+    if (!buffers.tryCharge(this.#memory, owner, bytes))
       throw new MqttError(
         'connections',
         REASON.QUOTA_EXCEEDED,
         'Connection limit reached: memory for login rules',
       );
-    void closed.then(() => this.#memory.release(owner, bytes));
   }
 }

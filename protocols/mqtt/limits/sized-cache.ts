@@ -37,6 +37,10 @@ export class SizedCache<Value> {
     while (this.#bytes > this.#bytesMax) this.delete(this.#order.oldest!.key);
   }
 
+  clear(): void {
+    for (const key of this.#entries.keys()) this.delete(key);
+  }
+
   delete(key: string): void {
     const entry = this.#entries.get(key);
     if (entry === undefined) return;

@@ -9,6 +9,7 @@ import { MqttError } from '../errors.ts';
 import type { MqttOptions } from '../options.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import { REASON } from '../reason-codes.ts';
+import type { ConnectionBuffers } from './connection-buffers.ts';
 
 /** A small will does not wait for the quota, so that a fleet that publishes at its full rate can still reconnect. */
 const SMALL_WILL_BYTES_MAX = 1024;
@@ -27,15 +28,14 @@ export class WillLimits {
   }
 
   /**
-   * Admits a will until `closed` resolves. Returns a promise if CONNECT must wait for the quota.
+   * Admits a will until its connection closes. Returns a promise if CONNECT must wait for the quota.
    * @throws MqttError if the will is refused
    */
-  admit(principal: Principal, will: WillPacket, closed: Promise<void>): undefined | Promise<void> {
+  admit(principal: Principal, will: WillPacket, buffers: ConnectionBuffers): undefined | Promise<void> {
     const { access, quotas, clock } = this.#hub;
     const owner = ownerOf(access, principal);
     const bytes = willBytes(will);
-    if (!this.#memory.tryTake(owner, bytes)) throw refusal('Will limit reached: memory for wills');
-    void closed.then(() => this.#memory.release(owner, bytes));
+    if (!buffers.tryCharge(this.#memory, owner, bytes)) throw refusal('Will limit reached: memory for wills');
     if (!quotas.active) return undefined;
     const meter = quotas.meter(principal, principal.clientId ?? '');
     const delayMs = meter.throttle(PRODUCER_QUOTAS);

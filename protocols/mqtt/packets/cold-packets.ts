@@ -1,6 +1,7 @@
 // Encodes infrequent packets with mqtt-packet: CONNACK, SUBACK, UNSUBACK, DISCONNECT and AUTH (sections 3.2, 3.9,
 // 3.11, 3.14, 3.15).
 import mqttPacket from 'mqtt-packet';
+import { PACKET_TYPE } from './framing.ts';
 import type { Version } from './publish.ts';
 
 // By default mqtt-packet allocates a buffer for each of the 65,536 two-byte integers.
@@ -29,11 +30,11 @@ export function encodeConnack(
   sessionPresent: boolean,
   properties: ConnackProperties = {},
 ): Buffer {
-  const packet =
-    version === 5
-      ? ({ cmd: 'connack', reasonCode: code, sessionPresent, properties } as const)
-      : ({ cmd: 'connack', returnCode: code, sessionPresent } as const);
-  return mqttPacket.generate(packet, { protocolVersion: version });
+  if (version < 5) return Buffer.from([PACKET_TYPE.CONNACK << 4, 2, Number(sessionPresent), code]);
+  return mqttPacket.generate(
+    { cmd: 'connack', reasonCode: code, sessionPresent, properties },
+    { protocolVersion: 5 },
+  );
 }
 
 /** @param codes one per requested filter, in order [MQTT-3.8.4-6]. */

@@ -167,9 +167,11 @@ function readConnectProperties(reader: PacketReader, version: Version) {
   return values;
 }
 
+const NO_PROPERTIES = Buffer.alloc(0);
+
 function readWill(reader: PacketReader, flags: number, version: Version): WillPacket {
   const properties = new MessageProperties();
-  let bytes = Buffer.alloc(0);
+  let bytes = NO_PROPERTIES;
   if (version === 5) {
     const end = reader.propertiesEnd();
     bytes = Buffer.from(reader.bytes.subarray(reader.at, end));

@@ -1,8 +1,11 @@
 // Persists a connected session. It tracks state changes and holds back packets, in order, until the state they depend
 // on is on disk. Changes are batched, with one write in flight at a time.
 import { assert } from '../../../storage/base/assert.ts';
-import type { AppendRejected, Partition } from '../../port/index.ts';
-import type { SessionPersistence } from '../session/session.ts';
+import { LazyMap } from '../../../storage/base/lazy-map.ts';
+import { allowsFeature } from '../../cluster/feature-level.ts';
+import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
+import type { Dispatchers } from '../delivery/dispatchers.ts';
+import type { Session, SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
 import { type LogPosition, mergePositions } from '../state-records/log-positions.ts';
@@ -10,46 +13,24 @@ import type { StoredSession, StoredWill } from '../state-records/session-records
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { ReceivedState } from './received-state.ts';
-import type { SessionChanges } from './session-store.ts';
-import type { SubscriptionChunks } from './subscription-chunks.ts';
-
-/** Read access to the current in-memory session. */
-interface LiveSessionState {
-  isSubscribed(): boolean;
-  /** Returns the subscriptions in stored form, omitting filters that are no longer subscribed. */
-  subscriptions(filters: readonly string[]): StoredSubscription[];
-  /** In-flight packet IDs and their expected acknowledgements, in original send order. */
-  awaited(): Iterable<readonly [packetId: number, awaited: StoredInFlight['awaited']]>;
-  lastPacketId(): number;
-  lostToRetention(): number;
-}
+import type { SessionChanges, StoredRecords } from './session-store.ts';
+import { SubscriptionChunks } from './subscription-chunks.ts';
 
 type SentPosition = LogPosition & Pick<StoredInFlight, 'retain'>;
 
-interface DurableSessionOptions {
-  readonly record: StoredSession;
+/** The parts that all sessions share. */
+interface SessionHost {
+  readonly hub: Hub;
+  readonly dispatchers: Dispatchers;
+}
+
+export interface SessionStorage {
+  /** See connected-sessions.ts. */
+  readonly connectedSessions: Record<'add' | 'delete' | 'markDirty', (session: DurableSession) => void>;
   readonly received: ReceivedState;
-  readonly cursors: CursorChanges;
-  readonly subscriptions: SubscriptionChunks;
-  /** The start positions in the stored subscriptions. */
-  readonly starts: readonly LogPosition[];
-  sharesCheckpoints(): boolean;
-  /** Monotonic time in milliseconds. */
-  now(): number;
-  /** In-flight messages from the previous connection. */
-  readonly inFlight: readonly StoredInFlight[];
-  readonly live: LiveSessionState;
   write(changes: SessionChanges): Promise<undefined | AppendRejected>;
-  /** Sends a packet that was held. */
-  send(packet: Buffer): void;
-  /** Called after held packets have been released. */
-  onWritten(): void;
   /** Called when a write fails. The connection must be closed. */
-  onWriteError(refused: AppendRejected): void;
-  /** Called for a change that can wait for the periodic flush. */
-  onDirty(session: DurableSession): void;
-  /** Called after the final changes have been taken. */
-  onClosed(): void;
+  onWriteError(failure: AppendRejected): void;
 }
 
 export class DurableSession implements SessionPersistence {
@@ -57,9 +38,14 @@ export class DurableSession implements SessionPersistence {
   readonly received: ReceivedState;
   expirySeconds: number;
   will: StoredWill | undefined;
-  readonly #options: DurableSessionOptions;
+  readonly #session: Session;
+  readonly #owner: StoredSession['owner'];
+  readonly #cursors: CursorChanges;
+  readonly #chunks: SubscriptionChunks;
+  readonly #storage: SessionStorage;
+  readonly #host: SessionHost;
   /** Log positions of in-flight messages, by packet ID. */
-  readonly #positions = new Map<number, SentPosition>();
+  readonly #positions = new LazyMap<number, SentPosition>();
   #heldPackets: Buffer[] = [];
   #heldBytes = 0;
   /** The next write must include all cursors; see cursor-changes.ts. */
@@ -76,14 +62,25 @@ export class DurableSession implements SessionPersistence {
   #isWritingBase = false;
   #closed = false;
 
-  constructor(options: DurableSessionOptions) {
-    this.#options = options;
-    this.sessionNumber = options.record.sessionNumber;
-    this.expirySeconds = options.record.expirySeconds;
-    this.will = options.record.will;
-    this.received = options.received;
-    this.#storedStarts = options.starts;
-    for (const { packetId, topicId, partition, offset, retain } of options.inFlight) {
+  constructor(
+    session: Session,
+    stored: StoredRecords,
+    cursors: CursorChanges,
+    storage: SessionStorage,
+    host: SessionHost,
+  ) {
+    this.#session = session;
+    this.#owner = stored.session.owner;
+    this.#cursors = cursors;
+    this.#chunks = new SubscriptionChunks(stored.chunkByFilter);
+    this.#storage = storage;
+    this.#host = host;
+    this.sessionNumber = stored.session.sessionNumber;
+    this.expirySeconds = stored.session.expirySeconds;
+    this.will = stored.session.will;
+    this.received = storage.received;
+    this.#storedStarts = stored.subscriptions.flatMap(({ starts }) => starts);
+    for (const { packetId, topicId, partition, offset, retain } of stored.delivery.inFlight) {
       this.#positions.set(packetId, { topicId, partition, offset, retain });
     }
   }
@@ -105,7 +102,7 @@ export class DurableSession implements SessionPersistence {
 
   /** Log positions of in-flight messages, by packet ID. */
   get sentPositions(): ReadonlyMap<number, LogPosition> {
-    return this.#positions;
+    return this.#positions.view;
   }
 
   get heldBytes(): number {
@@ -120,9 +117,14 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Records a new in-flight message. */
-  recordSent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void {
-    this.#positions.set(packetId, { ...position, retain });
-    if (source !== undefined) this.#options.cursors.markMoved(source);
+  recordSent(
+    packetId: number,
+    { topicId, partition, offset }: LogPosition,
+    retain: boolean,
+    source: LogSource | undefined,
+  ): void {
+    this.#positions.set(packetId, { topicId, partition, offset, retain });
+    if (source !== undefined) this.#cursors.markMoved(source);
     this.#markDirty();
   }
 
@@ -138,34 +140,34 @@ export class DurableSession implements SessionPersistence {
 
   /** The partition's cursor has advanced past skipped messages. */
   markCursorMoved(source: LogSource): void {
-    this.#options.cursors.markMoved(source);
+    this.#cursors.markMoved(source);
     this.#markDirty();
   }
 
   /** Records new or replaced subscriptions. All cursors are written with them. */
   recordSubscribed(filters: readonly string[]): void {
-    for (const filter of filters) this.#options.subscriptions.set(filter);
+    for (const filter of filters) this.#chunks.set(filter);
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
   }
 
   /** Records that an unchanged subscription has begun or finished receiving its retained messages. */
   recordRetainedProgress(filter: string): void {
-    this.#options.subscriptions.set(filter);
+    this.#chunks.set(filter);
     this.#deliveryChanged = true;
-    this.#options.onDirty(this);
+    this.#storage.connectedSessions.markDirty(this);
   }
 
   recordUnsubscribed(filters: readonly string[]): void {
-    for (const filter of filters) this.#options.subscriptions.delete(filter);
+    for (const filter of filters) this.#chunks.delete(filter);
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
   }
 
   /** Writes all cursors if they are older than `ageMs` and have moved. Returns whether it started a write. */
   refresh(ageMs: number): boolean {
-    const { live, cursors, now } = this.#options;
-    if (this.#isWriting || !live.isSubscribed() || !cursors.isOlderThan(now(), ageMs)) return false;
+    if (this.#isWriting || this.#session.subscriptions.size === 0) return false;
+    if (!this.#cursors.isOlderThan(this.#host.hub.clock.monotonic(), ageMs)) return false;
     this.#isCheckpointDue = true;
     this.#deliveryChanged = true;
     void this.flush(); // never rejects
@@ -190,28 +192,28 @@ export class DurableSession implements SessionPersistence {
     if (this.#isWriting || this.#closed || !hasWork) return;
     this.#isWriting = true;
     const heldCount = this.#heldPackets.length;
-    const written = this.#options.write(this.#takeChanges());
+    const written = this.#storage.write(this.#takeChanges());
     this.#pendingWrite = written;
     const failure = await written;
     this.#isWriting = false;
     if (this.#closed) return;
     if (failure !== undefined) {
-      this.#options.cursors.invalidateBase();
-      this.#options.onWriteError(failure);
+      this.#cursors.invalidateBase();
+      this.#storage.onWriteError(failure);
       return;
     }
     this.#isWritingBase = false;
     this.#sendHeldPackets(heldCount);
-    this.#options.onWritten();
+    this.#session.onDrain();
     if (this.isHolding) this.#schedule();
     // The periodic flush skips a session that is writing.
-    else if (this.#deliveryChanged) this.#options.onDirty(this);
+    else if (this.#deliveryChanged) this.#storage.connectedSessions.markDirty(this);
   }
 
   /** Writes the inbound QoS 2 state. Returns the positions of appends still pending, or undefined on failure. */
   async writeReceived(): Promise<readonly LogPosition[] | undefined> {
     const pendingAppends = this.received.pendingAppends();
-    const failure = await this.#options.write({ received: this.received.snapshot() });
+    const failure = await this.#storage.write({ received: this.received.snapshot() });
     return failure === undefined ? pendingAppends : undefined;
   }
 
@@ -224,18 +226,20 @@ export class DurableSession implements SessionPersistence {
     this.#closed = true;
     this.#heldPackets = [];
     // The base snapshot being written may fail, so the final write must not depend on it.
-    if (this.#isWritingBase) this.#options.cursors.invalidateBase();
-    const { expirySeconds, will } = this;
+    if (this.#isWritingBase) this.#cursors.invalidateBase();
+    const { sessionNumber, expirySeconds, will } = this;
     this.#isCheckpointDue = true;
-    const session = { ...this.#options.record, expirySeconds, disconnectedAtMs, will };
+    const session = { sessionNumber, expirySeconds, disconnectedAtMs, will, owner: this.#owner };
     const changes = { session, ...this.#takeSubscriptions(), ...this.#takeDelivery() };
-    this.#options.onClosed();
+    assert(!this.#session.closed, "a session's final cursors are taken before it is unregistered");
+    this.#storage.connectedSessions.delete(this);
+    this.#host.dispatchers.releaseDelivered(this.#session);
     return changes;
   }
 
   #markDirty(): void {
     this.#deliveryChanged = true;
-    this.#options.onDirty(this);
+    this.#storage.connectedSessions.markDirty(this);
   }
 
   #schedule(): void {
@@ -248,23 +252,20 @@ export class DurableSession implements SessionPersistence {
   }
 
   #takeChanges(): SessionChanges {
-    const changes: SessionChanges = {
-      ...this.#takeSubscriptions(),
-      ...(this.#deliveryChanged ? this.#takeDelivery() : {}),
-      ...(this.#receivedChanged ? { received: this.received.snapshot() } : {}),
-    };
+    const changes: SessionChanges = this.#takeSubscriptions();
+    if (this.#deliveryChanged) Object.assign(changes, this.#takeDelivery());
+    if (this.#receivedChanged) Object.assign(changes, { received: this.received.snapshot() });
     this.#receivedChanged = false;
     this.#isWritingBase = changes.base !== undefined;
     return changes;
   }
 
   #takeSubscriptions(): Pick<SessionChanges, 'subscriptions'> {
-    const { subscriptions, live, cursors } = this.#options;
-    if (!subscriptions.hasChanged) return {};
-    cursors.markPositions(this.#storedStarts);
+    if (!this.#chunks.hasChanged) return {};
+    this.#cursors.markPositions(this.#storedStarts);
     const chunks = new Map<number, StoredSubscription[]>();
-    for (const [chunkNumber, filters] of subscriptions.takeChanged()) {
-      const chunk = live.subscriptions(filters);
+    for (const [chunkNumber, filters] of this.#chunks.takeChanged()) {
+      const chunk = this.#host.dispatchers.storedSubscriptions(this.#session, filters);
       chunks.set(chunkNumber, chunk);
       const starts = chunk.flatMap((subscription) => subscription.starts);
       if (starts.length > 0) this.#storedStarts = mergePositions(this.#storedStarts, starts);
@@ -273,19 +274,18 @@ export class DurableSession implements SessionPersistence {
   }
 
   #takeDelivery(): Pick<SessionChanges, 'base' | 'sharedSnapshot' | 'delivery'> {
-    const { live } = this.#options;
     const { base, cursors, checkpoint, sharedSnapshot } = this.#takeCursors();
     this.#deliveryChanged = false;
     const inFlight: StoredInFlight[] = [];
-    for (const [packetId, awaited] of live.awaited()) {
+    for (const [packetId, awaited] of this.#session.inFlight.awaited()) {
       const position = this.#positions.get(packetId);
-      if (position !== undefined) inFlight.push({ ...position, packetId, awaited });
+      if (position !== undefined) inFlight.push({ packetId, awaited, ...position });
     }
     const delivery: StoredDelivery = {
       cursors,
-      lastPacketId: live.lastPacketId(),
+      lastPacketId: this.#session.inFlight.lastPacketId,
       inFlight,
-      lostToRetention: live.lostToRetention(),
+      lostToRetention: this.#session.lostToRetention,
       checkpoint,
     };
     if (sharedSnapshot !== undefined) return { sharedSnapshot, delivery };
@@ -293,13 +293,17 @@ export class DurableSession implements SessionPersistence {
   }
 
   #takeCursors(): CursorChange {
-    const { live, cursors, now, sharesCheckpoints } = this.#options;
-    const writeAll = this.#writeAllCursors || (this.#isCheckpointDue && !sharesCheckpoints());
+    const cursors = this.#cursors;
+    const { clock, cluster } = this.#host.hub;
+    const writeAll =
+      this.#writeAllCursors || (this.#isCheckpointDue && !allowsFeature(cluster, 'session-checkpoints'));
     const usesCheckpoint = this.#isCheckpointDue && !writeAll;
     this.#writeAllCursors = false;
     this.#isCheckpointDue = false;
-    if (!live.isSubscribed()) return cursors.takeUnsubscribed();
-    return usesCheckpoint ? cursors.takeWithCheckpoint(now()) : cursors.take(writeAll, now());
+    if (this.#session.subscriptions.size === 0) return cursors.takeUnsubscribed();
+    return usesCheckpoint
+      ? cursors.takeWithCheckpoint(clock.monotonic())
+      : cursors.take(writeAll, clock.monotonic());
   }
 
   #sendHeldPackets(count: number): void {
@@ -307,7 +311,7 @@ export class DurableSession implements SessionPersistence {
     this.#heldPackets = this.#heldPackets.slice(count);
     for (const packet of packets) {
       this.#heldBytes -= packet.length;
-      this.#options.send(packet);
+      this.#session.release(packet);
     }
   }
 }

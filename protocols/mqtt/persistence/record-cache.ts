@@ -24,6 +24,10 @@ export class RecordCache {
     return text === undefined ? undefined : Buffer.from(text, 'latin1');
   }
 
+  clear(): void {
+    this.#byClientId.clear();
+  }
+
   /** Must be called for every committed record of these kinds. */
   apply(clientId: string, kind: CachedKind, value: Buffer | null): void {
     if (value === null && kind === 'session') this.#byClientId.delete(clientId);

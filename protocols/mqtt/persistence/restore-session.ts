@@ -1,19 +1,15 @@
 // Restores stored state into a live session, and starts to persist its changes.
 
 import { assert } from '../../../storage/base/assert.ts';
-import { allowsFeature } from '../../cluster/feature-level.ts';
-import type { AppendRejected, Hub } from '../../port/index.ts';
+import type { Hub } from '../../port/index.ts';
 import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { Session } from '../session/session.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
-import type { ConnectedSessions } from './connected-sessions.ts';
-import { DurableSession } from './durable-session.ts';
+import { DurableSession, type SessionStorage } from './durable-session.ts';
 import type { QueueLimits } from './queue-limits.ts';
-import type { ReceivedState } from './received-state.ts';
 import { type ResumptionOptions, resendInFlight } from './resumption.ts';
-import { ownCursors, type SessionChanges, type StoredRecords } from './session-store.ts';
-import { SubscriptionChunks } from './subscription-chunks.ts';
+import { ownCursors, type StoredRecords } from './session-store.ts';
 
 export interface RestoreOptions {
   readonly hub: Hub;
@@ -21,13 +17,6 @@ export interface RestoreOptions {
   readonly indexer: BacklogIndexer;
   readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'turns'>;
   readonly queueLimits: QueueLimits;
-}
-
-interface SessionStorage {
-  readonly connectedSessions: ConnectedSessions;
-  readonly received: ReceivedState;
-  write(changes: SessionChanges): Promise<undefined | AppendRejected>;
-  onWriteError(failure: AppendRejected): void;
 }
 
 export function restoreSession(
@@ -43,39 +32,14 @@ export function restoreSession(
   session.lostToRetention = delivery.lostToRetention ?? 0;
   const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
   const cursors = new CursorChanges(
-    dispatchers.cursorSources(session),
+    dispatchers.cursorSources,
+    session,
     stored.baseId,
     delivery.cursors ?? [],
     delivery.checkpoint,
   );
   for (const source of truncated) cursors.markMoved(source);
-  const durable = new DurableSession({
-    record: stored.session,
-    received: storage.received,
-    cursors,
-    starts: stored.subscriptions.flatMap(({ starts }) => starts),
-    sharesCheckpoints: () => allowsFeature(options.hub.cluster, 'session-checkpoints'),
-    subscriptions: new SubscriptionChunks(stored.chunkByFilter),
-    inFlight: delivery.inFlight,
-    live: {
-      isSubscribed: () => session.subscriptions.size > 0,
-      subscriptions: (filters) => dispatchers.storedSubscriptions(session, filters),
-      awaited: () => session.inFlight.awaited(),
-      lastPacketId: () => session.inFlight.lastPacketId,
-      lostToRetention: () => session.lostToRetention,
-    },
-    now: () => options.hub.clock.monotonic(),
-    write: storage.write,
-    send: (packet) => session.release(packet),
-    onWritten: () => session.onDrain(),
-    onWriteError: storage.onWriteError,
-    onDirty: (dirty) => storage.connectedSessions.markDirty(dirty),
-    onClosed: () => {
-      assert(!session.closed, "a session's final cursors are taken before it is unregistered");
-      storage.connectedSessions.delete(durable);
-      dispatchers.releaseDelivered(session);
-    },
-  });
+  const durable = new DurableSession(session, stored, cursors, storage, options);
   session.durable = durable;
   storage.connectedSessions.add(durable);
   for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
@@ -91,7 +55,7 @@ async function catchUp(
   const { resumption, dispatchers } = options;
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-    await resendInFlight(session, inFlight, { ...resumption, sourceOf, turns: dispatchers.turns });
+    await resendInFlight(session, inFlight, { sourceOf, turns: dispatchers.turns, ...resumption });
     if (!session.closed) await options.indexer.prepareCatchUp(session);
     if (!session.closed) await options.queueLimits.apply(session);
   } catch (error) {

@@ -2,6 +2,7 @@
 
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { correctedMs, messageTimeMs } from '../../../storage/base/wall-time.ts';
+import { extendPrincipal } from '../../access/principals.ts';
 import type { Clock, Principal } from '../../port/index.ts';
 import { loginRuleBytes } from '../limits/login-rule-limits.ts';
 import { stringBytes } from '../limits/strings.ts';
@@ -20,7 +21,7 @@ export interface IndexEntry extends SessionTimes {
   /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount: number;
   /** Subscription records, as flattened triples of chunk number, offset and subscription count. */
-  readonly chunks: number[];
+  chunks: readonly number[];
   inFlightCount: number;
 }
 
@@ -148,7 +149,7 @@ export class SessionIndex {
     entry.disconnectedAtMs = session.disconnectedAtMs;
     entry.inlineSubscriptionCount = subscriptions?.length ?? 0;
     entry.willDelaySeconds = session.will?.delaySeconds ?? -1;
-    entry.owner = session.owner && { ...session.owner, clientId };
+    entry.owner = session.owner && extendPrincipal(session.owner, { clientId });
     this.#count(clientId, 1);
   }
 
@@ -174,8 +175,8 @@ export class SessionIndex {
     const { chunks } = entry;
     let at = 0;
     while (at < chunks.length && chunks[at] !== number) at += CHUNK_FIELDS;
-    if (value === null) chunks.splice(at, CHUNK_FIELDS);
-    else chunks.splice(at, CHUNK_FIELDS, number, offset, count);
+    // Unlike `splice`, this leaves no spare capacity.
+    entry.chunks = chunks.toSpliced(at, CHUNK_FIELDS, ...(value === null ? [] : [number, offset, count]));
     this.#count(clientId, 1);
   }
 

@@ -205,6 +205,7 @@ export class SessionStore {
       apply: (partition, key, value, offset) => store.apply(partition, key, value, offset),
     });
     store.index.removeOrphans();
+    hub.memory.pressure.caches.add(() => store.clearCaches());
     if (indexer !== undefined) await store.#openIndexer(indexer);
     return store;
   }
@@ -224,6 +225,11 @@ export class SessionStore {
       return undefined;
     });
     indexer.open(snapshot, (value) => this.#openTable.write(partition, [{ key, value }]));
+  }
+
+  clearCaches(): void {
+    this.#cache.clear();
+    this.#bases.clear();
   }
 
   /** Whether the client's state partition is available. */
@@ -284,12 +290,18 @@ export class SessionStore {
     const snapshot =
       (delivery.checkpoint && (await this.#readCheckpoint(partition, delivery.checkpoint.id))) ??
       (baseId === undefined ? undefined : await this.#readSnapshot(partition, cursorsOffset, baseId));
+    const chunked: StoredSubscription[] = [];
+    const chunkByFilter = new Map<string, number>();
+    for (const [chunkNumber, chunk] of chunks) {
+      for (const subscription of chunk) {
+        chunked.push(subscription);
+        chunkByFilter.set(subscription.filter, chunkNumber);
+      }
+    }
     return {
       session,
-      subscriptions: subscriptions ?? chunks.flatMap(([, chunk]) => chunk),
-      chunkByFilter: new Map(
-        chunks.flatMap(([chunkNumber, chunk]) => chunk.map(({ filter }) => [filter, chunkNumber] as const)),
-      ),
+      subscriptions: subscriptions ?? chunked,
+      chunkByFilter,
       delivery,
       baseId,
       snapshot,

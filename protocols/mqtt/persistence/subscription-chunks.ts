@@ -1,22 +1,20 @@
 // Groups a session's subscriptions into small records, so that one change rewrites a few kilobytes at most.
+
+import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { SUBSCRIPTION_RECORDS_MAX } from '../state-records/subscription-record.ts';
 
 /** A chunk is full when it reaches either limit. */
 const FILTERS_MAX = 64;
 const FILTER_CHARACTERS_MAX = 8192;
 
-interface Chunk {
-  readonly filters: Set<string>;
-  characters: number;
-}
-
 export class SubscriptionChunks {
-  readonly #chunks = new Map<number, Chunk>();
-  readonly #chunkByFilter = new Map<string, number>();
-  /** Chunks with spare capacity. */
-  readonly #chunksWithSpace = new Set<number>();
-  readonly #changedChunks = new Set<number>();
-  #nextChunkNumber = 0;
+  /** The filters by chunk number. The numbers of deleted chunks are holes. */
+  readonly #chunks: (readonly string[] | undefined)[] = [undefined];
+  /** Omits the filters of chunk 0, which is the only chunk of most sessions. */
+  readonly #chunkByFilter = new LazyMap<string, number>();
+  #changedChunks: Set<number> | undefined;
+  /** The chunks below this number are full. */
+  #fullCount = 0;
 
   /** @param stored chunk number by filter */
   constructor(stored: ReadonlyMap<string, number>) {
@@ -25,56 +23,61 @@ export class SubscriptionChunks {
 
   /** Marks a subscription as added or replaced. */
   set(filter: string): void {
-    let chunkNumber = this.#chunkByFilter.get(filter);
+    let chunkNumber = this.#chunkOf(filter);
     if (chunkNumber === undefined) {
       chunkNumber = this.#firstChunkWithSpace();
       this.#put(filter, chunkNumber);
     }
-    this.#changedChunks.add(chunkNumber);
+    this.#markChanged(chunkNumber);
   }
 
   delete(filter: string): void {
-    const chunkNumber = this.#chunkByFilter.get(filter);
+    const chunkNumber = this.#chunkOf(filter);
     if (chunkNumber === undefined) return;
     this.#chunkByFilter.delete(filter);
-    this.#changedChunks.add(chunkNumber);
-    const chunk = this.#chunks.get(chunkNumber) as Chunk;
-    chunk.filters.delete(filter);
-    chunk.characters -= filter.length;
-    this.#chunksWithSpace.add(chunkNumber);
+    this.#chunks[chunkNumber] = this.#chunks[chunkNumber]?.filter((other) => other !== filter);
+    this.#fullCount = Math.min(this.#fullCount, chunkNumber);
+    this.#markChanged(chunkNumber);
   }
 
   get hasChanged(): boolean {
-    return this.#changedChunks.size > 0;
+    return this.#changedChunks !== undefined;
   }
 
   /** Returns the filters of each chunk changed since the last call. An empty list means the chunk is deleted. */
   takeChanged(): Map<number, readonly string[]> {
     const filtersByChunk = new Map<number, readonly string[]>();
-    for (const chunkNumber of this.#changedChunks)
-      filtersByChunk.set(chunkNumber, [...(this.#chunks.get(chunkNumber)?.filters ?? [])]);
-    this.#changedChunks.clear();
+    for (const chunkNumber of this.#changedChunks ?? [])
+      filtersByChunk.set(chunkNumber, this.#chunks[chunkNumber] ?? []);
+    this.#changedChunks = undefined;
     return filtersByChunk;
   }
 
+  #chunkOf(filter: string): number | undefined {
+    return this.#chunks[0]?.includes(filter) ? 0 : this.#chunkByFilter.get(filter);
+  }
+
+  #markChanged(chunkNumber: number): void {
+    this.#changedChunks ??= new Set();
+    this.#changedChunks.add(chunkNumber);
+  }
+
   #put(filter: string, chunkNumber: number): void {
-    let chunk = this.#chunks.get(chunkNumber);
-    if (chunk === undefined) {
-      chunk = { filters: new Set(), characters: 0 };
-      this.#chunks.set(chunkNumber, chunk);
-      this.#nextChunkNumber = Math.max(this.#nextChunkNumber, chunkNumber + 1);
-    }
-    chunk.filters.add(filter);
-    chunk.characters += filter.length;
-    this.#chunkByFilter.set(filter, chunkNumber);
-    const isFull = chunk.filters.size >= FILTERS_MAX || chunk.characters >= FILTER_CHARACTERS_MAX;
-    if (isFull) this.#chunksWithSpace.delete(chunkNumber);
-    else this.#chunksWithSpace.add(chunkNumber);
+    // Unlike `push`, this leaves no spare capacity.
+    this.#chunks[chunkNumber] = this.#chunks[chunkNumber]?.concat([filter]) ?? [filter];
+    if (chunkNumber > 0) this.#chunkByFilter.set(filter, chunkNumber);
   }
 
   #firstChunkWithSpace(): number {
-    for (const chunkNumber of this.#chunksWithSpace) return chunkNumber;
+    while (isFull(this.#chunks[this.#fullCount] ?? [])) this.#fullCount++;
     // Chunk numbers must fit in two bytes, so the last chunk takes any overflow.
-    return Math.min(this.#nextChunkNumber, SUBSCRIPTION_RECORDS_MAX - 1);
+    return Math.min(this.#fullCount, SUBSCRIPTION_RECORDS_MAX - 1);
   }
+}
+
+function isFull(filters: readonly string[]): boolean {
+  return (
+    filters.length >= FILTERS_MAX ||
+    filters.reduce((sum, { length }) => sum + length, 0) >= FILTER_CHARACTERS_MAX
+  );
 }

@@ -82,7 +82,8 @@ interface PublishBatch {
 /** The batch that started last, until its write ends. Consecutive batches that wait for the same write share one callback. */
 let lastWaiting: PublishBatch | undefined;
 
-interface PublishFlowOptions extends PublishCallbacks {
+interface PublishFlowOptions {
+  readonly callbacks: PublishCallbacks;
   readonly session: Session;
   readonly counters: MqttCounters;
   readonly unstored: UnstoredBytes;
@@ -100,8 +101,7 @@ export interface PublishCallbacks {
 }
 
 export class PublishFlow {
-  readonly #options: PublishFlowOptions;
-  // Copied from the options, which would be a CPU cache miss for each publish of a fleet.
+  readonly #callbacks: PublishCallbacks;
   readonly #session: Session;
   readonly #counters: MqttCounters;
   readonly #unstored: UnstoredBytes;
@@ -123,7 +123,7 @@ export class PublishFlow {
   #emptyWaiters: (() => void)[] | undefined;
 
   constructor(options: PublishFlowOptions) {
-    this.#options = options;
+    this.#callbacks = options.callbacks;
     this.#session = options.session;
     this.#counters = options.counters;
     this.#unstored = options.unstored;
@@ -284,7 +284,7 @@ export class PublishFlow {
     }
     if (!this.#isWatched) return;
     this.#isWatched = false;
-    this.#options.onProgress();
+    this.#callbacks.onProgress();
   }
 
   /** Returns whether any batch was complete. */
@@ -314,7 +314,7 @@ export class PublishFlow {
     const hasFailed = isFailure(reasonCode);
     if (hasFailed) {
       this.#counters.publishesRefused += batch.count;
-      this.#options.onRejected(reasonCode, batch.message);
+      this.#callbacks.onRejected(reasonCode, batch.message);
     } else {
       this.#counters.publishesStored += batch.appendCount;
     }
@@ -328,7 +328,7 @@ export class PublishFlow {
       if (this.#closed || isFatal) continue;
       if (hasFailed && (this.#session.version < 5 || reasonCode === OUTCOME_UNKNOWN)) {
         isFatal = true;
-        this.#options.onFatalRejection(reasonCode, batch.message);
+        this.#callbacks.onFatalRejection(reasonCode, batch.message);
       } else if (hasFailed) {
         const qos = (entry >> 16) as QoS;
         this.#session.rejectPublish(qos, entry & 0xffff, reasonCode, batch.message);

@@ -1,5 +1,7 @@
 // Resolves topic name bytes to a partition. A bounded cache, shared by all connections, avoids decoding the name again.
 
+import type { LazyMap } from '../../../storage/base/lazy-map.ts';
+import { Slabs } from '../../../storage/base/slabs.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
 import { isBridgeStateTopic } from '../../mapping/bridge-names.ts';
 import { ByteKeyedCache, keyEquals } from '../../mapping/byte-keyed-cache.ts';
@@ -21,8 +23,10 @@ import { REASON } from '../reason-codes.ts';
 const CACHE_SLOTS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 512;
 
+const keySlabs = new Slabs();
+
 /** Per-client variants of routes whose record key includes the client ID. */
-export type ClientRoutes = Map<Route, Route>;
+export type ClientRoutes = LazyMap<Route, Route>;
 
 export interface PublishRejection {
   readonly reasonCode: number;
@@ -64,21 +68,22 @@ export class Route {
   rules: WriteRules | undefined = undefined;
   readonly #hub: Hub;
   readonly #mappedKey: Buffer;
-  readonly #mapping: MappedTopic;
+  /** Kept only if {@link usesClientId}. */
+  readonly #mapping: MappedTopic | undefined;
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
 
   constructor(hub: Hub, key: Buffer, mapping: MappedTopic, rejection: number, clientId?: string) {
     this.#hub = hub;
-    this.#mapping = mapping;
     this.key = key;
     this.mqttTopic = key.toString('utf8');
     this.kafkaTopic = mapping.kafkaTopic;
     this.rejectionCode = rejection;
     this.usesClientId = clientId === undefined && mapping.rule?.keyUsesClientId === true;
+    this.#mapping = this.usesClientId ? mapping : undefined;
     this.ignoresRetain = mapping.rule?.rule.retain === 'ignore';
     const recordKey = mapping.keyOf(clientId ?? '');
-    this.#mappedKey = recordKey === this.mqttTopic ? key : Buffer.from(recordKey);
+    this.#mappedKey = recordKey === this.mqttTopic ? key : keySlabs.keep(Buffer.from(recordKey));
     this.recordKey = this.#mappedKey;
   }
 
@@ -88,12 +93,13 @@ export class Route {
   }
 
   /** Returns this route with the record key for one client. */
-  forClient(cache: ClientRoutes, clientId: string, cachedMax = 1): Route {
-    const cached = cache.get(this);
+  forClient(clientId: string, cache?: ClientRoutes, cachedMax = 1): Route {
+    if (this.#mapping === undefined) return this;
+    const cached = cache?.get(this);
     if (cached !== undefined) return cached;
-    if (cache.size >= cachedMax) cache.clear();
+    if (cache !== undefined && cache.size >= cachedMax) cache.clear();
     const route = new Route(this.#hub, this.key, this.#mapping, this.rejectionCode, clientId);
-    if (this.key.length <= CLIENT_TOPIC_BYTES_MAX) cache.set(this, route);
+    if (this.key.length <= CLIENT_TOPIC_BYTES_MAX) cache?.set(this, route);
     return route;
   }
 
@@ -217,7 +223,7 @@ export class Routes {
   }
 
   #add(bytes: Buffer, start: number, end: number): Route {
-    const key = Buffer.from(bytes.subarray(start, end));
+    const key = keySlabs.copy(bytes.subarray(start, end));
     const route = this.#create(key);
     this.#cache.set(route);
     return route;
@@ -269,10 +275,10 @@ export class Routes {
 /** A connection's route caches. */
 interface CachedRoutes {
   readonly session: { readonly clientId: string } | undefined;
-  readonly attributes: Map<Route, unknown>;
+  readonly attributes: LazyMap<Route, unknown>;
   lastRoute: Route | undefined;
   readonly clientRoutes: ClientRoutes;
-  readonly aliases: Map<number, Route>;
+  readonly aliases: LazyMap<number, Route>;
 }
 
 /** Refreshes a connection's routes after the mapping rules change. Topic aliases keep their MQTT topics. */
@@ -284,6 +290,6 @@ export function reroute(connection: CachedRoutes, routes: Routes): void {
   if (session === undefined) return;
   for (const [alias, { key }] of aliases) {
     const route = routes.find(key, 0, key.length);
-    aliases.set(alias, route.usesClientId ? route.forClient(clientRoutes, session.clientId) : route);
+    aliases.set(alias, route.forClient(session.clientId, clientRoutes));
   }
 }

@@ -96,6 +96,7 @@ export class RetainedDelivery implements RetainedSender {
 
   /** Resumes the previous connection's work, ahead of any new filters. */
   resume(savedProgress: Promise<readonly RetainedFilterProgress[]>): void {
+    this.#options.session.retained = this;
     this.#sendLoop = savedProgress.then((progress) => {
       for (const filterProgress of progress) {
         if (filterProgress.cursor === undefined) filterProgress.snapshot = this.#options.retained.snapshot();
@@ -135,6 +136,7 @@ export class RetainedDelivery implements RetainedSender {
 
   #start(): void {
     if (this.#sendLoop !== undefined || this.#filterQueue.length === 0) return;
+    this.#options.session.retained = this;
     this.#sendLoop = this.#sendQueuedFilters().finally(() => this.#onLoopEnded());
   }
 
@@ -143,7 +145,10 @@ export class RetainedDelivery implements RetainedSender {
     this.#sendLoop = undefined;
     if (session.closed) for (const progress of this.#filterQueue) closeViews(progress);
     else if (this.#filterQueue.length > 0) this.#start();
-    else session.lag?.resume();
+    else {
+      session.retained = undefined;
+      session.lag?.resume();
+    }
   }
 
   /** Sends the retained messages for each queued filter in turn. Never rejects. */
@@ -331,13 +336,12 @@ export class RetainedDelivery implements RetainedSender {
   }
 }
 
-/** Returns the session's retained delivery, creating it on first use. */
+/** Returns the session's retained delivery in progress, or a new one. */
 export function ensureRetainedDelivery(
   session: Session,
   context: Omit<RetainedDeliveryOptions, 'session'>,
 ): RetainedSender {
-  session.retained ??= new RetainedDelivery({ ...context, session });
-  return session.retained;
+  return session.retained ?? new RetainedDelivery({ session, ...context });
 }
 
 /** Resumes the retained delivery that the session's previous connection did not finish. */
@@ -349,8 +353,7 @@ export function resumeRetained(
   const savedProgress = context.retained.pending.take(session.clientId);
   const pendingSubscriptions = subscriptions.filter(({ isRetainedPending }) => isRetainedPending === true);
   if (savedProgress === undefined && pendingSubscriptions.length === 0) return;
-  const delivery = new RetainedDelivery({ ...context, session });
-  session.retained = delivery;
+  const delivery = new RetainedDelivery({ session, ...context });
   if (savedProgress !== undefined) delivery.resume(savedProgress);
   else delivery.add(pendingSubscriptions);
 }

@@ -16,6 +16,8 @@
 //   00 'p' topic ID 00 partition u32   tailer checkpoint: version u8, offset u48
 //   00 'o' MQTT topic                  the user who published its message: version u8, name. In the topic's partition
 //   00 'm'                             initialisation marker: version u8
+
+import { Slabs } from '../../../storage/base/slabs.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { StateRecord } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
@@ -64,29 +66,13 @@ function topicIdBytesOf(source: SourcePartition): Uint8Array {
   return bytes;
 }
 
-/** A value up to this size is a view of a shared slab, which it keeps alive. A larger one has its own memory. */
-export const SLAB_VALUE_BYTES_MAX = 1024;
-const SLAB_BYTES = 32 * 1024;
-
-/** Separate from Node's pool, where short-lived values would fill the slabs that cached messages keep alive. */
-let slab = Buffer.alloc(0);
-let slabUsedBytes = 0;
-
-function allocate(length: number): Buffer {
-  if (length > SLAB_VALUE_BYTES_MAX) return Buffer.allocUnsafeSlow(length);
-  if (slabUsedBytes + length > slab.length) {
-    slab = Buffer.allocUnsafeSlow(SLAB_BYTES);
-    slabUsedBytes = 0;
-  }
-  slabUsedBytes += length;
-  return slab.subarray(slabUsedBytes - length, slabUsedBytes);
-}
+const slabs = new Slabs(32 * 1024);
 
 export function encodeRetained(fields: RetainedFields): Buffer {
   const { source, clientId, properties, payload } = fields;
   const topicId = topicIdBytesOf(source);
   const length = retainedLength(clientId?.length ?? 0, properties.length, payload.length) + topicId.length;
-  const value = allocate(length);
+  const value = slabs.allocate(length);
   let at = value.writeUInt8(VERSION, 0);
   at = value.writeUInt8(fields.qos, at);
   at = value.writeUInt8(fields.expiryAt < 0 ? NO_EXPIRY : fields.expiryAt, at);

@@ -2,6 +2,7 @@
 // replaces another can stay unwritten: the index serves it from memory until `writeBack` stores the latest one.
 
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
+import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../../storage/base/slabs.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Clock, Hub, StateRecord, StateTable } from '../../port/index.ts';
 import {
@@ -14,7 +15,6 @@ import {
   MARKER_KEY,
   ownerRecord,
   type RetainedMessage,
-  SLAB_VALUE_BYTES_MAX,
 } from './retained-record.ts';
 import { RetainedSnapshots } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
@@ -57,6 +57,8 @@ export interface RetainedUpdate
 
 /** Writes to a partition of the table that another node may lead. */
 export type TableWriter = StateTable['write'];
+
+const cacheSlabs = new Slabs(8192);
 
 export interface StoredMessage {
   readonly topic: Buffer;
@@ -118,6 +120,7 @@ export class RetainedTable {
     cacheCountMax = Number.POSITIVE_INFINITY,
   ): Promise<RetainedTable> {
     const table = new RetainedTable(hub.clock, cacheBytesMax, cacheCountMax);
+    hub.memory.pressure.caches.add(() => table.#cache.clear());
     table.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind !== 'deleted') return;
       for (const { topicId, partition } of topic.partitions) {
@@ -212,7 +215,7 @@ export class RetainedTable {
       owner,
       unwritten: {
         topic: update.topic,
-        value: value.length > SLAB_VALUE_BYTES_MAX ? value : value.toString('latin1'),
+        value: value.length > SLAB_VIEW_BYTES_MAX ? value : value.toString('latin1'),
       },
     });
     return true;
@@ -434,7 +437,7 @@ export class RetainedTable {
   }
 
   #set(statePartition: number, key: Buffer, value: Buffer, stateOffset: number): void {
-    const message = decodeRetained(value);
+    const message = decodeRetained(cacheSlabs.keep(value));
     if (message === undefined) throw new Error(`Cannot decode a retained message of ${value.length} bytes`);
     const topic = key.toString('utf8');
     const deadlineMs = expiresAtMs(message);
@@ -448,7 +451,7 @@ export class RetainedTable {
         hasSameSource &&
         message.sourceOffset <= replaced.sourceOffset
       ) {
-        this.#applyWriteBack(previous, { topic: key, message }, stateOffset);
+        this.#applyWriteBack(previous, { topic: cacheSlabs.keep(key), message }, stateOffset);
         return;
       }
       this.#cache.delete(replaced);
@@ -469,7 +472,7 @@ export class RetainedTable {
     if (previous === undefined) this.index.set(topic, entry);
     else this.index.replace(previous, entry);
     // An expired message is indexed, so that the sweep deletes it, but not cached.
-    if (!hasExpired(entry, this.#clock)) this.#cache.add(entry, { topic: key, message });
+    if (!hasExpired(entry, this.#clock)) this.#cache.add(entry, { topic: cacheSlabs.keep(key), message });
   }
 
   /** The topic stays unwritten if its message was replaced again during the write. */

@@ -17,6 +17,10 @@ const SLOTS_MIN = 16;
 /** A larger table is released when it becomes empty. */
 const SLOTS_KEPT_MAX = 4096;
 
+const NO_IDS = new Uint16Array(0);
+const NO_AWAITING = new Uint8Array(0);
+const NO_SEND_ORDER = new Float64Array(0);
+
 export class InFlightMessages {
   /**
    * The only message in flight, while the table is empty; 0 if there is none. In a large fan-out, each of the table's
@@ -25,9 +29,9 @@ export class InFlightMessages {
   #soleId = 0;
   #soleAwaiting: Awaiting = AWAIT.PUBACK;
   /** Packet IDs, with linear probing and a load factor of at most 1/2. 0 marks a free slot. */
-  #ids = new Uint16Array(0);
-  #awaiting = new Uint8Array(0);
-  #sendOrder = new Float64Array(0);
+  #ids = NO_IDS;
+  #awaiting = NO_AWAITING;
+  #sendOrder = NO_SEND_ORDER;
   #hashShift = 32;
   #size = 0;
   #nextSendOrder = 0;

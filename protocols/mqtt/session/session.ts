@@ -1,6 +1,8 @@
 // The state of a connected client: subscriptions, outbound in-flight messages and inbound QoS 2 packet IDs. Each
 // connection has its own Session; a persistent one is restored from disk and saved through `durable`.
 
+import type { LazyMap } from '../../../storage/base/lazy-map.ts';
+import { Slabs } from '../../../storage/base/slabs.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
 import { ReadQuota } from '../../access/read-quota.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
@@ -152,11 +154,13 @@ export interface SessionPersistence {
 
 /** `starts` holds the subscription's first offset in partitions where delivery has not yet reached it. */
 export interface SessionSubscription extends Subscription<Session> {
-  readonly starts: Map<LogSource, number>;
+  readonly starts: LazyMap<LogSource, number>;
 }
 
 const IN_FLIGHT_BYTES = 128;
 const RESUME_DELAY_MS = 2; // gives half of the in-flight window time to become free
+
+const clientIdSlabs = new Slabs();
 
 export class Session {
   readonly clientId: string;
@@ -179,6 +183,7 @@ export class Session {
   lostToRetention = 0;
   /** The partition of the client's last publish; see order/publish-order.ts. */
   lastPublishedTo: Partition | undefined;
+  /** Set while retained messages are being sent. */
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
   queues: QueueListener | undefined;
@@ -218,7 +223,7 @@ export class Session {
 
   constructor(options: SessionOptions) {
     this.clientId = options.clientId;
-    this.clientIdBytes = Buffer.from(options.clientId);
+    this.clientIdBytes = clientIdSlabs.keep(Buffer.from(options.clientId));
     this.version = options.version;
     this.principal = options.principal;
     this.owner = ownerOf(options.access, options.principal);

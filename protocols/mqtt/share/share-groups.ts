@@ -301,7 +301,7 @@ export class SharedGroups {
       starts: [...cursors, ...state.epochStarts],
     } as const;
     dispatchers.restore(group, [subscription], cursors);
-    group.cursorChanges = new CursorChanges(dispatchers.cursorSources(group), state.baseId, state.overrides);
+    group.cursorChanges = new CursorChanges(dispatchers.cursorSources, group, state.baseId, state.overrides);
     if (state.baseId === UNKNOWN_BASE) group.cursorChanges.invalidateBase();
     state.encodedCursors = NO_CURSORS;
     state.overrides = [];

@@ -285,10 +285,18 @@ export class LocalSessions implements Sessions {
     return {
       restore: (session, records) => {
         onClaimed?.();
+        onClaimed = undefined;
         if (!principal.inProcess) {
           const { remoteAddress: address, listener } = client;
-          const origin = { user: userOf(principal), address, listener, protocol, nodeId: undefined };
-          devices.connected(clientId, { ...origin, connectedAtMs: session.connectInfo?.atMs });
+          const connectedAtMs = session.connectInfo?.atMs;
+          devices.connected(clientId, {
+            user: userOf(principal),
+            address,
+            listener,
+            protocol,
+            nodeId: undefined,
+            connectedAtMs,
+          });
         }
         if (records === undefined) return;
         const storage = {
@@ -338,7 +346,7 @@ export class LocalSessions implements Sessions {
       const failure =
         durable.expirySeconds === 0
           ? await this.#remove(clientId)
-          : await this.store.write(clientId, { ...changes, received: durable.received.snapshot() });
+          : await this.store.write(clientId, { received: durable.received.snapshot(), ...changes });
       if (failure === undefined) return;
       this.#hasFailedFinalWrite = true;
       this.#hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });

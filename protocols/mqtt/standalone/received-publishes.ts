@@ -1,4 +1,6 @@
 // A client's QoS 2 publishes that await PUBREL, with their log positions. Used to detect duplicates after a crash.
+
+import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { Partition } from '../../port/index.ts';
 import type { ReceivedState } from '../persistence/received-state.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -13,9 +15,9 @@ type Checkpoints = Pick<Qos2Recovery, 'ensureCheckpoint' | 'scanStart'>;
 export class ReceivedPublishes implements ReceivedState {
   readonly nextNumber: number;
   readonly #checkpoints: Checkpoints;
-  readonly #publishes = new Map<number, Publish>();
+  readonly #publishes = new LazyMap<number, Publish>();
   /** One past the last publish of this session, in each partition that it publishes to. */
-  readonly #nextPositions = new Map<string, LogPosition>();
+  readonly #nextPositions = new LazyMap<string, LogPosition>();
 
   constructor(stored: StoredReceived, sessionNumber: number, checkpoints: Checkpoints) {
     this.nextNumber = sessionNumber;

@@ -42,6 +42,10 @@ export class CursorBases {
     this.#byId = new SizedCache(bytesMax);
   }
 
+  clear(): void {
+    this.#byId.clear();
+  }
+
   find(id: string): CursorBase | undefined {
     return this.#byId.get(id);
   }

@@ -4,7 +4,7 @@
 //   there matched.
 // - New subscriptions or mapping rules can change that, so they bring the base and the overrides up to date.
 // - A disconnect and the periodic refresh advance the stale cursors by referring to a shared checkpoint.
-import type { LogSource } from '../subscriptions/log-source.ts';
+import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
 import type { CheckpointReference } from './delivery-record.ts';
 import { fromEpochStart, isEpochStart } from './epoch-starts.ts';
 import type { LogPosition } from './log-positions.ts';
@@ -18,14 +18,11 @@ const OVERRIDES_FRACTION = 1 / 4;
 /** Stands for a base whose write may have failed. */
 const UNKNOWN_BASE_ID = '';
 
-/** One session's view of the dispatchers. */
+/** The view of the dispatchers that all sessions share. */
 export interface CursorSources {
   readonly all: ReadonlyMap<unknown, LogSource>;
   readonly snapshots: PositionSnapshots;
   readonly mappings: { readonly version: number };
-  cursorOf(source: LogSource): number;
-  /** The partitions in which the session's cursor may differ from the dispatcher's position. */
-  divergent(): Iterable<LogSource>;
   sourceOf(position: Omit<LogPosition, 'offset'>): LogSource | undefined;
 }
 
@@ -41,6 +38,7 @@ export interface CursorChange {
 
 export class CursorChanges {
   readonly #sources: CursorSources;
+  readonly #session: { readonly lag: Lag | undefined };
   #baseId: string | undefined;
   #checkpoint: CheckpointReference | undefined;
   /** Partitions with an override in the delivery record. */
@@ -53,11 +51,13 @@ export class CursorChanges {
 
   constructor(
     sources: CursorSources,
+    session: { readonly lag: Lag | undefined },
     baseId: string | undefined,
     overrides: readonly LogPosition[],
     checkpoint?: CheckpointReference,
   ) {
     this.#sources = sources;
+    this.#session = session;
     this.#baseId = baseId;
     this.#checkpoint = checkpoint;
     this.#rulesVersion = sources.mappings.version;
@@ -127,7 +127,7 @@ export class CursorChanges {
     this.#rulesVersion = mappings.version;
     this.#checkpoint = undefined;
     if (this.#baseId === undefined && all.size <= OVERRIDES_MIN) {
-      this.#overrides.clear();
+      if (this.#overrides.size > 0) this.#overrides.clear();
       return { cursors: this.#cursorPositions(new Set(all.values())).filter(({ offset }) => offset > 0) };
     }
     const base = snapshots.current();
@@ -155,14 +155,14 @@ export class CursorChanges {
 
   /** The partitions whose cursor may differ from the latest snapshot. */
   #exceptions(): Set<LogSource> {
-    return new Set([...this.#sources.snapshots.moved, ...this.#sources.divergent()]);
+    return new Set([...this.#sources.snapshots.moved, ...(this.#session.lag?.divergentSources() ?? [])]);
   }
 
   #cursorPositions(sources: Set<LogSource>): LogPosition[] {
     const positions: LogPosition[] = [];
     for (const source of sources) {
       if (source.closed) sources.delete(source);
-      else positions.push(toLogPosition(source, this.#sources.cursorOf(source)));
+      else positions.push(toLogPosition(source, sessionCursor(this.#session, source)));
     }
     return positions;
   }

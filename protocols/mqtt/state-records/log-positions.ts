@@ -60,10 +60,13 @@ export function writePositions(writer: RecordWriter, positions: readonly LogPosi
 }
 
 export function readPositions(parser: RecordParser): LogPosition[] {
-  return readList(parser, 3, () => {
+  const positions: LogPosition[] = [];
+  for (let topics = parser.count(3); topics > 0; topics--) {
     const topicId = parser.topicId();
-    return readList(parser, 2, () => ({ topicId, partition: parser.integer(), offset: parser.integer() }));
-  }).flat();
+    for (let partitions = parser.count(2); partitions > 0; partitions--)
+      positions.push({ topicId, partition: parser.integer(), offset: parser.integer() });
+  }
+  return positions;
 }
 
 export function skipPositions(parser: RecordParser): void {
@@ -74,7 +77,9 @@ export function skipPositions(parser: RecordParser): void {
 }
 
 export function readList<Item>(parser: RecordParser, itemBytesMin: number, readItem: () => Item): Item[] {
-  return Array.from({ length: parser.count(itemBytesMin) }, readItem);
+  const items: Item[] = [];
+  for (let remaining = parser.count(itemBytesMin); remaining > 0; remaining--) items.push(readItem());
+  return items;
 }
 
 /** Returns `base` with the positions in `changed` added or replaced. */

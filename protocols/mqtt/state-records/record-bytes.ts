@@ -1,5 +1,6 @@
 // Encoding primitives for state records: LEB128 integers, and length-prefixed strings and bytes. Reads are
 // bounds-checked.
+import { ByteKeyedCache } from '../../mapping/byte-keyed-cache.ts';
 
 /** A state record is corrupt or has an unsupported version. */
 export class RecordUnreadable extends Error {
@@ -14,6 +15,30 @@ export class RecordUnreadable extends Error {
 const INITIAL_BYTES = 128;
 const UUID = /^[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}$/;
 const UUID_BYTES = 16;
+
+/** The records of a fleet repeat a few topic IDs, whose conversion would be most of the work of encoding and decoding. */
+const CACHED_IDS_MAX = 256;
+const encodedIds = new Map<string, Uint8Array>();
+const decodedIds = new ByteKeyedCache<{ key: Uint8Array; seed: 0; id: string }>(CACHED_IDS_MAX, UUID_BYTES);
+
+/** Returns undefined if the ID is not a UUID. */
+function encodeUuid(id: string): Uint8Array | undefined {
+  const cached = encodedIds.get(id);
+  if (cached !== undefined || !UUID.test(id)) return cached;
+  const bytes = new Uint8Array(Buffer.from(id.replaceAll('-', ''), 'hex'));
+  if (encodedIds.size === CACHED_IDS_MAX) encodedIds.clear();
+  encodedIds.set(id, bytes);
+  return bytes;
+}
+
+function decodeUuid(bytes: Buffer, start: number): string {
+  const end = start + UUID_BYTES;
+  const cached = decodedIds.get(bytes, start, end, 0);
+  if (cached !== undefined) return cached.id;
+  const id = bytes.toString('hex', start, end).replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+  decodedIds.set({ key: new Uint8Array(bytes.subarray(start, end)), seed: 0, id });
+  return id;
+}
 
 export class RecordWriter {
   #bytes = Buffer.allocUnsafe(INITIAL_BYTES);
@@ -43,18 +68,23 @@ export class RecordWriter {
   }
 
   string(value: string): void {
-    this.bytes(Buffer.from(value, 'utf8'));
+    const length = Buffer.byteLength(value);
+    this.integer(length);
+    this.#reserve(length);
+    this.#length += this.#bytes.write(value, this.#length);
   }
 
   /** Writes a UUID as a zero length and 16 bytes, and any other ID as a string. */
   topicId(value: string): void {
-    if (!UUID.test(value)) {
+    const uuid = encodeUuid(value);
+    if (uuid === undefined) {
       this.string(value);
       return;
     }
     this.integer(0);
     this.#reserve(UUID_BYTES);
-    this.#length += this.#bytes.write(value.replaceAll('-', ''), this.#length, 'hex');
+    this.#bytes.set(uuid, this.#length);
+    this.#length += UUID_BYTES;
   }
 
   /** Returns the encoded bytes. The writer must not be used afterwards. */
@@ -111,27 +141,30 @@ export class RecordParser {
 
   /** Returns a view, not a copy. */
   bytes(): Buffer {
-    return this.#slice(this.count(1));
+    return this.#bytes.subarray(this.#skip(this.count(1)), this.#at);
   }
 
   string(): string {
-    return this.bytes().toString('utf8');
+    return this.#text(this.count(1));
   }
 
   topicId(): string {
     const length = this.count(1);
-    if (length > 0) return this.#slice(length).toString('utf8');
-    const digits = this.#slice(UUID_BYTES).toString('hex');
-    return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
+    return length > 0 ? this.#text(length) : decodeUuid(this.#bytes, this.#skip(UUID_BYTES));
   }
 
   skipTopicId(): void {
-    this.#slice(this.count(1) || UUID_BYTES);
+    this.#skip(this.count(1) || UUID_BYTES);
   }
 
-  #slice(length: number): Buffer {
+  #text(length: number): string {
+    return this.#bytes.toString('utf8', this.#skip(length), this.#at);
+  }
+
+  /** Returns the position of the first skipped byte. */
+  #skip(length: number): number {
     if (length > this.remaining) throw new RecordUnreadable('State record is truncated');
     this.#at += length;
-    return this.#bytes.subarray(this.#at - length, this.#at);
+    return this.#at - length;
   }
 }

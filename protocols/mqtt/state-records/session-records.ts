@@ -168,14 +168,19 @@ export function decodeSession(value: Buffer): {
   readonly subscriptions: readonly StoredSubscription[] | undefined;
 } {
   const { version, parser } = openRecord(value, SESSION_VERSION);
-  const { hasWill, hasOwner, ...head } = readHead(parser);
+  const { hasWill, hasOwner, sessionNumber, expirySeconds, disconnectedAtMs } = readHead(parser);
   const will = hasWill ? readWill(parser, version) : undefined;
   const owner = hasOwner ? readOwner(parser) : undefined;
-  const session = {
-    ...head,
-    will: will && withWillIdentity(will, owner),
-    ...(owner && { owner }),
-  };
+  const session =
+    owner === undefined
+      ? { sessionNumber, expirySeconds, disconnectedAtMs, will }
+      : {
+          sessionNumber,
+          expirySeconds,
+          disconnectedAtMs,
+          will: will && withWillIdentity(will, owner),
+          owner,
+        };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
 }

@@ -1,5 +1,7 @@
 // Merges the subscriptions matching a topic into one delivery per client [MQTT-3.3.4-2], and caches the result until a
 // subscription changes.
+
+import { Slabs } from '../../../storage/base/slabs.ts';
 import { ByteKeyedCache } from '../../mapping/byte-keyed-cache.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../../mapping/mappings.ts';
@@ -38,8 +40,8 @@ export interface Match<Subscriber> {
   readonly ignoresRetain: boolean;
   /** QoS of records that were not published over MQTT. */
   readonly defaultQos: QoS;
-  /** The subscription tree's version at the time of the match. */
-  readonly version: number;
+  /** The subscription tree's version at which the match was last known to be valid. */
+  version: number;
   /** Lazily built index of `deliveries`. */
   bySubscriber: Map<Subscriber, Delivery<Subscriber>> | undefined;
 }
@@ -61,6 +63,7 @@ interface Merge<Subscriber> extends Pick<Match<Subscriber>, 'deliveries' | 'vers
 export class MatchCache<Subscriber> {
   readonly #tree: MatchedTree<Subscriber>;
   readonly #cache = new ByteKeyedCache<Match<Subscriber>>(CACHE_SLOTS, CACHED_TOPIC_BYTES_MAX);
+  readonly #slabs = new Slabs();
   readonly #mappings: Mappings;
   readonly #cachedSubscriptionsMax: number;
   #cachedSubscriptions = 0;
@@ -82,7 +85,17 @@ export class MatchCache<Subscriber> {
   /** Returns the cached match, or undefined if the caller must use {@link find}. */
   getCached(bytes: Uint8Array, start: number, end: number, seed = 0): Match<Subscriber> | undefined {
     const match = this.#cache.get(bytes, start, end, seed);
-    return match !== undefined && this.isCurrent(match) ? match : undefined;
+    return match !== undefined && (this.isCurrent(match) || this.#renew(match)) ? match : undefined;
+  }
+
+  /** Every subscription of a connecting fleet outdates all matches. Those that still have no subscriber are kept. */
+  #renew(match: Match<Subscriber>): boolean {
+    if (match.deliveries.length > 0 || match.deferred !== undefined) return false;
+    if (this.#tree.version - this.#clearedAtVersion > CHANGES_PER_CLEAR) return false;
+    const { subscriptions, deferred } = this.#tree.find(match.topic);
+    if (subscriptions.length + deferred.length > 0) return false;
+    match.version = this.#tree.version;
+    return true;
   }
 
   /** Whether the subscriptions are unchanged since the match. */
@@ -92,7 +105,7 @@ export class MatchCache<Subscriber> {
 
   /** Computes and caches the match for a valid topic name. */
   find(bytes: Uint8Array, start: number, end: number, seed = 0): Match<Subscriber> {
-    const encodedTopic = Buffer.allocUnsafe(2 + end - start);
+    const encodedTopic = this.#slabs.allocate(2 + end - start);
     encodedTopic.writeUInt16BE(end - start, 0);
     encodedTopic.set(bytes.subarray(start, end), 2);
     const key = encodedTopic.subarray(2);

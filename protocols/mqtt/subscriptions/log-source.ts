@@ -47,6 +47,11 @@ export interface Lag {
   close(): void;
 }
 
+/** The session's next offset in a partition, whether live or lagging. */
+export function sessionCursor({ lag }: { readonly lag: Lag | undefined }, source: LogSource): number {
+  return lag?.offsetOf(source) ?? source.position;
+}
+
 /** A message's log position. Valid only until `deliver` returns. */
 export interface Origin {
   readonly source: { readonly topicId: string; readonly partition: number };

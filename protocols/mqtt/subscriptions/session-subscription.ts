@@ -2,7 +2,7 @@ import type { LogSource } from './log-source.ts';
 
 /** Whether the subscription starts at or before `offset`. */
 export function hasStarted(
-  subscription: { readonly starts: ReadonlyMap<LogSource, number> },
+  subscription: { readonly starts: Pick<ReadonlyMap<LogSource, number>, 'get'> },
   source: LogSource,
   offset: number,
 ): boolean {

@@ -209,7 +209,7 @@ function publishTo(
 function resolveRoute({ routes }: DirectPublishContext, { clientId }: Author, name: string): Route {
   const topic = Buffer.from(name);
   const route = routes.find(topic, 0, topic.length);
-  return route.usesClientId ? route.forClient(new Map(), clientId) : route;
+  return route.forClient(clientId);
 }
 
 function buildRecord(

@@ -1,6 +1,7 @@
 // Publishes wills (section 3.1.2.5) when a connection closes without a normal DISCONNECT. The sessions decide when.
 
-import { anonymousPrincipal, isDeleted } from '../../access/principals.ts';
+import { Slabs } from '../../../storage/base/slabs.ts';
+import { anonymousPrincipal, extendPrincipal, isDeleted } from '../../access/principals.ts';
 import type { Principal } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
@@ -20,13 +21,23 @@ export interface WillContext extends DirectPublishContext {
 
 /** Version 1 session records store no principal, so their wills are anonymous. */
 function storedWillAuthor(clientId: string, { principal = anonymousPrincipal('', '') }: StoredWill): Author {
-  return { clientId, principal: { ...principal, clientId } };
+  return { clientId, principal: extendPrincipal(principal, { clientId }) };
 }
+
+const willSlabs = new Slabs();
 
 export function toStoredWill(will: WillPacket, principal: Principal): StoredWill {
   const { topic, payload, qos, retain, bytes } = will;
   const delaySeconds = Math.max(will.properties.willDelaySeconds, 0);
-  return { topic, payload, qos, retain, properties: bytes, delaySeconds, principal };
+  return {
+    topic,
+    payload: willSlabs.keep(payload),
+    qos,
+    retain,
+    properties: willSlabs.keep(bytes),
+    delaySeconds,
+    principal,
+  };
 }
 
 function toWillPacket({ topic, payload, qos, retain, properties: bytes }: StoredWill): WillPacket {

@@ -15,7 +15,6 @@ import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { threadPoolSize } from '../../../storage/base/thread-pool.ts';
 import { type Budget, Budgets } from '../quotas/budgets.ts';
 import { FailureCounts } from './failure-counts.ts';
@@ -54,6 +53,8 @@ interface Outcome<Result> {
   readonly isGuess?: boolean;
 }
 
+/** The only key of the global semaphore. */
+const ALL_ADDRESSES = '';
 const BUSY = { result: 'busy' } as const;
 
 /** Leaves at least half of libuv's thread pool for disk flushes. */
@@ -66,7 +67,7 @@ export class LoginQueue {
   readonly #clock: Clock;
   readonly #accounts: KeyedSemaphore;
   readonly #addresses: KeyedSemaphore;
-  readonly #threads: Semaphore;
+  readonly #threads: KeyedSemaphore;
   readonly #retries = new KeyedSemaphore(1);
   readonly #failedAccounts = new FailureCounts();
   readonly #failedPasswords = new FailureCounts();
@@ -87,7 +88,7 @@ export class LoginQueue {
     this.#clock = clock;
     this.#accounts = new KeyedSemaphore(permits.account);
     this.#addresses = new KeyedSemaphore(permits.address, true);
-    this.#threads = new Semaphore(threads);
+    this.#threads = new KeyedSemaphore(threads, true);
     this.backoffMaxMs = backoffMaxMs;
   }
 
@@ -113,7 +114,13 @@ export class LoginQueue {
   /** Runs hashing work for an address within the thread limit. */
   async hash<Result>(address: string, work: () => Promise<Result>): Promise<Result> {
     await this.#addresses.acquire(address);
-    return this.#threads.run(work).finally(() => this.#addresses.release(address));
+    await this.#threads.acquire(ALL_ADDRESSES);
+    try {
+      return await work();
+    } finally {
+      this.#threads.release(ALL_ADDRESSES);
+      this.#addresses.release(address);
+    }
   }
 
   close(): void {
@@ -153,9 +160,12 @@ export class LoginQueue {
     if (!(await this.#addresses.acquire(key, attempt.signal))) return BUSY;
     const nowMs = this.#clock.monotonic();
     await this.#waitUntil(nowMs + this.#guessBudget(attempt.address).delayMs(nowMs));
-    return this.#threads
-      .run(() => this.#verify(attempt, deadlineMs))
-      .finally(() => this.#addresses.release(key));
+    try {
+      if (!(await this.#threads.acquire(ALL_ADDRESSES, attempt.signal))) return BUSY;
+      return await this.#verify(attempt, deadlineMs).finally(() => this.#threads.release(ALL_ADDRESSES));
+    } finally {
+      this.#addresses.release(key);
+    }
   }
 
   async #verify<Result>(attempt: Attempt<Result>, deadlineMs: number): Promise<Outcome<Result>> {

@@ -18,7 +18,7 @@ export async function openSocket(port: number): Promise<Socket> {
 
 export class MqttSocket {
   readonly socket: Socket;
-  /** Set by {@link connect}. Undefined if the hub closed the connection instead. */
+  /** Set by {@link connect}. Undefined if the connection closed or timed out instead. */
   connack: IConnackPacket | undefined;
   readonly #packets: Packet[] = [];
   #wake: () => void = () => undefined;
@@ -37,6 +37,7 @@ export class MqttSocket {
     hub: LimitedHub,
     user: string,
     fields: Partial<IConnectPacket> = {},
+    timeoutMs = 0,
   ): Promise<MqttSocket> {
     const client = new MqttSocket(await openSocket(hub.process.mqttPort));
     const password = Buffer.from(passwordOf(user));
@@ -49,7 +50,9 @@ export class MqttSocket {
       password,
       ...fields,
     });
+    client.socket.setTimeout(timeoutMs).once('timeout', () => client.socket.destroy());
     client.connack = await client.next('connack');
+    client.socket.setTimeout(0);
     return client;
   }
 

@@ -39,9 +39,11 @@ function createFlow(
     unstored,
     publishesMax: limits.publishesMax ?? 100,
     bytesMax: limits.bytesMax ?? 1000,
-    onProgress: () => undefined,
-    onFatalRejection: (reasonCode) => events.push(`close ${reasonCode}`),
-    onRejected,
+    callbacks: {
+      onProgress: () => undefined,
+      onFatalRejection: (reasonCode) => events.push(`close ${reasonCode}`),
+      onRejected,
+    },
   });
   return { flow, events, received, unstored, counters };
 }

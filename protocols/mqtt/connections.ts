@@ -1,0 +1,68 @@
+// The open connections of the MQTT front end, and their shared output buffers.
+import { nextTurn } from '../../storage/base/event-loop.ts';
+import { timers } from '../../storage/base/timers.ts';
+import type { Context } from './client.ts';
+import { Connection, type ConnectionHost } from './connection.ts';
+import { FlushQueue, OutputBuffers } from './output/output.ts';
+import type { IncomingStream } from './transports/listener.ts';
+
+/** Ending a whole fleet in one turn would block its own writes, and the timers that watch a shutdown, for seconds. */
+export const ENDS_PER_TURN = 128;
+/**
+ * A stopping cluster node must meanwhile begin to follow the partitions that it has handed over, because the last writes of
+ * its connections commit only once it has replicated them.
+ */
+const CLUSTER_ENDS_PER_TURN = 16;
+
+export class Connections implements ConnectionHost {
+  readonly buffers = new OutputBuffers();
+  // Flushing after the event loop's I/O phase coalesces output into one write per client.
+  readonly flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
+  readonly #open = new Set<Connection>();
+  readonly #closeListeners = new Set<(connection: Connection) => void>();
+  readonly #endsPerTurn: number;
+
+  constructor(isCluster: boolean) {
+    this.#endsPerTurn = isCluster ? CLUSTER_ENDS_PER_TURN : ENDS_PER_TURN;
+  }
+
+  [Symbol.iterator](): Iterator<Connection> {
+    return this.#open.values();
+  }
+
+  serve(context: Context, incoming: IncomingStream): Connection {
+    const connection = new Connection(incoming, context, this);
+    this.#open.add(connection);
+    return connection;
+  }
+
+  onClosed(connection: Connection): void {
+    this.#open.delete(connection);
+    for (const listener of this.#closeListeners) listener(connection);
+  }
+
+  /** Drains or destroys open connections. Resolves when they have closed and their sessions are detached. */
+  async end(
+    connections: readonly Connection[],
+    how: 'drain' | 'destroy',
+    onProgress?: () => void,
+  ): Promise<void> {
+    if (connections.length === 0) return;
+    const remaining = new Set(connections);
+    const closed = new Promise<void>((resolve) => {
+      const listener = (connection: Connection): void => {
+        if (remaining.delete(connection)) onProgress?.();
+        if (remaining.size > 0) return;
+        this.#closeListeners.delete(listener);
+        resolve();
+      };
+      this.#closeListeners.add(listener);
+    });
+    for (const [index, connection] of connections.entries()) {
+      if (index > 0 && index % this.#endsPerTurn === 0) await nextTurn();
+      connection[how]();
+      onProgress?.();
+    }
+    await closed;
+  }
+}

@@ -1,0 +1,52 @@
+const EMPTY: ReadonlyMap<never, never> = new Map<never, never>();
+
+/**
+ * A map for per-connection state that is usually empty. It then takes 32 bytes, where a `Map` takes 184. An iterator may
+ * miss entries that are added during the iteration.
+ */
+export class LazyMap<Key, Value> {
+  #entries: Map<Key, Value> | undefined;
+
+  /** The current entries. The result may not reflect later changes. */
+  get view(): ReadonlyMap<Key, Value> {
+    return this.#entries ?? EMPTY;
+  }
+
+  get size(): number {
+    return this.#entries?.size ?? 0;
+  }
+
+  has(key: Key): boolean {
+    return this.#entries?.has(key) ?? false;
+  }
+
+  get(key: Key): Value | undefined {
+    return this.#entries?.get(key);
+  }
+
+  set(key: Key, value: Value): void {
+    this.#entries ??= new Map();
+    this.#entries.set(key, value);
+  }
+
+  delete(key: Key): void {
+    if (this.#entries?.delete(key) && this.#entries.size === 0) this.#entries = undefined;
+  }
+
+  clear(): void {
+    this.#entries?.clear();
+    this.#entries = undefined;
+  }
+
+  keys(): Iterable<Key> {
+    return this.view.keys();
+  }
+
+  values(): Iterable<Value> {
+    return this.view.values();
+  }
+
+  [Symbol.iterator](): Iterator<[Key, Value]> {
+    return this.view.entries();
+  }
+}

@@ -1,0 +1,47 @@
+// Allocates small buffers that have a similar lifetime. A buffer keeps its whole slab alive, so one that is taken from
+// Node's shared pool and kept would also keep the short-lived buffers around it.
+
+/** `Buffer.from` and `subarray` each make a native call before they reach this constructor. */
+const BufferView: new (memory: ArrayBuffer, start: number, length: number) => Buffer = Reflect.get(
+  Buffer,
+  Symbol.species,
+);
+
+/** A buffer up to this size is a view of a slab. A larger one has its own memory. */
+export const SLAB_VIEW_BYTES_MAX = 1024;
+const EMPTY = Buffer.alloc(0);
+
+export class Slabs {
+  readonly #slabBytes: number;
+  #slab = new ArrayBuffer(0);
+  #freeBytes = 0;
+
+  /** @param slabBytes at least {@link SLAB_VIEW_BYTES_MAX} */
+  constructor(slabBytes = 2048) {
+    this.#slabBytes = slabBytes;
+  }
+
+  /** The contents are undefined. */
+  allocate(length: number): Buffer {
+    if (length === 0) return EMPTY;
+    if (length > SLAB_VIEW_BYTES_MAX) return Buffer.allocUnsafeSlow(length);
+    if (length > this.#freeBytes) {
+      this.#slab = new ArrayBuffer(this.#slabBytes);
+      this.#freeBytes = this.#slabBytes;
+    }
+    const start = this.#slabBytes - this.#freeBytes;
+    this.#freeBytes -= length;
+    return new BufferView(this.#slab, start, length);
+  }
+
+  copy(bytes: Uint8Array): Buffer {
+    const copy = this.allocate(bytes.length);
+    copy.set(bytes);
+    return copy;
+  }
+
+  /** Returns equal bytes to keep. Large ones are not copied, so they must be immutable and no view of a larger input. */
+  keep(bytes: Buffer): Buffer {
+    return bytes.length > SLAB_VIEW_BYTES_MAX ? bytes : this.copy(bytes);
+  }
+}
