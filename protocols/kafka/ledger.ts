@@ -1,5 +1,7 @@
 // Charges groups or transactional ids to their owners, against a limit that no single owner can use up.
 import { FairShare } from '../../storage/base/fair-share.ts';
+import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
+import type { Hub } from '../port/index.ts';
 
 export interface Owned {
   /** The user or address that created the entry or, after a restart, first used it. */
@@ -22,6 +24,10 @@ export class Ledger<Entry extends Owned> {
     return this.#share.total;
   }
 
+  heldBy(owner: string | undefined): number {
+    return this.#share.heldBy(owner);
+  }
+
   fits(owner: string | undefined, amount: number): boolean {
     this.#share.limit = this.#limit();
     const isWithinOwnerMax = owner === undefined || this.#share.heldBy(owner) + amount <= this.#ownerMax();
@@ -40,5 +46,22 @@ export class Ledger<Entry extends Owned> {
 
   add(entry: Entry, change: number): void {
     this.set(entry, (this.#charges.get(entry)?.amount ?? 0) + change);
+  }
+}
+
+/** A ledger that charges 1 per entry, and also refuses new entries while memory is short. */
+export class CountLedger<Entry extends Owned> extends Ledger<Entry> {
+  readonly #hub: Hub;
+  readonly #reserve: ShortageReserve;
+
+  constructor(hub: Hub, limit: () => number, ownerMax: () => number) {
+    super(limit, ownerMax);
+    this.#hub = hub;
+    this.#reserve = new ShortageReserve(hub.memory.pressure);
+  }
+
+  override fits(owner: string | undefined, amount: number): boolean {
+    const held = this.#hub.access.enforced ? this.heldBy(owner) : undefined;
+    return !this.#reserve.refuses(this.total, held) && super.fits(owner, amount);
   }
 }

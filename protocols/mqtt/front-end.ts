@@ -478,6 +478,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       departures: new WorkTurns(),
       willLimits: new WillLimits(hub, options),
       subscriptionLimits: new SubscriptionLimits({
+        pressure: hub.memory.pressure,
         quotas: hub.quotas,
         options,
         tree,

@@ -1,10 +1,16 @@
 // Shares a listener's connection limit among users, and applies their `connections_max`.
 import { FairShare } from '../../storage/base/fair-share.ts';
+import type { MemoryPressure } from '../../storage/base/memory-budget.ts';
+import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import type { Owner } from '../access/owners.ts';
 import type { Clock, Principal, Quotas } from '../port/index.ts';
 
 /** The time to log in that a connection has even on a full listener. */
 const LOGIN_GRACE_MS = 1000;
+/** A listener admits this many connections even while memory is short, so that stored state cannot lock everyone out. */
+export const SHORT_MEMORY_CONNECTIONS = 100;
+/** The reason of a temporary refusal. */
+export const SHORT_MEMORY = 'the hub is near its memory limit';
 
 /** One connection's place on its listener. */
 export interface ConnectionSlot {
@@ -28,11 +34,13 @@ export class ConnectionSlots<Socket> {
   readonly #share = new FairShare(0);
   /** The connections that have not logged in, oldest first, with the time when each was accepted. */
   readonly #unclaimed = new Map<Socket, number>();
-  readonly #onShareReached: () => void;
+  readonly #reserve: ShortageReserve;
+  readonly #onRefused: (reason: string) => void;
   #hasLogins = false;
 
-  constructor(clock: Clock, onShareReached = (): void => {}) {
-    this.#onShareReached = onShareReached;
+  constructor(clock: Clock, pressure: MemoryPressure | undefined, onRefused: (reason: string) => void) {
+    this.#reserve = new ShortageReserve(pressure);
+    this.#onRefused = onRefused;
     this.#clock = clock;
   }
 
@@ -78,9 +86,15 @@ export class ConnectionSlots<Socket> {
   #refusal({ quotas, name, owner }: Claim, principal: Principal): string | undefined {
     const cap = quotas.cap(principal, 'connections_max');
     if (quotas.connections.heldBy(name) >= cap) return `The user has reached its connections_max of ${cap}`;
-    if (owner === undefined || this.#share.refusal(owner) === undefined) return undefined;
-    this.#onShareReached();
-    return `The user has reached its share of the listener's limit of ${this.#share.limit} connections`;
+    if (owner === undefined) return undefined;
+    const { total, limit } = this.#share;
+    if (this.#reserve.refuses(total, this.#share.heldBy(owner)) && total >= SHORT_MEMORY_CONNECTIONS) {
+      this.#onRefused(SHORT_MEMORY);
+      return SHORT_MEMORY;
+    }
+    if (this.#share.refusal(owner) === undefined) return undefined;
+    this.#onRefused(`a user has its full share of limits.connections (${limit})`);
+    return `The user has reached its share of the listener's limit of ${limit} connections`;
   }
 
   #count({ quotas, name, owner }: Claim, amount: 1 | -1): void {

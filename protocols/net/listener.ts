@@ -4,6 +4,7 @@
 
 import type { ServerOpts } from 'node:net';
 import type { MemoryPressure } from '../../storage/base/memory-budget.ts';
+import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import { systemTimeMs } from '../../storage/base/wall-time.ts';
 import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
 import type { AddressCounts } from './address-counts.ts';
@@ -11,7 +12,12 @@ import { type AddressList, addressList, plainAddress } from './address-list.ts';
 import { ConnectRateLimiter } from './admission.ts';
 import { CertifiedConnections } from './certified-connections.ts';
 import type { Invalidity } from './client-trust.ts';
-import { type ConnectionSlot, ConnectionSlots } from './connection-slots.ts';
+import {
+  type ConnectionSlot,
+  ConnectionSlots,
+  SHORT_MEMORY,
+  SHORT_MEMORY_CONNECTIONS,
+} from './connection-slots.ts';
 import { totalBytesWritten } from './direct-writes.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
@@ -23,10 +29,7 @@ import type { WebSocketSettings } from './websocket/upgrade.ts';
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Delay before connections invalidated by a reload are closed, so that the reload request gets its response. */
 const INVALIDATED_CLOSE_MS = 500;
-/** A listener admits this many connections even while memory is short, so that stored state cannot lock everyone out. */
-export const SHORT_MEMORY_CONNECTIONS = 100;
 const RECENT_REFUSAL_MS = 5 * 60_000;
-const SHORT_MEMORY = 'the hub is near its memory limit';
 const NAMELESS_CERTIFICATE =
   'the client certificate gives no user name: it has several common names, or lacks the field of tls.client_name';
 
@@ -84,6 +87,7 @@ export class Listener {
   readonly #handler: ListenerHandler;
   readonly #rateLimiter: ConnectRateLimiter;
   readonly #slots: ConnectionSlots<ClientSocket>;
+  readonly #reserve: ShortageReserve;
   readonly #source: SocketSource;
   readonly #boundPorts: BoundPort[] = [];
   readonly #tls: TlsReloader;
@@ -110,9 +114,8 @@ export class Listener {
     this.#port = options.port;
     this.#handler = handler;
     this.#source = handler.source ?? LOCAL_SOCKETS;
-    this.#slots = new ConnectionSlots(handler.clock, () =>
-      this.#noteRefusal(`a user has its full share of limits.connections (${this.#connectionsMax})`),
-    );
+    this.#slots = new ConnectionSlots(handler.clock, handler.pressure, (reason) => this.#noteRefusal(reason));
+    this.#reserve = new ShortageReserve(handler.pressure);
     this.#rateLimiter = new ConnectRateLimiter(handler.clock);
     this.#tls = new TlsReloader(options.name, handler.clock, handler.log, () =>
       this.#closeInvalidCertificates(),
@@ -272,15 +275,16 @@ export class Listener {
     this.#handler.onAccepted?.();
     socket.on('error', ignoreError);
     const address = plainAddress(socket.remoteAddress ?? 'unknown');
-    if (this.#handler.pressure?.isShort && this.#sockets.size >= SHORT_MEMORY_CONNECTIONS) {
-      this.#noteRefusal(SHORT_MEMORY);
-      this.#drop(socket, 'connection-limit', address, SHORT_MEMORY);
-      return;
-    }
-    if (this.#sockets.size >= this.#connectionsMax) {
-      this.#noteRefusal(`limits.connections (${this.#connectionsMax}) is reached`);
+    const refusal = this.#refusal();
+    if (refusal !== undefined) {
+      this.#noteRefusal(refusal);
       const overdue = this.#slots.takeOverdue();
-      this.#drop(overdue ?? socket, 'connection-limit', plainAddress(overdue?.remoteAddress ?? address));
+      this.#drop(
+        overdue ?? socket,
+        'connection-limit',
+        plainAddress(overdue?.remoteAddress ?? address),
+        refusal === SHORT_MEMORY ? refusal : undefined,
+      );
       if (overdue === undefined) return;
     }
     const slot = this.#slots.open(socket);
@@ -290,6 +294,16 @@ export class Listener {
     if (this.#trustedProxies === undefined) this.#admit(socket, address, slot);
     else if (this.#trustedProxies.has(address)) this.#readProxyHeader(socket, address, slot);
     else this.#drop(socket, 'untrusted-proxy', address);
+  }
+
+  /** Why there is no room for another socket. Its user is not known yet, so the login checks the reserve again. */
+  #refusal(): string | undefined {
+    const { size } = this.#sockets;
+    const held = this.#security.auth?.length ? 0 : undefined;
+    if (this.#reserve.refuses(size, held) && size >= SHORT_MEMORY_CONNECTIONS) return SHORT_MEMORY;
+    return size < this.#connectionsMax
+      ? undefined
+      : `limits.connections (${this.#connectionsMax}) is reached`;
   }
 
   #readProxyHeader(socket: ClientSocket, proxyAddress: string, slot: ConnectionSlot): void {

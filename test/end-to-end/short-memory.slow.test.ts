@@ -2,7 +2,7 @@
 import { expect, it, vi } from 'vitest';
 import { ERROR_CODES } from '../../protocols/kafka/error-codes.ts';
 import { EncodedRangeCache } from '../../protocols/kafka/fetch/encoded-range-cache.ts';
-import { SHORT_MEMORY_CONNECTIONS } from '../../protocols/net/listener.ts';
+import { SHORT_MEMORY_CONNECTIONS } from '../../protocols/net/connection-slots.ts';
 import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { publishPacket } from '../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';

@@ -155,14 +155,22 @@ it('serves a new topic and the metrics beside 7,500 queues', async () => {
   expect(text.match(/^# TYPE polylog_queue_backlog_records /gm)).toHaveLength(1);
 });
 
-it('refuses connections instead of running out of heap, and recovers when clients leave', async () => {
-  const hub = await restart(await startLimitedHub(), 128);
+it('refuses only the greedy user instead of running out of heap, and recovers when its clients leave', async () => {
+  const hub = await restart(await startLimitedHub('', 'limits.connections = 100000'), 96);
   const clients: MqttSocket[] = [];
   while (clients.every(({ connack }) => connack !== undefined))
     clients.push(...(await connectMany(hub, 100)));
   expect(await hub.metric('polylog_memory_short')).toBe(1);
   clients[0]!.send({ cmd: 'pingreq' });
   expect(await clients[0]!.next('pingresp')).toBeDefined();
+  await assertOthersServed(hub);
+  const ordinary = await MqttSocket.connect(hub, 'ordinary');
+  expect(await ordinary.publish(['ordinary/status'], 'on', true)).toEqual([0]);
+  const transaction = { transactionalId: 'ordinary', transactionTimeoutMs: 60_000 };
+  expect(await call(await hub.kafka('ordinary'), api.initProducerId, 1, transaction)).toMatchObject({
+    errorCode: 0,
+  });
+  expect((await MqttSocket.connect(hub, 'greedy')).connack).toBeUndefined();
   for (const { socket } of clients) socket.destroy();
   await expect.poll(() => hub.metric('polylog_memory_short'), { timeout: 60_000, interval: 500 }).toBe(0);
   await assertOthersServed(hub);

@@ -3,7 +3,7 @@
 
 import type { Hub, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
-import { Ledger } from '../ledger.ts';
+import { CountLedger, Ledger } from '../ledger.ts';
 import {
   createGroup,
   estimateGroupBytes,
@@ -85,8 +85,9 @@ export class GroupCoordinator {
   private constructor(hub: Hub, settings: CoordinatorSettings) {
     this.#hub = hub;
     this.#settings = settings;
-    this.#groups = new Ledger(
-      () => (hub.memory.pressure.isShort ? 0 : settings.groupsMax),
+    this.#groups = new CountLedger(
+      hub,
+      () => settings.groupsMax,
       () => settings.groupsPerClientMax,
     );
     this.#heldBytes = new Ledger(() => settings.heldBytesMax);

@@ -5,7 +5,7 @@ import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import { Ledger } from '../ledger.ts';
+import { CountLedger, type Ledger } from '../ledger.ts';
 import { decideEndTxn, type EndRequest, nextIdentity, toCompletedState } from './end.ts';
 import { VerificationGuards } from './guards.ts';
 import { decideInitProducerId, type InitRequest, prepareFencingAbort } from './initialize.ts';
@@ -89,8 +89,9 @@ export class TransactionCoordinator implements TransactionVerification {
     this.router = new MarkerRouter(hub, offsets, guards);
     this.verifier = new TransactionVerifier(hub, this, guards);
     this.#markers = new MarkerWriter(hub, this.router);
-    this.#ids = new Ledger(
-      () => (hub.memory.pressure.isShort ? 0 : settings.idsMax),
+    this.#ids = new CountLedger(
+      hub,
+      () => settings.idsMax,
       () => settings.idsPerClientMax,
     );
     const listener: TransactionStoreListener = {

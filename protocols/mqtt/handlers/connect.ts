@@ -6,6 +6,7 @@ import { extendPrincipal } from '../../access/principals.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../access/stale-security.ts';
 import { isBridgeSession, isBridgeStateTopic, isLocalBridge } from '../../mapping/bridge-names.ts';
 import { isReservedTopic } from '../../mapping/default-mapping.ts';
+import { SHORT_MEMORY } from '../../net/connection-slots.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { NOTHING_ANNOUNCED, toRetainedContext } from '../client.ts';
 import { shortened, userOf, VERSION_NAMES } from '../devices/departure.ts';
@@ -207,6 +208,7 @@ function claimSlot({ client, clientId, principal }: ConnectAttempt): void {
   const isTakeover = clients.get(clientId)?.session?.principal.name === principal.name;
   const refusal = client.slot?.claim(hub.quotas, principal, isTakeover);
   if (refusal === undefined) return;
+  if (refusal === SHORT_MEMORY) throw unavailableError(refusal);
   counters.userConnectionsRefused++;
   throw new MqttError('connections', REASON.QUOTA_EXCEEDED, refusal);
 }

@@ -510,7 +510,11 @@ function checkLimits(
   }
   if (session.subscriptions.has(filter) || added.filters.has(filter)) return REASON.SUCCESS;
   if (added.filters.size >= added.countMax) return REASON.QUOTA_EXCEEDED;
-  if (context.hub.memory.pressure.isShort && !session.principal.inProcess) return REASON.QUOTA_EXCEEDED;
+  if (
+    !session.principal.inProcess &&
+    context.subscriptionLimits.isRefusedByShortage(session.owner, added.bytes)
+  )
+    return REASON.QUOTA_EXCEEDED;
   const bytes = added.bytes + subscriptionBytesMax(filter);
   const storedCount = session.durable === undefined ? 0 : added.filters.size + 1;
   if (!context.subscriptionLimits.hasMemoryFor(session.owner, bytes, storedCount))

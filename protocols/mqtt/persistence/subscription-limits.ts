@@ -1,5 +1,7 @@
 // Checks new subscriptions against the hub's memory, the user's share of it and the user's cap.
 import { FairShare, shareRefusal } from '../../../storage/base/fair-share.ts';
+import type { MemoryPressure } from '../../../storage/base/memory-budget.ts';
+import { ShortageReserve } from '../../../storage/base/shortage-reserve.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { Quotas } from '../../port/index.ts';
 import type { MqttOptions } from '../options.ts';
@@ -8,7 +10,11 @@ import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import { STORED_SUBSCRIPTION_BYTES } from './session-index.ts';
 import type { SessionLimits } from './session-limits.ts';
 
+/** The memory of a typical subscription, which is the unit of the reserve. */
+const RESERVE_ENTRY_BYTES = 1024;
+
 interface SubscriptionLimitsOptions {
+  readonly pressure: MemoryPressure;
   readonly quotas: Quotas;
   readonly options: Pick<MqttOptions, 'subscriptionsMax' | 'subscriptionBytesTotalMax'>;
   readonly tree: SubscriptionTree<SessionSubscription>;
@@ -22,9 +28,21 @@ export class SubscriptionLimits {
   readonly #transientCounts = new Map<Session, number>();
   /** Connected persistent sessions whose stored subscriptions may be outdated. */
   readonly #unstored = new Map<Owner, Set<Session>>();
+  readonly #reserve: ShortageReserve;
 
   constructor(options: SubscriptionLimitsOptions) {
     this.#options = options;
+    this.#reserve = new ShortageReserve(options.pressure);
+  }
+
+  /** @param pendingBytes the memory of the subscriptions that are granted but not yet in the tree */
+  isRefusedByShortage(owner: Owner, pendingBytes: number): boolean {
+    const { bytesByOwner } = this.#options.tree;
+    const entries = (bytes: number) => (bytes + pendingBytes) / RESERVE_ENTRY_BYTES;
+    return this.#reserve.refuses(
+      entries(bytesByOwner.total),
+      owner === undefined ? undefined : entries(bytesByOwner.heldBy(owner)),
+    );
   }
 
   /** How many subscriptions the session may add, apart from their memory. */

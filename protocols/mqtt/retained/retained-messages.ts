@@ -1,5 +1,7 @@
 // Retained messages (section 3.3.1.3). They are kept in a separate state table, independent of log retention, until
 // they are replaced, cleared or expired.
+
+import { ShortageReserve } from '../../../storage/base/shortage-reserve.ts';
 import { correctedMs } from '../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../access/owners.ts';
 import type {
@@ -74,6 +76,7 @@ export class RetainedMessages {
   readonly #topics: RecordTopics<Session>;
   readonly #limits: RetainedLimits;
   readonly #table: RetainedTable;
+  readonly #reserve: ShortageReserve;
   /** Set by `open`. */
   #indexing!: RetainedIndexing;
   /** Shared by all retained deliveries. */
@@ -97,6 +100,7 @@ export class RetainedMessages {
     this.#topics = options.topics;
     this.#limits = options.limits;
     this.#table = table;
+    this.#reserve = new ShortageReserve(options.hub.memory.pressure);
   }
 
   /** Loads the table and runs crash recovery. */
@@ -204,7 +208,9 @@ export class RetainedMessages {
     }
     if (this.#isKnown(topic))
       return storedBytes === 0 ? undefined : { owner, count: 0, indexBytes: 0, storedBytes };
-    if (this.#hub.memory.pressure.isShort) return 'memory for retained messages';
+    const { count } = index.usage;
+    if (this.#reserve.refuses(count.total, owner === undefined ? undefined : count.heldBy(owner)))
+      return 'memory for retained messages';
     const charge = { owner, count: 1, indexBytes: indexBytesOf(topic), storedBytes };
     return index.usage.refusal(charge, this.#limits, owner === undefined) ?? charge;
   }

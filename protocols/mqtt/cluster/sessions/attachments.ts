@@ -58,6 +58,7 @@ export class Attachments implements AttachmentHost {
     this.connectedSessions = new ConnectedSessions(hub.clock);
     this.options = options;
     this.bases = new CursorBases(options.settings.sessionCacheBytesMax);
+    hub.memory.pressure.caches.add(() => this.bases.clear());
     this.#hub = hub;
     this.#multiNode = multiNode;
     this.#work = partitions.map(() => ({

@@ -50,6 +50,9 @@ export class Coordinators {
       onState: (partition, state) => this.#onState(partition, state),
     });
     this.#isOpen = true;
+    hub.memory.pressure.caches.add(() => {
+      for (const { store } of this.#states.values()) store.clearCaches();
+    });
     for (const partition of this.#states.keys())
       if (this.table.stateOf(partition) === 'serving') this.#start(partition);
     this.#stopListening = [

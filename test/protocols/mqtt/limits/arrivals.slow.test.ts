@@ -2,6 +2,7 @@
 import { Duplex } from 'node:stream';
 import { generate, type Packet } from 'mqtt-packet';
 import { expect, it } from 'vitest';
+import { ENDS_PER_TURN } from '../../../../protocols/mqtt/connections.ts';
 import {
   Arrivals,
   BURST_TURNS,
@@ -16,7 +17,7 @@ import { connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-o
 import { turns } from '../../../helpers/turns.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { type Serving, serve } from '../front-end-fixture.ts';
-import { stateLogOf } from '../persistence/sessions-fixture.ts';
+import { recordCount, stateLogOf } from '../persistence/sessions-fixture.ts';
 
 function queueFleet() {
   const clock = new TestClock();
@@ -123,6 +124,18 @@ it('skips waiting clients that have given up, but keeps the publish of one that 
   for (const stream of streams.slice(50)) stream.push(null);
   expect((await watcher.expect('publish')).topic).toBe('status/last');
   expect(serving.frontEnd.counters).toMatchObject({ connectionsAccepted: 52, connectionsRefused: 49 });
+});
+
+it('stops a fleet over several turns, and publishes every will', async () => {
+  const serving = await serve();
+  const { frontEnd } = serving;
+  const streams = await connectTogether(serving, 3 * ENDS_PER_TURN);
+  await untilTrue(() => frontEnd.counters.connectionsAccepted === streams.length);
+  for (const stream of streams) stream.on('finish', () => stream.destroy());
+  const drained = frontEnd.drain();
+  expect(streams.filter(({ writableEnded }) => writableEnded)).toHaveLength(ENDS_PER_TURN);
+  await drained;
+  expect(recordCount(serving, 'status')).toBe(streams.length);
 });
 
 it('does not count the wait for a turn against connect_timeout', async () => {

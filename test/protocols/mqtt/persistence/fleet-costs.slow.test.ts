@@ -181,6 +181,15 @@ it('resumes from the log when the cache is too small', async () => {
   expect(stateReads).toBeGreaterThan(DEVICES);
 });
 
+it('resumes from the log after a memory shortage has emptied the caches', async () => {
+  const fleet = await serveFleet(100);
+  await fleet.vanish();
+  await fleet.sendCommands();
+  for (const empty of fleet.broker.hub.memory.pressure.caches) empty();
+  const { stateReads } = await count(fleet.broker, () => fleet.arrive(true));
+  expect(stateReads).toBeGreaterThan(DEVICES);
+});
+
 it('resumes every session from its own base if the shared checkpoint is unreadable', async () => {
   const fleet = await serveFleet(100);
   await fleet.vanish();
