@@ -29,6 +29,28 @@ interface Claim {
   readonly owner: Owner;
 }
 
+class Slot<Socket> implements ConnectionSlot {
+  readonly #slots: ConnectionSlots<Socket>;
+  readonly socket: Socket;
+  current: Claim | undefined;
+  #isReleased = false;
+
+  constructor(slots: ConnectionSlots<Socket>, socket: Socket) {
+    this.#slots = slots;
+    this.socket = socket;
+  }
+
+  claim(quotas: Quotas, principal: Principal, isReplacement = false): string | undefined {
+    if (this.#isReleased || this.current?.name === principal.name) return undefined;
+    return this.#slots.claim(this, quotas, principal, isReplacement);
+  }
+
+  release(): void {
+    this.#isReleased = true;
+    this.#slots.replaceClaim(this, undefined);
+  }
+}
+
 export class ConnectionSlots<Socket> {
   readonly #clock: Clock;
   readonly #share = new FairShare(0);
@@ -61,26 +83,25 @@ export class ConnectionSlots<Socket> {
 
   open(socket: Socket): ConnectionSlot {
     if (this.#hasLogins) this.#unclaimed.set(socket, this.#clock.monotonic());
-    let claim: Claim | undefined;
-    let isReleased = false;
-    const replaceClaim = (next: Claim | undefined): undefined => {
-      this.#unclaimed.delete(socket);
-      if (claim !== undefined) this.#count(claim, -1);
-      if (next !== undefined) this.#count(next, 1);
-      claim = next;
-    };
-    return {
-      claim: (quotas, principal, isReplacement = false) => {
-        const { name } = principal;
-        if (isReleased || claim?.name === name) return undefined;
-        const next = { quotas, name, owner: this.#hasLogins ? name : undefined };
-        return (isReplacement ? undefined : this.#refusal(next, principal)) ?? replaceClaim(next);
-      },
-      release: () => {
-        isReleased = true;
-        replaceClaim(undefined);
-      },
-    };
+    return new Slot(this, socket);
+  }
+
+  claim(
+    slot: Slot<Socket>,
+    quotas: Quotas,
+    principal: Principal,
+    isReplacement: boolean,
+  ): string | undefined {
+    const { name } = principal;
+    const next = { quotas, name, owner: this.#hasLogins ? name : undefined };
+    return (isReplacement ? undefined : this.#refusal(next, principal)) ?? this.replaceClaim(slot, next);
+  }
+
+  replaceClaim(slot: Slot<Socket>, next: Claim | undefined): undefined {
+    this.#unclaimed.delete(slot.socket);
+    if (slot.current !== undefined) this.#count(slot.current, -1);
+    if (next !== undefined) this.#count(next, 1);
+    slot.current = next;
   }
 
   #refusal({ quotas, name, owner }: Claim, principal: Principal): string | undefined {

@@ -20,6 +20,8 @@ interface DirectSocket extends Socket {
   readonly _handle?: { readonly fd?: number; useUserBuffer?(buffer: Buffer): void } | null;
   onChunk(chunk: Buffer): void;
   onLentChunk: ((chunk: Buffer) => void) | undefined;
+  /** Consecutive small chunks, until the socket changes over. */
+  smallChunks: number;
   [field: symbol]: unknown;
 }
 
@@ -54,22 +56,21 @@ export function readChunks(
   stream.pause = Duplex.prototype.pause;
   stream.resume = Duplex.prototype.resume;
   stream.read = Duplex.prototype.read;
-  const changeOver = (): void => {
-    socket[BUFFER_FIELD] = readBuffer;
-    handle.useUserBuffer!(readBuffer);
-  };
-  if (socket.onLentChunk === undefined) afterSmallChunks(socket, changeOver);
-  else changeOver();
+  socket.smallChunks = 0;
+  if (socket.onLentChunk === undefined) socket.on('data', countChunk);
+  else changeOver(socket);
 }
 
-function afterSmallChunks(stream: Duplex, callback: () => void): void {
-  let smallChunks = 0;
-  stream.on('data', function countChunk({ length }: Buffer) {
-    smallChunks = length > SLAB_VIEW_BYTES_MAX ? 0 : smallChunks + 1;
-    if (smallChunks !== SMALL_CHUNKS_MIN || stream.destroyed) return;
-    stream.off('data', countChunk);
-    callback();
-  });
+function changeOver(socket: DirectSocket): void {
+  socket[BUFFER_FIELD!] = readBuffer;
+  socket._handle!.useUserBuffer!(readBuffer);
+}
+
+function countChunk(this: DirectSocket, { length }: Buffer): void {
+  this.smallChunks = length > SLAB_VIEW_BYTES_MAX ? 0 : this.smallChunks + 1;
+  if (this.smallChunks !== SMALL_CHUNKS_MIN || this.destroyed) return;
+  this.off('data', countChunk);
+  changeOver(this);
 }
 
 /** Returns false to stop reading, until the stream asks for more. */

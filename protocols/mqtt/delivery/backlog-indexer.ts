@@ -117,10 +117,12 @@ export class BacklogIndexer {
 
   /** Waits a limited time for the index to cover a returning session's backlog, so that a fleet reads the log once. */
   prepareCatchUp({ lag, subscriptions }: Session): Promise<unknown> | undefined {
+    const lagging = lag?.laggingPartitions() ?? [];
+    if (lagging.length === 0) return undefined;
     const { generation } = this.#options.index.query(subscriptions.values());
-    if (lag === undefined || generation === undefined) return undefined;
+    if (generation === undefined) return undefined;
     const waits: Promise<void>[] = [];
-    for (const [{ partition, position }, offset] of lag.laggingPartitions()) {
+    for (const [{ partition, position }, offset] of lagging) {
       const followed = this.#followed.get(partition);
       if (followed === undefined || offset >= position) continue;
       this.#extendCoverage(followed, Math.max(offset, partition.logStartOffset), generation);

@@ -41,6 +41,8 @@ interface DispatchersOptions
   qos0LagMaxMs(): number;
 }
 
+const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
+
 export class Dispatchers {
   readonly backlog = new BacklogIndex();
   readonly turns = new WorkTurns();
@@ -262,13 +264,15 @@ export class Dispatchers {
     if (subscriptions.length === 0) return [];
     if (!this.#running) this.#start();
     session.lag?.pause();
-    const startsBySubscription = new Map<SessionSubscription, Map<Dispatcher, number>>();
+    const startsBySubscription = new Map<SessionSubscription, ReadonlyMap<Dispatcher, number>>();
     /** The partitions in which some subscription had an epoch start. */
     const resolved = new Set<Dispatcher>();
     for (const subscription of subscriptions) {
       const restored = createSubscription(session, subscription);
       session.subscriptions.set(restored.filter, restored);
       this.#options.tree.set(restored);
+      startsBySubscription.set(restored, NO_STARTS);
+      if (subscription.starts.length === 0) continue;
       const starts = this.#offsetsByDispatcher(subscription.starts);
       const epochStarts = subscription.starts
         .filter(isEpochStart)

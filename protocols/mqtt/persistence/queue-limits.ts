@@ -64,6 +64,7 @@ export class QueueLimits {
   async apply(session: Session): Promise<void> {
     const { countMax, ageMaxMs, clock } = this.#options;
     this.#checkedAtMs.set(session, clock.monotonic());
+    if (session.lag?.laggingPartitions().length === 0) return;
     // Only retention bounds the backlog of a bridge.
     if (!hasUnsharedSubscription(session) || isLocalBridge(session.principal)) return;
     if (ageMaxMs > 0) await this.#skipOld(session);
