@@ -4,8 +4,8 @@
 import type { Clock } from '../base/environment.ts';
 import { timers } from '../base/timers.ts';
 
-/** A client counts as sporadic after a pause of this many lingers, so that a short linger costs it at most 4% of its rate. */
-export const PAUSE_LINGERS_MIN = 25;
+/** A client counts as sporadic after a pause of this many lingers, so that a short linger costs it at most 5% of its rate. */
+export const PAUSE_LINGERS_MIN = 20;
 /** With any linger, this pause is enough. It is twice the longest linger, so a client that only waited for one is busy. */
 const SUFFICIENT_PAUSE_MS = 500;
 /** The rate is measured over this many sporadic records. */

@@ -154,3 +154,20 @@ test('reports busy for aborted, excess and overdue attempts', async () => {
   expect(new Set(await Promise.all(overdue))).toEqual(new Set(['busy']));
   expect(queue.pending).toBe(0);
 });
+
+test('checks the newest logins first once clients at different addresses give up', async () => {
+  const { attempt } = setUp();
+  const checks: { address: string; finish(result: string): void }[] = [];
+  const impatient = new AbortController();
+  for (const address of 'abcdefg') {
+    const verify = () => new Promise((finish) => checks.push({ address, finish }));
+    void attempt({ address, verify, signal: address === 'c' ? impatient.signal : undefined });
+  }
+  await settle();
+  impatient.abort();
+  for (const { finish } of checks) {
+    finish('ok');
+    await settle();
+  }
+  expect(checks.map(({ address }) => address).join('')).toBe('abdgfe');
+});
