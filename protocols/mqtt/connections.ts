@@ -41,15 +41,30 @@ export class Connections implements ConnectionHost {
     for (const listener of this.#closeListeners) listener(connection);
   }
 
-  /** Drains or destroys open connections. Resolves when they have closed and their sessions are detached. */
-  async end(
-    connections: readonly Connection[],
-    how: 'drain' | 'destroy',
-    onProgress?: () => void,
-  ): Promise<void> {
+  /** Drains or destroys all connections. Resolves when they have closed and their sessions are detached. */
+  async endAll(how: 'drain' | 'destroy', onProgress?: () => void): Promise<void> {
+    const connections = [...this.#open];
+    const closed = this.#whenClosed(connections, onProgress);
+    for (const [index, connection] of connections.entries()) {
+      if (index > 0 && index % this.#endsPerTurn === 0) await nextTurn();
+      connection[how]();
+      onProgress?.();
+    }
+    await closed;
+  }
+
+  /** Drains a listener's connections in one turn, because a node that has halted must serve no further packet. */
+  drainListener(name: string): Promise<void> {
+    const connections = [...this.#open].filter(({ listener }) => listener === name);
+    const closed = this.#whenClosed(connections);
+    for (const connection of connections) connection.drain();
+    return closed;
+  }
+
+  async #whenClosed(connections: readonly Connection[], onProgress?: () => void): Promise<void> {
     if (connections.length === 0) return;
     const remaining = new Set(connections);
-    const closed = new Promise<void>((resolve) => {
+    await new Promise<void>((resolve) => {
       const listener = (connection: Connection): void => {
         if (remaining.delete(connection)) onProgress?.();
         if (remaining.size > 0) return;
@@ -58,11 +73,5 @@ export class Connections implements ConnectionHost {
       };
       this.#closeListeners.add(listener);
     });
-    for (const [index, connection] of connections.entries()) {
-      if (index > 0 && index % this.#endsPerTurn === 0) await nextTurn();
-      connection[how]();
-      onProgress?.();
-    }
-    await closed;
   }
 }

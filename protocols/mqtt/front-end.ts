@@ -232,8 +232,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const listener = this.#listeners.find(({ tcp }) => tcp.name === name);
     if (listener === undefined) return;
     this.#listeners.splice(this.#listeners.indexOf(listener), 1);
-    const connections = [...this.#connections].filter((connection) => connection.listener === name);
-    await Promise.all([listener.tcp.stop(), this.#connections.end(connections, 'drain')]);
+    await Promise.all([listener.tcp.stop(), this.#connections.drainListener(name)]);
     this.#removedListenerBytesSent += listener.tcp.bytesSent;
   }
 
@@ -301,7 +300,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#onStopProgress = onProgress;
     const stopped = this.#listeners.map((listener) => listener.tcp.stop());
     if (this.#options.bridges.length > 0) await this.#bridges?.close();
-    await Promise.all([...stopped, this.#connections.end([...this.#connections], how, onProgress)]);
+    await Promise.all([...stopped, this.#connections.endAll(how, onProgress)]);
     await this.#wills?.settled();
   }
 

@@ -4,15 +4,20 @@ import type { Hub, MetricSink, Service, Timer } from '../../protocols/port/index
 
 export const MEMORY_CHECK_MS = 250;
 const RESIDENT_SHARE_MAX = 0.9;
-/** Above this share of the old generation, V8 ends a process whose collections free too little. */
-const HEAP_SHARE_MAX = 0.8;
+/**
+ * Above 80% of the old generation, V8 ends a process whose collections free too little. A hub that is short of memory must
+ * stay below that, even while all its clients disconnect.
+ */
+const HEAP_SHARE_MAX = 0.7;
 /** The allocator keeps freed pages for reuse, so a high resident size counts only while this share is in use. */
 const LIVE_SHARE_MIN = 0.5;
 /** A shortage ends below this level, so that it does not flap. */
 const RECOVERY_LEVEL = 0.95;
-/** After a forced garbage collection, the next check waits this many times as long as the collection took. */
+/** After a forced garbage collection, the next one waits this many times as long as the collection took. */
 const COLLECTION_PAUSE_FACTOR = 20;
 const COLLECTION_PAUSE_MIN_MS = 1000;
+/** This level ends that pause, in which an arriving fleet could otherwise fill the rest of the memory. */
+const URGENT_LEVEL = 1.1;
 
 export interface MemoryUse {
   readonly residentBytes: number;
@@ -33,6 +38,7 @@ export class MemoryMonitor implements Service {
   readonly #limitBytes: number;
   readonly #process: ProcessMemory | undefined;
   #timer: Timer | undefined;
+  #pauseEndMs = Number.NEGATIVE_INFINITY;
 
   /** @param process undefined in an embedded hub, whose process belongs to the application */
   constructor(hub: MonitoredHub, limitBytes: number, process: ProcessMemory | undefined) {
@@ -42,7 +48,7 @@ export class MemoryMonitor implements Service {
   }
 
   async start(): Promise<void> {
-    if (this.#process !== undefined) this.#schedule(this.#process, MEMORY_CHECK_MS);
+    if (this.#process !== undefined) this.#schedule(this.#process);
   }
 
   collect(sink: MetricSink): void {
@@ -54,16 +60,23 @@ export class MemoryMonitor implements Service {
     this.#timer?.cancel();
   }
 
-  #schedule(process: ProcessMemory, delayMs: number): void {
-    this.#timer = this.#hub.clock.setTimer(delayMs, () => this.#schedule(process, this.#check(process)));
+  #schedule(process: ProcessMemory): void {
+    this.#timer = this.#hub.clock.setTimer(MEMORY_CHECK_MS, () => {
+      if (this.#isCollectionDue(process)) this.#reclaim(process);
+      this.#schedule(process);
+    });
   }
 
-  /** Returns the delay until the next check. */
-  #check(process: ProcessMemory): number {
+  #isCollectionDue(process: ProcessMemory): boolean {
+    const isPaused = this.#hub.clock.monotonic() < this.#pauseEndMs;
+    if (this.#hub.memory.pressure.isShort) return !isPaused;
+    return this.#levelOf(process.measure()) >= (isPaused ? URGENT_LEVEL : 1);
+  }
+
+  #reclaim(process: ProcessMemory): void {
     const { clock, log, memory } = this.#hub;
     const { pressure } = memory;
     const wasShort = pressure.isShort;
-    if (!wasShort && this.#levelOf(process.measure()) < 1) return MEMORY_CHECK_MS;
     const startMs = clock.monotonic();
     // The tail cache stays at its minimum for as long as this charge lasts.
     if (!wasShort) this.#hub.keepElsewhere(this.#limitBytes);
@@ -75,7 +88,8 @@ export class MemoryMonitor implements Service {
     if (!pressure.isShort) this.#hub.keepElsewhere(-this.#limitBytes);
     if (pressure.isShort && !wasShort) log.warn('memory-short', { ...use, limitBytes: this.#limitBytes });
     if (wasShort && !pressure.isShort) log.info('memory-back', use);
-    return Math.max(COLLECTION_PAUSE_MIN_MS, COLLECTION_PAUSE_FACTOR * (clock.monotonic() - startMs));
+    const endMs = clock.monotonic();
+    this.#pauseEndMs = endMs + Math.max(COLLECTION_PAUSE_MIN_MS, COLLECTION_PAUSE_FACTOR * (endMs - startMs));
   }
 
   #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes }: MemoryUse): number {

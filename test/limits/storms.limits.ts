@@ -172,6 +172,8 @@ it('refuses only the greedy user instead of running out of heap, and recovers wh
   });
   expect((await MqttSocket.connect(hub, 'greedy')).connack).toBeUndefined();
   for (const { socket } of clients) socket.destroy();
-  await expect.poll(() => hub.metric('polylog_memory_short'), { timeout: 60_000, interval: 500 }).toBe(0);
+  const isShort = () => hub.metric('polylog_memory_short').catch(() => undefined);
+  await expect.poll(isShort, { timeout: 60_000, interval: 500 }).not.toBe(1);
   await assertOthersServed(hub);
+  expect(await isShort()).toBe(0);
 });

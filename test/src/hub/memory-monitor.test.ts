@@ -31,7 +31,7 @@ async function check(initial: Partial<MemoryUse>, cachedBytes = 0) {
 
 it.each([
   ['plenty of memory', {}, false],
-  ['a nearly full heap', { heapBytes: 410 }, true],
+  ['a nearly full heap', { heapBytes: 360 }, true],
   ['many buffers', { residentBytes: 910, bufferBytes: 600 }, true],
   ['freed pages that are still resident', { residentBytes: 990 }, false],
 ])('detects a shortage correctly with %s', async (_name, use, isShort) => {
@@ -40,17 +40,27 @@ it.each([
 });
 
 it('refuses nothing if shedding the caches is enough', async () => {
-  const { pressure, state } = await check({ heapBytes: 410 }, 50);
+  const { pressure, state } = await check({ heapBytes: 360 }, 50);
   expect([pressure.isShort, state.collections, state.chargedBytes]).toEqual([false, 1, 0]);
 });
 
 it('ends a shortage only well below the threshold, and restores the tail cache', async () => {
-  const { clock, log, use, pressure, state } = await check({ heapBytes: 410 });
-  use.heapBytes = 395;
+  const { clock, log, use, pressure, state } = await check({ heapBytes: 360 });
+  use.heapBytes = 345;
   clock.advance(5000);
   expect([pressure.isShort, state.chargedBytes]).toEqual([true, 1000]);
   use.heapBytes = 300;
   clock.advance(5000);
   expect([pressure.isShort, state.chargedBytes]).toEqual([false, 0]);
   expect([log.events('warn'), log.events('info')]).toEqual([['memory-short'], ['memory-back']]);
+});
+
+it('ends the pause after a collection only if the heap grows well above the threshold', async () => {
+  const { clock, use, pressure, state } = await check({ heapBytes: 360 }, 20);
+  use.heapBytes = 360;
+  clock.advance(MEMORY_CHECK_MS);
+  expect(state.collections).toBe(1);
+  use.heapBytes = 390;
+  clock.advance(MEMORY_CHECK_MS);
+  expect([state.collections, pressure.isShort]).toEqual([2, true]);
 });
