@@ -61,6 +61,18 @@ function toRule(acl: Acl): AccessRuleView | string {
   return problem === undefined ? ruleView(rule, 'runtime') : `"${problem.field}" ${problem.message}.`;
 }
 
+/** Describes where the rules grant more than they did in Kafka. */
+export function ruleWarnings(rules: readonly AccessRuleView[]): string[] {
+  if (rules.length === 0) return [];
+  const warnings = rules
+    .filter(({ user, effect }) => effect === 'allow' && (user === '*' || user === ANONYMOUS))
+    .map(
+      ({ user }) =>
+        `The ALLOW ACLs of User:${user} also apply to ${user === '*' ? 'all' : 'anonymous'} MQTT and HTTP clients. Check them with polylog access list before you add devices.`,
+    );
+  return ['The ACLs apply only once a listener of the hub has auth.', ...new Set(warnings)];
+}
+
 async function listLogins(source: KafkaSource, rules: readonly AccessRuleView[]): Promise<string[]> {
   const scram = await source.request(DESCRIBE_USER_SCRAM_CREDENTIALS, { users: null }).catch(ifUnsupported);
   const users = new Set([...(scram?.results ?? []), ...rules].map(({ user }) => user));

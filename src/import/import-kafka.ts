@@ -6,6 +6,7 @@ import path from 'node:path';
 import { RestoreTarget } from '../../storage/backup/index.ts';
 import { ImportedLogs } from '../../storage/import/index.ts';
 import type { ConfigValues } from '../hub/topics/configs.ts';
+import { ruleWarnings } from './access.ts';
 import { copyTopics, type ImportProgress } from './copy-topics.ts';
 import { ImportError } from './errors.ts';
 import { writeGroups, writeMetadata } from './hub-state.ts';
@@ -133,10 +134,7 @@ function reportOf(
     groups: groups.map(({ groupId, offsets }) => ({ groupId, offsets })),
     aclCount: rules.length,
     omitted,
-    warnings:
-      rules.length === 0
-        ? warnings
-        : [...warnings, 'The ACLs apply only once a listener of the hub has auth.'],
+    warnings: [...warnings, ...ruleWarnings(rules)],
     refusals: [],
   };
 }

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { toRules } from '../../../src/import/access.ts';
+import { ruleWarnings, toRules } from '../../../src/import/access.ts';
 import { FetchedRecords, splitBatches } from '../../../src/import/fetched-records.ts';
 import { toOverrides } from '../../../src/import/topic-configs.ts';
 import { ImportEncoder } from '../../../storage/import/batches.ts';
@@ -28,24 +28,37 @@ it.each([
   });
 });
 
+const acl = {
+  resourceType: 3,
+  resourceName: 'billing',
+  patternType: 3,
+  principal: 'User:app',
+  host: '*',
+  operation: 3,
+  permissionType: 2,
+};
+
 it.each([{ principal: 'Group:ops' }, { resourceType: 6 }, { host: 'gateway' }, { resourceName: '{user}' }])(
   'an ACL with %o is listed, and the others are kept',
   (change) => {
-    const acl = {
-      resourceType: 3,
-      resourceName: 'billing',
-      patternType: 3,
-      principal: 'User:app',
-      host: '*',
-      operation: 3,
-      permissionType: 2,
-    };
     expect(toRules([{ ...acl, ...change }, acl])).toMatchObject({
       rules: [{ user: 'app', effect: 'deny', kind: 'group', name: 'billing' }],
       omitted: [expect.stringContaining('DENY')],
     });
   },
 );
+
+it.each([
+  ['User:*', 'ALLOW', 1],
+  ['User:ANONYMOUS', 'ALLOW', 1],
+  ['User:*', 'DENY', 0],
+  ['User:app', 'ALLOW', 0],
+])('the ACLs of %s with %s get %d warnings about devices', (principal, effect, count) => {
+  const change = { principal, resourceType: 2, permissionType: effect === 'ALLOW' ? 3 : 2 };
+  const { rules } = toRules(['a', 'b'].map((resourceName) => ({ ...acl, ...change, resourceName })));
+  expect(rules).toHaveLength(2);
+  expect(ruleWarnings(rules).filter((line) => line.includes('MQTT'))).toHaveLength(count);
+});
 
 describe('fetched records', () => {
   const record = (bytes: number) => ({ key: null, value: Buffer.alloc(bytes), headers: [] });
