@@ -1,6 +1,8 @@
 // The composition root: lists the services and starts a broker. The front ends are large, so to shorten
 // startup they are imported while the stores wait for disk I/O.
 
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { StoredPrincipals } from '../protocols/access/principals.ts';
 import { guardHooks } from '../protocols/mqtt/guarded-hooks.ts';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
@@ -17,6 +19,7 @@ import { createBackupService } from './lifecycle/backup-service.ts';
 import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
 import type { ServiceDefinition } from './lifecycle/service-definition.ts';
 import { DeletionSweeper } from './security/users/deletion-sweeper.ts';
+import { EXTRACT_DIRECTORY } from './series/extracts/names.ts';
 
 interface StartOptions extends BrokerOptions {
   readonly mqttHooks?: Hooks;
@@ -122,6 +125,19 @@ const services = ({
     create: ({ hub, config }) => ({
       service: new MemoryMonitor(hub, (config.memory ?? availableMemory()).totalBytes, processMemory),
     }),
+  },
+  {
+    // The admin server maintains the history cache, which would otherwise outlive its records.
+    name: 'unused-history-cache',
+    isNeeded: ({ cluster, listeners }) =>
+      cluster === undefined && !listeners.some(({ protocol }) => protocol === 'http'),
+    create: ({ hub: { settings, log } }) => {
+      const start = () =>
+        rm(join(settings.dataDirectory, EXTRACT_DIRECTORY), { recursive: true, force: true }).catch(
+          (error: unknown) => log.warn('series-cache-failed', { reason: String(error) }),
+        );
+      return { service: { start, close() {} } };
+    },
   },
   {
     name: 'deleted-users',

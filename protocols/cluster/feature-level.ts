@@ -25,6 +25,8 @@ export const FEATURE_LEVELS = {
   'merged-epochs': 4,
   queues: 3,
   'queue-dismissal': 4,
+  /** Every node indexes the redirects that it writes. */
+  'redirect-index': 5,
   /** Schemas that an older node cannot parse, so that it would refuse the records of their topics. */
   'schema-extensions': 4,
   'schema-registry': 3,
@@ -38,6 +40,8 @@ export const FEATURE_LEVELS = {
   sinks: 3,
   /** The fields `held` and `looped` in the list of sinks, which the nodes merge. */
   'sink-counters': 4,
+  /** An older leader of `__mqtt_births` would not accept its records. */
+  'sparkplug-births': 5,
   'volume-pool': 3,
 
   /** Client IDs that depend on the prefix, short loop markers, and `held` and `takeovers` in the list of bridges. */

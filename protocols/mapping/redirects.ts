@@ -17,7 +17,12 @@ const EVERY_LEVEL = '#';
 /** Longer levels share the entry of their prefix. */
 const LEVEL_LENGTH_MAX = 40;
 
-/** The entry `from:<partition>:<offset>`. All others are `<kind>:<level>`. */
+/** Takes the place of a topic ID in the key of the mark `listed`. */
+export const ALL_TOPICS = 'all';
+/** Entries that track the indexing of older records; see redirect-backfill.ts. */
+export type BackfillMark = 'listed' | 'unindexed' | 'indexed';
+
+/** The entry `from:<partition>:<offset>`. All others are marks or `<kind>:<level>`. */
 const START_ENTRY = /^from:(\d+):(\d+)$/;
 
 /** Where a record is being written. */
@@ -123,6 +128,17 @@ export class Redirects {
     if (entries === undefined) return false;
     if (first?.kind !== 'literal') return [...entries.keys()].some((entry) => entry.startsWith(kind));
     return entries.has(entryOf(kind, first.text)) || entries.has(entryOf(kind, EVERY_LEVEL));
+  }
+
+  hasMark(topicId: string, mark: BackfillMark): boolean {
+    return this.#entries.get(topicId)?.has(mark) === true;
+  }
+
+  /** Entries are stored in order, so a stored mark implies those that were added before it. */
+  addMark(topicId: string, mark: BackfillMark): void {
+    if (this.hasMark(topicId, mark)) return;
+    this.#entriesOf(topicId).set(mark, undefined);
+    void this.#writer.put(keyOf(topicId, mark), this.#host.topics.getById(topicId)?.name ?? topicId);
   }
 
   close(): void {

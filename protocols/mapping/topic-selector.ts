@@ -29,12 +29,17 @@ export class TopicSelector {
   #name!: KafkaTopicName;
   readonly #selections = new ByteKeyedCache<Selection>(CACHED_TOPICS, CACHED_TOPIC_BYTES_MAX);
 
-  /** @param routing see `Mapping.routing` */
+  /**
+   * @param routing see `Mapping.routing`
+   * @param filters none selects every topic
+   */
   constructor(routing: string, filters: readonly string[]) {
     this.#mappings = new Mappings(JSON.parse(routing));
     this.#topic = new RecordTopic(this.#mappings);
     this.#filters = filters;
-    this.prefix = filters.map((filter) => Buffer.from(filter.replace(/\/?[+#].*/s, ''))).reduce(commonPrefix);
+    this.prefix = (filters.length === 0 ? [''] : filters)
+      .map((filter) => Buffer.from(filter.replace(/\/?[+#].*/s, '')))
+      .reduce(commonPrefix);
   }
 
   /** Call before selecting the records of a partition. */
@@ -55,17 +60,18 @@ export class TopicSelector {
     if (prefixEnd > end || !keyEquals(this.prefix, bytes, start, prefixEnd)) return undefined;
     const known = this.#selections.get(bytes, start, end, 0);
     if (known !== undefined) return known.topic;
-    const topic = this.#ifMatching(bytes.toString('utf8', start, end));
+    const text = bytes.toString('utf8', start, end);
+    const topic = this.matches(text) ? text : undefined;
     this.#selections.set({ key: new Uint8Array(bytes.subarray(start, end)), seed: 0, topic });
     return topic;
   }
 
-  #ifMatching(topic: string): string | undefined {
+  matches(topic: string): boolean {
     for (const filter of this.#filters) {
       const hasWildcard = filter.endsWith('#') || filter.includes('+');
-      if (hasWildcard ? matchesFilter(filter, topic) : filter === topic) return topic;
+      if (hasWildcard ? matchesFilter(filter, topic) : filter === topic) return true;
     }
-    return undefined;
+    return this.#filters.length === 0;
   }
 }
 

@@ -5,7 +5,7 @@ import type { Principal } from './security.ts';
 export type ValueFormat = 'avro' | 'json-schema' | 'protobuf' | 'sparkplug-b';
 
 export interface DecoderOptions {
-  /** The Kafka topic of the records. It is searched for Sparkplug's birth messages. */
+  /** The Kafka topic of the records. Its birth messages define their Sparkplug metrics. */
   readonly topic: string;
   /** The user or service whose share of the event loop and of the schema worker the work takes. */
   readonly owner: string;
@@ -13,12 +13,12 @@ export interface DecoderOptions {
   readonly principal?: Principal | undefined;
   /**
    * For callers that act on a result only once, such as sinks. Every unknown ID is then checked with the registry's
-   * leader, and a partition that cannot be searched for a birth message makes the result `unavailable`. Otherwise such
-   * checks are rate-limited, and a failed search gives a `warning`.
+   * leader, and a failed lookup of a birth message makes the result `unavailable`. Otherwise such
+   * checks are rate-limited, and a failed lookup gives a `warning`.
    */
   readonly isExact: boolean;
-  /** The MQTT topic of a record that the search for a birth message reads. */
-  topicOf(cursor: RecordCursor): string;
+  /** @deprecated Ignored. The hub's mapping finds the birth messages. */
+  topicOf?(cursor: RecordCursor): string;
   /** Called with the memory that the decoder keeps between records. */
   onHeld?(bytes: number): void;
 }

@@ -94,6 +94,13 @@ export interface Hub extends Security {
     read(name: string): Promise<Buffer | undefined>;
     write(name: string, pieces: readonly Buffer[]): Promise<void>;
   };
+  /** The data directory's free space, for caches that must yield to the logs. */
+  readonly cacheSpace?: {
+    /** Whether `bytes` are free beyond the disk reserve. Never rejects. */
+    hasRoom(bytes: number): Promise<boolean>;
+    /** Calls the listener when free space is near the reserve. Returns a function that unsubscribes. */
+    onScarce(listener: () => void): () => void;
+  };
 
   cursor(): RecordCursor;
 
@@ -152,7 +159,7 @@ export interface Hub extends Security {
   ): TailerHandle;
 
   /**
-   * On a single node, makes every removal of records wait for `guard`, until the hub closes. Nothing is removed during
+   * Makes this node's removals of records wait for `guard`, until the hub closes. A single node removes nothing during
    * startup, so a guard that a front end adds when it opens also covers the records of the previous run.
    */
   guardRemovals(guard: RemovalGuard): void;

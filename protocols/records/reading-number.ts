@@ -6,14 +6,16 @@ const TEXT_LENGTH_MAX = 128;
 const STATES: ReadonlyMap<string, number> = new Map([
   ['on', 1],
   ['off', 0],
+  ['online', 1],
+  ['offline', 0],
   ['true', 1],
   ['false', 0],
 ]);
 
 /**
  * The finite number that a JSON value, a decoded value or the text of a whole payload stands for: a number, a boolean
- * (1 or 0), or text with a decimal number, `ON`, `OFF`, `true` or `false`. Text may be in any case, in double quotes
- * and surrounded by white space. Anything else gives `undefined`.
+ * (1 or 0), or text with a decimal number, `ON`, `OFF`, `Online`, `Offline`, `true` or `false`. Text may be in any case,
+ * in double quotes and surrounded by white space. Anything else gives `undefined`.
  */
 export function readingNumber(value: unknown): number | undefined {
   if (typeof value === 'number') return Number.isFinite(value) ? value : undefined;

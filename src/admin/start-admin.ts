@@ -41,7 +41,7 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const openListeners: OpenListener[] = [];
   const { target, version, operations } = options;
   const counters = new HttpCounters(target.hub);
-  const series = new SeriesEngine(target.hub, availableCores());
+  const series = new SeriesEngine(target.hub, availableCores(), target.config.history.cacheBytesMax);
   const history = new History(target, counters);
   const metrics = new LazyMetrics({ target, version, operations, counters, history, series });
   const peers = target.hub.cluster.multiNode?.peers;

@@ -11,6 +11,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import type { BackupConfig } from './backup.ts';
 import type { ClusterConfig } from './cluster.ts';
+import type { HistoryConfig } from './history.ts';
 import type { IoThreadsSetting } from './io-threads.ts';
 import type { resolveKafka } from './kafka-schema.ts';
 import type { MappingConfig } from './mappings.ts';
@@ -46,6 +47,7 @@ export interface BrokerConfig {
   readonly mqtt: MqttConfig;
   readonly sinks?: readonly SinkOptions[];
   readonly delayed: DelayLimits;
+  readonly history: HistoryConfig;
   readonly backup?: BackupConfig;
   readonly access?: readonly AccessRule[];
   /** The topics that `/metrics/detailed` reports when the request names none. */

@@ -8,6 +8,7 @@ import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from
 import { resolveCluster } from './cluster.ts';
 import { defaultConnections } from './connection-limit.ts';
 import { resolveDelayed } from './delayed-schema.ts';
+import { resolveHistory } from './history.ts';
 import { resolveKafka } from './kafka-schema.ts';
 import { resolveListenerSecurity } from './listener-security.ts';
 import { resolveMapping } from './mappings.ts';
@@ -87,6 +88,7 @@ export function resolveBroker(
     detailedTopics: config.metrics.detailed_topics,
     ...(config.sink.length > 0 && { sinks: config.sink.map((sink) => resolveSink(sink, workingDirectory)) }),
     delayed: resolveDelayed(config.delayed),
+    history: resolveHistory(config.history, config.readings),
     ...(backup && { backup }),
     kafka: resolveKafka(kafka, memory),
     mqtt: {

@@ -8,6 +8,7 @@ import { bridgeSchema } from './bridges.ts';
 import { clusterSchema } from './cluster.ts';
 import { CONNECTIONS_MAX } from './connection-limit.ts';
 import { delayedSchema } from './delayed-schema.ts';
+import { historySchema, readingsSchema } from './history.ts';
 import { ioThreadsSchema } from './io-threads.ts';
 import { kafkaSchema } from './kafka-schema.ts';
 import { listenerSecuritySchema } from './listener-security.ts';
@@ -192,6 +193,8 @@ export const configSchema = z.strictObject({
   mqtt: mqttSchema,
 
   delayed: delayedSchema,
+  history: historySchema,
+  readings: z.array(readingsSchema).max(256).prefault([]),
 
   backup: backupSchema,
 

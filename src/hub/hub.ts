@@ -284,6 +284,14 @@ export class LocalHub implements Hub {
     return this.#store.diskSpace();
   }
 
+  get cacheSpace(): NonNullable<Hub['cacheSpace']> {
+    const { disk } = this.#store.context;
+    return {
+      hasRoom: async (bytes) => !disk.isScarce && ((await disk.measure()) ?? 0) - disk.reserveBytes >= bytes,
+      onScarce: (listener) => disk.onScarce(listener),
+    };
+  }
+
   partitionFor(key: Uint8Array, partitions: number): number {
     return partitionOfKey(key, partitions);
   }

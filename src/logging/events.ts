@@ -80,6 +80,13 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'A partition was offline when its mapping rule was replaced, so its records follow only the new rules.',
     'mapping-redirect-not-stored':
       'The metadata store did not confirm that a topic holds redirected records. The node retries.',
+    'mapping-redirects-not-indexed':
+      'A topic from an earlier release could not be searched for redirected records. Series are partial, and the next query retries.',
+    'series-cache-failed': 'The history cache could not be read or written. Queries read the log instead.',
+    'sparkplug-births-full':
+      'A topic has more Sparkplug births than the index holds, so some metrics cannot be named. Logged once per topic.',
+    'sparkplug-births-not-stored':
+      'Sparkplug births could not be copied to `__mqtt_births`. Their topic keeps its records until a retry succeeds.',
     'mapping-value-escaped':
       'A rule escaped a character that is legal in a Kafka topic name. Logged once per rule.',
     'mqtt-copied-headers-followed':

@@ -152,6 +152,8 @@ export const METRICS = {
   ),
   series_scanned_bytes_total: counter('Bytes of records that series queries have scanned'),
   series_cache_bytes: gauge('Memory of the cached buckets of series queries'),
+  series_disk_cache_bytes: gauge('The part of history.cache_size that is in use'),
+  series_disk_cache_building: gauge('1 while segments are being added to the history cache'),
 
   groups: gauge('Consumer groups', 'state'),
   group_lag_max: gauge('Maximum partition lag in records, for the groups with the highest lag', 'group'),

@@ -1,9 +1,12 @@
-// The state that a node's series queries share. It holds no thread and no memory until the first query.
+// The state that a node's series queries share. It holds no thread and no buckets until the first query.
+import { RedirectBackfill } from '../../protocols/mapping/redirect-backfill.ts';
 import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
 import type { Hub, MetricSink, Partition } from '../../protocols/port/index.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { startWorker } from '../../storage/base/start-worker.ts';
 import { BlockCache } from './block-cache.ts';
+import { ExtractBuilder } from './extracts/builder.ts';
+import { ExtractStore } from './extracts/store.ts';
 import { ScanThreads } from './scan-threads.ts';
 
 const MEBIBYTE = 1024 ** 2;
@@ -18,27 +21,30 @@ export class SeriesEngine {
   readonly hub: Hub;
   readonly cache: BlockCache;
   readonly threads: ScanThreads;
+  readonly extracts: ExtractStore;
+  readonly builder: ExtractBuilder;
+  readonly redirects: RedirectBackfill;
   readonly turns: TurnScheduler;
   readonly counters = { scannedBytes: 0, complete: 0, partial: 0, abandoned: 0 };
   readonly #configIds = new WeakMap<object, number>();
   #nextConfigId = 0;
   readonly #jobsByOwner = new Map<string, { readonly permits: Semaphore; count: number }>();
 
-  constructor(hub: Hub, cores: number) {
+  constructor(hub: Hub, cores: number, diskBytesMax: number) {
     const { clock, memory } = hub;
     const { bytesMax } = memory.buffers;
     const threads = Math.max(1, Math.floor(Math.min(THREADS_MAX, cores, bytesMax / BUDGET_BYTES_PER_THREAD)));
     this.hub = hub;
     this.cache = new BlockCache(Math.min(CACHE_BYTES_MAX, bytesMax / 4), () => clock.monotonic());
     memory.pressure.caches.add(() => this.cache.clear());
-    this.threads = new ScanThreads(
-      threads,
-      () =>
-        startWorker('src/series/series.worker', {
-          resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
-        }),
-      clock,
-    );
+    const start = () =>
+      startWorker('src/series/series.worker', {
+        resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
+      });
+    this.threads = new ScanThreads(threads, start, clock);
+    this.extracts = new ExtractStore(hub, diskBytesMax);
+    this.builder = new ExtractBuilder(hub, this.extracts, new ScanThreads(1, start, clock));
+    this.redirects = new RedirectBackfill(hub);
     this.turns = new TurnScheduler(clock);
   }
 
@@ -80,9 +86,12 @@ export class SeriesEngine {
       sink.add('series_queries_total', count, { result });
     sink.add('series_scanned_bytes_total', scannedBytes);
     sink.add('series_cache_bytes', this.cache.byteLength);
+    sink.add('series_disk_cache_bytes', this.extracts.byteLength);
+    sink.add('series_disk_cache_building', Number(this.builder.isBuilding));
   }
 
-  close(): Promise<void> {
-    return this.threads.close();
+  async close(): Promise<void> {
+    this.redirects.close();
+    await Promise.all([this.threads.close(), this.builder.close(), this.extracts.close()]);
   }
 }

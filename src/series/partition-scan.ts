@@ -2,15 +2,19 @@
 //
 // The cache has three lists per partition: the timestamps of scanned offsets, which all queries share; the buckets of
 // a selection, which all users share; and the buckets that needed decoding, because users may read different schemas.
+
 import type { Partition, SpanProgress } from '../../protocols/port/index.ts';
 import { type Block, isOutside, type Offsets, subtract } from './block.ts';
 import { decodeRecords } from './decode.ts';
+import type { Extract } from './extracts/store.ts';
 import type { RunningQuery } from './running-query.ts';
 import type { ScanJob, ScanReply } from './scan-job.ts';
 
 const READ_BYTES = 1024 * 1024;
 /** Fewer offsets are scanned sooner than the segments are listed. */
 const SEGMENT_LOOKUP_OFFSETS_MIN = 10_000;
+/** A query that scans less of the log causes no extracts to be built. */
+const EXTRACT_SCANNED_BYTES_MIN = 256 * 1024;
 /** The cache keeps a block with a missing schema or birth message for this long. */
 const PROVISIONAL_MS = 60_000;
 
@@ -34,6 +38,9 @@ export class PartitionScan {
   #start = 0;
   /** A thread that reads the file itself cannot leave out aborted transactions. */
   #hasAborts = false;
+  /** The valid extracts that this query can use, in offset order. */
+  #extracts: readonly Extract[] = [];
+  #scannedBytes = 0;
 
   constructor(query: RunningQuery, partition: Partition) {
     this.partition = partition;
@@ -47,7 +54,7 @@ export class PartitionScan {
   /** Adds the cached buckets to the result, and returns what is left to scan. @throws ScanError */
   async plan(): Promise<Piece[]> {
     const { partition } = this;
-    const { range } = this.#query.options;
+    const { recordRange: range, engine } = this.#query;
     const { lastStableOffset: end, hasKnownEnd } = partition;
     const first = await partition.offsetForTime(range.fromMs, 'lastStable').catch(toScanError);
     if (!hasKnownEnd) throw new ScanError('its leader has not answered yet');
@@ -59,15 +66,31 @@ export class PartitionScan {
       end,
     );
     const skipped = this.#find(this.#timesKey, offsets).filter((times) => isOutside(times, range));
-    let gaps = subtract(offsets, [...blocks, ...skipped]);
-    if (gaps.reduce((sum, gap) => sum + gap.end - gap.start, 0) >= SEGMENT_LOOKUP_OFFSETS_MIN)
-      gaps = subtract(offsets, [...blocks, ...skipped, ...(await this.#olderSegments())]);
     const edges: Piece[] = [];
     for (const block of blocks) {
       if (this.#query.isStopped()) return [];
       edges.push(...(await this.#use(block)));
     }
-    return [...edges, ...gaps];
+    const gaps = subtract(offsets, [...blocks, ...skipped]);
+    const pieces = [...edges, ...gaps];
+    const extractsEnd = engine.extracts.of(partition).at(-1)?.end ?? 0;
+    const isLong = gaps.reduce((sum, gap) => sum + gap.end - gap.start, 0) >= SEGMENT_LOOKUP_OFFSETS_MIN;
+    if (!isLong && pieces.every(({ start }) => start >= extractsEnd)) return pieces;
+    const segments = await partition.segments().catch(toScanError);
+    engine.extracts.validate(partition, segments);
+    if (engine.hub.mapping.routing === this.#query.options.routing)
+      this.#extracts = [...engine.extracts.of(partition)];
+    // A single record with a timestamp in the future puts the lookup by time before these segments.
+    const older = segments
+      .filter(({ active, maxTimestampMs = range.fromMs }) => !active && maxTimestampMs < range.fromMs)
+      .map(({ baseOffset, endOffset }) => ({ start: baseOffset, end: endOffset }));
+    return [...edges, ...subtract(offsets, [...blocks, ...skipped, ...older])];
+  }
+
+  /** Call after the query, which the build would otherwise slow down. */
+  requestExtracts(): void {
+    if (this.#scannedBytes >= EXTRACT_SCANNED_BYTES_MIN)
+      this.#query.engine.builder.request(this.partition, this.#start);
   }
 
   /** @throws ScanError */
@@ -85,10 +108,19 @@ export class PartitionScan {
     const query = this.#query;
     let start = Math.max(piece.start, this.partition.logStartOffset);
     if (start >= piece.end || query.isStopped()) return [];
-    const reply = await this.#runJob({ ...piece, start });
+    const extract = this.#extracts.find(({ end }) => end > start);
+    const isExtracted = extract !== undefined && extract.start <= start;
+    const end = Math.min(piece.end, (isExtracted ? extract.end : extract?.start) ?? piece.end);
+    const reply = await (isExtracted
+      ? this.#readExtract(extract, { ...piece, start, end })
+      : this.#runJob({ ...piece, start, end }));
     const left: Piece[] = [];
     for (const block of reply?.blocks ?? []) {
-      query.engine.counters.scannedBytes += block.scannedBytes;
+      if (!isExtracted) {
+        query.engine.counters.scannedBytes += block.scannedBytes;
+        this.#scannedBytes += block.scannedBytes;
+        this.#keepTimes(block);
+      }
       left.push(
         ...(await this.#accept(block, block === reply?.blocks.at(-1) ? reply.encoded : undefined, piece)),
       );
@@ -97,12 +129,15 @@ export class PartitionScan {
     return start < piece.end ? [...left, { ...piece, start }] : left;
   }
 
-  /** A single record with a timestamp in the future puts the lookup by time before these segments. */
-  async #olderSegments(): Promise<Offsets[]> {
-    const { fromMs } = this.#query.options.range;
-    return (await this.partition.segments().catch(toScanError))
-      .filter(({ active, maxTimestampMs = fromMs }) => !active && maxTimestampMs < fromMs)
-      .map(({ baseOffset, endOffset }) => ({ start: baseOffset, end: endOffset }));
+  /** If the extract is of no use, the reply has no blocks, and the next job reads the log. */
+  async #readExtract(extract: Extract, piece: Piece): Promise<ScanReply | undefined> {
+    const { extracts, hub } = this.#query.engine;
+    const reply = await this.#submit({ extractPath: extract.path }, piece);
+    if (reply !== undefined && reply.refusal === undefined) extract.usedAtMs = hub.clock.monotonic();
+    else this.#extracts = this.#extracts.filter((other) => other !== extract);
+    if (reply?.refusal === 'damaged' && extracts.delete(extract))
+      extracts.report(`${extract.path} is missing or damaged`);
+    return reply;
   }
 
   /** Returns undefined if the query has stopped, or if the records were deleted meanwhile. */
@@ -147,8 +182,10 @@ export class PartitionScan {
       routing,
       kafkaTopic: this.partition.topic,
       partition: { topicId: this.partition.topicId, partition: this.partition.partition },
+      rules: query.rules,
       clip: isClipped ? range : undefined,
-      skipsFromMs: isWide ? range.toMs : Number.POSITIVE_INFINITY,
+      recordClip: isClipped ? query.recordRange : undefined,
+      skipsFromMs: isWide ? query.recordRange.toMs : Number.POSITIVE_INFINITY,
     };
     return query.engine.threads.run(query.owner, job, () => !query.isStopped());
   }
@@ -159,13 +196,14 @@ export class PartitionScan {
     const { isClipped } = piece;
     const { range, selection } = query.options;
     const { topic, partition } = this.partition;
-    this.#keepTimes(scanned);
-    if (scanned.buckets === undefined || (encoded !== undefined && isOutside(scanned, range))) return [];
+    if (scanned.buckets === undefined || (encoded !== undefined && isOutside(scanned, query.recordRange)))
+      return [];
     let block = scanned;
     if (encoded !== undefined) {
       const decoded = await decodeRecords(scanned, encoded, {
         decoder: await query.decoderOf(topic),
-        cursor: query.engine.hub.cursor(),
+        rules: query.rules,
+        clip: isClipped ? range : undefined,
         partition,
         selection,
         guidOf: (id) => query.engine.hub.schemas.byId(id)?.guid ?? '',
@@ -189,7 +227,7 @@ export class PartitionScan {
   /** Adds a block to the result. If the range ends within one of its buckets, returns the piece to scan instead. */
   async #use(block: Block): Promise<Piece[]> {
     const query = this.#query;
-    if (isOutside(block, query.options.range) || (await query.add(block.buckets!, this.partition.topic)))
+    if (isOutside(block, query.recordRange) || (await query.add(block.buckets!, this.partition.topic)))
       return [];
     return [{ start: Math.max(block.start, this.#start), end: block.end, isClipped: true }];
   }

@@ -1,4 +1,5 @@
 // The definition of a series query, and the arithmetic of its buckets.
+import { timeZoneOf } from './time-zone.ts';
 
 /** Divides time into buckets. One starts at `phaseMs` plus each multiple of `stepMs`. */
 export interface Grid {
@@ -6,6 +7,8 @@ export interface Grid {
   readonly phaseMs: number;
   /** If above 0, another bucket starts this long after each of those. */
   readonly splitMs: number;
+  /** Aligns the buckets to this zone's clock instead. `phaseMs` and `splitMs` must then be 0. */
+  readonly timeZone?: string | undefined;
 }
 
 /** From `fromMs` up to, but excluding, `toMs`. */
@@ -29,7 +32,8 @@ export function epochGrid(stepMs: number): Grid {
   return { stepMs, phaseMs: 0, splitMs: 0 };
 }
 
-export function bucketStart({ stepMs, phaseMs, splitMs }: Grid, timeMs: number): number {
+export function bucketStart({ stepMs, phaseMs, splitMs, timeZone }: Grid, timeMs: number): number {
+  if (timeZone !== undefined) return timeZoneOf(timeZone).bucketStart(stepMs, timeMs);
   const startMs = Math.floor((timeMs - phaseMs) / stepMs) * stepMs + phaseMs;
   return timeMs - startMs >= splitMs ? startMs + splitMs : startMs;
 }

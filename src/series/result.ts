@@ -1,4 +1,5 @@
 // Collects the buckets that a query may see, within its limits.
+
 import {
   BucketTable,
   COLUMN,
@@ -16,12 +17,24 @@ import {
   START_MS,
   SUM,
 } from './buckets.ts';
+import { OMISSIONS, omissionOf } from './omissions.ts';
 import type { TimeRange } from './query.ts';
 
 /** Memory of a row's entry in its column's map, and of the table's spare capacity. */
 const ROW_OVERHEAD_BYTES = 96;
 
-export const PARTIAL_REASONS = ['time', 'series', 'points', 'unavailable'] as const;
+export const PARTIAL_REASONS = [
+  'time',
+  'series',
+  'points',
+  'unavailable',
+  'indexing',
+  'fields',
+  'size',
+  'late',
+  'name',
+  'birth',
+] as const;
 export type PartialReason = (typeof PARTIAL_REASONS)[number];
 
 export interface ResultLimits {
@@ -56,7 +69,7 @@ export class SeriesResult {
   notNumbers = 0;
   /** The time of the oldest reading found, including those that a limit left out. */
   earliestMs = Number.POSITIVE_INFINITY;
-  /** The first reason why readings are missing. */
+  /** The first reason why readings are missing. Those that concern only single messages rank last. */
   partial: { readonly reason: PartialReason; readonly message: string } | undefined;
   readonly #range: TimeRange;
   readonly #limits: ResultLimits;
@@ -73,7 +86,8 @@ export class SeriesResult {
   }
 
   markPartial(reason: PartialReason, message: string): void {
-    this.partial ??= { reason, message };
+    const outranks = this.partial !== undefined && this.partial.reason in OMISSIONS && !(reason in OMISSIONS);
+    if (this.partial === undefined || outranks) this.partial = { reason, message };
   }
 
   /**
@@ -93,7 +107,10 @@ export class SeriesResult {
     }
     for (const at of inRange) {
       const { topic, field, isNumber } = columns[rows[at + COLUMN]!]!;
+      const omission = isNumber ? undefined : omissionOf(field);
       if (isNumber) this.#addNumbers(topic, field, rows, at);
+      else if (omission)
+        this.markPartial(omission, `a message on ${JSON.stringify(topic)} ${OMISSIONS[omission]}`);
       else this.#addOthers(topic, field, rows, at);
     }
     return true;

@@ -14,8 +14,9 @@ const PIECES_MAX = 16;
 /** Rejects if a scan thread fails. */
 export async function runQuery(engine: SeriesEngine, options: QueryOptions): Promise<SeriesResult> {
   const query = new RunningQuery(engine, options);
-  const plans = await mapConcurrently(options.partitions, PLANS_AT_ONCE, async (partition) => {
-    const scan = new PartitionScan(query, partition);
+  await engine.extracts.loaded;
+  const scans = options.partitions.map((partition) => new PartitionScan(query, partition));
+  const plans = await mapConcurrently(scans, PLANS_AT_ONCE, async (scan) => {
     await query.waitForTurn();
     const pieces = query.isStopped() ? [] : await guard(query, scan, scan.plan());
     return (pieces ?? [])
@@ -25,10 +26,16 @@ export async function runQuery(engine: SeriesEngine, options: QueryOptions): Pro
   await mapConcurrently(plans.flat(), engine.threads.countMax, ({ scan, piece }) =>
     guard(query, scan, scan.scan(piece)),
   );
+  for (const scan of scans) scan.requestExtracts();
   const unconfirmed = options.partitions.find((partition) => options.unconfirmed.has(partition));
   if (unconfirmed !== undefined)
     markUnavailable(query, unconfirmed, 'its leader has not reported its newest records');
   const { result } = query;
+  if (options.mayLackRedirects)
+    result.markPartial(
+      'indexing',
+      'older topics are still being searched for redirected records; retry later',
+    );
   engine.counters[options.isAbandoned() ? 'abandoned' : result.partial ? 'partial' : 'complete']++;
   return result;
 }

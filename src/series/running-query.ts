@@ -1,6 +1,9 @@
 // The state of one query, which the scans of its partitions share.
+
 import { createHash } from 'node:crypto';
 import { resourceOwner } from '../../protocols/access/owners.ts';
+import { intersects } from '../../protocols/mapping/pattern.ts';
+import { filterPattern } from '../../protocols/mapping/reach.ts';
 import type {
   Partition,
   Principal,
@@ -8,11 +11,15 @@ import type {
   ReadResult,
   ValueDecoder,
 } from '../../protocols/port/index.ts';
+import type { ReadingsRule } from '../config/history.ts';
 import type { Block } from './block.ts';
 import type { PackedBuckets } from './buckets.ts';
 import type { SeriesEngine } from './engine.ts';
+import { ALL_FIELDS } from './fields.ts';
+import { omissionOf } from './omissions.ts';
 import type { Selection, TimeRange } from './query.ts';
 import { type ResultLimits, SeriesResult } from './result.ts';
+import { EARLINESS_MS, SPARKPLUG_RULE } from './samples.ts';
 
 export interface QueryOptions extends ResultLimits {
   readonly selection: Selection;
@@ -22,11 +29,14 @@ export interface QueryOptions extends ResultLimits {
   readonly partitions: readonly Partition[];
   /** These may have acknowledged records that this node does not know of. */
   readonly unconfirmed: ReadonlySet<Partition>;
+  /** Whether other partitions may hold matches that are not indexed yet. */
+  readonly mayLackRedirects: boolean;
   readonly principal: Principal;
   /** See `Mapping.routing`. */
   readonly routing: string;
+  readonly rules: readonly ReadingsRule[];
   readonly timeoutMs: number;
-  /** Narrows the selection further. */
+  /** Narrows the selection further. It is asked with the field `*` whether a topic's omissions count. */
   accepts?(topic: string, field: string): boolean;
   read(partition: Partition, options: ReadOptions): Promise<ReadResult>;
   isAbandoned(): boolean;
@@ -43,6 +53,10 @@ export class RunningQuery {
   readonly selectionKey: string;
   /** Equal for queries that may read the same topics and schemas. */
   readonly readerKey: string;
+  /** The rules that can apply to the selected topics. */
+  readonly rules: readonly ReadingsRule[];
+  /** The timestamps of the records that can hold readings within the range. */
+  readonly recordRange: TimeRange;
   hasFailed = false;
   readonly #readableGuids = new Map<number, string | undefined>();
   readonly #decoders = new Map<string, Promise<ValueDecoder>>();
@@ -56,8 +70,18 @@ export class RunningQuery {
     this.result = new SeriesResult(options.range, options);
     this.owner = resourceOwner(access, principal);
     this.startMs = clock.monotonic();
+    const patterns = selection.filters.map((filter) => filterPattern(filter));
+    const applies = ({ match }: ReadingsRule) =>
+      patterns.some((each) => intersects(each, filterPattern(match)));
+    this.rules = options.rules.filter(applies);
+    this.recordRange = widen(
+      options.range,
+      applies(SPARKPLUG_RULE)
+        ? [...this.rules, SPARKPLUG_RULE]
+        : this.rules.filter(({ time }) => time !== undefined),
+    );
     this.selectionKey = createHash('sha256')
-      .update(JSON.stringify([selection, routing]))
+      .update(JSON.stringify([selection, routing, this.rules]))
       .digest('base64');
     this.readerKey = access.enforced ? JSON.stringify([principal, access.version]) : '';
   }
@@ -103,7 +127,10 @@ export class RunningQuery {
         await turn;
         if (this.isStopped()) return true;
       }
-      visible.push(this.mayRead(topic, kafkaTopic) && (this.options.accepts?.(topic, field) ?? true));
+      visible.push(
+        this.mayRead(topic, kafkaTopic) &&
+          (this.options.accepts?.(topic, omissionOf(field) ? ALL_FIELDS : field) ?? true),
+      );
     }
     const isAdded = this.result.add(buckets, visible);
     this.#reportMemory();
@@ -118,7 +145,6 @@ export class RunningQuery {
         owner: this.owner,
         principal: this.options.principal,
         isExact: false,
-        topicOf: (cursor) => this.engine.hub.mapping.topicOf(cursor, topic).messageTopic,
         onHeld: (bytes) => {
           this.#decoderBytes.set(topic, bytes);
           this.#reportMemory();
@@ -133,4 +159,10 @@ export class RunningQuery {
     for (const decoderBytes of this.#decoderBytes.values()) bytes += decoderBytes;
     this.options.onHeld(bytes);
   }
+}
+
+function widen(range: TimeRange, timedRules: readonly ReadingsRule[]): TimeRange {
+  if (timedRules.length === 0) return range;
+  const latenessMs = Math.max(...timedRules.map((rule) => rule.latenessMs));
+  return { fromMs: Math.max(0, range.fromMs - EARLINESS_MS), toMs: range.toMs + latenessMs };
 }

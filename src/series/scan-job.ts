@@ -2,8 +2,10 @@
 
 import type { PartitionId } from '../../protocols/mapping/mappings.ts';
 import type { AbortedTransaction, FileSpan, SpanProgress } from '../../protocols/port/index.ts';
+import type { TopicValue } from '../features/schemas/decoding/encoded-record.ts';
 import type { Block, Offsets } from './block.ts';
-import type { Selection, TimeRange } from './query.ts';
+import type { ReadingOptions } from './message-reader.ts';
+import type { TimeRange } from './query.ts';
 
 /** A copy of complete batches. */
 export interface Batches {
@@ -12,34 +14,49 @@ export interface Batches {
   readonly aborted: readonly AbortedTransaction[] | undefined;
 }
 
-export interface ScanJob {
-  /** The thread reads a span itself. It does not know which of the span's transactions were aborted. */
-  readonly source: { readonly span: FileSpan } | { readonly batches: Batches };
-  /** The job scans a prefix of these offsets. */
-  readonly offsets: Offsets;
-  readonly selection: Selection;
+/** Determines the MQTT topics of a job's records. */
+export interface RecordOrigin {
   /** See `Mapping.routing`. */
   readonly routing: string;
   readonly kafkaTopic: string;
   readonly partition: PartitionId;
-  /** Leaves out the readings outside this range. */
-  readonly clip: TimeRange | undefined;
-  /** Batches whose records are all at or after this time need no buckets. */
-  readonly skipsFromMs: number;
 }
 
-/** Selected records that need the schema registry or a Sparkplug birth, which only the main thread can reach. */
-export interface EncodedRecords {
-  readonly bytes: Uint8Array<ArrayBuffer>;
-  /** The MQTT topic by offset. */
-  readonly topics: ReadonlyMap<number, string>;
+export interface ScanJob extends ReadingOptions, RecordOrigin {
+  /** The thread reads a span itself. It does not know which of the span's transactions were aborted. */
+  readonly source:
+    | { readonly span: FileSpan }
+    | { readonly batches: Batches }
+    | { readonly extractPath: string };
+  /** The job scans a prefix of these offsets. */
+  readonly offsets: Offsets;
+  /** Leaves out the records outside this range. */
+  readonly recordClip: TimeRange | undefined;
+  /** Batches whose records are all at or after this time need no buckets. */
+  readonly skipsFromMs: number;
 }
 
 export interface ScanReply {
   /** Consecutive blocks from the job's first offset. Empty if the thread could not read a batch. */
   readonly blocks: readonly Block[];
-  /** The records that the last block's buckets still lack. */
-  readonly encoded: EncodedRecords | undefined;
+  /** The values that the last block's buckets lack, because only the main thread has schemas and births. */
+  readonly encoded: readonly TopicValue[] | undefined;
+  /** Set if an extract was not used. */
+  readonly refusal?: 'damaged' | 'unselective' | undefined;
   /** Set for a span. */
   readonly progress: SpanProgress | undefined;
 }
+
+/** Adds records to the extract that the thread is building. */
+export interface ExtractJob extends RecordOrigin {
+  readonly source: { readonly batches: Batches };
+  /** The extract ends with these offsets, or earlier if it is full. */
+  readonly extract: Offsets & { readonly segmentKey: string };
+  /** The first offset to add. Unless it starts the extract, the previous job must have ended here. */
+  readonly offset: number;
+  /** Whether missing offsets are expected. Otherwise they are damage, which a repair may undo. */
+  readonly isCompacted: boolean;
+}
+
+/** A finished extract is returned as the content of its file. */
+export type ExtractReply = 'open' | 'has-gaps' | Uint8Array;

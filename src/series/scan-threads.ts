@@ -8,25 +8,25 @@ import type { ScanJob, ScanReply } from './scan-job.ts';
 /** Longer than the usual refresh intervals of dashboards. */
 const IDLE_MS = 90_000;
 
-interface Task {
-  readonly job: ScanJob;
+interface Task<Job, Reply> {
+  readonly job: Job;
   isWanted(): boolean;
-  resolve(reply: ScanReply | undefined): void;
+  resolve(reply: Reply | undefined): void;
   reject(error: unknown): void;
 }
 
-interface Thread {
+interface Thread<Job, Reply> {
   readonly worker: Worker;
-  task: Task | undefined;
+  task: Task<Job, Reply> | undefined;
   idleTimer: Timer | undefined;
 }
 
-export class ScanThreads {
+export class ScanThreads<Job extends Pick<ScanJob, 'source'> = ScanJob, Reply = ScanReply> {
   readonly countMax: number;
   readonly #start: () => Worker;
   readonly #clock: Pick<Clock, 'setTimer'>;
-  readonly #threads = new Set<Thread>();
-  readonly #queue = new FairQueue<Task>();
+  readonly #threads = new Set<Thread<Job, Reply>>();
+  readonly #queue = new FairQueue<Task<Job, Reply>>();
   #isClosed = false;
 
   constructor(countMax: number, start: () => Worker, clock: Pick<Clock, 'setTimer'>) {
@@ -39,7 +39,7 @@ export class ScanThreads {
    * Settles only when no thread can use the job's descriptor any more. Resolves with undefined if the job is no longer
    * wanted when its turn comes, or the threads are closed. Rejects if its thread fails.
    */
-  run(owner: string, job: ScanJob, isWanted: () => boolean): Promise<ScanReply | undefined> {
+  run(owner: string, job: Job, isWanted: () => boolean): Promise<Reply | undefined> {
     return new Promise((resolve, reject) => {
       this.#queue.add(owner, { job, isWanted, resolve, reject });
       this.#dispatch();
@@ -65,18 +65,18 @@ export class ScanThreads {
     }
   }
 
-  #assign(thread: Thread, task: Task): void {
+  #assign(thread: Thread<Job, Reply>, task: Task<Job, Reply>): void {
     const { source } = task.job;
     thread.worker.postMessage(task.job, 'batches' in source ? [source.batches.bytes.buffer] : []);
     thread.task = task;
     thread.idleTimer?.cancel();
   }
 
-  #startThread(): Thread {
+  #startThread(): Thread<Job, Reply> {
     const worker = this.#start();
-    const thread: Thread = { worker, task: undefined, idleTimer: undefined };
+    const thread: Thread<Job, Reply> = { worker, task: undefined, idleTimer: undefined };
     let failure: unknown;
-    worker.on('message', (reply: ScanReply) => {
+    worker.on('message', (reply: Reply) => {
       thread.task?.resolve(reply);
       thread.task = undefined;
       thread.idleTimer = this.#clock.setTimer(IDLE_MS, () => {

@@ -1,24 +1,21 @@
 // The work of a scan thread: turns consecutive ranges of batches into blocks.
 
 import type { RecordCursor, RecordRange } from '../../protocols/port/index.ts';
-import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
-import { isSchemaHeader } from '../../protocols/records/schema-attribute.ts';
 import { AttributeFilter, type BatchCursor } from '../../storage/read/index.ts';
-import { readSchemaId } from '../features/schemas/formats/wire.ts';
+import {
+  looksEncoded,
+  type TopicValue,
+  valueSchemaHeader,
+} from '../features/schemas/decoding/encoded-record.ts';
 import { type Block, BUCKET_BYTES_MAX, bucketBytesMax, isFullSize, SCANNED_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
-import { FieldReader, type OnReading } from './fields.ts';
-import { bucketStart } from './query.ts';
-import type { EncodedRecords, ScanJob } from './scan-job.ts';
+import type { ExtractedRecord, ExtractSelection } from './extracts/format.ts';
+import { MessageReader, plainValue, VALUE_BYTES_MAX } from './message-reader.ts';
+import type { ScanJob } from './scan-job.ts';
 
-/** A larger value counts as not a number. */
-const VALUE_BYTES_MAX = 1024 * 1024;
 /** Bounds the decoding that one job leaves to the main thread. */
 const ENCODED_RECORDS_MAX = 8192;
-
-const SPARKPLUG_PREFIX = 'spBv1.0/';
-const MAGIC_BYTE_MAX = 1;
-const JSON_CONTAINER = /^\s*[{[]/;
+const ENCODED_BYTES_MAX = 1024 * 1024;
 
 export interface RecordSelector {
   /** A record is not selected if its first attribute has this name, but its value lacks the prefix. */
@@ -30,12 +27,12 @@ export interface RecordSelector {
 
 export class Scanner {
   readonly blocks: Block[] = [];
-  encoded: EncodedRecords | undefined;
+  encoded: TopicValue[] | undefined;
   readonly #job: ScanJob;
   readonly #cursor: BatchCursor;
   readonly #filter: AttributeFilter;
   readonly #selector: RecordSelector;
-  readonly #fields: FieldReader;
+  readonly #reader: MessageReader;
   /** The state of the open block. */
   #table = new BucketTable();
   #start: number;
@@ -43,15 +40,14 @@ export class Scanner {
   #minMs = Number.POSITIVE_INFINITY;
   #maxMs = Number.NEGATIVE_INFINITY;
   #scannedBytes = 0;
-  #topic = '';
-  #bucketStartMs = 0;
+  #encodedBytes = 0;
 
   constructor(job: ScanJob, cursor: BatchCursor, selector: RecordSelector) {
     this.#job = job;
     this.#filter = new AttributeFilter(selector.attributeName, selector.prefix);
     this.#cursor = cursor;
     this.#selector = selector;
-    this.#fields = new FieldReader(job.selection.fields);
+    this.#reader = new MessageReader(job);
     this.#start = this.#end = job.offsets.start;
   }
 
@@ -71,6 +67,25 @@ export class Scanner {
       this.#closeBlock();
       if (isLarge) break;
     }
+    this.#closeBlock();
+  }
+
+  /** Makes one block from an extract that covers the job's offsets. */
+  runExtract({ records, minMs, maxMs }: ExtractSelection): void {
+    const { offsets, recordClip } = this.#job;
+    const { fromMs = 0, toMs = Number.POSITIVE_INFINITY } = recordClip ?? {};
+    this.#end = offsets.end;
+    for (const record of records) {
+      const { offset, timestampMs } = record;
+      if (offset >= this.#end) break;
+      if (offset < offsets.start || timestampMs < fromMs || timestampMs >= toMs) continue;
+      this.#add(record.topic, record);
+      if (this.#isFull) this.#end = offset + 1;
+    }
+    this.#minMs = minMs;
+    this.#maxMs = maxMs;
+    // Keeps the block separate from the next one, since it stands for much of the log.
+    this.#scannedBytes = SCANNED_BYTES_MAX;
     this.#closeBlock();
   }
 
@@ -106,14 +121,13 @@ export class Scanner {
   #scan(range: RecordRange): void {
     const cursor = this.#cursor;
     const selector = this.#selector;
-    const { clip, offsets } = this.#job;
+    const { recordClip: clip, offsets } = this.#job;
     const fromMs = clip?.fromMs ?? 0;
     const toMs = clip?.toMs ?? Number.POSITIVE_INFINITY;
     const start = this.#end;
     let end = Math.min(range.nextOffset, offsets.end);
     let minMs = this.#minMs;
     let maxMs = this.#maxMs;
-    const encodedTopics = new Map<number, string>();
     const filter = this.#filter;
     filter.minMs = minMs;
     filter.maxMs = maxMs;
@@ -125,40 +139,45 @@ export class Scanner {
         if (timestampMs > maxMs) maxMs = timestampMs;
         const topic = timestampMs >= fromMs && timestampMs < toMs ? selector.select(cursor) : undefined;
         if (topic === undefined) continue;
-        if (!this.#addPlainValue(topic)) encodedTopics.set(offset, topic);
-        if (
-          this.#table.byteLength >= bucketBytesMax(this.#table.columns.length) ||
-          encodedTopics.size === ENCODED_RECORDS_MAX
-        )
-          end = offset + 1;
+        this.#add(topic, cursor);
+        if (this.#isFull) end = offset + 1;
       }
     }
     this.#end = end;
     this.#minMs = Math.min(minMs, filter.minMs);
     this.#maxMs = Math.max(maxMs, filter.maxMs);
     this.#scannedBytes += range.end - range.start;
-    if (encodedTopics.size > 0)
-      this.encoded = {
-        bytes: new Uint8Array(range.bytes.subarray(range.start, range.end)),
-        topics: encodedTopics,
-      };
   }
 
-  /** Returns false if the value needs a decoder. */
-  #addPlainValue(topic: string): boolean {
-    const cursor = this.#cursor;
-    const value = plainValue(cursor);
-    if (typeof value !== 'object' && value !== undefined && mayBeEncoded(cursor, topic)) return false;
-    this.#topic = topic;
-    this.#bucketStartMs = bucketStart(this.#job.selection.grid, cursor.timestampMs);
-    this.#fields.read(value, this.#onReading);
+  get #isFull(): boolean {
+    return (
+      this.#table.byteLength >= bucketBytesMax(this.#table.columns.length) ||
+      this.encoded?.length === ENCODED_RECORDS_MAX ||
+      this.#encodedBytes >= ENCODED_BYTES_MAX
+    );
+  }
+
+  #add(topic: string, record: RecordCursor | ExtractedRecord): void {
+    const { bytes, valueStart, valueEnd } = record;
+    const reader = this.#reader.open(this.#table, topic, record);
+    if (valueEnd - valueStart > VALUE_BYTES_MAX) {
+      reader.skip();
+      return;
+    }
+    const value = plainValue(bytes, valueStart, valueEnd);
+    if (typeof value !== 'string' || !this.#deferIfEncoded(topic, record)) reader.read(value);
+  }
+
+  #deferIfEncoded(topic: string, record: RecordCursor | ExtractedRecord): boolean {
+    const header = 'header' in record ? record.header : valueSchemaHeader(record);
+    if (header === undefined && !looksEncoded(record, topic)) return false;
+    const { bytes, valueStart, valueEnd, offset, timestampMs } = record;
+    const value = new Uint8Array(bytes.subarray(valueStart, valueEnd));
+    this.encoded ??= [];
+    this.encoded.push({ topic, offset, timestampMs, value, header: header && new Uint8Array(header) });
+    this.#encodedBytes += value.length + topic.length;
     return true;
   }
-
-  readonly #onReading: OnReading = (field, reading) => {
-    if (reading !== undefined || !this.#job.selection.isNumbersOnly)
-      this.#table.addReading(this.#topic, field, reading, this.#bucketStartMs, this.#cursor);
-  };
 
   #closeBlock(): void {
     if (this.#end === this.#start) return;
@@ -177,29 +196,4 @@ export class Scanner {
     this.#maxMs = Number.NEGATIVE_INFINITY;
     this.#scannedBytes = 0;
   }
-}
-
-/** The record's value as a JSON object or array, or else as text. Undefined if it is null, empty or too large. */
-export function plainValue({ bytes, valueStart, valueEnd }: RecordCursor): unknown {
-  if (valueEnd <= valueStart || valueEnd - valueStart > VALUE_BYTES_MAX) return undefined;
-  const text = bytes.toString('utf8', valueStart, valueEnd);
-  if (!JSON_CONTAINER.test(text)) return text;
-  try {
-    // Firmware written in C often sends a string's terminator too. `trim` removes a byte order mark.
-    return JSON.parse((text.endsWith('\0') ? text.slice(0, -1) : text).trim());
-  } catch {
-    return text;
-  }
-}
-
-function mayBeEncoded(cursor: RecordCursor, topic: string): boolean {
-  const { bytes, valueStart, valueEnd } = cursor;
-  if (topic.startsWith(SPARKPLUG_PREFIX)) return true;
-  if (bytes[valueStart]! <= MAGIC_BYTE_MAX && readSchemaId(bytes.subarray(valueStart, valueEnd))) return true;
-  cursor.rewindHeaders();
-  for (let count = 0; count < DECODED_HEADERS_MAX && cursor.nextHeader(); count++)
-    if (isSchemaHeader(bytes, cursor.nameStart, cursor.nameEnd)) return true;
-  for (cursor.rewindAttributes(); cursor.nextAttribute(); )
-    if (isSchemaHeader(bytes, cursor.nameStart, cursor.nameEnd)) return true;
-  return false;
 }

@@ -1,9 +1,13 @@
 // The entry of a scan thread. It receives one job at a time.
 import { parentPort } from 'node:worker_threads';
 import { TopicSelector } from '../../protocols/mapping/topic-selector.ts';
+import type { RecordRange } from '../../protocols/port/index.ts';
+import { assert } from '../../storage/base/assert.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { BatchCursor, prepareSpan, SpanReader } from '../../storage/read/index.ts';
-import type { ScanJob, ScanReply } from './scan-job.ts';
+import { ExtractWriter, readExtract } from './extracts/format.ts';
+import { extractName } from './extracts/names.ts';
+import type { Batches, ExtractJob, ExtractReply, RecordOrigin, ScanJob, ScanReply } from './scan-job.ts';
 import { Scanner } from './scanner.ts';
 
 /** The main thread reads larger batches. */
@@ -16,8 +20,14 @@ const largeBuffer = Buffer.allocUnsafeSlow(READ_BYTES_MAX);
 const buffer = largeBuffer.subarray(0, READ_BYTES);
 /** Kept for the next job, which usually belongs to the same query. */
 let lastSelector: { readonly key: string; readonly selector: TopicSelector } | undefined;
+/** The extract in progress. */
+let building: { readonly writer: ExtractWriter; nextOffset: number } | undefined;
 
-parentPort?.on('message', (job: ScanJob) => {
+parentPort?.on('message', (job: ScanJob | ExtractJob) => {
+  if ('extract' in job) {
+    parentPort?.postMessage(extend(job));
+    return;
+  }
   run(job).then(
     (reply) => parentPort?.postMessage(reply, buffersOf(reply)),
     // Thrown outside the promise, because `--unhandled-rejections` could otherwise keep the thread running.
@@ -30,7 +40,8 @@ parentPort?.on('message', (job: ScanJob) => {
 
 async function run(job: ScanJob): Promise<ScanReply> {
   const { source } = job;
-  const scanner = new Scanner(job, cursor, selectorOf(job));
+  const selector = selectorOf(job, job.selection.filters);
+  const scanner = new Scanner(job, cursor, selector);
   let reader: SpanReader | undefined;
   if ('span' in source) {
     await prepareSpan(source.span);
@@ -40,23 +51,61 @@ async function run(job: ScanJob): Promise<ScanReply> {
       await nextTurn();
       return reader?.next(buffer, 0) ?? reader?.next(largeBuffer, 0);
     });
+  } else if ('extractPath' in source) {
+    const selected = readExtract(source.extractPath, (topic) => selector.matches(topic));
+    if (typeof selected === 'string')
+      return { blocks: [], encoded: undefined, progress: undefined, refusal: selected };
+    scanner.runExtract(selected);
   } else {
-    const { bytes, nextOffset, aborted } = source.batches;
-    const ranges = [{ bytes: Buffer.from(bytes.buffer), start: 0, end: bytes.length, nextOffset, aborted }];
+    const ranges = [rangeOf(source.batches)];
     await scanner.run(async () => ranges.pop());
   }
   return { blocks: scanner.blocks, encoded: scanner.encoded, progress: reader?.progress };
 }
 
-function selectorOf({ routing, kafkaTopic, partition, selection: { filters } }: ScanJob): TopicSelector {
+function extend(job: ExtractJob): ExtractReply {
+  const { extract, offset } = job;
+  if (offset === extract.start) building = { writer: new ExtractWriter(), nextOffset: offset };
+  assert(building?.nextOffset === offset, 'an extract has consecutive offsets');
+  const range = rangeOf(job.source.batches);
+  const end = Math.min(range.nextOffset, extract.end);
+  if (!job.isCompacted && hasGaps(range, offset)) return 'has-gaps';
+  const { writer } = building;
+  const selector = selectorOf(job, []);
+  for (cursor.reset({ ...range, committedOnly: true }); cursor.nextBatch(); )
+    while (cursor.nextRecord()) {
+      const topic = cursor.offset >= offset && cursor.offset < end ? selector.select(cursor) : undefined;
+      if (topic !== undefined) writer.add(topic, cursor);
+    }
+  building.nextOffset = end;
+  if (end < extract.end && !writer.isFull) return 'open';
+  building = undefined;
+  return writer.finish(extractName({ ...job.partition, ...extract, end }));
+}
+
+function hasGaps(range: RecordRange, start: number): boolean {
+  let next = start;
+  for (cursor.reset(range); cursor.nextBatch(); next = cursor.batchLastOffset + 1) {
+    const { batchBaseOffset, batchLastOffset, batchRecordCount, batchIsControl } = cursor;
+    if (batchBaseOffset > next || (!batchIsControl && batchRecordCount <= batchLastOffset - batchBaseOffset))
+      return true;
+  }
+  return next < range.nextOffset;
+}
+
+function rangeOf({ bytes, nextOffset, aborted }: Batches): RecordRange {
+  return { bytes: Buffer.from(bytes.buffer), start: 0, end: bytes.length, nextOffset, aborted };
+}
+
+function selectorOf(
+  { routing, kafkaTopic, partition }: RecordOrigin,
+  filters: readonly string[],
+): TopicSelector {
   const key = JSON.stringify([routing, filters]);
   if (lastSelector?.key !== key) lastSelector = { key, selector: new TopicSelector(routing, filters) };
   return lastSelector.selector.open(kafkaTopic, partition);
 }
 
-function buffersOf({ blocks, encoded }: ScanReply): ArrayBuffer[] {
-  return [
-    ...blocks.flatMap(({ buckets }) => buckets?.rows.buffer ?? []),
-    ...(encoded ? [encoded.bytes.buffer] : []),
-  ];
+function buffersOf({ blocks }: ScanReply): ArrayBuffer[] {
+  return blocks.flatMap(({ buckets }) => buckets?.rows.buffer ?? []);
 }

@@ -51,6 +51,7 @@ export class DiskSpace {
   #hasMeasurementFailed = false;
   #timer: Timer | undefined;
   #closed = false;
+  readonly #scarceListeners = new Set<() => void>();
 
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
@@ -80,6 +81,12 @@ export class DiskSpace {
   /** Whether free space is near or below the reserve. */
   get isScarce(): boolean {
     return this.#isLow || this.#freeBytes - this.#reserveBytes < SCARCE_SPACE_BYTES;
+  }
+
+  /** The listener runs before that of the options, so that caches free their space first. */
+  onScarce(listener: () => void): () => void {
+    this.#scarceListeners.add(listener);
+    return () => this.#scarceListeners.delete(listener);
   }
 
   /** The estimated space for a segment's rewritten copy. Infinity if it is not measured. */
@@ -197,7 +204,9 @@ export class DiskSpace {
       isMeasured ? measuredBytes - unwrittenBytes - (this.#appendedBytes - appendedBytes) : Infinity,
     );
     if (this.#isLow || this.#hasRecentAppends) this.#startTimer();
-    if (this.isScarce) this.#options.onScarce?.();
+    if (!this.isScarce) return;
+    for (const listener of this.#scarceListeners) listener();
+    this.#options.onScarce?.();
   }
 
   #updateEstimate(freeBytes: number): void {

@@ -1,12 +1,14 @@
 // History queries over a day of 1,000 devices that report every 10 s, beside PostgreSQL with the sink's default table.
 // `--scale` shortens the day. Both sides are loaded directly, since publishing the readings would take the whole day.
-import { mkdirSync } from 'node:fs';
+
+import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
 import { encodeAttributes } from '../../protocols/mqtt/records/record-mapping.ts';
 import type { SeriesResponse } from '../../src/admin/series/schemas.ts';
 import { DEFAULT_COLUMNS } from '../../src/features/sinks/writers/postgres-rows.ts';
+import { EXTRACT_DIRECTORY } from '../../src/series/extracts/names.ts';
 import { startHub } from '../helpers/hub.ts';
 import { type HubProcess, startHubProcess } from '../helpers/hub-process.ts';
 import { preparePostgres, startPostgres } from '../interop/postgres-server.ts';
@@ -130,7 +132,7 @@ async function query({ adminPort, pid }: HubProcess, filter: string, spanMs: num
     if (!response.ok) throw new Error(text);
     if (response.headers.get('polylog-partial') === 'time') continue;
     // Parsing a large response here would delay the client whose latency is being measured.
-    bodies.push({ text, expected: (spanMs / INTERVAL_MS) * (filter === DEVICE ? 1 : DEVICES) });
+    bodies.push({ text, expected: (spanMs / INTERVAL_MS) * (filter.includes('+') ? DEVICES : 1) });
     return result;
   }
 }
@@ -139,7 +141,13 @@ async function query({ adminPort, pid }: HubProcess, filter: string, spanMs: num
 const bodies: { text: string; expected: number }[] = [];
 
 /** Runs `measure` on a hub that has just started, so that nothing is cached but the files. Then checks its responses. */
-async function onNewHub(bench: Bench, measure: (hub: HubProcess) => Promise<Result>): Promise<Result> {
+async function onNewHub(
+  bench: Bench,
+  measure: (hub: HubProcess) => Promise<Result>,
+  keepsDiskCache = false,
+): Promise<Result> {
+  if (!keepsDiskCache)
+    rmSync(join(await loadHub(bench), 'data', EXTRACT_DIRECTORY), { recursive: true, force: true });
   const hub = await startHubProcess(await loadHub(bench));
   try {
     const result = await measure(hub);
@@ -154,21 +162,55 @@ async function onNewHub(bench: Bench, measure: (hub: HubProcess) => Promise<Resu
   }
 }
 
+/** Queries another device, and waits for the disk cache that this builds. */
+async function buildCache(hub: HubProcess, scale: number): Promise<Result> {
+  const result = await query(hub, 'plant/8/temp', spanOf(scale));
+  const [startedAtMs, cpuSeconds] = [performance.now(), processCpuSeconds(hub.pid)];
+  const metric = async (name: string): Promise<number> => {
+    const text = await (await fetch(`http://127.0.0.1:${hub.adminPort}/metrics`)).text();
+    return Number(new RegExp(`^polylog_series_disk_cache_${name} (.*)`, 'm').exec(text)?.[1]);
+  };
+  while (await metric('building')) await sleep(500);
+  const cost = `${((performance.now() - startedAtMs) / 1000).toFixed(1)} s and ${(processCpuSeconds(hub.pid) - cpuSeconds).toFixed(1)} CPU seconds`;
+  printLine(
+    `series: a disk cache of ${((await metric('bytes')) / 2 ** 20).toFixed(1)} MiB, built in ${cost}`,
+  );
+  return result;
+}
+
+async function openBaseline(bench: Bench): ReturnType<Probe['open']> {
+  const problem = bench.hasBaselines ? await preparePostgres() : undefined;
+  if (problem !== undefined) printLine(`bench: ${problem}`);
+  await loadHub(bench);
+  const postgres = bench.hasBaselines && problem === undefined ? await openPostgres(bench.scale) : undefined;
+  return {
+    runners: { ...(postgres && { PostgreSQL: postgres.query }) },
+    close: async () => postgres?.close(),
+  };
+}
+
 const first: Probe = {
   name: FIRST_QUERY,
   metric: 'ms',
   targets: [{ against: 'PostgreSQL', metric: 'ms', atMost: 1 }],
   async open(bench) {
-    const problem = bench.hasBaselines ? await preparePostgres() : undefined;
-    if (problem !== undefined) printLine(`bench: ${problem}`);
-    await loadHub(bench);
-    const usesPostgres = bench.hasBaselines && problem === undefined;
-    const postgres = usesPostgres ? await openPostgres(bench.scale) : undefined;
+    const { runners, close } = await openBaseline(bench);
     const hub = () => onNewHub(bench, (process) => query(process, DEVICE, spanOf(bench.scale)));
-    return {
-      runners: { ...(postgres && { PostgreSQL: postgres.query }), hub },
-      close: async () => postgres?.close(),
-    };
+    return { runners: { ...runners, hub }, close };
+  },
+};
+
+const cached: Probe = {
+  name: 'Series, first query of another device with the disk cache',
+  metric: 'ms',
+  targets: [{ against: 'PostgreSQL', metric: 'ms', atMost: 1 / 3 }],
+  async open(bench) {
+    const { runners, close } = await openBaseline(bench);
+    await onNewHub(bench, (process) => buildCache(process, bench.scale));
+    const day = (process: HubProcess, device = DEVICE) => query(process, device, spanOf(bench.scale));
+    const hub = () =>
+      onNewHub(bench, (process) => day(process, 'plant/8/temp').then(() => day(process)), true);
+    return { runners: { ...runners, 'hub after a restart': () => onNewHub(bench, day, true), hub }, close };
   },
 };
 
@@ -236,4 +278,4 @@ const memory: Probe = {
   },
 };
 
-export const seriesScenarios: readonly Probe[] = [first, refresh, others, memory];
+export const seriesScenarios: readonly Probe[] = [first, cached, refresh, others, memory];

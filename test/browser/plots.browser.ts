@@ -117,6 +117,26 @@ it('includes imported readings in All', async () => {
   await ui.sees('in steps of 15 min');
 });
 
+it("draws states from before the range, explains retention, and sends the browser's time zone", async () => {
+  const at = (key, hours, value) => ({ key, value, timestamp: `${Date.now() - hours * 60 * MINUTE_MS}` });
+  const messages = [
+    at('well/setpoint', 50, '2'),
+    at('well/pump', 30, 'ON'),
+    at('well/pump', 14, 'OFF'),
+    at('well/pump', 7, 'ON'),
+  ];
+  await (await site.producer()).send({ topic: 'well', messages });
+  const request = ui.page.waitForRequest(/series\?.*well.*previous=true/);
+  await ui.open('plots', { filter: 'well/+', from: '-24h' });
+  const timeZone = await ui.page.evaluate(() => new Intl.DateTimeFormat().resolvedOptions().timeZone);
+  expect(new URL((await request).url()).searchParams.get('timeZone')).toBe(timeZone);
+  await seesColumn(2, ['2', '0']);
+  await ui.sees('2 since');
+  await ui.open('plots', { ...WEEK, from: '-30d' });
+  await ui.sees('polylog topics alter plant --config retention.ms=30d');
+  await loaded();
+});
+
 it('repeats a part that has reached the time limit', async () => {
   await ui.page.route(
     /series\?.*step=/,

@@ -29,6 +29,9 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
   '[[quota]]': 'One table for each [quota](../operations/quotas.md).',
   '[kafka]': 'Limits and timeouts of the [Kafka](../guides/kafka.md) listeners, groups and transactions.',
   '[mqtt]': 'Features and limits of the [MQTT](../guides/mqtt.md) listeners and sessions.',
+  '[history]': 'The disk cache of [history](../guides/history.md#speed).',
+  '[[readings]]':
+    'Rules that find the [readings in lists](../guides/history.md#lists-and-device-times) and their times.',
   '[delayed]': 'Limits on [delayed messages](../guides/delayed.md).',
   '[metrics]': 'Access to the [Prometheus metrics](../reference/metrics.md), and their detail.',
   '[log]': "The level and format of the hub's own [log](../operations/logging.md).",

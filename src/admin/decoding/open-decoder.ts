@@ -30,7 +30,6 @@ export async function openDecoder(
     principal,
     owner: resourceOwner(hub.access, principal),
     isExact: false,
-    topicOf,
     onHeld: (bytes) => memory.hold('decoding', bytes),
   });
   return new RecordDecoder({ values, form: query.decode, valueBytesMax: query.valueBytesMax, topicOf });

@@ -17,7 +17,7 @@ import type { Recovery } from '../../lifecycle/recovery.ts';
 
 export interface AdminTarget {
   readonly hub: Hub;
-  readonly config: Pick<BrokerConfig, 'detailedTopics' | 'publicMetrics'>;
+  readonly config: Pick<BrokerConfig, 'detailedTopics' | 'publicMetrics' | 'history'>;
   readonly recovery: Pick<Recovery, 'durationMs' | 'recoveredBytes'>;
   readonly storeCounters: Readonly<StoreCounters>;
   readonly startedAtMs: number;

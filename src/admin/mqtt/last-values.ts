@@ -1,6 +1,16 @@
 // The route that lists the newest message of each MQTT topic.
+import type { FastifyRequest } from 'fastify';
 import * as z from 'zod';
-import type { LastValue, MessagingDirectory, RecordCursor } from '../../../protocols/port/index.ts';
+import { resourceOwner } from '../../../protocols/access/owners.ts';
+import type {
+  EncodedRecord,
+  LastValue,
+  MessagingDirectory,
+  RecordCursor,
+  ValueDecoder,
+} from '../../../protocols/port/index.ts';
+import { copyEncodedRecord, mayBeEncoded } from '../../features/schemas/decoding/encoded-record.ts';
+import { decodedSchema } from '../decoding/decoding.ts';
 import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -28,6 +38,7 @@ const itemSchema = z
     timestampMs: milliseconds,
     value: z.string(),
     valueEncoding: textEncoding,
+    decodedValue: decodedSchema.optional(),
     bytes: count.meta({ description: 'Payload size.' }),
     qos: z.int().min(0).max(2),
     retain: z.boolean().meta({ description: 'Whether the message was published with the retain flag.' }),
@@ -65,6 +76,10 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
           .max(65_535)
           .optional()
           .meta({ description: 'An MQTT topic filter. Default: #.' }),
+        decode: z
+          .enum(['text'])
+          .optional()
+          .meta({ description: 'Adds `decodedValue` for registered schemas and Sparkplug B.' }),
         valueEncoding: textEncoding
           .optional()
           .meta({ description: 'Default: utf8, with base64 for invalid UTF-8.' }),
@@ -73,7 +88,7 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
     },
     handler: async (request, reply) => {
       const { principal } = request;
-      const { filter = '#', valueEncoding, ...paging } = request.query;
+      const { filter = '#', valueEncoding, decode, ...paging } = request.query;
       const messaging = requireMessaging(target);
       const { lastValues } = messaging;
       checkRequest(messaging, filter);
@@ -84,18 +99,33 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
         const gap = await lastValues.refresh();
         const isCancelled = () => reply.raw.destroyed;
         const found = await lastValues.find({ ...names, filter, principal, limit: limit + 1, isCancelled });
-        const page = withinPageSize(found.slice(0, limit));
+        let page = withinPageSize(found.slice(0, limit));
         const reader = new RecordReader(target.hub, limits, request, reply.raw);
         const items = new Map<LastValue, Item>();
+        const records = new Map<LastValue, EncodedRecord>();
         let bytes = 0;
         const visit = (value: LastValue, record: RecordCursor) => {
           items.set(value, toItem(messaging, value, record, valueEncoding));
+          if (decode && mayBeEncoded(record, value.topic))
+            records.set(value, copyEncodedRecord(record, value.topic));
           bytes += sizeOf(value);
           memoryOf(request).hold('response', bytes);
         };
         const isRead = await lastValues.read(page, visit, (partition, options) =>
           reader.readToBuffer(partition, options),
         );
+        const decodeValue = valueDecoder(target, request);
+        for (const [index, value] of page.entries()) {
+          const record = records.get(value);
+          const decodedValue = record && (await decodeValue(value, record));
+          if (decodedValue === undefined) continue;
+          items.get(value)!.decodedValue = decodedValue;
+          bytes += decodedValue.text?.length ?? 0;
+          memoryOf(request).hold('response', bytes);
+          if (bytes < 2 * PAGE_BYTES_MAX && !isCancelled()) continue;
+          page = page.slice(0, index + 1);
+          break;
+        }
         quota.charge(bytes);
         const partialReason = isRead ? (gap ?? null) : 'unavailable';
         return {
@@ -109,6 +139,28 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
       }
     },
   });
+}
+
+/** Keeps one decoder at a time, because consecutive MQTT topics usually share their Kafka topic. */
+function valueDecoder({ hub }: AdminTarget, request: Pick<FastifyRequest, 'raw' | 'principal'>) {
+  const { principal } = request;
+  const owner = resourceOwner(hub.access, principal);
+  const onHeld = (bytes: number) => memoryOf(request).hold('decoding', bytes);
+  let current: { readonly topic: string; readonly decoder: ValueDecoder } | undefined;
+  return async (value: LastValue, record: EncodedRecord): Promise<Item['decodedValue']> => {
+    const { topic, partition } = value.partition;
+    if (current?.topic !== topic)
+      current = {
+        topic,
+        decoder: await hub.schemas.openDecoder({ topic, principal, owner, isExact: false, onHeld }),
+      };
+    const result = await current.decoder.toJson(record, partition, 'value');
+    if (result === undefined) return undefined;
+    const { format, schemaId } = result;
+    return result.refused === undefined
+      ? { format, schemaId, text: result.output, warning: result.warning }
+      : { format, schemaId, error: result.reason };
+  };
 }
 
 function checkRequest({ lastValues, retained }: MessagingDirectory, filter: string): void {

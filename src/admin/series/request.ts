@@ -26,6 +26,7 @@ import { RecordReader } from '../records/reader.ts';
 /** Grafana gives up after 30 s. */
 export const TIMEOUT_MS = 25_000;
 const CONFIRMATION_WAIT_MS = 3000;
+const BACKFILL_WAIT_MS = 2000;
 const SERIES_MAX = 1000;
 const POINTS_MAX = 500_000;
 /** A result may take a third of the memory for requests, at about 200 bytes per point. */
@@ -54,8 +55,10 @@ export class SeriesRequest {
   readonly #context: SeriesContext;
   readonly #request: FastifyRequest;
   readonly #reply: FastifyReply;
+  readonly #reader: RecordReader;
   readonly #quota: ReadQuota;
   readonly #unconfirmed = new Set<Partition>();
+  #mayLackRedirects = false;
 
   /** @throws AdminError quota_exceeded, too_many_requests */
   constructor(context: SeriesContext, request: FastifyRequest, reply: FastifyReply) {
@@ -63,6 +66,7 @@ export class SeriesRequest {
     this.#context = context;
     this.#request = request;
     this.#reply = reply;
+    this.#reader = new RecordReader(context.target.hub, context.limits, request, reply.raw);
     this.messaging = context.target.messaging;
     this.#quota = admitRead(context.target.hub, request.principal, reply.raw);
     const release = context.limits.series.acquire(request.principal);
@@ -86,7 +90,13 @@ export class SeriesRequest {
    */
   async partitionsOf(filters: readonly string[], kafkaTopic?: string): Promise<Partition[]> {
     const stale = await refreshView(this.#context.target.hub);
-    const partitions = this.#select(filters, kafkaTopic);
+    let partitions = this.#select(filters, kafkaTopic);
+    const backfill = kafkaTopic === undefined ? this.#context.series.redirects.run() : undefined;
+    if (backfill !== undefined) {
+      this.#mayLackRedirects =
+        (await withDeadline(this.#context.target.hub.clock, BACKFILL_WAIT_MS, backfill)) !== true;
+      partitions = this.#select(filters, kafkaTopic);
+    }
     for (const partition of stale ?? (await this.#confirm(partitions))) this.#unconfirmed.add(partition);
     return partitions;
   }
@@ -157,7 +167,6 @@ export class SeriesRequest {
     const { hub } = target;
     const request = this.#request;
     const memory = memoryOf(request);
-    const reader = new RecordReader(hub, limits, request, this.#reply.raw);
     const startMs = hub.clock.monotonic();
     let fits = true;
     const result = await runQuery(series, {
@@ -167,8 +176,10 @@ export class SeriesRequest {
       ...query,
       unconfirmed: this.#unconfirmed,
       principal: request.principal,
+      mayLackRedirects: this.#mayLackRedirects,
+      rules: target.config.history.rules,
       routing: hub.mapping.routing,
-      read: (partition, options) => reader.read(partition, options),
+      read: (partition, options) => this.#reader.read(partition, options),
       isAbandoned: () => !fits || request.socket.destroyed,
       onHeld: (bytes) => {
         fits &&= limits.seriesResults.tryHold(this.#holder, keptBytes + bytes);

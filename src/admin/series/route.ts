@@ -1,16 +1,20 @@
 // GET /api/v1/series: the readings of MQTT topics over time, in buckets.
+
 import * as z from 'zod';
 import { formatDuration, parseDuration } from '../../../storage/base/time-spec.ts';
 import { ALL_FIELDS, parseField, WHOLE_VALUE } from '../../series/fields.ts';
 import { epochGrid } from '../../series/query.ts';
 import { averageOf, type Bucket, type SeriesResult } from '../../series/result.ts';
+import { timeZoneOf } from '../../series/time-zone.ts';
 import { CSV_CONTENT_TYPE } from '../csv.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { errorResponses } from '../http/schemas.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 import { seriesCsv } from './csv.ts';
+import { findPrevious, type PreviousReadings, seriesKey } from './previous.ts';
 import { JSON_CONTENT_TYPE, type SeriesContext, SeriesRequest } from './request.ts';
+import { findRetention } from './retention.ts';
 import {
   BUCKETS_MAX,
   DEFAULT_POINTS,
@@ -48,15 +52,23 @@ export function seriesRoute(server: HttpServer, context: SeriesContext): void {
     handler: async (request, reply) => {
       const { query } = request;
       const fields = parseFields(query.field ?? [WHOLE_VALUE]);
+      checkTimeZone(query.timeZone);
       const nowMs = context.target.hub.clock.now();
       const range = { fromMs: parseTime(query, 'from', nowMs), toMs: parseTime(query, 'to', nowMs) };
       if (range.toMs <= range.fromMs) throw invalid('from', 'must be before "to"');
       const call = new SeriesRequest(context, request, reply);
       const filters = [...new Set(query.filter)].sort();
       const partitions = await call.partitionsOf(filters, query.kafkaTopic);
+      const wantsPrevious = query.previous === 'true' && query.format === 'json';
+      const previous = await findPrevious(
+        call,
+        { filters, fields },
+        partitions,
+        wantsPrevious ? range.fromMs : 0,
+      );
       const run = (stepMs: number): Promise<SeriesResult> =>
         call.run({
-          selection: { filters, fields, grid: epochGrid(stepMs) },
+          selection: { filters, fields, grid: { ...epochGrid(stepMs), timeZone: query.timeZone } },
           range,
           partitions: query.rangeOnly === 'true' ? [] : partitions,
         });
@@ -82,10 +94,12 @@ export function seriesRoute(server: HttpServer, context: SeriesContext): void {
         toMs: range.toMs,
         stepMs,
         notNumbers,
+        previousFromMs: previous.fromMs,
+        retention: await findRetention(context.target.hub, call, partitions, fromMs),
         isPartial: partial !== undefined,
         ...(partial && { partialReason: partial.reason, partialMessage: partial.message }),
       };
-      return call.send(JSON_CONTENT_TYPE, seriesJson(result, summary)) as never;
+      return call.send(JSON_CONTENT_TYPE, seriesJson(result, previous, summary)) as never;
     },
   });
 }
@@ -100,12 +114,26 @@ function parseFields(fields: readonly string[]): string[] {
   throw invalid('field', `${JSON.stringify(malformed)} is not a path`, hint);
 }
 
+function checkTimeZone(name: string | undefined): void {
+  try {
+    if (name !== undefined) timeZoneOf(name);
+  } catch {
+    throw invalid(
+      'timeZone',
+      `${JSON.stringify(name)} is not a time zone`,
+      'write a name such as America/Los_Angeles',
+    );
+  }
+}
+
 function parseTime(query: SeriesQuery, field: 'from' | 'to', nowMs: number): number {
   const time = parseTimeQuery(query[field], nowMs);
   const forms = 'write now, earliest, -24h, 2026-09-01, 2026-09-01T00:00:00Z or milliseconds since the epoch';
   if ('message' in time) throw invalid(field, time.message, time.hint ?? forms);
   if (time.kind === 'max-timestamp') throw invalid(field, `"${time.query}" is not a time`, forms);
   if (time.kind === 'earliest') return 0;
+  if (time.kind === 'time' && query.timeZone !== undefined && /^@?\d{4}-\d\d-\d\d$/.test(query[field]))
+    return Math.max(0, timeZoneOf(query.timeZone).startOfDate(time.timestampMs));
   // The range excludes its end, but a reading of this millisecond may already be stored.
   const isNow = time.kind !== 'time' || /^@?now$/i.test(time.query);
   return isNow ? nowMs + Number(field === 'to') : time.timestampMs;
@@ -133,13 +161,25 @@ function* pointsOf(buckets: Iterable<Bucket>): Generator<SeriesPoint> {
   }
 }
 
-function* seriesJson(result: SeriesResult, summary: Summary): Generator<string> {
+function* seriesJson(
+  result: SeriesResult,
+  { readings }: PreviousReadings,
+  summary: Summary,
+): Generator<string> {
   yield '{"series":[';
-  for (const [index, { topic, field, notNumbers, buckets }] of result.list().entries()) {
-    const head = JSON.stringify({ topic, field: field === WHOLE_VALUE ? null : field, notNumbers });
+  const inRange = new Map(result.list().map((series) => [seriesKey(series), series]));
+  for (const [index, key] of [...new Set([...inRange.keys(), ...readings.keys()])].sort().entries()) {
+    const [series, before] = [inRange.get(key), readings.get(key)];
+    const { topic, field } = (series ?? before)!;
+    const head = JSON.stringify({
+      topic,
+      field: field === WHOLE_VALUE ? null : field,
+      notNumbers: series?.notNumbers ?? 0,
+      previous: before?.previous,
+    });
     yield `${index === 0 ? '' : ','}${head.slice(0, -1)},"points":[`;
     let separator = '';
-    for (const point of pointsOf(buckets())) {
+    for (const point of pointsOf(series?.buckets() ?? [])) {
       yield separator + JSON.stringify(point);
       separator = ',';
     }

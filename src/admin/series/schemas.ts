@@ -38,6 +38,14 @@ export const seriesQuery = z.strictObject({
     BUCKETS_MAX,
     `Without \`step\`: about how many buckets to use at most. Default: ${DEFAULT_POINTS}.`,
   ),
+  timeZone: z.string().max(64).optional().meta({
+    description:
+      'The IANA time zone, such as `Europe/Berlin`, to which buckets and dates without a time are aligned. Default: UTC.',
+  }),
+  previous: z.enum(['true', 'false']).optional().meta({
+    description:
+      'Adds the last reading before the range to each series, and the series that have no other. Only for JSON.',
+  }),
   kafkaTopic: topicParam.optional().meta({
     description: 'The Kafka topic to search. Default: those to which the filters map.',
   }),
@@ -65,6 +73,10 @@ export const seriesResponse = z
         topic: z.string(),
         field: z.string().nullable().meta({ description: 'Null for the payload itself.' }),
         notNumbers: count,
+        previous: z
+          .strictObject({ timeMs: milliseconds, value: z.number() })
+          .optional()
+          .meta({ description: 'With `previous=true`: the last reading before the range.' }),
         points: z.array(pointSchema),
       }),
     ),
@@ -75,6 +87,23 @@ export const seriesResponse = z
       description:
         'The values that were missing or were not numbers, including those of topics without a series.',
     }),
+    previousFromMs: milliseconds.optional().meta({
+      description:
+        'Present if a limit ended the search for previous readings. It is complete from this time on.',
+    }),
+    retention: z
+      .strictObject({
+        startMs: milliseconds.meta({ description: 'Earlier readings are no longer kept.' }),
+        suggestedDays: count
+          .optional()
+          .meta({
+            description:
+              'Present if `retention.ms` is too short for the range: the days that would cover it.',
+          }),
+        kafkaTopic: z.string().optional().meta({ description: 'Present if the caller may describe it.' }),
+      })
+      .optional()
+      .meta({ description: 'Present if the range starts before the retained records of a Kafka topic.' }),
     isPartial: z.boolean(),
     partialReason: z.enum(PARTIAL_REASONS).optional(),
     partialMessage: z.string().optional(),

@@ -13,6 +13,16 @@ interface LastItem {
   readonly timestampMs: number;
   readonly value: string;
   readonly valueEncoding: string;
+  readonly decodedValue?: { readonly format?: string; readonly text?: string; readonly warning?: string };
+}
+
+interface SparkplugPayload {
+  readonly values: Readonly<Record<string, unknown>>;
+  readonly metrics: readonly {
+    readonly name?: string;
+    readonly timestamp?: number;
+    readonly isHistorical?: boolean;
+  }[];
 }
 
 interface LastPage {
@@ -43,23 +53,35 @@ export function addLastCommand(cli: CommandLine): void {
       adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
         const reasons = new Set<string>();
         let isEmpty = true;
-        const items = admin.items<LastItem, LastPage>(
-          `/api/v1/mqtt/last-values${queryString({ filter })}`,
-          (page) => {
-            isEmpty &&= page.items.length === 0;
-            if (page.partialReason !== null) reasons.add(page.partialReason);
-          },
-        );
+        const list = (decode?: string) =>
+          admin.items<LastItem, LastPage>(
+            `/api/v1/mqtt/last-values${queryString({ filter, decode })}`,
+            (page) => {
+              isEmpty &&= page.items.length === 0;
+              for (const { decodedValue } of page.items)
+                if (decodedValue?.warning) reasons.add(decodedValue.warning);
+              if (page.partialReason !== null) reasons.add(page.partialReason);
+            },
+          );
+        async function* items(): AsyncGenerator<LastItem> {
+          try {
+            yield* list('text');
+          } catch (error) {
+            // Releases before 0.5.0 refuse the parameter.
+            if (!isEmpty || !String(error).includes('decode')) throw error;
+            yield* list();
+          }
+        }
         await printItems(
           io,
           options,
-          items,
+          items(),
           ['TOPIC', 'TIME', 'AGE', 'VALUE'],
-          ({ topic, timestampMs, value, valueEncoding }) => [
+          ({ topic, timestampMs, ...payload }) => [
             topic,
-            formatTimestamp(timestampMs < 0 || timestampMs > 8.64e15 ? null : timestampMs),
+            formatTime(timestampMs),
             timestampMs < 0 ? null : formatAge(Date.now() - timestampMs),
-            valueEncoding === 'utf8' ? value : `${valueEncoding}:${value}`,
+            formatValue(payload),
           ],
         );
         if (isEmpty && !filter.endsWith('#'))
@@ -68,6 +90,37 @@ export function addLastCommand(cli: CommandLine): void {
           io.err(`warning: values may be missing or outdated: ${WARNINGS[reason] ?? reason}\n`);
       }),
     );
+}
+
+function formatTime(timeMs: number) {
+  return formatTimestamp(timeMs < 0 || timeMs > 8.64e15 ? null : timeMs);
+}
+
+function formatValue({
+  value,
+  valueEncoding,
+  decodedValue,
+}: Omit<LastItem, 'topic' | 'timestampMs'>): string {
+  if (decodedValue?.text === undefined) return valueEncoding === 'utf8' ? value : `${valueEncoding}:${value}`;
+  return decodedValue.format === 'sparkplug-b' ? formatMetrics(decodedValue.text) : decodedValue.text;
+}
+
+/** A metric that has only buffered samples is shown with their time, because it is older than its message. */
+function formatMetrics(json: string): string {
+  // `JSON.parse` would round 64-bit integers.
+  const exact = json.replace(/"(?:[^"\\]|\\.)*"|[-+.\de]+/g, (token) =>
+    /^-?\d{16,}$/.test(token) ? `"${token}"` : token,
+  );
+  const { values, metrics }: SparkplugPayload = JSON.parse(exact);
+  const times = new Map<string | undefined, number>();
+  for (const { name, timestamp = -1 } of metrics) times.set(name, Math.max(times.get(name) ?? -1, timestamp));
+  for (const { name, isHistorical } of metrics) if (!isHistorical) times.delete(name);
+  return Object.entries(values)
+    .map(([name, value]) => {
+      const text = `${name}=${typeof value === 'object' ? JSON.stringify(value) : value}`;
+      return times.has(name) ? `${text} (historical, ${formatTime(times.get(name)!) ?? 'no time'})` : text;
+    })
+    .join(', ');
 }
 
 function formatAge(ageMs: number): string {

@@ -1,10 +1,12 @@
 // `polylog series`: the readings of MQTT topics over time.
+
 import { Option } from 'commander';
 import { formatDuration } from '../../../storage/base/time-spec.ts';
 import { csvTime } from '../../admin/csv.ts';
 import { seriesCsv } from '../../admin/series/csv.ts';
 import type { SeriesResponse } from '../../admin/series/schemas.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
+import { timeZoneOf } from '../../series/time-zone.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
@@ -15,6 +17,7 @@ import { csvOutput } from '../terminal/csv-output.ts';
 import { table } from '../terminal/table.ts';
 
 const FORMATS = ['table', 'chart', 'csv', 'json'] as const;
+const DAY_MS = 86_400_000;
 const DEFAULT_COLUMNS = 80;
 /** The automatic step gives at most this many buckets. */
 const POINTS = { table: 30, chart: 500, csv: 2000, json: 500 };
@@ -26,6 +29,7 @@ interface SeriesOptions extends AdminOptions {
   readonly from: string;
   readonly to?: string;
   readonly step?: string;
+  readonly timeZone?: string;
   readonly kafkaTopic?: string;
   readonly format?: Format;
   readonly chart?: boolean;
@@ -48,15 +52,15 @@ export function addSeriesCommand(cli: CommandLine): void {
     .option('--from <time>', 'the start: -24h, today, 2026-09-01, 2026-09-01T08:00:00Z or earliest', '-1h')
     .option('--to <time>', 'the end, which is excluded (default: now)')
     .option('--step <duration>', 'the width of a bucket, such as 5m (default: chosen from the range)')
+    .option('--time-zone <name>', 'align buckets and dates to a zone such as Europe/Berlin (default: UTC)')
     .option('--kafka-topic <topic>', 'search this Kafka topic instead of those that the filters map to')
     .addOption(new Option('--format <format>', 'the same as --output').choices(FORMATS))
     .option('--chart', 'the same as --output chart')
     .action(
       adminAction(cli, async (admin, options: SeriesOptions, filters: string[]) => {
         const format = options.chart ? 'chart' : (options.format ?? (options.output as Format));
-        const { to, step, kafkaTopic } = options;
-        // Only the caller knows its time zone.
-        const from = options.from === 'today' ? String(new Date().setHours(0, 0, 0, 0)) : options.from;
+        const { to, step, timeZone, kafkaTopic } = options;
+        const from = options.from === 'today' ? today(timeZone) : options.from;
         const query = new URLSearchParams({ points: String(POINTS[format]) });
         for (const [name, values] of Object.entries({
           filter: filters,
@@ -64,17 +68,31 @@ export function addSeriesCommand(cli: CommandLine): void {
           from,
           to,
           step,
+          timeZone,
           kafkaTopic,
         }))
           for (const value of [values ?? []].flat()) query.append(name, value);
         const response = await admin.request<SeriesResponse>('GET', `/api/v1/series?${query}`);
-        await cli.io.write(render(response, format, cli.io));
+        await cli.io.write(render(response, format, cli.io, timeZone));
         report(response, options, cli.io);
       }),
     );
 }
 
-function render(response: SeriesResponse, format: Format, io: CliIo): string {
+/** Midnight in the named zone, or else in the caller's. The hub reports an invalid name. */
+function today(timeZone: string | undefined): string {
+  try {
+    return String(
+      timeZone ? timeZoneOf(timeZone).bucketStart(DAY_MS, Date.now()) : new Date().setHours(0, 0, 0, 0),
+    );
+  } catch {
+    return 'now';
+  }
+}
+
+function render(response: SeriesResponse, format: Format, io: CliIo, timeZone = 'UTC'): string {
+  const localTime = (timeMs: number) => csvTime(timeMs + timeZoneOf(timeZone).offsetMs(timeMs));
+  const formatTime = (timeMs: number) => `${localTime(timeMs).slice(0, 19)} ${timeZone}`;
   const { series, stepMs } = response;
   if (format === 'json') return `${JSON.stringify(response)}\n`;
   if (format === 'csv') return csvOutput([...seriesCsv(series)].join(''), io);
@@ -84,12 +102,16 @@ function render(response: SeriesResponse, format: Format, io: CliIo): string {
       points.map(({ timeMs, count, min, avg, max, last }) => [
         topic,
         field,
-        csvTime(timeMs),
+        localTime(timeMs),
         count,
         ...[min, avg, max, last].map(formatReading),
       ]),
     );
-    return table(['TOPIC', 'FIELD', 'TIME (UTC)', 'COUNT', 'MIN', 'AVG', 'MAX', 'LAST'], rows, io.columns);
+    return table(
+      ['TOPIC', 'FIELD', `TIME (${timeZone})`, 'COUNT', 'MIN', 'AVG', 'MAX', 'LAST'],
+      rows,
+      io.columns,
+    );
   }
   const area = { ...response, columns: io.columns ?? DEFAULT_COLUMNS, formatTime };
   return series
@@ -100,13 +122,9 @@ function render(response: SeriesResponse, format: Format, io: CliIo): string {
     .join('\n');
 }
 
-function formatTime(timeMs: number): string {
-  return `${csvTime(timeMs).slice(0, 19)} UTC`;
-}
-
 /** A partial result fails the command, so that a script does not mistake it for a complete export. */
 function report(
-  { series, notNumbers, partialMessage }: SeriesResponse,
+  { series, notNumbers, retention, partialMessage }: SeriesResponse,
   { field }: SeriesOptions,
   io: CliIo,
 ): void {
@@ -118,6 +136,14 @@ function report(
     );
   else if (series.length === 0)
     io.err('No messages in this range. To search all of the log, use --from earliest.\n');
+  if (retention !== undefined) {
+    const { startMs, suggestedDays, kafkaTopic = 'TOPIC' } = retention;
+    io.err(`Retention keeps no readings before ${csvTime(startMs).slice(0, 19)} UTC.\n`);
+    if (suggestedDays !== undefined)
+      io.err(
+        `To keep more, run \`polylog topics alter ${kafkaTopic} --config retention.ms=${suggestedDays}d\`.\n`,
+      );
+  }
   if (partialMessage !== undefined)
     throw new CommandError(`The result is partial: ${partialMessage}.`, EXIT.failed);
 }

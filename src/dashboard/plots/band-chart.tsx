@@ -1,16 +1,15 @@
-// Draws each series as a line of averages within a band from minimum to maximum. Dragging selects a range.
+// Draws each series as steps of averages within a band from minimum to maximum. Dragging selects a range.
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
 import { formatReading, formatTime, shorten } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
-import type { Plot, Point, Series } from './load.ts';
+import { lastValueOf, type Plot, type Point, type Series } from './load.ts';
 import type { Range } from './range.ts';
+import { stepsOf } from './steps.ts';
 
 const HEIGHT = 340;
 const LABEL_CHARACTERS = 60;
-/** A line is interrupted where a series is silent for this many times its usual interval. */
-const GAP_FACTOR = 5;
 const DRAG_PIXELS_MIN = 4;
 
 interface Props {
@@ -25,7 +24,11 @@ export function BandChart(props: Props) {
   useLayoutEffect(() => {
     const element = container.current!;
     const tables = props.series.map(
-      ({ points }): uPlot.AlignedData => [points.map(({ timeMs }) => timeMs), points.map(({ avg }) => avg)],
+      // uPlot draws no series that lacks data.
+      ({ points, previous }): uPlot.AlignedData =>
+        points.length === 0
+          ? [[props.plot.fromMs], [previous!.value]]
+          : [points.map(({ timeMs }) => timeMs), points.map(({ avg }) => avg)],
     );
     const chart = new uPlot(chartOptions(props, element), uPlot.join(tables), element);
     const observer = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: HEIGHT }));
@@ -55,7 +58,12 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
     padding: [8, 32, 0, 0],
     cursor: { y: false, drag: { x: true, y: false, setScale: false, dist: DRAG_PIXELS_MIN } },
     scales: {
-      x: { range: () => [plot.fromMs - (plot.fromMs % plot.stepMs), plot.toMs] },
+      x: {
+        range: () => [
+          Math.min(plot.fromMs, ...series.map(({ points }) => points[0]?.timeMs ?? plot.fromMs)),
+          plot.toMs,
+        ],
+      },
       y: { range: (chart) => valueRange(shownOf(chart)) },
     },
     axes: [
@@ -84,12 +92,14 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
           paths: () => null,
           points: { show: false },
           value: (chart, _value, _series, at) =>
-            at === null ? formatReading(points.at(-1)!.last) : pointLabel(byTime.get(chart.data[0][at]!)),
+            at === null
+              ? formatReading(lastValueOf(series[index]!))
+              : pointLabel(byTime.get(chart.data[0][at]!)),
         };
       }),
     ],
     hooks: {
-      drawSeries: [(chart, index) => draw(chart, series[index - 1]!.points, color(`series-${index - 1}`))],
+      drawSeries: [(chart, index) => draw(chart, plot, series[index - 1]!, color(`series-${index - 1}`))],
       setSelect: [
         (chart) => {
           const { left, width } = chart.select;
@@ -103,50 +113,47 @@ function chartOptions({ plot, series, onZoom }: Props, element: HTMLElement): uP
 
 /** Covers the bands, so that a single extreme reading is always on the chart. */
 function valueRange(series: readonly Series[]): uPlot.Range.MinMax {
-  const points = series.flatMap((one) => one.points);
-  if (points.length === 0) return [0, 1];
-  return uPlot.rangeNum(
-    Math.min(...points.map(({ min }) => min)),
-    Math.max(...points.map(({ max }) => max)),
-    0.1,
-    true,
+  const values = series.flatMap(({ points, previous }) =>
+    points.flatMap(({ min, max }) => [min, max]).concat(previous?.value ?? []),
   );
+  return values.length === 0 ? [0, 1] : uPlot.rangeNum(Math.min(...values), Math.max(...values), 0.1, true);
 }
 
-function draw(chart: uPlot, points: readonly Point[], color: string): void {
+function draw(chart: uPlot, plot: Plot, series: Series, color: string): void {
   const { ctx } = chart;
-  const x = ({ timeMs }: Point) => chart.valToPos(timeMs, 'x', true);
+  const { pxRatio } = uPlot;
+  const x = (timeMs: number) => chart.valToPos(Math.min(timeMs, plot.toMs), 'x', true);
   const y = (value: number) => chart.valToPos(value, 'y', true);
+  const [band, line, staleLine] = [new Path2D(), new Path2D(), new Path2D()];
+  // The minimum width keeps a spike visible that is narrower than a pixel.
+  for (const { timeMs, min, max } of series.points)
+    band.rect(x(timeMs), y(max), Math.max(2 * pxRatio, x(timeMs + plot.stepMs) - x(timeMs)), y(min) - y(max));
+  const steps = stepsOf(series, plot);
+  for (const [index, { fromMs, toMs, value, isStale }] of steps.entries()) {
+    const path = isStale ? staleLine : line;
+    path.moveTo(x(fromMs), y(steps[index - 1]?.value ?? value));
+    path.lineTo(x(fromMs), y(value));
+    path.lineTo(x(toMs), y(value));
+  }
+  // A device's only reading can be too recent for a visible line.
+  const newest = series.points.at(-1);
+  if (newest !== undefined) {
+    line.moveTo(x(newest.timeMs), y(newest.avg));
+    line.arc(x(newest.timeMs), y(newest.avg), 1.5 * pxRatio, 0, 2 * Math.PI);
+  }
   ctx.save();
-  ctx.lineJoin = 'round';
-  ctx.lineCap = 'round';
-  for (const run of runsOf(points)) {
-    const band = new Path2D();
-    const line = new Path2D();
-    for (const point of run) band.lineTo(x(point), y(point.max));
-    for (const point of run.toReversed()) band.lineTo(x(point), y(point.min));
-    for (const point of run) line.lineTo(x(point), y(point.avg));
-    if (run.length === 1) line.arc(x(run[0]!), y(run[0]!.avg), 1.5 * uPlot.pxRatio, 0, 2 * Math.PI);
-    Object.assign(ctx, { fillStyle: `${color}30`, strokeStyle: `${color}70`, lineWidth: uPlot.pxRatio });
-    ctx.fill(band);
-    // The outline keeps a spike visible that is narrower than a pixel.
-    ctx.stroke(band);
-    Object.assign(ctx, { strokeStyle: color, lineWidth: 1.5 * uPlot.pxRatio });
-    ctx.stroke(line);
-  }
+  Object.assign(ctx, {
+    fillStyle: `${color}60`,
+    strokeStyle: color,
+    lineWidth: 1.5 * pxRatio,
+    lineJoin: 'round',
+    lineCap: 'round',
+  });
+  ctx.fill(band);
+  ctx.stroke(line);
+  ctx.setLineDash([3 * pxRatio, 5 * pxRatio]);
+  ctx.stroke(staleLine);
   ctx.restore();
-}
-
-/** Splits a series where its device was silent. */
-function runsOf(points: readonly Point[]): Point[][] {
-  const intervals = points.slice(1).map(({ timeMs }, index) => timeMs - points[index]!.timeMs);
-  const gapMs = GAP_FACTOR * (intervals.toSorted((a, b) => a - b)[intervals.length >> 1] ?? 0);
-  const runs: Point[][] = [];
-  for (const [index, point] of points.entries()) {
-    if (index === 0 || intervals[index - 1]! > gapMs) runs.push([]);
-    runs.at(-1)!.push(point);
-  }
-  return runs;
 }
 
 function pointLabel(point: Point | undefined): string {

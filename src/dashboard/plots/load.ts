@@ -9,10 +9,22 @@ export interface Series {
   readonly topic: string;
   /** Null for the payload itself. */
   readonly field: string | null;
+  /** The last reading before the range. A series that has one may have no points. */
+  readonly previous?: { readonly timeMs: number; readonly value: number } | undefined;
   readonly points: readonly Point[];
 }
 
-interface SeriesResponse extends Range {
+export const lastValueOf = ({ points, previous }: Series): number => points.at(-1)?.last ?? previous!.value;
+
+interface Limits {
+  readonly retention?:
+    | { readonly startMs: number; readonly suggestedDays?: number; readonly kafkaTopic?: string }
+    | undefined;
+  /** Set if previous readings before this time were not searched. */
+  readonly previousFromMs?: number | undefined;
+}
+
+interface SeriesResponse extends Range, Limits {
   readonly series: readonly Series[];
   readonly notNumbers: number;
   readonly isPartial: boolean;
@@ -32,7 +44,9 @@ export interface PlotQuery {
   readonly kafkaTopic: string | undefined;
 }
 
-export interface Plot extends Range {
+export interface Plot extends Range, Limits {
+  /** By the hub's clock. */
+  readonly nowMs: number;
   readonly stepMs: number;
   readonly series: readonly Series[];
   readonly notNumbers: number;
@@ -46,8 +60,10 @@ export interface Plot extends Range {
 export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGenerator<Plot> {
   const filters = new URLSearchParams(query.filters.map((filter) => ['filter', filter]));
   const { field, kafkaTopic } = query;
+  // A browser that cannot tell its zone reports Etc/Unknown.
+  const timeZone = new Intl.DateTimeFormat().resolvedOptions().timeZone?.replace('Etc/Unknown', 'UTC');
   async function request(range: Query): Promise<SeriesResponse> {
-    const path = withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, ...range });
+    const path = withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, timeZone, ...range });
     for (let attempt = 1; ; attempt++) {
       const response = await get<SeriesResponse>(path, signal);
       if (response.partialReason !== 'time' || attempt === ATTEMPTS_MAX) return response;
@@ -64,6 +80,7 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
   let plot: Plot = {
     fromMs,
     toMs,
+    nowMs: stored.toMs,
     stepMs,
     series: [],
     notNumbers: 0,
@@ -73,7 +90,8 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
   };
   yield plot;
   for (const part of parts) {
-    plot = withOlderPart(plot, await request({ from: part.fromMs, to: part.toMs, step: stepMs }));
+    const previous = String(part.fromMs === fromMs);
+    plot = withOlderPart(plot, await request({ from: part.fromMs, to: part.toMs, step: stepMs, previous }));
     yield plot;
   }
   if (query.from !== 'earliest' || fromMs === 0) return;
@@ -87,14 +105,26 @@ function withOlderPart(plot: Plot, part: SeriesResponse): Plot {
   const merged = new Map(plot.series.map((series) => [keyOf(series), series]));
   for (const series of part.series) {
     const newer = merged.get(keyOf(series))?.points ?? [];
-    merged.set(keyOf(series), { ...series, points: [...series.points, ...newer] });
+    merged.set(keyOf(series), { ...series, points: joinPoints(series.points, newer) });
   }
   const messages = part.isPartial ? [part.partialMessage ?? 'The hub reached a limit.'] : [];
   return {
     ...plot,
+    retention: part.retention,
+    previousFromMs: part.previousFromMs,
     series: [...merged.values()].sort((a, b) => a.topic.localeCompare(b.topic, 'en', { numeric: true })),
     notNumbers: plot.notNumbers + part.notNumbers,
     partialMessages: [...new Set([...plot.partialMessages, ...messages])],
     loadedParts: plot.loadedParts + 1,
   };
+}
+
+/** Buckets follow local time, so two parts can share one. */
+function joinPoints(older: readonly Point[], newer: readonly Point[]): Point[] {
+  const [a, b] = [older.at(-1), newer[0]];
+  if (a === undefined || a.timeMs !== b?.timeMs) return [...older, ...newer];
+  const count = a.count + b.count;
+  const avg = Number((a.avg * (a.count / count) + b.avg * (b.count / count)).toPrecision(15));
+  const shared = { ...a, count, avg, min: Math.min(a.min, b.min), max: Math.max(a.max, b.max), last: b.last };
+  return [...older.slice(0, -1), shared, ...newer.slice(1)];
 }

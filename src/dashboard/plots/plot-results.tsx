@@ -12,7 +12,7 @@ import { Card } from '../ui/layout.tsx';
 import { saveFile } from '../ui/save-file.ts';
 import { Empty, Failure, Loading } from '../ui/states.tsx';
 import { BandChart } from './band-chart.tsx';
-import { loadPlot, type Plot, type PlotQuery, type Series } from './load.ts';
+import { lastValueOf, loadPlot, type Plot, type PlotQuery, type Series } from './load.ts';
 import { formatStep, rangeParams } from './range.ts';
 import { SeriesTable } from './series-table.tsx';
 
@@ -45,11 +45,15 @@ export function PlotResults({ query }: { query: PlotQuery }) {
   const fields = useMemo(() => fieldsOf(plot?.series ?? []), [plot]);
   const field = show !== undefined && fields.includes(show) ? show : fields[0];
   const series = useMemo(() => plot?.series.filter((one) => nameOf(one) === field) ?? [], [plot, field]);
-  const drawn = useMemo(() => series.slice(0, LINES_MAX), [series]);
+  // Silent devices must not displace those with readings.
+  const drawn = useMemo(
+    () => series.toSorted((a, b) => Number(!a.points.length) - Number(!b.points.length)).slice(0, LINES_MAX),
+    [series],
+  );
   const failure = outcome instanceof Error && <Failure error={outcome} onRetry={reloadAll} />;
   if (plot === undefined) return failure || <Loading />;
   const isRunning = outcome === 'running';
-  const { fromMs, toMs, loadedParts, parts, notNumbers } = plot;
+  const { fromMs, toMs, loadedParts, parts, notNumbers, retention, previousFromMs } = plot;
   const marginMs = (toMs - fromMs) / 2;
   const endMs = Math.min(toMs + marginMs, Math.max(toMs, Date.now()));
   const reasons = [...plot.partialMessages];
@@ -95,6 +99,25 @@ export function PlotResults({ query }: { query: PlotQuery }) {
           {!failure && <Button onClick={reloadAll}>Retry</Button>}
         </div>
       )}
+      {retention && (
+        <div class="notice">
+          <p>
+            Retention keeps no readings before {formatTime(retention.startMs)}.{' '}
+            {retention.suggestedDays === undefined ? (
+              'A size limit, a deletion or an earlier setting has removed them.'
+            ) : (
+              <>
+                To keep more from now on, run{' '}
+                <code>
+                  polylog topics alter {retention.kafkaTopic ?? 'TOPIC'} --config retention.ms=
+                  {retention.suggestedDays}d
+                </code>
+                .
+              </>
+            )}
+          </p>
+        </div>
+      )}
       {query.field === '' && fields.length > 0 && (
         <div class="measurements">
           <fieldset class="segmented" aria-label="Numeric fields">
@@ -118,9 +141,9 @@ export function PlotResults({ query }: { query: PlotQuery }) {
         <>
           <BandChart plot={plot} series={drawn} onZoom={(range) => setParams(rangeParams(range))} />
           <small>
-            Lines are averages, and bands reach from minimum to maximum. Drag across the chart to zoom.
-            {series.length > LINES_MAX &&
-              ` The chart shows the first ${LINES_MAX} of ${series.length} topics.`}
+            Lines are averages, and bands reach from minimum to maximum. A value holds until the next reading,
+            and is dashed during a long silence. Drag across the chart to zoom.
+            {series.length > LINES_MAX && ` The chart shows ${LINES_MAX} of ${series.length} topics.`}
           </small>
           <SeriesTable plot={plot} series={series} />
         </>
@@ -130,6 +153,9 @@ export function PlotResults({ query }: { query: PlotQuery }) {
         <Empty title="No numbers in this range">
           Choose a longer range, or check the topic and the field.
         </Empty>
+      )}
+      {previousFromMs !== undefined && (
+        <small>Values that were last reported before {formatTime(previousFromMs)} may be missing.</small>
       )}
       {notNumbers > 0 && <small>Left out: {plural(notNumbers, 'message')} without a number.</small>}
     </Card>
@@ -145,7 +171,7 @@ function fieldsOf(series: readonly Series[]): string[] {
   const fields = new Map<string, { rank: number; topics: number }>();
   for (const one of series) {
     const name = nameOf(one);
-    const rank = rankOf(name.slice(name.lastIndexOf('.') + 1), one.points[0]!.max);
+    const rank = rankOf(name.slice(name.lastIndexOf('.') + 1), one.points[0]?.max ?? lastValueOf(one));
     fields.set(name, { rank, topics: (fields.get(name)?.topics ?? 0) + 1 });
   }
   return [...fields].sort(([, a], [, b]) => a.rank - b.rank || b.topics - a.topics).map(([name]) => name);

@@ -51,7 +51,7 @@ export function formatStep(stepMs: number): string {
   return `${stepMs / unitMs} ${unit === 'm' ? 'min' : unit}`;
 }
 
-/** Consecutive parts, newest first. They meet at multiples of the step, so no bucket is in two of them. */
+/** Consecutive parts, newest first. */
 export function partsOf({ fromMs, toMs }: Range, stepMs: number): Range[] {
   const partMs = Math.ceil(Math.max(PART_MS_MIN, (toMs - fromMs) / PARTS_MAX) / stepMs) * stepMs;
   const parts: Range[] = [];

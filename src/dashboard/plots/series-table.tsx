@@ -1,8 +1,8 @@
 // Summarizes each series of a plot. Its minimum and maximum link to the time at which they occurred.
-import { formatCount, formatReading } from '../format/numbers.ts';
+import { formatCount, formatReading, formatTime } from '../format/numbers.ts';
 import { linkWith } from '../state/route.ts';
 import { Table } from '../ui/table.tsx';
-import type { Plot, Point, Series } from './load.ts';
+import { lastValueOf, type Plot, type Point, type Series } from './load.ts';
 import { rangeParams } from './range.ts';
 
 /** The buckets shown on each side of an extreme. */
@@ -38,6 +38,7 @@ export function SeriesTable({ plot, series }: { plot: Plot; series: readonly Ser
           title: 'Minimum',
           class: 'number',
           cell: ({ points }) => {
+            if (points.length === 0) return '–';
             const lowest = points.reduce((best, point) => (point.min < best.min ? point : best));
             return extreme(lowest, lowest.min);
           },
@@ -46,6 +47,7 @@ export function SeriesTable({ plot, series }: { plot: Plot; series: readonly Ser
           title: 'Average',
           class: 'number optional',
           cell: (row) => {
+            if (row.points.length === 0) return '–';
             const sum = row.points.reduce((total, { avg, count }) => total + avg * count, 0);
             return formatReading(Number((sum / countOf(row)).toPrecision(6)));
           },
@@ -54,11 +56,18 @@ export function SeriesTable({ plot, series }: { plot: Plot; series: readonly Ser
           title: 'Maximum',
           class: 'number',
           cell: ({ points }) => {
+            if (points.length === 0) return '–';
             const highest = points.reduce((best, point) => (point.max > best.max ? point : best));
             return extreme(highest, highest.max);
           },
         },
-        { title: 'Last', class: 'number optional', cell: ({ points }) => formatReading(points.at(-1)!.last) },
+        {
+          title: 'Last',
+          class: 'number optional',
+          cell: (row) =>
+            formatReading(lastValueOf(row)) +
+            (row.points.length === 0 ? ` since ${formatTime(row.previous!.timeMs)}` : ''),
+        },
       ]}
     />
   );

@@ -103,7 +103,6 @@ export class RecordReader {
         topic,
         owner: `sink ${this.#options.name}`,
         isExact: true,
-        topicOf: (cursor) => sparkplugTopicOf(recordOf(cursor)),
       }));
     this.#decoders.set(topicId, decoder);
     return decoder;

@@ -1,12 +1,18 @@
 // A hub for series tests, with a writer that can store any timestamp.
+import assert from 'node:assert';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { encodeAttributes } from '../../../protocols/mqtt/records/record-mapping.ts';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { startSecureHub } from '../../helpers/secure-hub.ts';
+import { eventually } from '../../helpers/wait.ts';
 
 export const MINUTE = 60_000;
 export const HOUR = 60 * MINUTE;
 /** A whole hour, two days ago. */
 export const T0 = Math.floor(Date.now() / HOUR) * HOUR - 48 * HOUR;
+
+export const NO_DISK_CACHE = '[history]\ncache_size = "0B"\n';
 
 export function hubToml(extra = '', auth = '') {
   const listener = (name) =>
@@ -42,14 +48,14 @@ export async function appendReadings(partition, readings, options = {}) {
   return appended.baseOffset;
 }
 
-export async function openSeriesHub(toml = hubToml(), clock = SYSTEM_CLOCK) {
-  const running = await startSecureHub(toml, { clock });
+export async function openSeriesHub(toml = hubToml(), clock = SYSTEM_CLOCK, directory = undefined) {
+  const running = await startSecureHub(toml, { clock, directory });
   const { hub } = running;
   const url = `http://127.0.0.1:${running.port('http')}`;
   const call = async (path, init = {}) => {
     const response = await fetch(url + path, init);
     const text = await response.text();
-    const isJson = response.headers.get('content-type')?.includes('json');
+    const isJson = response.headers.get('content-type')?.includes('/json');
     return {
       status: response.status,
       headers: response.headers,
@@ -62,6 +68,14 @@ export async function openSeriesHub(toml = hubToml(), clock = SYSTEM_CLOCK) {
     url,
     call,
     series: (query, headers = {}) => call(`/api/v1/series?${new URLSearchParams(query)}`, { headers }),
+    /** The paths of the disk cache's files, once its builds have finished. */
+    async cacheFiles() {
+      await eventually(async () =>
+        assert.match((await call('/metrics')).text, /^polylog_series_disk_cache_building 0/m),
+      );
+      const path = join(hub.settings.dataDirectory, 'series-cache');
+      return existsSync(path) ? readdirSync(path).map((name) => join(path, name)) : [];
+    },
     async createTopic(name, partitions = 1, config = {}) {
       const topic = await hub.topics.create({ name, partitions, config });
       if ('error' in topic) throw new Error(topic.message);

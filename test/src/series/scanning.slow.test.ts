@@ -3,7 +3,15 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
-import { appendReadings, HOUR, hubToml, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
+import {
+  appendReadings,
+  HOUR,
+  hubToml,
+  NO_DISK_CACHE,
+  openSeriesHub,
+  type SeriesHub,
+  T0,
+} from './fixture.ts';
 
 const HOURS = 40;
 const PER_HOUR = 360;
@@ -18,7 +26,7 @@ const clock = Object.assign(Object.create(SYSTEM_CLOCK), {
 const readingAt = (timeMs) => ({ topic: 'plant/a', timeMs, value: `{"v":1,"pad":"${PADDING}"}` });
 
 beforeAll(async () => {
-  hub = await openSeriesHub(hubToml(), clock);
+  hub = await openSeriesHub(hubToml(NO_DISK_CACHE), clock);
   [partition] = await hub.createTopic('plant', 1, { 'segment.bytes': '8388608' });
   // A device with a wrong clock makes the lookup by time start at the first offset.
   await appendReadings(partition, [readingAt(Date.UTC(2099, 0))]);

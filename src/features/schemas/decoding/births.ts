@@ -1,17 +1,18 @@
 // Looks up the metric definitions of Sparkplug messages for one decoder, in the birth messages of the same Kafka topic.
 
-import type { DecoderOptions, Hub } from '../../../../protocols/port/index.ts';
+import type { DecoderOptions, Hub, TopicView } from '../../../../protocols/port/index.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { QUICK_PAYLOAD_BYTES_MAX } from '../formats/decode-payload.ts';
 import { type PackedModel, packModel, unpackModel } from '../formats/model.ts';
 import { type Definitions, definitionsIn } from '../formats/sparkplug/payload.ts';
-import { BirthIndex, type LogPosition, type SearchBudget } from './birth-index.ts';
+import type { IndexedBirth, LogPosition } from './birth-index.ts';
+import type { BirthStore } from './birth-store.ts';
 import { CommitBarrier } from './commit-barrier.ts';
+import type { TopicBirths } from './topic-births.ts';
 
-/** Renewed after each interval, because a sink or a tail keeps its decoder. */
-const SEARCHED_BYTES_MAX = 256 * 1024 * 1024;
-const SEARCH_INTERVAL_MS = 60_000;
-const INDEX_BYTES_MAX = 8 * 1024 * 1024;
+/** A lookup waits this long for the index. After a failure, an inexact decoder goes on without births for as long. */
+const WAIT_MS = 10_000;
 /** The oldest definitions are dropped beyond this size, and read again on demand. */
 const DEFINITIONS_BYTES_MAX = 8 * 1024 * 1024;
 /** Memory of a cached birth, apart from its bytes and definitions. */
@@ -29,8 +30,9 @@ export interface Birth {
   readonly bytes: number;
 }
 
-export interface BirthsOptions extends Pick<DecoderOptions, 'topic' | 'isExact' | 'topicOf' | 'onHeld'> {
+export interface BirthsOptions extends Pick<DecoderOptions, 'topic' | 'isExact' | 'onHeld'> {
   readonly hub: Hub;
+  readonly store: BirthStore;
   /** Parses a large birth message in the schema worker. */
   define(birth: Buffer): Promise<PackedModel>;
 }
@@ -38,12 +40,12 @@ export interface BirthsOptions extends Pick<DecoderOptions, 'topic' | 'isExact' 
 export class Births {
   readonly #options: BirthsOptions;
   readonly #barrier: CommitBarrier;
-  readonly #budget: SearchBudget = { bytesLeft: SEARCHED_BYTES_MAX, memoryBytesLeft: INDEX_BYTES_MAX };
-  readonly #indexes = new Map<number, BirthIndex>();
-  /** By `partition:offset` of the birth message. */
+  /** The index has the births of the records below these offsets. */
+  #indexed: { readonly births: TopicBirths; readonly ends: readonly number[] } | undefined;
+  /** By digest. */
   readonly #definitions = new Map<string, Birth>();
   #definitionsBytes = 0;
-  #renewedAtMs = Number.NEGATIVE_INFINITY;
+  #retryAtMs = Number.NEGATIVE_INFINITY;
   readonly #turn = new Semaphore(1);
 
   constructor(options: BirthsOptions) {
@@ -51,7 +53,7 @@ export class Births {
     this.#barrier = new CommitBarrier(options.hub);
   }
 
-  /** Returns undefined if no birth message is found. Rejects if the search fails and the decoder is exact. */
+  /** Returns undefined if no birth message is found. Rejects if the lookup fails and the decoder is exact. */
   find(message: SparkplugMessage): Promise<Birth | undefined> {
     const found = this.#turn.run(() => this.#lookUp(message));
     return this.#options.isExact ? found : found.catch(() => undefined);
@@ -63,38 +65,50 @@ export class Births {
     if (type.endsWith('BIRTH')) return undefined;
     const birthType = `${type[0]}BIRTH`;
     const birthTopic = levels.with(2, birthType).join('/');
-    const { hub, topic, topicOf, onHeld } = this.#options;
-    const partitions = hub.topics.get(topic)?.partitions ?? [];
+    const { hub, onHeld } = this.#options;
+    const topic = hub.topics.get(this.#options.topic);
+    if (topic === undefined || hub.clock.monotonic() < this.#retryAtMs) return undefined;
+    const { partitions } = topic;
     const key = message.key?.toString();
-    // Without a key, the birth can be in any partition.
-    if (key === undefined && partitions.length > 1) return undefined;
-    // A key that contains the message type, such as the default one, can put the birth in another partition.
+    // A key that contains the message type, such as the default one, can put a new birth in another partition.
     const birthKey = key === message.mqttTopic ? birthTopic : key?.replace(type, birthType);
     const number =
       birthKey === undefined || birthKey === key
         ? message.partition
         : hub.partitionFor(Buffer.from(birthKey), partitions.length);
-    const partition = partitions[number];
-    if (partition === undefined) return undefined;
-    if (number !== message.partition) await this.#barrier.wait(partitions, partition, message);
-    const index = this.#indexes.get(number) ?? new BirthIndex(hub, partition, topicOf, this.#budget);
-    this.#indexes.set(number, index);
-    if (hub.clock.monotonic() - this.#renewedAtMs >= SEARCH_INTERVAL_MS) {
-      this.#renewedAtMs = hub.clock.monotonic();
-      this.#budget.bytesLeft = SEARCHED_BYTES_MAX;
-    }
-    const position = await index.find(birthTopic, message);
-    const birth = position && (await this.#load(index, position));
-    onHeld?.(this.#definitionsBytes + INDEX_BYTES_MAX - this.#budget.memoryBytesLeft);
+    const hasWaited =
+      number !== message.partition && (await this.#barrier.wait(partitions, partitions[number]!, message));
+    if (hasWaited || message.offset >= (this.#indexed?.ends[message.partition] ?? 0))
+      await this.#catchUp(topic);
+    const { births } = this.#indexed!;
+    const indexed = births.index.find(birthTopic, message);
+    const birth = indexed && (await this.#load(births, indexed));
+    onHeld?.(this.#definitionsBytes);
     return birth;
   }
 
-  async #load(index: BirthIndex, { partition, offset }: LogPosition): Promise<Birth | undefined> {
-    const id = `${partition}:${offset}`;
+  async #catchUp(topic: TopicView): Promise<void> {
+    const { hub, store, isExact } = this.#options;
+    const ends = topic.partitions.map(({ lastStableOffset }) => lastStableOffset);
+    this.#indexed = undefined;
+    try {
+      const births = await withDeadline(hub.clock, WAIT_MS, store.catchUp(topic));
+      if (births === 'deadline') throw new Error('the Sparkplug birth messages are still being indexed');
+      this.#indexed = { births, ends };
+    } catch (error) {
+      if (!isExact) this.#retryAtMs = hub.clock.monotonic() + WAIT_MS;
+      throw error;
+    }
+  }
+
+  async #load(births: TopicBirths, indexed: IndexedBirth): Promise<Birth | undefined> {
+    const id = indexed.digest;
     const cached = this.#definitions.get(id);
     if (cached !== undefined) return cached;
-    const value = await index.valueAt(offset);
-    if (value === undefined) return undefined;
+    const loaded = await births.load(indexed);
+    if (loaded === undefined) return undefined;
+    // A slice of Buffer's pool would keep the whole pool alive.
+    const value = Buffer.from(new Uint8Array(loaded).buffer);
     // A malformed birth is cached too, so that each data message does not parse it again.
     const model =
       value.length > QUICK_PAYLOAD_BYTES_MAX

@@ -17,17 +17,21 @@ export class CommitBarrier {
     this.#hub = hub;
   }
 
-  /** Waits until `other` has committed what it had when `record` was appended, or gives up. Calls must not overlap. */
-  async wait(partitions: readonly Partition[], other: Partition, record: LogPosition): Promise<void> {
+  /**
+   * Waits until `other` has committed what it had when `record` was appended, or gives up. Calls must not overlap.
+   * @returns false if an earlier call has already done so
+   */
+  async wait(partitions: readonly Partition[], other: Partition, record: LogPosition): Promise<boolean> {
     if (record.offset >= (this.#ends[record.partition] ?? 0)) {
       this.#ends = partitions.map(({ highWatermark }) => highWatermark);
       this.#awaited.clear();
     }
-    if (this.#awaited.has(other)) return;
+    if (this.#awaited.has(other)) return false;
     this.#awaited.add(other);
     const { clock, cluster } = this.#hub;
     if (cluster.multiNode === undefined) await this.#waitForFlush(other);
     else await withDeadline(clock, WAIT_MS_MAX, cluster.multiNode.dataPlane.commitTail(other));
+    return true;
   }
 
   async #waitForFlush(partition: Partition): Promise<void> {

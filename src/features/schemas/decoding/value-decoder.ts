@@ -1,5 +1,6 @@
 // Implements the port's `ValueDecoder`: recognizes a format, finds its schema or birth message, and decodes small values
 // on the main thread and large ones in the schema worker.
+
 import type { TurnScheduler } from '../../../../protocols/net/turn-scheduler.ts';
 import type {
   DecodedField,
@@ -22,14 +23,14 @@ import type { FieldPaths } from '../formats/decoded-output.ts';
 import { KEY_SCHEMA_HEADER, readMessageIndexes, readSchemaId, VALUE_SCHEMA_HEADER } from '../formats/wire.ts';
 import type { SchemaSource } from '../worker/jobs.ts';
 import { type JobCaller, type SchemaWorker, WorkerError } from '../worker/schema-worker.ts';
+import type { BirthStore } from './birth-store.ts';
 import { Births, type SparkplugMessage } from './births.ts';
+import { SCHEMA_HEADER_BYTES_MAX } from './encoded-record.ts';
 import { type FoundSchema, SchemaLookup, type SchemaStore } from './schema-lookup.ts';
 
 const PAYLOAD_BYTES_MAX = 1024 * 1024;
 /** Counting all of a slow lookup would end a response, and the next response would repeat the lookup. */
 const LOOKUP_MS_MAX = 5;
-/** Enough for a GUID and the longest path of message indexes. */
-const SCHEMA_HEADER_BYTES_MAX = 512;
 const FORMATS = { AVRO: 'avro', JSON: 'json-schema', PROTOBUF: 'protobuf' } as const;
 const HEADER_NAMES = { key: KEY_SCHEMA_HEADER, value: VALUE_SCHEMA_HEADER };
 /** STATE messages are JSON, and do not match. */
@@ -41,6 +42,7 @@ const NO_BIRTH_WARNING =
 export interface DecodingServices {
   readonly hub: Hub;
   readonly store: SchemaStore;
+  readonly births: BirthStore;
   readonly worker: SchemaWorker;
   readonly turns: TurnScheduler;
 }
@@ -76,6 +78,7 @@ export class TopicDecoder implements ValueDecoder {
     this.#births = new Births({
       ...options,
       hub,
+      store: services.births,
       define: (birth) => worker.run({ owner: options.owner }, 'defineMetrics', birth),
     });
   }

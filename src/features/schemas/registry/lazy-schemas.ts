@@ -12,9 +12,12 @@ import type {
   SchemaReader,
   Schemas,
   Service,
+  StateRecord,
   SubjectVersion,
   ValueDecoder,
 } from '../../../../protocols/port/index.ts';
+import type { BirthStore } from '../decoding/birth-store.ts';
+import { BIRTH_APPEND_METHOD, BIRTH_TOPIC } from '../decoding/birth-table.ts';
 import type { Registry } from './registry.ts';
 import type { AppendRequest } from './store.ts';
 
@@ -23,6 +26,7 @@ const APPEND_METHOD = 'schemas/append';
 export class LazySchemas implements Schemas, Service {
   readonly #hub: Hub;
   readonly #stopHandling: (() => void) | undefined;
+  #stopHandlingBirths: (() => void) | undefined;
   #opening: Promise<Registry> | undefined;
   #registry: Registry | undefined;
   #revision = 0;
@@ -34,6 +38,29 @@ export class LazySchemas implements Schemas, Service {
     this.#stopHandling = hub.cluster.multiNode?.peers.handle(APPEND_METHOD, async (request: AppendRequest) =>
       (await this.#open()).store.append(request),
     );
+  }
+
+  /** Makes every removal of records wait until their Sparkplug births are stored. */
+  async start(): Promise<void> {
+    const { cluster, topics, mapping } = this.#hub;
+    const hasTable = (): boolean => topics.get(BIRTH_TOPIC) !== undefined;
+    this.#stopHandlingBirths = cluster.multiNode?.peers.handle(
+      BIRTH_APPEND_METHOD,
+      async (records: StateRecord[]) => (await this.#births()).table.append(records),
+    );
+    this.#hub.guardRemovals(async ({ topicId, partition }, endOffset) => {
+      const topic = topics.getById(topicId);
+      const log = topic?.partitions[partition];
+      if (topic?.internal !== false || log === undefined || !Number.isFinite(endOffset)) return endOffset;
+      const isMapped = mapping.topicsFor('spBv1.0/#', { onlyTopic: topic.name }).length > 0;
+      if (!isMapped && !hasTable() && !this.#registry?.hasBirths) return endOffset;
+      return this.#isClosed ? 0 : (await this.#births()).beforeRemoval(topic, log, endOffset, isMapped);
+    });
+    // The next lookup or removal repeats a failed load, and reports it.
+    if (hasTable())
+      this.#births()
+        .then((births) => births.load())
+        .catch(() => {});
   }
 
   get isReady(): boolean {
@@ -96,7 +123,12 @@ export class LazySchemas implements Schemas, Service {
   close(): void {
     this.#isClosed = true;
     this.#stopHandling?.();
+    this.#stopHandlingBirths?.();
     this.#registry?.close();
+  }
+
+  async #births(): Promise<BirthStore> {
+    return (await this.#open()).births();
   }
 
   #open(): Promise<Registry> {

@@ -15,6 +15,7 @@ import type {
   ValueDecoder,
 } from '../../../../protocols/port/index.ts';
 import { KeyedMutex } from '../../../../storage/base/keyed-mutex.ts';
+import type { BirthStore } from '../decoding/birth-store.ts';
 import type { SchemaStore } from '../decoding/schema-lookup.ts';
 import { SchemaError, type ValueReader } from '../formats/schema-format.ts';
 import { SchemaWorker, WorkerError } from '../worker/schema-worker.ts';
@@ -53,6 +54,8 @@ export class Registry {
   readonly #errorCounts = new Map<string, number>();
   /** The latest of each kind. */
   readonly #problems = new Map<RegistryProblem['kind'], { message: string; atMs: number }>();
+  #births: Promise<BirthStore> | undefined;
+  #isClosed = false;
 
   constructor(hub: Hub, appendMethod: string, onChange: () => void) {
     this.#hub = hub;
@@ -96,12 +99,30 @@ export class Registry {
       sourceOf: (schema) => sourceOf(this.store.state, schema),
     };
     return new TopicDecoder(
-      { hub: this.#hub, store, worker: this.#worker, turns: this.#decodingTurns },
+      {
+        hub: this.#hub,
+        store,
+        births: await this.births(),
+        worker: this.#worker,
+        turns: this.#decodingTurns,
+      },
       options,
     );
   }
 
+  get hasBirths(): boolean {
+    return this.#births !== undefined;
+  }
+
+  births(): Promise<BirthStore> {
+    this.#births ??= import('../decoding/birth-store.ts').then(
+      ({ BirthStore }) => new BirthStore(this.#hub, this.#worker, () => this.#isClosed),
+    );
+    return this.#births;
+  }
+
   close(): void {
+    this.#isClosed = true;
     this.store.close();
     this.#worker.close();
   }

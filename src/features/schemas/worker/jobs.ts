@@ -25,6 +25,7 @@ export interface Jobs {
   decodeSparkplug(job: DecodingJob & { readonly birth: Uint8Array | undefined }): DecodingOutcome;
   /** The `Definitions` of a Sparkplug birth message. */
   defineMetrics(birth: Uint8Array): PackedModel;
+  reduceBirth(birth: Uint8Array): Uint8Array;
 }
 
 export type JobName = keyof Jobs;

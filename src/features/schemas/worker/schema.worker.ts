@@ -8,7 +8,7 @@ import { parse as parseJson } from '../formats/json/format.ts';
 import { packModel } from '../formats/model.ts';
 import { parse as parseProtobuf } from '../formats/protobuf/format.ts';
 import { type ParsedSchema, parsedBytes, SchemaError } from '../formats/schema-format.ts';
-import { definitionsIn } from '../formats/sparkplug/payload.ts';
+import { definitionsIn, reduceBirth } from '../formats/sparkplug/payload.ts';
 import type { JobReply, JobRequest, Jobs, SchemaSource } from './jobs.ts';
 
 const CACHE_BYTES_MAX = 32 * 1024 * 1024;
@@ -40,6 +40,7 @@ const JOBS: Jobs = {
   decode: (job) => decodePayload(load(job.schema), job),
   decodeSparkplug: (job) => decodeSparkplug(job, job.birth && definitionsIn(job.birth)),
   defineMetrics: (birth) => packModel(definitionsIn(birth)),
+  reduceBirth,
 };
 
 function answer({ name, input }: JobRequest): JobReply {

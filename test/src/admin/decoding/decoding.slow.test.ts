@@ -202,7 +202,7 @@ describe('Sparkplug B', () => {
     expect(decoded.map(({ warning }) => warning !== undefined)).toEqual([true, false, false, false]);
   });
 
-  it('searches backwards for a birth before the range', async () => {
+  it('finds a birth before the range', async () => {
     const partition = String(partitionOf(DATA));
     expect(await values({ partition, from: '1', to: '2' })).toEqual([{ temp: -2 }]);
     expect(await values({ partition, from: '3', to: '4' })).toEqual([{ level: -3 }]);

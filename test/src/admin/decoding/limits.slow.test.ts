@@ -1,9 +1,9 @@
-// The limits of decoding, and the search for births that are late, malformed or out of reach.
+// The limits of decoding, and the lookup of births that are late or malformed.
 import { PassThrough } from 'node:stream';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
-import type { Hub, Partition, RecordCursor } from '../../../../protocols/port/index.ts';
+import type { Hub, Partition } from '../../../../protocols/port/index.ts';
 import { Tail, type TailOptions } from '../../../../src/admin/tail/tail.ts';
-import { BirthIndex } from '../../../../src/features/schemas/decoding/birth-index.ts';
+import { BirthStore } from '../../../../src/features/schemas/decoding/birth-store.ts';
 import { Births } from '../../../../src/features/schemas/decoding/births.ts';
 import { packModel } from '../../../../src/features/schemas/formats/model.ts';
 import { definitionsIn } from '../../../../src/features/schemas/formats/sparkplug/payload.ts';
@@ -36,7 +36,6 @@ const message = (key: string, value: Buffer): FixtureRecord => ({
 });
 const birth = (name = 't') => message(BIRTH, sparkplug({ name, alias: 1, type: INT32, value: 0 }));
 const data = (metrics = 1) => message(DATA, sparkplug(...Array(metrics).fill({ alias: 1, value: -1 })));
-const keyOf = ({ bytes, keyStart, keyEnd }: RecordCursor) => bytes.toString('utf8', keyStart, keyEnd);
 
 async function create(name: string, partitions: number, ...batches: FixtureRecord[][]) {
   const config = { 'max.message.bytes': String(4 * MIB) };
@@ -101,27 +100,24 @@ it.each([
   expect([pages.length, pages.flat()]).toEqual([4, expected]);
 });
 
-it('ends the search for a birth at a batch above 2 MiB, and finds a later birth', async () => {
+it('finds the births before and after a large batch', async () => {
   await create('batch', 1, [birth()], [{ value: Buffer.alloc(2 * MIB) }], [data(), birth('later'), data()]);
   expect(await decoded('batch', 'from=2')).toMatchObject([
-    { data: { values: { '#1': 2 ** 32 - 1 } }, warning: expect.stringContaining('no birth') },
+    { data: { values: { t: -1 } } },
     { data: { values: { later: 0 } } },
     { data: { values: { later: -1 } } },
   ]);
 });
 
-it('ends the search for a birth when its bytes or its memory are used up', async () => {
-  const { partitions } = await create('budget', 1, [birth()], Array(40).fill(data()));
-  const find = async (bytesLeft: number, memoryBytesLeft: number) => {
-    const index = new BirthIndex(admin.hub, partitions[0]!, keyOf, { bytesLeft, memoryBytesLeft });
-    return (await index.find(BIRTH, { partition: 0, offset: 40, timestampMs: 1000 }))?.offset;
-  };
-  expect([await find(MIB, MIB), await find(1, MIB), await find(MIB, 1)]).toEqual([0, undefined, undefined]);
-});
-
 function openBirths(hub: Hub, topic: string): Births {
   const define = async (value: Buffer) => packModel(definitionsIn(value));
-  return new Births({ hub, topic, topicOf: keyOf, isExact: false, define });
+  return new Births({
+    hub,
+    topic,
+    store: new BirthStore(hub, undefined, () => false),
+    isExact: false,
+    define,
+  });
 }
 
 const dataAt = (partition: number, offset: number) => ({

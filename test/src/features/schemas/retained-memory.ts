@@ -1,7 +1,7 @@
 // Prints, for each cache and kind of content, the estimated and the measured memory of an entry. It runs in its own
 // process with --expose-gc, so that nothing else changes the heap.
 import { randomUUID } from 'node:crypto';
-import type { Partition, RecordCursor, Schemas } from '../../../../protocols/port/index.ts';
+import type { Schemas } from '../../../../protocols/port/index.ts';
 import { BirthIndex } from '../../../../src/features/schemas/decoding/birth-index.ts';
 import { parse as parseAvro } from '../../../../src/features/schemas/formats/avro/format.ts';
 import { parse as parseJson } from '../../../../src/features/schemas/formats/json/format.ts';
@@ -153,32 +153,21 @@ await measure('Sparkplug definitions', async () => {
 });
 
 await measure('index of births', async () => {
-  // A partition of one batch, in which every record is the birth of another device.
-  const count = 17_000;
-  const bytes = Buffer.from('BIRTH');
-  const read = async () => ({ bytes, start: 0, end: bytes.length, nextOffset: count });
-  const partition = {
-    partition: 0,
-    logStartOffset: 0,
-    lastStableOffset: count,
-    read,
-  } as unknown as Partition;
-  const cursor = () => {
-    let batches = 1;
-    const fake = {
-      offset: -1,
+  const index = new BirthIndex();
+  for (let offset = 0; offset < 17_000; offset++) {
+    const mqttTopic = Buffer.from(`spBv1.0/plant/DBIRTH/line/${offset}`).toString();
+    const digest = Buffer.alloc(32, offset).toString('base64');
+    index.add({
+      mqttTopic,
+      partition: 0,
+      offset,
       timestampMs: Date.now(),
-      reset() {},
-      nextBatch: () => batches-- > 0,
-      nextRecord: () => ++fake.offset < count,
-    };
-    return fake as unknown as RecordCursor;
-  };
-  const topicOf = ({ offset }: RecordCursor) => Buffer.from(`spBv1.0/plant/DBIRTH/line/${offset}`).toString();
-  const budget = { bytesLeft: 0, memoryBytesLeft: 2 ** 30 };
-  const index = new BirthIndex({ cursor }, partition, topicOf, budget);
-  for (const offset of [0, count]) await index.find('', { partition: 0, offset, timestampMs: 0 });
-  return [index, 2 ** 30 - budget.memoryBytesLeft];
+      digest,
+      sourceOffset: offset,
+      stateOffset: offset,
+    });
+  }
+  return [index, index.byteLength];
 });
 
 let lastId = 0;

@@ -1,6 +1,6 @@
 // The port's decoder, as a sink uses it. test/src/admin/decoding/ covers the formats through the admin API.
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
-import type { EncodedRecord, RecordCursor, ValueDecoder } from '../../../../protocols/port/index.ts';
+import type { EncodedRecord, ValueDecoder } from '../../../../protocols/port/index.ts';
 import { writeSchemaId } from '../../../../src/features/schemas/formats/wire.ts';
 import { SchemaWorker, WorkerError } from '../../../../src/features/schemas/worker/schema-worker.ts';
 import { registryAt } from '../../../helpers/schema-registry.ts';
@@ -14,9 +14,8 @@ let admin: AdminFixture;
 let decoder: ValueDecoder;
 let ids: Record<'text' | 'nulls', number>;
 
-const topicOf = ({ bytes, keyStart, keyEnd }: RecordCursor) => bytes.toString('utf8', keyStart, keyEnd);
 const open = (topic: string, isExact = true) =>
-  admin.hub.schemas.openDecoder({ topic, owner: 'sink', isExact, topicOf });
+  admin.hub.schemas.openDecoder({ topic, owner: 'sink', isExact });
 const record = (value: Buffer | null, more: Partial<EncodedRecord> = {}): EncodedRecord => ({
   offset: 0,
   timestampMs: 0,

@@ -258,5 +258,11 @@ export const MQTT_PROBES: Probes = {
       },
     ]),
   ),
+  ...Object.fromEntries(
+    ['match', 'each', 'name', 'value', 'time', 'lateness'].map((key) => [
+      `readings.*.${key}`,
+      { file: 'src/series/devices.slow.test.ts', title: 'applies a reloaded rule to stored messages' },
+    ]),
+  ),
   'mapping.*.isolation': other('reloads the isolation level without duplicating records'),
 };

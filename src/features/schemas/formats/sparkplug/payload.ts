@@ -7,6 +7,7 @@ import {
   type WirePayload,
   type WirePropertySet,
   type WireValue,
+  writeDefinitions,
 } from './wire.ts';
 
 /** The data types, indexed by their number. */
@@ -62,6 +63,15 @@ export function definitionsIn(birth: Uint8Array): Definitions {
   }
 }
 
+/** Removes all but the definitions from a birth message, so that a stored copy holds no readings. */
+export function reduceBirth(birth: Uint8Array): Uint8Array {
+  try {
+    return writeDefinitions(readPayload(birth).metrics);
+  } catch {
+    return new Uint8Array();
+  }
+}
+
 function define(metrics: readonly WireMetric[] = []): Definitions {
   const definitions = new Map<string | bigint, Definition>();
   for (const { name, alias, type, template } of metrics) {
@@ -90,7 +100,7 @@ export function hasUndefinedMetric(metrics: readonly WireMetric[] = [], definiti
 }
 
 /**
- * `values` maps each metric's name to its value, for filters and plots. `metrics` is the full list, in which a name can
+ * `values` maps each metric's name to its newest value, for filters. `metrics` is the full list, in which a name can
  * repeat.
  * @throws RangeError if an array is malformed or too long
  */
@@ -105,6 +115,7 @@ class Converter {
 
   metrics(wireMetrics: readonly WireMetric[] = [], definitions: Definitions | undefined) {
     const values: Record<string, unknown> = Object.create(null);
+    const newest = new Map<string, WireMetric>();
     const metrics: object[] = wireMetrics.map((metric) => {
       const definition = definitionOf(metric, definitions);
       const name = metric.name || definition?.name;
@@ -124,7 +135,10 @@ class Converter {
           }
         : this.#value(metric, type);
       const key = name ?? `#${alias ?? ''}`;
-      if (!isHistorical || !(key in values)) values[key] = members?.values ?? value;
+      if (supersedes(metric, newest.get(key))) {
+        newest.set(key, metric);
+        values[key] = members?.values ?? value;
+      }
       return {
         name,
         alias,
@@ -199,6 +213,13 @@ class Converter {
       throw new RangeError(`the payload has more than ${ARRAY_ITEMS_MAX} array items`);
     return Array.from({ length }, (_, index) => read(index));
   }
+}
+
+/** A current sample supersedes a historical one. Otherwise the time decides, and then the order in the message. */
+function supersedes(metric: WireMetric, earlier: WireMetric | undefined): boolean {
+  if (earlier === undefined) return true;
+  if (!metric.isHistorical !== !earlier.isHistorical) return !metric.isHistorical;
+  return metric.timestamp === undefined || metric.timestamp >= (earlier.timestamp ?? 0n);
 }
 
 function typeName(type: number | undefined): string | undefined {

@@ -1,5 +1,5 @@
 // The Protobuf messages of Sparkplug B, with the field numbers of chapter 6 of the Sparkplug 3.0 specification.
-import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import { BinaryReader, BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 
 /** The `oneof value` of a metric, parameter, property or cell. Integers are unsigned until a data type is applied. */
 export type WireScalar = number | bigint | boolean | string | Uint8Array;
@@ -191,6 +191,21 @@ export function readPayload(bytes: Uint8Array): WirePayload {
   }
 
   return readMessage('Payload', bytes.length, 0);
+}
+
+/** Encodes a payload or template that has only the names, aliases and types of these metrics. */
+export function writeDefinitions(metrics: readonly WireMetric[] = []): Uint8Array {
+  const writer = new BinaryWriter();
+  for (const { name, alias, type, template } of metrics) {
+    writer.tag(2, WireType.LengthDelimited).fork();
+    if (name !== undefined) writer.tag(1, WireType.LengthDelimited).string(name);
+    if (alias !== undefined) writer.tag(2, WireType.Varint).uint64(alias);
+    if (type !== undefined) writer.tag(4, WireType.Varint).uint32(type);
+    if (template !== undefined)
+      writer.tag(18, WireType.LengthDelimited).bytes(writeDefinitions(template.metrics));
+    writer.join();
+  }
+  return writer.finish();
 }
 
 /** Returns the shortest decimal that rounds to the same 32-bit float: 21.1 instead of 21.100000381469727. */

@@ -1,0 +1,168 @@
+// A node's Sparkplug births. A topic is indexed when it is first decoded or loses records, and its leader then keeps up.
+import { TurnScheduler } from '../../../../protocols/net/turn-scheduler.ts';
+import type { Hub, Partition, TopicView } from '../../../../protocols/port/index.ts';
+import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
+import { QUICK_PAYLOAD_BYTES_MAX } from '../formats/decode-payload.ts';
+import { reduceBirth } from '../formats/sparkplug/payload.ts';
+import { type SchemaWorker, WorkerError } from '../worker/schema-worker.ts';
+import { BIRTH_TOPIC, BirthTable } from './birth-table.ts';
+import { type BirthServices, TopicBirths } from './topic-births.ts';
+
+const OWNER = 'Sparkplug births';
+/** A larger birth message defines nothing. */
+const BIRTH_BYTES_MAX = 2 * 1024 * 1024;
+/** Bounds the records that a lookup has to read first, also after a restart. */
+const CHECKPOINT_OFFSETS = 100_000;
+const SCANS_AT_ONCE = 4;
+
+export class BirthStore {
+  readonly table: BirthTable;
+  readonly #hub: Hub;
+  readonly #services: BirthServices;
+  /** By topic ID. */
+  readonly #topics = new Map<string, TopicBirths>();
+  readonly #followed = new WeakSet<Partition>();
+  #loading: Promise<void> | undefined;
+
+  constructor(hub: Hub, worker: SchemaWorker, isClosed: () => boolean) {
+    const turns = new TurnScheduler(hub.clock);
+    this.#hub = hub;
+    this.table = new BirthTable(hub, {
+      onBirth: (key, value, offset) =>
+        (value ? this.#open(key[1]) : this.#topics.get(key[1]))?.onBirth(key, value, offset),
+      onProgress: (key, value) =>
+        (value ? this.#open(key[1]) : this.#topics.get(key[1]))?.onProgress(key, value),
+    });
+    this.#services = {
+      hub,
+      table: this.table,
+      isClosed,
+      // A topic may take half of the memory that the others leave.
+      isFull: ({ byteLength }) =>
+        [...this.#topics.values()].reduce((sum, { index }) => sum + index.byteLength, byteLength) >
+        hub.memory.buffers.bytesMax / 2,
+      reduce: async (birth) => {
+        await turns.wait(OWNER);
+        return Buffer.from(
+          birth.length > QUICK_PAYLOAD_BYTES_MAX ? await reduceLarge(worker, birth) : reduceBirth(birth),
+        );
+      },
+    };
+    hub.topics.onChange(({ kind, topic }) => {
+      if (kind === 'deleted') this.#erase(topic.topicId);
+      // Another node has created the table.
+      else if (topic.name === BIRTH_TOPIC) this.#loading = undefined;
+    });
+  }
+
+  /** Reads the stored births. Rejects if that fails. */
+  load(): Promise<void> {
+    this.#loading ??= this.#load().catch((error: unknown) => {
+      this.#loading = undefined;
+      throw error;
+    });
+    return this.#loading;
+  }
+
+  /** Indexes all committed births of the topic. Rejects if a read fails. */
+  async catchUp({ topicId, partitions }: TopicView): Promise<TopicBirths> {
+    await this.load();
+    const births = this.#open(topicId);
+    await mapConcurrently(partitions, SCANS_AT_ONCE, async (log) => {
+      await births.scan(log);
+      this.#follow(births, log);
+    });
+    return births;
+  }
+
+  /**
+   * A `RemovalGuard`.
+   * @param isMapped whether the mapping stores Sparkplug messages in this topic
+   */
+  async beforeRemoval(
+    topic: TopicView,
+    log: Partition,
+    endOffset: number,
+    isMapped: boolean,
+  ): Promise<number> {
+    const isGuarded = (): boolean => isMapped || this.#topics.has(topic.topicId);
+    try {
+      await this.load();
+      if (!isGuarded()) return endOffset;
+      const births = this.#open(topic.topicId);
+      await births.scan(log, endOffset);
+      await births.prune(topic.partitions);
+      await births.save(log.partition);
+      if (births.index.byteLength > 0) this.#follow(births, log);
+      return endOffset;
+    } catch (error) {
+      if (!isGuarded()) return endOffset;
+      this.#report(topic.name, error);
+      // Retention must be able to free a full disk.
+      return Math.min(endOffset, this.#topics.get(topic.topicId)?.storedEnd(log.partition) ?? 0);
+    }
+  }
+
+  async #load(): Promise<void> {
+    const { cluster, topics } = this.#hub;
+    await this.table.sync();
+    const stored = [...this.#topics];
+    const isCurrent =
+      stored.some(([topicId]) => topics.getById(topicId) === undefined) && (await cluster.sync());
+    for (const [topicId, births] of stored) {
+      const topic = topics.getById(topicId);
+      if (topic === undefined && isCurrent) this.#erase(topicId);
+      if (births.index.byteLength > 0) for (const log of topic?.partitions ?? []) this.#follow(births, log);
+    }
+  }
+
+  #open(topicId: string): TopicBirths {
+    if (!this.#topics.has(topicId)) this.#topics.set(topicId, new TopicBirths(this.#services, topicId));
+    return this.#topics.get(topicId)!;
+  }
+
+  #follow(births: TopicBirths, log: Partition): void {
+    if (this.#followed.has(log)) return;
+    this.#followed.add(log);
+    let dueOffset = births.savedOffset(log.partition) + CHECKPOINT_OFFSETS;
+    const check = (): void => {
+      const endOffset = log.lastStableOffset;
+      if (endOffset < dueOffset || !log.isLeader || log.deleted || this.#services.isClosed()) return;
+      dueOffset = Number.POSITIVE_INFINITY;
+      void births
+        .scan(log)
+        .then(() => births.save(log.partition))
+        .catch((error: unknown) => this.#report(log.topic, error))
+        .then(() => {
+          dueOffset = endOffset + CHECKPOINT_OFFSETS;
+        });
+    };
+    log.onAdvance(check);
+    check();
+  }
+
+  /** After a failure, the next start tries again. */
+  #erase(topicId: string): void {
+    this.#topics
+      .get(topicId)
+      ?.erase()
+      .catch((error: unknown) => this.#report(topicId, error));
+    this.#topics.delete(topicId);
+  }
+
+  #report(topic: string, error: unknown): void {
+    if (!this.#services.isClosed())
+      this.#hub.log.warn('sparkplug-births-not-stored', { topic, reason: String(error) });
+  }
+}
+
+async function reduceLarge(worker: SchemaWorker, birth: Buffer): Promise<Uint8Array> {
+  if (birth.length > BIRTH_BYTES_MAX) return new Uint8Array();
+  try {
+    return await worker.run({ owner: OWNER }, 'reduceBirth', Buffer.from(birth));
+  } catch (error) {
+    // A retry would fail too, and block the topic's retention.
+    if (error instanceof WorkerError && error.code === 'memory') return new Uint8Array();
+    throw error;
+  }
+}

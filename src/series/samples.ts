@@ -1,0 +1,139 @@
+// Splits a message into named and timed samples, by a `[[readings]]` rule or as Sparkplug B.
+import { parseField } from '../../protocols/records/field-path.ts';
+import { decimalNumber } from '../../protocols/records/reading-number.ts';
+import type { ReadingsRule } from '../config/history.ts';
+import { memberOf } from '../features/schemas/formats/decoded-output.ts';
+import type { Omission } from './omissions.ts';
+
+/** A reading that is further ahead of its message comes from a wrong clock, and takes the message's time. */
+export const EARLINESS_MS = 5 * 60_000;
+/** A configured rule that matches a Sparkplug topic changes only the lateness. */
+export const SPARKPLUG_RULE: ReadingsRule = {
+  match: 'spBv1.0/#',
+  time: 'timestamp',
+  latenessMs: 7 * 86_400_000,
+};
+/** From this value on, an integer of an unknown type may be negative. */
+const AMBIGUOUS_INTEGER_MIN = 128;
+const ISO_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(Z|[+-]\d\d:?\d\d)?$/;
+
+type Path = readonly string[];
+
+export interface Sample {
+  /** The field of `value`. With an omission, it includes the unknown fields below it. */
+  readonly path: Path;
+  readonly value: unknown;
+  readonly timeMs: number;
+  readonly omission?: Omission | undefined;
+}
+
+export class SampleRule {
+  readonly match: string;
+  readonly latenessMs: number;
+  readonly #each: Path | undefined;
+  readonly #name: Path | undefined;
+  readonly #value: Path | undefined;
+  readonly #time: Path | undefined;
+
+  constructor({ match, latenessMs, each, name, value, time }: ReadingsRule) {
+    this.match = match;
+    this.latenessMs = latenessMs;
+    [this.#each, this.#name, this.#value, this.#time] = [each, name, value, time].map((field) =>
+      field === undefined ? undefined : parseField(field),
+    );
+  }
+
+  /** An item inherits a missing name or time from the payload. The fields beside a list stay ordinary fields. */
+  split(payload: unknown, messageMs: number): Sample[] {
+    const timeOf = (item: unknown) => {
+      const time = valueAt(item, this.#time) ?? valueAt(payload, this.#time) ?? undefined;
+      return placeInTime(time === undefined ? messageMs : parseTime(time), messageMs, this.latenessMs);
+    };
+    const list = this.#each === undefined ? [payload] : (valueAt(payload, this.#each) ?? []);
+    const samples: Sample[] = [];
+    for (const item of Array.isArray(list) ? list : [list]) {
+      const name = valueAt(item, this.#name) ?? valueAt(payload, this.#name);
+      const isNamed = typeof name === 'string' || typeof name === 'number';
+      const value = this.#value ? valueAt(item, this.#value) : without(without(item, this.#name), this.#time);
+      // Unnamed items would mix different sensors.
+      if (this.#name !== undefined && !isNamed)
+        samples.push({ path: [], value, timeMs: messageMs, omission: 'name' });
+      else samples.push({ path: isNamed ? [String(name)] : (this.#value ?? []), value, ...timeOf(item) });
+    }
+    if (this.#each?.length)
+      samples.push({
+        path: [],
+        value: [this.#each, this.#name, this.#time].reduce(without, payload),
+        ...timeOf(payload),
+      });
+    return samples;
+  }
+}
+
+/** A decoded payload or template. */
+export interface SparkplugMetrics {
+  readonly timestamp?: number;
+  readonly metrics: readonly {
+    readonly name?: string;
+    readonly type?: string;
+    readonly timestamp?: number;
+    readonly isHistorical?: boolean;
+    readonly value: unknown;
+  }[];
+}
+
+export function sparkplugSamples(payload: SparkplugMetrics, messageMs: number, latenessMs: number): Sample[] {
+  const samples: Sample[] = [];
+  const visit = (
+    { metrics }: SparkplugMetrics,
+    parent: Path,
+    parentMs: number,
+    isBuffered: boolean,
+  ): void => {
+    for (const { name, type, timestamp = parentMs, isHistorical = isBuffered, value } of metrics) {
+      const placed = placeInTime(timestamp, messageMs, latenessMs);
+      // A current value may have last changed long ago, or come from a device without a clock.
+      const time = isHistorical ? placed : { timeMs: placed.timeMs };
+      const path = name === undefined ? parent : [...parent, name];
+      const isAmbiguous =
+        type === undefined && Number.isInteger(value) && (value as number) >= AMBIGUOUS_INTEGER_MIN;
+      if (name === undefined || isAmbiguous) samples.push({ path, value, ...time, omission: 'birth' });
+      else if (Array.isArray(memberOf(value, 'metrics')))
+        visit(value as SparkplugMetrics, path, timestamp, isHistorical);
+      else samples.push({ path, value, ...time });
+    }
+  };
+  visit(payload, ['values'], payload.timestamp ?? messageMs, false);
+  return samples;
+}
+
+function placeInTime(
+  timeMs: number,
+  messageMs: number,
+  latenessMs: number,
+): Pick<Sample, 'timeMs' | 'omission'> {
+  if (timeMs > messageMs + EARLINESS_MS) return { timeMs: messageMs };
+  return timeMs >= messageMs - latenessMs ? { timeMs } : { timeMs: messageMs, omission: 'late' };
+}
+
+/** Parses ISO 8601, or Unix time in the unit from seconds to nanoseconds that its size suggests. NaN if invalid. */
+function parseTime(time: unknown): number {
+  const number = typeof time === 'string' ? decimalNumber(time) : time;
+  if (typeof number === 'number')
+    return Math.round(
+      number < 1e11 ? number * 1000 : number < 1e14 ? number : number / (number < 1e17 ? 1e3 : 1e6),
+    );
+  const [, date, clock, zone = 'Z'] = (typeof time === 'string' && ISO_TIME.exec(time)) || [];
+  return date === undefined ? Number.NaN : Date.parse(`${date}T${clock}${zone}`);
+}
+
+function valueAt(value: unknown, path: Path | undefined): unknown {
+  return path?.reduce(memberOf, value);
+}
+
+/** A copy that lacks the member at `path`. */
+function without(value: unknown, [name, ...rest]: Path = []): unknown {
+  const member = name === undefined ? undefined : memberOf(value, name);
+  if (member === undefined) return value;
+  return { ...(value as object), [name!]: rest.length === 0 ? undefined : without(member, rest) };
+}

@@ -1,0 +1,111 @@
+// The disk cache saves scans, and never outlives its records. property.slow.test.ts checks its results.
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { DiskSpace } from '../../../storage/files/disk-space.ts';
+import { LogStore } from '../../../storage/log-store.ts';
+import { SkippingClock } from '../../helpers/clocks.ts';
+import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
+import { eventually } from '../../helpers/wait.ts';
+import { succeed } from '../backup/points/fixture.ts';
+import { appendReadings, hubToml, NO_DISK_CACHE, openSeriesHub, T0 } from './fixture.ts';
+
+const ROUNDS = 7;
+
+/** Stores three closed segments of ten devices, and queries the first device. */
+async function open({ toml = '', prefix = 'plant', value = `{"v":1,"pad":"${'x'.repeat(40_000)}"}` } = {}) {
+  const directory = temporaryDirectory();
+  const opens = vi.spyOn(LogStore.prototype, 'openPartition');
+  const clock = new SkippingClock();
+  const site = {
+    clock,
+    path: directory.path,
+    running: await openSeriesHub(hubToml(toml), clock, directory.path),
+    store: () => opens.mock.contexts.at(-1),
+    log: () => site.running.hub.topics.partition(prefix.split('/')[0], 0),
+    hasFiles: (count) => eventually(async () => expect(await site.running.cacheFiles()).toHaveLength(count)),
+    async restart(next = hubToml(toml)) {
+      await site.running.stop();
+      site.running = await openSeriesHub(next, clock, directory.path);
+    },
+    count: async (device) =>
+      (await site.running.series({ filter: `${prefix}/${device}`, field: '*', from: T0 })).body.series[0]
+        ?.points[0].count,
+  };
+  onTestFinished(async () => {
+    vi.restoreAllMocks();
+    await site.running.stop().then(directory.remove);
+  });
+  await site.running.createTopic(prefix.split('/')[0], 1, { 'segment.bytes': '1048576' });
+  for (let round = 0; round < ROUNDS; round++)
+    await appendReadings(
+      site.log(),
+      Array.from({ length: 10 }, (_, device) => ({ topic: `${prefix}/${device}`, timeMs: T0, value })),
+    );
+  await site.hasFiles(0);
+  expect(await site.count(0)).toBe(ROUNDS);
+  await site.running.cacheFiles();
+  return site;
+}
+
+const metrics = sparkplug(
+  { name: 'a', type: INT32, value: 1 },
+  { name: 'x'.repeat(40_000), type: INT32, value: 1 },
+);
+
+it.each([
+  ['JSON', {}],
+  ['Sparkplug', { prefix: 'spBv1.0/g/NDATA', value: metrics }],
+])('serves another device after compression and a restart: %s', async (_, options) => {
+  const site = await open(options);
+  await site.store().maintain();
+  await site.restart();
+  expect(await site.count(1)).toBe(ROUNDS);
+  expect(await site.running.metric('series_scanned_bytes_total')).toBeLessThan(site.log().byteSize / 5);
+});
+
+it('is absent from a backup, and is deleted with its records and its topic', async () => {
+  const site = await open();
+  await site.hasFiles(3);
+  await succeed(`backup ${join(site.path, 'hub.tar')} --admin ${site.running.url}`);
+  expect(readFileSync(join(site.path, 'hub.tar')).includes('series-cache')).toBe(false);
+  await site.restart();
+  await site.log().deleteRecords(1);
+  await site.hasFiles(2);
+  await site.running.hub.topics.delete('plant');
+  await site.hasFiles(0);
+});
+
+it('is deleted after compaction, without a query', async () => {
+  const site = await open();
+  await site.running.hub.topics.alterConfig('plant', [
+    { name: 'cleanup.policy', operation: 'set', value: 'compact' },
+  ]);
+  await site.store().maintain();
+  site.clock.skip(60_000);
+  await site.hasFiles(0);
+});
+
+it('is deleted when space is short, and is not built again meanwhile', async () => {
+  const site = await open();
+  const { disk } = site.store().context;
+  vi.spyOn(DiskSpace.prototype, 'measure').mockResolvedValue(disk.reserveBytes + 1_000_000);
+  await disk.open();
+  await site.hasFiles(0);
+  expect(await site.count(1)).toBe(ROUNDS);
+  await site.hasFiles(0);
+});
+
+it('stays within its budget, also when that is lowered', async () => {
+  const site = await open({ toml: '[history]\ncache_size = "128KiB"\n' });
+  await site.hasFiles(2);
+  await site.restart(hubToml(NO_DISK_CACHE));
+  await site.hasFiles(0);
+});
+
+it('is deleted by a hub without an admin listener', async () => {
+  const site = await open();
+  await site.restart(hubToml().replace('protocol = "http"', 'protocol = "kafka"'));
+  expect(existsSync(join(site.path, 'data', 'series-cache'))).toBe(false);
+});
