@@ -67,6 +67,11 @@ void runCommandLine(argv, {
   get interrupted() {
     return interruptSignal();
   },
+  interruptOnTermination() {
+    interruptSignal();
+    // Not `once`: `timeout` and a closing terminal can send their signal twice.
+    for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => interruptController?.abort());
+  },
   environment: process.env,
   workingDirectory: process.cwd(),
 }).then((exitCode) => {

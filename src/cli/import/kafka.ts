@@ -36,6 +36,7 @@ export async function runImport(
   try {
     const credentials = await resolveCredentials(flags, io, 'kafka');
     const usesTls = flags.tls ?? credentials.tls !== undefined;
+    io.interruptOnTermination?.();
     io.progress?.(`watching Kafka for active clients for ${flags.watch} s`);
     const report = await importKafka({
       brokers,

@@ -18,6 +18,8 @@ export interface CliIo {
   progress?(text: string): void;
   /** After the first access, Ctrl-C aborts this signal instead of terminating the process. */
   readonly interrupted?: AbortSignal;
+  /** Makes SIGTERM and SIGHUP abort {@link interrupted} too, for a command that must clean up. */
+  interruptOnTermination?(): void;
   readonly environment: Environment;
   readonly workingDirectory: string;
 }

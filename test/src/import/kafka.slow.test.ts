@@ -6,14 +6,16 @@ import { ClientConnection } from '../../../protocols/kafka/client/connection.ts'
 import { migrateToCluster } from '../../../src/cluster/offline/migration.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { importKafka } from '../../../src/import/import-kafka.ts';
-import { FETCH } from '../../../src/import/requests.ts';
+import { FETCH, LIST_GROUPS } from '../../../src/import/requests.ts';
+import { KafkaSource } from '../../../src/import/source.ts';
 import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';
 import { ImportedLog } from '../../../storage/import/imported-log.ts';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { createCertificates } from '../../helpers/certificates.ts';
+import { Child } from '../../helpers/child.ts';
 import { startCluster, TestCluster } from '../../helpers/cluster.ts';
 import { recordingLogger, startHub, type TestHub } from '../../helpers/hub.ts';
-import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { OWN_PROGRAM, temporaryDirectory } from '../../helpers/hub-process.ts';
 import { inspect } from '../../helpers/inspect.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { addressOf, freePort, LOOPBACK } from '../../helpers/ports.ts';
@@ -219,6 +221,28 @@ describe('the import', () => {
     expect(out).toMatch(/not selected: .*payments/);
   });
 
+  it('lists the quotas, share groups and schemas that it omits', async () => {
+    await createTopic(port, '_schemas');
+    const environment = { POLYLOG_ADMIN: source.adminUrl };
+    await captureCommand('quotas set pump7 --producer-byte-rate 64KiB', '', { environment });
+    const { request } = ClientConnection.prototype;
+    vi.spyOn(ClientConnection.prototype, 'request').mockImplementation(async function (api, body) {
+      const response = await request.call(this, api, body);
+      if (api === LIST_GROUPS) response.groups.push({ groupId: 'jobs', protocolType: 'share' });
+      return response;
+    });
+    const { out } = await run('--dry-run');
+    for (const item of ['producer_byte_rate=65536 of user pump7', 'Share group "jobs"', 'schemas import'])
+      expect(out).toContain(item);
+  });
+
+  it('prints no process warning while many requests wait for a retry', async () => {
+    const emitWarning = vi.spyOn(process, 'emitWarning');
+    const kafka = new KafkaSource({ brokers: [] });
+    await Promise.all(Array.from({ length: 16 }, () => kafka.wait(0)));
+    expect(emitWarning).not.toHaveBeenCalled();
+  });
+
   it('reports its progress, and skips a bootstrap broker that is down', async () => {
     const steps = [];
     const brokers = [await freePort(), port].map((port) => ({ host: LOOPBACK, port }));
@@ -364,6 +388,28 @@ describe('nothing is left behind after', () => {
     });
     await expectRefusal(run('--topics stopped', { interrupted: controller.signal }), 'Interrupted');
     await expect(startHub(join(directory, 'killed'))).rejects.toThrow('unfinished restore or import');
+  });
+
+  it.each([
+    ['SIGINT', ['appendFile']],
+    ['SIGTERM', ['appendFile', 'unlink']],
+    ['SIGHUP', ['appendFile', 'unlink']],
+  ])('%s at the first %j', async (signal, operations) => {
+    const preload = `import fs from 'node:fs/promises';
+      for (const name of ${JSON.stringify(operations)}) {
+        const original = fs[name];
+        fs[name] = (...args) => {
+          fs[name] = original;
+          process.kill(process.pid, '${signal}');
+          return original(...args);
+        };
+      }`;
+    const command = `import kafka ${addressOf(port)} new/data --watch 0 --topics history`.split(' ');
+    const args = ['--import', `data:text/javascript,${encodeURIComponent(preload)}`, OWN_PROGRAM, ...command];
+    const child = new Child(process.execPath, args, { workingDirectory: directory });
+    expect(await child.finished).toMatchObject({ code: 1, signal: null });
+    expect(child.output).toContain('Interrupted');
+    expect(fs.readdirSync(directory)).toEqual([]);
   });
 
   it('a mistake on the command line', async () => {
