@@ -24,7 +24,7 @@ export async function runNode(
  * Runs a script that measures its own heap, and returns its output. In a test worker, the garbage of earlier files would
  * change the heap between two measurements. So would concurrent compilation and the flushing of bytecode.
  */
-export async function measureHeap(script: string): Promise<string> {
+export async function measureHeap(script: string, ...args: string[]): Promise<string> {
   const flags = ['--expose-gc', '--single-threaded', '--no-flush-bytecode', '--import', 'tsx'];
-  return (await promisify(execFile)(process.execPath, [...flags, script])).stdout;
+  return (await promisify(execFile)(process.execPath, [...flags, script, ...args])).stdout;
 }

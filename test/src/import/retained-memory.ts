@@ -1,0 +1,36 @@
+// Imports each selection of topics, and prints the most memory that was reachable meanwhile. Needs --expose-gc.
+import { join } from 'node:path';
+import { importKafka } from '../../../src/import/import-kafka.ts';
+import { LOOPBACK } from '../../helpers/ports.ts';
+
+const SAMPLES = 12;
+const [port, directory, ...selections] = process.argv.slice(2);
+
+function reachableBytes(): number {
+  globalThis.gc!();
+  const { heapUsed, arrayBuffers } = process.memoryUsage();
+  return heapUsed + arrayBuffers;
+}
+
+const results = [];
+for (const [index, selection] of selections.entries()) {
+  const initialBytes = reachableBytes();
+  const samples: number[] = [];
+  const { topics } = await importKafka({
+    brokers: [{ host: LOOPBACK, port: Number(port) }],
+    directory: join(directory!, String(index)),
+    nodeId: 1,
+    topics: [selection],
+    isDryRun: false,
+    watchMs: 0,
+    onProgress({ totalOffsets, copiedOffsets, comparedRecords }) {
+      if ((copiedOffsets + comparedRecords) / (2 * totalOffsets) >= (samples.length + 1) / SAMPLES)
+        samples.push(reachableBytes() - initialBytes);
+    },
+  });
+  const copiedBytes = topics
+    .flatMap(({ partitions }) => partitions)
+    .reduce((sum, { bytes }) => sum + bytes!, 0);
+  results.push({ copiedBytes, peakBytes: Math.max(...samples) });
+}
+process.stdout.write(JSON.stringify(results));
