@@ -6,7 +6,7 @@ import { ClientConnection } from '../../../protocols/kafka/client/connection.ts'
 import { migrateToCluster } from '../../../src/cluster/offline/migration.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
 import { importKafka } from '../../../src/import/import-kafka.ts';
-import { FETCH, LIST_GROUPS } from '../../../src/import/requests.ts';
+import { DESCRIBE_CLIENT_QUOTAS, FETCH, LIST_GROUPS } from '../../../src/import/requests.ts';
 import { KafkaSource } from '../../../src/import/source.ts';
 import { connectMetadata } from '../../../src/lifecycle/cluster-member.ts';
 import { ImportedLog } from '../../../storage/import/imported-log.ts';
@@ -223,12 +223,17 @@ describe('the import', () => {
 
   it('lists the quotas, share groups and schemas that it omits', async () => {
     await createTopic(port, '_schemas');
-    const environment = { POLYLOG_ADMIN: source.adminUrl };
-    await captureCommand('quotas set pump7 --producer-byte-rate 64KiB', '', { environment });
     const { request } = ClientConnection.prototype;
     vi.spyOn(ClientConnection.prototype, 'request').mockImplementation(async function (api, body) {
       const response = await request.call(this, api, body);
       if (api === LIST_GROUPS) response.groups.push({ groupId: 'jobs', protocolType: 'share' });
+      if (api === DESCRIBE_CLIENT_QUOTAS)
+        response.entries = [
+          {
+            entity: [{ entityType: 'user', entityName: 'pump7' }],
+            values: [{ key: 'producer_byte_rate', value: 65536 }],
+          },
+        ];
       return response;
     });
     const { out } = await run('--dry-run');
@@ -404,7 +409,7 @@ describe('nothing is left behind after', () => {
           return original(...args);
         };
       }`;
-    const command = `import kafka ${addressOf(port)} new/data --watch 0 --topics history`.split(' ');
+    const command = `import kafka ${addressOf(port)} data --watch 0 --topics history`.split(' ');
     const args = ['--import', `data:text/javascript,${encodeURIComponent(preload)}`, OWN_PROGRAM, ...command];
     const child = new Child(process.execPath, args, { workingDirectory: directory });
     expect(await child.finished).toMatchObject({ code: 1, signal: null });

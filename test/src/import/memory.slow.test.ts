@@ -10,7 +10,9 @@ const MIB = 1024 * 1024;
 /** A fetch, the encoder's batch, the pending writes and their concatenation, with a margin. */
 const PARTITION_BYTES_MAX = 8 * MIB;
 
-it('an import holds a few fetches in memory, for one long partition and for many partitions', async () => {
+it('an import holds a few fetches in memory, for one long partition and for many partitions', async ({
+  annotate,
+}) => {
   const directory = temporaryDirectory();
   onTestFinished(directory.remove);
   const hub = await startHub(directory.path);
@@ -29,6 +31,7 @@ it('an import holds a few fetches in memory, for one long partition and for many
   const [long, wide] = JSON.parse(
     await measureHeap(script, `${hub.kafkaPort}`, directory.path, 'long', 'wide'),
   );
+  await annotate(JSON.stringify({ long, wide }));
   for (const { copiedBytes, peakBytes } of [long, wide]) {
     expect(copiedBytes).toBeGreaterThan(45 * MIB);
     expect(peakBytes).toBeGreaterThan(MIB);

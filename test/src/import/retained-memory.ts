@@ -7,14 +7,16 @@ const SAMPLES = 12;
 const [port, directory, ...selections] = process.argv.slice(2);
 
 function reachableBytes(): number {
+  // Buffers are subtracted only by the collection after the one that frees them.
+  globalThis.gc!();
   globalThis.gc!();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   return heapUsed + arrayBuffers;
 }
 
+const initialBytes = reachableBytes();
 const results = [];
 for (const [index, selection] of selections.entries()) {
-  const initialBytes = reachableBytes();
   const samples: number[] = [];
   const { topics } = await importKafka({
     brokers: [{ host: LOOPBACK, port: Number(port) }],
