@@ -120,7 +120,7 @@ export async function openFakeAdmin(fake: FakeHub): Promise<FakeAdmin> {
           : { error: 'unavailable', message: 'not now' };
       },
     },
-    config: { detailedTopics: [] },
+    config: { detailedTopics: [], history: { cacheBytesMax: 0 } },
     recovery: { durationMs: 12, recoveredBytes: 0 },
     storeCounters: newCounters(),
     scrubStatus: () => ({

@@ -106,6 +106,7 @@ describe('keys', () => {
       'topics.state_partitions',
       'security.password_iterations',
       'kafka.fetch_threads',
+      'history.cache_size',
       'log.format',
     ]);
   });

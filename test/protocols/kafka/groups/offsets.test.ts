@@ -71,6 +71,7 @@ async function openOffsets() {
   let table: HeldTable | undefined;
   const hub = {
     cluster: {},
+    access: { enforced: false },
     clock,
     random: { uuid: () => 'uuid', below: () => 0 },
     log: { debug() {}, info() {}, warn() {}, error() {} },
