@@ -12,7 +12,6 @@ export type {
 } from './base/log-types.ts';
 export { loadGuardedClock } from './clock/clock-file.ts';
 export type { CompactionFailure } from './compaction/compaction.ts';
-export { selectRecords } from './compaction/select-records.ts';
 export { StorageError, type StorageErrorCode, toStorageError } from './errors.ts';
 export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';

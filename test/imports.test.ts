@@ -96,9 +96,8 @@ const TOPIC_ATTRIBUTE_USERS = [
   'src/admin/records/json.ts',
   'src/features/sinks/writers/postgres-rows.ts',
 ];
-/** The hub's mapping in each mode, and those compiled from another node's settings or from a pending configuration. */
+/** The hub's mapping in each mode, and those compiled from a pending configuration. */
 const MAPPING_OWNERS = [
-  'protocols/mqtt/cluster/filter-definition.ts',
   'src/cluster/node.ts',
   'src/hub/hub.ts',
   'src/hub/topics/schema-bindings.ts',

@@ -19,7 +19,6 @@ import type {
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
-import type { NodeFilter, NodeFilterOptions } from './cluster/node-filter.ts';
 import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
@@ -335,7 +334,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const retained = await RetainedMessages.open({ hub, counters, topics, limits: options, openIndexing });
     this.#retained = retained;
     const order = new PublishOrder(hub.clock, hub.cluster.multiNode === undefined);
-    const dispatchers: Dispatchers = new Dispatchers({
+    const dispatchers = new Dispatchers({
       hub,
       tree,
       order,
@@ -344,22 +343,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
       counters,
       mappings,
       followBytesMax: options.followBytesMax,
-      filter: () => nodeFilter?.current(),
       qos0LagMaxMs: () => options.qos0LagMaxMs,
-    });
-    const nodeFilter = await openNodeFilter(hub, {
-      clock: hub.clock,
-      tree,
-      stored: dispatchers.backlog.filters,
-      mappings,
-      drainingFilters: () => dispatchers.drainingFilters(),
     });
     const indexer = new BacklogIndexer({
       hub,
       index: dispatchers.backlog,
       reader: createReader(),
       mappings,
-      filter: nodeFilter?.current,
       routing: () => {
         const { rules, copiedHeaders, topicLevelsMax, portableMessages } = mappings.settings;
         return JSON.stringify([
@@ -492,14 +482,6 @@ async function openIndexing(options: IndexingOptions): Promise<RetainedIndexing>
   if (multiNode === undefined) return new RetainedTailers(options);
   const { ClusterIndexing } = await import('./cluster/retained/cluster-indexing.ts');
   return new ClusterIndexing(multiNode, options);
-}
-
-async function openNodeFilter({ cluster }: Hub, options: NodeFilterOptions): Promise<NodeFilter | undefined> {
-  if (cluster.multiNode === undefined) return undefined;
-  const { compileFilter } = await import('./cluster/filter-definition.ts');
-  const { NodeFilter } = await import('./cluster/node-filter.ts');
-  cluster.multiNode.dataPlane.serveReadFilters(compileFilter);
-  return new NodeFilter(options);
 }
 
 async function openSessions(

@@ -4,7 +4,7 @@ import type { RecordCursor, RecordWriter } from './records.ts';
 
 /** Whether a reader needs the cursor's current record. */
 export type RecordTest = (record: RecordCursor) => boolean;
-/** Turns a filter's definition into a test for each topic. Returns undefined if it is too large or not understood. */
+/** @deprecated Reads are no longer filtered. */
 export type FilterCompiler = (
   definition: string,
 ) => ((topic: string, partition?: Partition) => RecordTest) | undefined;
@@ -42,7 +42,7 @@ export interface DataPlane {
    */
   refreshOffsets(topic?: string): Promise<readonly Partition[]>;
 
-  /** Makes this node apply the {@link ReadFilter}s of other nodes to the partitions that it leads. */
+  /** @deprecated Has no effect: a leader sends every record. */
   serveReadFilters(compile: FilterCompiler): void;
 
   /**

@@ -139,6 +139,7 @@ export interface Hub extends Security {
       readonly maxBytes?: number;
       /** Upper bound of reads; 'lastStable' by default. Either way, cursors skip control and aborted batches. */
       readonly visibility?: 'lastStable' | 'highWatermark';
+      /** @deprecated Ignored. */
       readonly filter?: ReadOptions['filter'];
       /** Replaces `partition.read`. Cached records within `maxBytes` are delivered without it. */
       read?(options: ReadOptions): Promise<ReadResult>;

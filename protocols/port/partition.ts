@@ -98,11 +98,11 @@ export interface ReadOptions {
    */
   readonly batchBytesMax?: number | undefined;
   readonly upTo: Visibility;
-  /** Lets a leader on another node omit records. Not called for a local read. */
+  /** @deprecated Ignored: a read returns every record. */
   readonly filter?: (() => ReadFilter | undefined) | undefined;
 }
 
-/** Describes the records that a reader needs; see {@link DataPlane.serveReadFilters}. */
+/** @deprecated Reads are no longer filtered. */
 export interface ReadFilter {
   /** Equal IDs imply equal definitions. */
   readonly id: string;
@@ -112,7 +112,7 @@ export interface ReadFilter {
 }
 
 export interface ReadRange extends RecordRange {
-  /** Set if records outside this filter, control batches and aborted transactions were omitted below `nextOffset`. */
+  /** @deprecated Never set. */
   readonly filteredBy?: ReadFilter | undefined;
 }
 

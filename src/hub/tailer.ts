@@ -185,8 +185,8 @@ export class Tailer implements TailerHandle {
   /** Converts unexpected errors to results, so that they cannot end the process. */
   async #read(): Promise<ReadResult> {
     try {
-      const { filter, read } = this.#options;
-      const options = { offset: this.#offset, maxBytes: this.#maxBytes, upTo: this.#visibility, filter };
+      const { read } = this.#options;
+      const options = { offset: this.#offset, maxBytes: this.#maxBytes, upTo: this.#visibility };
       return await (read === undefined ? this.#partition.read(options) : read(options));
     } catch (error) {
       this.#log.error('follower-read-failed', {

@@ -285,9 +285,7 @@ export const METRICS = {
   cluster_forward_retries_total: counter('Repeated attempts to forward writes to a leader'),
   cluster_forward_failures_total: counter('Batches that this node could not commit through their leaders'),
   cluster_remote_read_bytes_total: counter('Bytes read from leaders instead of a local replica'),
-  cluster_remote_read_omitted_bytes_total: counter(
-    "Bytes that this leader did not send because of another node's MQTT filters",
-  ),
+  cluster_remote_read_omitted_bytes_total: counter('Deprecated and always 0: a leader sends every record'),
   cluster_etcd_out_of_space: gauge('1 while etcd refuses writes with its NOSPACE alarm, otherwise 0'),
   cluster_etcd_silence_seconds: gauge('Time since the last response from etcd'),
 

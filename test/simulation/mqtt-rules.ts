@@ -1,7 +1,6 @@
 // The safety rules of MQTT in a cluster, grouped by the check that fails without them.
 
 const COORDINATOR = 'protocols/mqtt/cluster/sessions/coordinator.ts';
-const NODE_FILTER = 'protocols/mqtt/cluster/node-filter.ts';
 
 export const MQTT_RULES = {
   // Lost messages
@@ -55,38 +54,6 @@ export const MQTT_RULES = {
   'unsubscribe-waits-for-delivery': {
     schedule: 'early-unsubscribe',
     edits: [['protocols/mqtt/cluster/sessions/cluster-sessions.ts', 'isDeliveryDelayed(session)', 'false']],
-  },
-  'outdated-filtered-range-is-read-again': {
-    schedule: 'subscription-during-filtered-read',
-    edits: [['protocols/mqtt/delivery/dispatcher.ts', 'if (range.filteredBy?.isOutdated())', 'if (false)']],
-  },
-  'repeated-read-is-unfiltered': {
-    schedule: 'subscription-during-filtered-read',
-    edits: [['protocols/mqtt/delivery/dispatcher.ts', 'this.#unfilteredEnd = range.nextOffset;', '']],
-  },
-  'resumed-session-outdates-filter': {
-    schedule: 'resumption-during-filtered-read',
-    edits: [[NODE_FILTER, 'tree.generation + stored.generation +', '']],
-  },
-  'reload-outdates-filter': {
-    schedule: 'reload-during-filtered-read',
-    edits: [[NODE_FILTER, '+ mappings.version', '']],
-  },
-  'stored-subscription-outdates-filter': {
-    schedule: 'stored-subscription-after-filtered-read',
-    edits: [[NODE_FILTER, '+ stored.generation', '']],
-  },
-  'filter-covers-draining-subscriptions': {
-    schedule: 'unsubscribe-during-filtered-read',
-    edits: [[NODE_FILTER, 'of drainingFilters()', 'of []']],
-  },
-  'filtered-range-covers-earlier-filters': {
-    schedule: 'stored-subscription-during-filtered-read',
-    edits: [['protocols/mqtt/delivery/backlog-indexer.ts', 'range.filteredBy === undefined', 'true']],
-  },
-  'cached-range-needs-its-filter': {
-    schedule: 'replay-after-filtered-read',
-    edits: [['src/cluster/forwarding/range-cache.ts', 'entry.range.filteredBy === filter', 'true']],
   },
   // QoS 2 duplicates
   'qos2-publishes-are-scanned': {

@@ -3,7 +3,7 @@
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
-import type { Hub, Partition, ReadOptions, RecordRange, Timer, TopicView } from '../../port/index.ts';
+import type { Hub, Partition, RecordRange, Timer, TopicView } from '../../port/index.ts';
 import type { BacklogIndex } from '../backlog/backlog-index.ts';
 import { encodeSnapshot, restoreSnapshot } from '../backlog/index-snapshot.ts';
 import { PartitionIndex } from '../backlog/partition-index.ts';
@@ -36,8 +36,6 @@ interface BacklogIndexerOptions {
   readonly index: BacklogIndex;
   readonly reader: RecordReader;
   readonly mappings: Mappings;
-  /** Must cover the index's filters at the time of the call. */
-  readonly filter?: ReadOptions['filter'];
   /** Describes every setting that determines a record's MQTT topic or QoS. A change invalidates the index. */
   routing(): string;
 }
@@ -290,22 +288,19 @@ export class BacklogIndexer {
 
   /** Returns the number of bytes indexed. */
   async #indexNextRange(followed: FollowedPartition): Promise<number> {
-    const { mappings, filter, index: backlog } = this.#options;
+    const { mappings, index: backlog } = this.#options;
     const { index } = followed;
     const { partition } = index;
     index.checkTruncation();
     if (index.position < partition.logStartOffset) index.restartAt(partition.logStartOffset);
     const { position, leaderEpoch } = index;
     if (position >= readableEndOf(partition, mappings)) return 0;
-    const { generation } = backlog.filters;
-    const range = await readCommitted(partition, position, READ_BYTES, mappings, filter);
+    const range = await readCommitted(partition, position, READ_BYTES, mappings);
     if (range.refused !== undefined) return 0;
     const bytes = range.end - range.start;
     const isCurrent = this.#followed.get(partition) === followed && partition.leaderEpoch === leaderEpoch;
     if (isCurrent && index.position === position && range.nextOffset > position) {
-      // A filtered range can lack the matches of a filter that was added during the read.
-      const covered = range.filteredBy === undefined ? backlog.filters.generation : generation;
-      index.cover(covered);
+      index.cover(backlog.filters.generation);
       await this.#indexRange(followed, range);
       if (this.#followed.get(partition) === followed) this.#due.add(followed);
       this.#rangeCount++;

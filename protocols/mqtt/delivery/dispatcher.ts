@@ -5,15 +5,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import { matchesLevels } from '../../mapping/topic-filter.ts';
-import type {
-  Hub,
-  Partition,
-  ReadOptions,
-  ReadRange,
-  RecordCursor,
-  RecordRange,
-  TailerHandle,
-} from '../../port/index.ts';
+import type { Hub, Partition, RecordCursor, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { OrderedPartition, PublishOrder } from '../order/publish-order.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
@@ -41,7 +33,6 @@ export interface DispatcherOptions {
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
-  readonly filter?: ReadOptions['filter'];
   /** The dispatchers that may refer to a subscription, because it starts or ends ahead of them. */
   readonly withBoundaries: Set<Dispatcher>;
   /** Includes every dispatcher that is not {@link Dispatcher.isAtEnd}. */
@@ -82,8 +73,6 @@ export class Dispatcher implements LogSource {
     SessionSubscription['starts'],
     LeaderlessStart & { subscriber: Session }
   >();
-  /** Records below this offset are read again without a filter, so that a stream of new subscriptions cannot stall delivery. */
-  #unfilteredEnd = 0;
   #closed = false;
   /** The stamp for which no other partition had an earlier record. */
   #admittedStamp = 0;
@@ -131,7 +120,6 @@ export class Dispatcher implements LogSource {
       fromOffset: this.#position,
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
-      filter: () => (this.#position < this.#unfilteredEnd ? undefined : this.#options.filter?.()),
       onReadable: (endOffset) => this.#sendHeld(endOffset),
       onRange: (range) => this.#dispatch(range, this.#options.readers.open(range), token),
       onSkip: (from, to) => this.#onRetentionSkip(from, to),
@@ -258,10 +246,6 @@ export class Dispatcher implements LogSource {
     return this.#endedSubscriptions.length > 0;
   }
 
-  get drainingFilters(): string[] {
-    return this.#endedSubscriptions.map(({ subscription }) => subscription.filter);
-  }
-
   /** Sends the held publish if it is the only new record and need not wait. Returns whether it did. */
   #sendHeld(endOffset: number): boolean {
     const { held } = this.#ordered;
@@ -273,9 +257,8 @@ export class Dispatcher implements LogSource {
   }
 
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
-  #dispatch(range: ReadRange, reader: RecordReader, token: object): undefined | Promise<void> {
-    if (this.#leaderlessStarts.size > 0 && !range.filteredBy?.isOutdated())
-      this.#excludeEarlierBatches(range);
+  #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
+    if (this.#leaderlessStarts.size > 0) this.#excludeEarlierBatches(range);
     const wait = this.#sendRange(range, reader, token);
     return wait && this.#finishRange(wait, range, reader, token);
   }
@@ -302,9 +285,8 @@ export class Dispatcher implements LogSource {
   }
 
   /** Continues with a range. If it returns a promise, call it again when that resolves. */
-  #sendRange(range: ReadRange, reader: RecordReader, token: object): undefined | Promise<void> {
+  #sendRange(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
     if (this.#closed || token !== this.#tailerToken) return undefined;
-    if (range.filteredBy?.isOutdated()) return this.#readAgain(range, reader);
     // A delivery can close a session, which then stores its cursors in the middle of the range.
     this.#options.onMoved(this);
     try {
@@ -324,14 +306,6 @@ export class Dispatcher implements LogSource {
     }
     this.#endRange(range, reader);
     return undefined;
-  }
-
-  /** Drops the rest of a range that may lack records for a new subscription or mapping. */
-  #readAgain(range: RecordRange, reader: RecordReader): undefined {
-    this.#options.readers.close(reader, range);
-    this.#unfilteredEnd = range.nextOffset;
-    this.#tailer.close();
-    this.#tailer = this.#startTailer();
   }
 
   #yield(): Promise<void> {

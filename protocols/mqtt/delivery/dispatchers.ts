@@ -88,11 +88,6 @@ export class Dispatchers {
     });
   }
 
-  /** The filters of ended subscriptions that still have records to receive. */
-  *drainingFilters(): Iterable<string> {
-    for (const dispatcher of this.#options.withBoundaries) yield* dispatcher.drainingFilters;
-  }
-
   createLag(session: Session, limits?: LagLimits): Lag {
     return new CatchUp(session, this.#options, limits);
   }

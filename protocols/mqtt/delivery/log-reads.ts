@@ -1,7 +1,7 @@
 // Reads a partition at the isolation level that the mapping rules give its topic.
 
 import type { Mappings } from '../../mapping/mappings.ts';
-import type { Partition, ReadOptions, ReadResult } from '../../port/index.ts';
+import type { Partition, ReadResult } from '../../port/index.ts';
 
 export function readableEndOf(partition: Partition, mappings: Mappings): number {
   return mappings.visibilityOf(partition.topic) === 'lastStable'
@@ -15,14 +15,12 @@ export async function readCommitted(
   offset: number,
   maxBytes: number,
   mappings: Mappings,
-  filter?: ReadOptions['filter'],
 ): Promise<ReadResult> {
   try {
     const result = await partition.read({
       offset,
       maxBytes,
       upTo: mappings.visibilityOf(partition.topic),
-      filter,
     });
     // The range is not shared, so it is safe to modify.
     if (result.refused === undefined) (result as { committedOnly?: boolean }).committedOnly = true;

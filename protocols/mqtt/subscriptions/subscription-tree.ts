@@ -69,7 +69,6 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   #size = 0;
   #deferredCount = 0;
   #version = 0;
-  #generation = 0;
   #heldBytes = 0;
   #steps = 0;
 
@@ -88,11 +87,6 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   /** Incremented on every change. */
   get version(): number {
     return this.#version;
-  }
-
-  /** Incremented when a filter gets its first subscription. */
-  get generation(): number {
-    return this.#generation;
   }
 
   /** Estimated memory used by all subscriptions. */
@@ -124,7 +118,6 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
       return undefined;
     }
     const node = this.#ensure(levels, filter);
-    if (!node.subscriptions) this.#generation++;
     node.subscriptions ??= new Map();
     node.subscriptions.set(subscriber, subscription);
     return undefined;
@@ -151,21 +144,6 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     this.#remove(levels, subscription.subscriber);
     this.#addDeferred(subscription, levels);
     this.#version++;
-  }
-
-  /** Filters that together match every topic with a subscriber. A deferred filter is widened to its prefix and `#`. */
-  *filters(): Iterable<string> {
-    const pending: Iterator<Node<Item>, undefined>[] = [[this.#root].values()];
-    while (pending.length > 0) {
-      const node = pending.at(-1)!.next().value;
-      if (!node) pending.pop();
-      else {
-        if (node.subscriptions) yield node.subscriptions.values().next().value!.filter;
-        const deferred = node.deferred?.values().next().value?.keys().next().value;
-        if (deferred !== undefined) yield [...literalPrefix(deferred.split('/')), '#'].join('/');
-        pending.push((node.children ?? (node.child ? [node.child] : [])).values());
-      }
-    }
   }
 
   /** Returns all matching subscriptions, in no particular order. Unlike {@link find}, its cost has no small bound. */
@@ -263,7 +241,6 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   #addDeferred(subscription: Item, levels: readonly string[]): void {
     const { filter, subscriber } = subscription;
     const node = this.#ensure(literalPrefix(levels), filter);
-    if (!node.deferred) this.#generation++;
     node.deferred ??= new Map();
     node.deferred.set(subscriber, (node.deferred.get(subscriber) ?? new Map()).set(filter, subscription));
     this.#deferredCount++;

@@ -15,6 +15,5 @@ export interface ForwardingContext extends NodeContext {
     retries: number;
     refusals: number;
     readBytes: number;
-    omittedBytes: number;
   };
 }

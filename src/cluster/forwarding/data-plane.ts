@@ -3,7 +3,6 @@
 import type {
   AppendRejected,
   DataPlane,
-  FilterCompiler,
   MetricSink,
   Partition,
   Peers,
@@ -25,7 +24,6 @@ import { OffsetFeed } from './offset-feed.ts';
 import { OffsetRefresh } from './offset-refresh.ts';
 import { OffsetSource } from './offset-source.ts';
 import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
-import { PeerFilters } from './peer-filters.ts';
 import { RangeCache } from './range-cache.ts';
 import { SendQueue } from './send-queue.ts';
 
@@ -40,7 +38,6 @@ export class ClusterDataPlane implements DataPlane {
   readonly #services: ProxyServices;
   readonly #feed: OffsetFeed;
   readonly #refresh: OffsetRefresh;
-  readonly #peerFilters: PeerFilters;
   /** By the key of the partition's record. */
   readonly #proxies = new Map<string, PartitionProxy>();
   /** By node. */
@@ -54,7 +51,7 @@ export class ClusterDataPlane implements DataPlane {
   #lastChangeRevision: number;
 
   constructor(node: NodeContext, peers: Peers, topics: HubTopics, producerIds: ProducerIdSource) {
-    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0, omittedBytes: 0 };
+    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0 };
     const context = {
       ...node,
       peers,
@@ -68,11 +65,9 @@ export class ClusterDataPlane implements DataPlane {
     this.#services = {
       producerIds,
       ranges: new RangeCache(node.clock),
-      leadersWithoutFilter: new Set(),
       readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId),
     };
     this.#feed = new OffsetFeed(context);
-    this.#peerFilters = new PeerFilters(context);
     this.#refresh = new OffsetRefresh(context, { topics, sources: this.#sources, proxyOf });
     this.#epochListeners = new AdvanceListeners((error) =>
       node.log.warn('cluster-task-failed', { task: 'broker epoch listener', reason: String(error) }),
@@ -90,7 +85,7 @@ export class ClusterDataPlane implements DataPlane {
       peers.handle(METHOD.OFFSETS, (request: OffsetsRequest, { nodeId }) =>
         this.#feed.answer(request, nodeId),
       ),
-      ...new LeaderService(context, this.#peerFilters, (key) => this.#proxies.get(key)?.route.handle).serve(),
+      ...new LeaderService(context, (key) => this.#proxies.get(key)?.route.handle).serve(),
     ];
   }
 
@@ -124,9 +119,7 @@ export class ClusterDataPlane implements DataPlane {
     return this.#refresh.run(topic);
   }
 
-  serveReadFilters(compile: FilterCompiler): void {
-    this.#peerFilters.compile = compile;
-  }
+  serveReadFilters(): void {}
 
   async askLeader<Request, Reply>(
     partition: Partition,
@@ -146,12 +139,12 @@ export class ClusterDataPlane implements DataPlane {
   }
 
   collect(sink: MetricSink): void {
-    const { queuedBytes, retries, refusals, readBytes, omittedBytes } = this.#context.counters;
+    const { queuedBytes, retries, refusals, readBytes } = this.#context.counters;
     sink.add('cluster_forward_queued_bytes', queuedBytes);
     sink.add('cluster_forward_retries_total', retries);
     sink.add('cluster_forward_failures_total', refusals);
     sink.add('cluster_remote_read_bytes_total', readBytes);
-    sink.add('cluster_remote_read_omitted_bytes_total', omittedBytes);
+    sink.add('cluster_remote_read_omitted_bytes_total', 0);
   }
 
   close(): void {

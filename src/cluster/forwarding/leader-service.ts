@@ -20,7 +20,6 @@ import {
   type Reported,
 } from './messages.ts';
 import { reportOf } from './offset-feed.ts';
-import type { PeerFilters } from './peer-filters.ts';
 
 const QUERIES: readonly LeaderQuery[] = [
   'offsetForTime',
@@ -33,16 +32,10 @@ const QUERIES: readonly LeaderQuery[] = [
 export class LeaderService {
   readonly #context: ForwardingContext;
   readonly #find: (key: string) => HubPartition | undefined;
-  readonly #filters: PeerFilters;
   readonly #fence = new RequestFence();
 
-  constructor(
-    context: ForwardingContext,
-    filters: PeerFilters,
-    find: (key: string) => HubPartition | undefined,
-  ) {
+  constructor(context: ForwardingContext, find: (key: string) => HubPartition | undefined) {
     this.#context = context;
-    this.#filters = filters;
     this.#find = find;
   }
 
@@ -52,7 +45,7 @@ export class LeaderService {
     return [
       peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#append(request, from)),
       peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => this.#commitTail(request, from)),
-      peers.handle(METHOD.READ, (request: ReadRequest, from) => this.#read(request, from)),
+      peers.handle(METHOD.READ, (request: ReadRequest) => this.#read(request)),
       peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),
     ];
   }
@@ -111,11 +104,10 @@ export class LeaderService {
     return { result: logEndOffset, report: reportOf(request.key, handle) };
   }
 
-  async #read(request: ReadRequest, { nodeId }: PeerIdentity): Promise<ReadReply | undefined> {
+  async #read(request: ReadRequest): Promise<ReadReply | undefined> {
     const handle = this.#ledPartition(request);
     if (handle === undefined) return undefined;
     const { key, offset, batchBytesMax } = request;
-    const filter = this.#filters.resolve(request, nodeId);
     const upTo = request.upTo === 'lastStable' ? 'lastStable' : 'highWatermark';
     const range = await handle.readLocal({
       offset,
@@ -137,15 +129,11 @@ export class LeaderService {
         report,
       };
     }
-    const selected =
-      typeof filter === 'object' ? await this.#filters.select(filter, handle, range) : undefined;
-    const bytes = selected ?? Buffer.from(range.bytes.subarray(range.start, range.end));
+    const bytes = Buffer.from(range.bytes.subarray(range.start, range.end));
     range.release?.();
     // The reader knows of records that a new leader has yet to commit again.
     if (nextOffset === offset && !report.isEpochCommitted) return undefined;
-    const result = { bytes, start: 0, end: bytes.length, nextOffset };
-    if (selected !== undefined) return { result: { ...result, isFiltered: true }, report };
-    return { result: { ...result, aborted, ...(filter === 'unknown' && { isFilterUnknown: true }) }, report };
+    return { result: { bytes, start: 0, end: bytes.length, nextOffset, aborted }, report };
   }
 
   async #query(request: QueryRequest): Promise<Reported<unknown> | undefined> {

@@ -15,10 +15,6 @@ export const LEADER_TIMEOUT_MS = 5000;
 /** Concurrent reads from one node, and the size of each. A batch is never split. */
 export const READS_PER_LEADER_MAX = 32;
 export const READ_BYTES_MAX = 1024 * 1024;
-/** A range is sent whole if a filter selects more of it than this, because every reader can share a whole one. */
-export const FILTERED_FRACTION_MAX = 0.5;
-/** Filtering a read yields to the event loop after this time. */
-export const FILTER_SLICE_MS = 4;
 /** Limits of the cache of remote reads. The age bounds how long a record outlives its removal by compaction. */
 export const CACHED_BYTES_MAX = 16 * 1024 * 1024;
 export const CACHED_RANGE_AGE_MAX_MS = 2000;

@@ -52,12 +52,8 @@ export interface OffsetReport extends Addressed {
   readonly isEpochCommitted: boolean;
 }
 
-/** A leader may ignore the filter and `batchBytesMax`, as one of an earlier version does. */
-export interface ReadRequest extends Addressed, Omit<ReadOptions, 'filter'> {
-  readonly filterId?: string;
-  /** Sent only after a reply with `isFilterUnknown`. */
-  readonly filterDefinition?: string;
-}
+/** Earlier releases may ignore `batchBytesMax`. They may also send a filter, and accept the whole range in reply. */
+export type ReadRequest = Addressed & Omit<ReadOptions, 'filter'>;
 
 export interface QueryRequest extends Addressed {
   readonly query: LeaderQuery;
@@ -71,9 +67,6 @@ export interface Reported<Result> {
 
 export interface RemoteRange extends Omit<RecordRange, 'release'> {
   readonly refused?: undefined;
-  /** Set if the request's filter was applied. */
-  readonly isFiltered?: true;
-  readonly isFilterUnknown?: true;
 }
 
 export type ReadReply = Reported<ReadRejected | RemoteRange>;

@@ -30,8 +30,6 @@ import type { RangeCache } from './range-cache.ts';
 export interface ProxyServices {
   readonly ranges: RangeCache;
   readonly producerIds: ProducerIdSource;
-  /** The nodes that need the definition of this node's read filter. */
-  readonly leadersWithoutFilter: Set<number>;
   readPermitsOf(nodeId: number): Semaphore;
 }
 
@@ -105,10 +103,8 @@ export class PartitionProxy implements LeaderProxy {
   }
 
   async read(options: ReadOptions): Promise<ReadResult> {
-    const { ranges, leadersWithoutFilter } = this.#services;
-    // An in-sync replica asks the leader only while it waits for the high watermark.
-    const filter = this.isInSync ? undefined : options.filter?.();
-    const cached = ranges.find(this.route, options, filter);
+    const { ranges } = this.#services;
+    const cached = ranges.find(this.route, options);
     if (cached !== undefined) return cached;
     const { offset, maxBytes, batchBytesMax, upTo } = options;
     const { key, leader } = this.route;
@@ -119,9 +115,6 @@ export class PartitionProxy implements LeaderProxy {
       maxBytes,
       upTo,
       ...(batchBytesMax !== undefined && { batchBytesMax }),
-      ...(filter && { filterId: filter.id }),
-      ...(filter &&
-        leadersWithoutFilter.delete(this.route.leader) && { filterDefinition: filter.definition }),
     });
     const reply = await this.#services
       .readPermitsOf(leader)
@@ -129,11 +122,9 @@ export class PartitionProxy implements LeaderProxy {
     if (reply === undefined) return this.#unavailable();
     const { result } = reply;
     if (result.refused !== undefined || result.withheldBytes !== undefined) return result;
-    if (result.isFilterUnknown) leadersWithoutFilter.add(this.route.leader);
     this.#context.counters.readBytes += result.end;
-    const range = result.isFiltered ? { ...result, filteredBy: filter } : result;
-    ranges.add(this.route, options, range);
-    return range;
+    ranges.add(this.route, options, result);
+    return result;
   }
 
   offsetForTime(timestampMs: number, upTo: Visibility) {

@@ -1,13 +1,6 @@
 // Keeps the ranges that were recently read from leaders. Lagging sessions read the same records shortly after live
 // delivery, and would otherwise each fetch them again.
-import type {
-  Clock,
-  ReadFilter,
-  ReadOptions,
-  ReadRange,
-  Timer,
-  Visibility,
-} from '../../../protocols/port/index.ts';
+import type { Clock, ReadOptions, ReadRange, Timer, Visibility } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
@@ -51,23 +44,12 @@ export class RangeCache {
     this.#sweep();
   }
 
-  /** A filtered range is returned only for the filter that it was read with. */
-  find(
-    { key, leaderEpoch, handle }: LeaderRoute,
-    options: ReadOptions,
-    filter?: ReadFilter,
-  ): ReadRange | undefined {
+  find({ key, leaderEpoch, handle }: LeaderRoute, options: ReadOptions): ReadRange | undefined {
     const { offset, upTo } = options;
     this.#evict();
     const cached = this.#byPartition
       .get(key)
-      ?.findLast(
-        (entry) =>
-          offset < entry.range.nextOffset &&
-          offset >= entry.offset &&
-          entry.upTo === upTo &&
-          (entry.range.filteredBy === undefined || entry.range.filteredBy === filter),
-      );
+      ?.findLast((entry) => offset < entry.range.nextOffset && offset >= entry.offset && entry.upTo === upTo);
     return cached?.leaderEpoch === leaderEpoch && offset >= handle.logStartOffset
       ? slice(cached.range, options)
       : undefined;
@@ -111,6 +93,5 @@ function slice(range: ReadRange, { offset, maxBytes }: ReadOptions): ReadRange |
       return { ...range, start, end: cursor.batchStart, nextOffset: cursor.batchBaseOffset };
     start ??= cursor.batchStart;
   }
-  if (start !== undefined) return { ...range, start };
-  return range.filteredBy && { ...range, start: range.end };
+  return start === undefined ? undefined : { ...range, start };
 }

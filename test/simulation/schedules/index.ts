@@ -4,7 +4,6 @@ import { CATALOG_SCHEDULES } from './catalog.ts';
 import { CONTROLLER_SCHEDULES } from './controller.ts';
 import { COORDINATOR_SCHEDULES } from './coordinators.ts';
 import { DATA_LOSS_SCHEDULES } from './data-loss.ts';
-import { FILTERED_READ_SCHEDULES } from './filtered-reads.ts';
 import { MQTT_SCHEDULES } from './mqtt.ts';
 import { REPAIR_SCHEDULES } from './repair.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
@@ -26,5 +25,4 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,
   ...MQTT_SCHEDULES,
-  ...FILTERED_READ_SCHEDULES,
 };

@@ -3,13 +3,13 @@
 import type { SeededRandom } from '../random.ts';
 import { compaction } from './compaction.ts';
 import { deleteRecords } from './delete-records.ts';
-import { filteredReads } from './filtered-reads.ts';
 import { groups } from './groups.ts';
 import { MQTT_WORKLOADS, subscribedTransactions } from './mqtt.ts';
 import { producers } from './producers.ts';
 import { queueRetries } from './queue-retries.ts';
 import { queues } from './queues.ts';
 import { reassignments } from './reassignments.ts';
+import { remoteReads } from './remote-reads.ts';
 import { retention } from './retention.ts';
 import { topics } from './topics.ts';
 import { transactions } from './transactions.ts';
@@ -30,7 +30,7 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   ...MQTT_WORKLOADS,
   'mqtt-transactions': subscribedTransactions,
   reassignments,
-  'mqtt-filters': filteredReads,
+  'mqtt-filters': remoteReads,
   queues,
   'queue-retries': queueRetries,
 };

@@ -34,7 +34,6 @@ describe('the subscription tree', () => {
     expect(tree.find(topicUnder('greedy')).deferred).not.toEqual([]);
     expect(tree.steps).toBeLessThan(600);
     expect(tree.find(topicUnder('other')).deferred).toEqual([]);
-    expect([...tree.filters()]).toContain('greedy/#');
   });
 
   it('defers the filters of a subscriber who has many for one topic', () => {

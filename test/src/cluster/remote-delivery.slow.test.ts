@@ -1,15 +1,12 @@
-// MQTT delivery on a node without a replica. test/simulation/schedules/filtered-reads.ts has the races.
-import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
+// MQTT delivery on a node without a replica.
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Partition, RecordWriter } from '../../../protocols/port/index.ts';
-import type { ForwardingContext } from '../../../src/cluster/forwarding/context.ts';
-import { METHOD, type ReadRequest } from '../../../src/cluster/forwarding/messages.ts';
-import { PeerFilters } from '../../../src/cluster/forwarding/peer-filters.ts';
+import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
 import { partitionKey } from '../../../src/cluster/metadata/records.ts';
-import { TestClock } from '../../helpers/clocks.ts';
 import { subscribe } from '../../helpers/mqtt-operations.ts';
 import { message } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../../protocols/mqtt/roaming/roaming-fixture.ts';
-import { createTopic, metricOf } from './records.ts';
+import { createTopic } from './records.ts';
 
 const LEADER = 1;
 const READER = 2;
@@ -28,24 +25,12 @@ let roaming: RoamingCluster;
 beforeAll(async () => {
   roaming = await RoamingCluster.start({ toml: TOML });
 });
-afterEach(() => vi.restoreAllMocks());
 afterAll(() => roaming.cluster.stop());
-
-const readBytes = () => metricOf(roaming.cluster.node(READER), 'cluster_remote_read_bytes_total');
-const omittedBytes = () => metricOf(roaming.cluster.node(LEADER), 'cluster_remote_read_omitted_bytes_total');
 
 async function createOnLeader(name: string): Promise<Partition> {
   await createTopic(roaming.cluster.node(LEADER), name, { replicationFactor: 1, assignments: [[LEADER]] });
   await roaming.cluster.settled();
   return roaming.hub(LEADER).topics.partition(name, 0)!;
-}
-
-/** Publishes unwanted messages until the leader has the reader's current filter. */
-async function startFiltering(topic: string): Promise<void> {
-  const before = omittedBytes();
-  await expect
-    .poll(() => roaming.publish(LEADER, `${topic}/noise`, NOISE).then(omittedBytes), { timeout: 15_000 })
-    .toBeGreaterThan(before);
 }
 
 type KafkaRecord = readonly [key: string, value: string, headers?: Record<string, string>];
@@ -71,59 +56,10 @@ async function subscriber(nodeId: number, ...filters: string[]) {
   };
 }
 
-it('sends a node only the records of a batch that it needs, and still sends other readers all of them', async () => {
-  const partition = await createOnLeader('narrow');
-  const untilEnd = await subscriber(READER, 'narrow/a');
-  await startFiltering('narrow');
-  await roaming.publish(LEADER, 'narrow/a', 'end');
-  await untilEnd();
-
-  const before = readBytes();
-  const { baseOffset } = partition.append(
-    { acks: 'flushed' },
-    records(['narrow/b', NOISE], ['narrow/a', 'first'], ['narrow/b', NOISE], ['narrow/a', 'end']),
-  ) as { baseOffset: number };
-  expect(await untilEnd()).toEqual(['first', 'end']);
-  expect(readBytes() - before).toBeLessThan(NOISE.length);
-
-  const options = { offset: baseOffset, maxBytes: 1, upTo: 'lastStable' } as const;
-  const readOn = async (nodeId: number) => {
-    const range = await roaming.hub(nodeId).topics.partition('narrow', 0)!.read(options);
-    return range.refused ?? range.bytes.toString('latin1', range.start, range.end);
-  };
-  expect(await readOn(READER)).toEqual(await readOn(LEADER));
-});
-
-it('yields to the event loop within a batch only if filtering is slow, and selects the same records', async () => {
-  const partition = await createOnLeader('slow');
-  const batch = Array.from({ length: 50 }, (): KafkaRecord => ['slow/a', NOISE]);
-  await roaming.hub(LEADER).publish(partition, records(...batch));
-  const range = await partition.read({ offset: 0, maxBytes: 1, upTo: 'highWatermark' });
-  if (range.refused !== undefined) throw new Error(range.message);
-  const select = async (msPerRecord: number) => {
-    const clock = new TestClock();
-    const filters = new PeerFilters({ clock, counters: { omittedBytes: 0 } } as unknown as ForwardingContext);
-    let testedCount = 0;
-    const testOf = () => () => {
-      clock.jump(msPerRecord);
-      return ++testedCount % 10 === 0;
-    };
-    const testedAtYield = new Promise<number>((resolve) => setImmediate(() => resolve(testedCount)));
-    const bytes = await filters.select({ id: 'slow', testOf }, 'slow', range);
-    return { bytes, testedAtYield: await testedAtYield };
-  };
-  const [fast, slow] = [await select(0), await select(1)];
-  expect([fast.testedAtYield, slow.testedAtYield]).toEqual([50, 4]);
-  expect(fast.bytes!.length).toBeGreaterThan(5 * NOISE.length);
-  expect(slow.bytes!.equals(fast.bytes!)).toBe(true);
-});
-
 it('routes mapped keys, headers, copies and transactions as the leader does', async () => {
   const partition = await createOnLeader('mixed');
   const filters = ['rooms/hall', 'elsewhere/+'];
   const subscribers = [await subscriber(LEADER, ...filters), await subscriber(READER, ...filters)];
-  await startFiltering('rooms');
-  const before = readBytes();
   const noise: KafkaRecord = ['cellar', NOISE];
   const copied = { 'mqtt.topic': 'elsewhere/a', 'mqtt.client-id': 'sensor' };
   partition.append(
@@ -147,8 +83,6 @@ it('routes mapped keys, headers, copies and transactions as the leader does', as
   await roaming.publish(LEADER, 'rooms/hall', 'end');
   for (const untilEnd of subscribers)
     expect(await untilEnd()).toEqual(['by rule', 'by header', 'copy by rule', 'commit', 'end']);
-  // The last message of `startFiltering` may be read whole.
-  expect(readBytes() - before).toBeLessThan(2 * NOISE.length);
 });
 
 it('delivers to a shared subscription whose coordinator has no replica', async () => {
@@ -156,7 +90,6 @@ it('delivers to a shared subscription whose coordinator has no replica', async (
   const untilEnds = await Promise.all(
     Array.from({ length: 8 }, (_, group) => subscriber(READER, `$share/group-${group}/jobs/a`)),
   );
-  await startFiltering('jobs');
   for (const payload of ['first', 'end']) {
     await roaming.publish(LEADER, 'jobs/noise', NOISE);
     await roaming.publish(LEADER, 'jobs/a', payload);
@@ -164,41 +97,15 @@ it('delivers to a shared subscription whose coordinator has no replica', async (
   for (const untilEnd of untilEnds) expect(await untilEnd()).toEqual(['first', 'end']);
 });
 
-it('reads whole ranges from a leader that ignores filters, and never sends it a definition', async () => {
-  await createOnLeader('earlier');
-  const untilEnd = await subscriber(READER, 'earlier/a');
-  await startFiltering('earlier');
-  const peers = roaming.hub(READER).cluster.multiNode!.peers;
-  const send = peers.request.bind(peers);
-  const reads: ReadRequest[] = [];
-  vi.spyOn(peers, 'request').mockImplementation((nodeId, method, request, timeoutMs) => {
-    if (method !== METHOD.READ) return send(nodeId, method, request, timeoutMs);
-    reads.push(request as ReadRequest);
-    const { key, leaderEpoch, offset, maxBytes, upTo } = request as ReadRequest;
-    return send(nodeId, method, { key, leaderEpoch, offset, maxBytes, upTo }, timeoutMs);
-  });
-  const before = readBytes();
-  await roaming.publish(LEADER, 'earlier/noise', NOISE);
-  await roaming.publish(LEADER, 'earlier/a', 'end');
-  expect(await untilEnd()).toEqual(['end']);
-  expect(readBytes() - before).toBeGreaterThan(NOISE.length);
-  expect(reads.some(({ filterId }) => filterId !== undefined)).toBe(true);
-  expect(reads.filter(({ filterDefinition }) => filterDefinition !== undefined)).toEqual([]);
-});
-
-it.each([
-  ['an unknown filter', { filterId: 'unknown' }],
-  ['a filter of a later version', { filterId: 'later', filterDefinition: '{"version":2}' }],
-  ['a malformed filter', { filterId: 'malformed', filterDefinition: '{' }],
-])('answers %s with the whole range', async (name, filter) => {
-  const partition = await createOnLeader(name.replaceAll(' ', '-'));
+it("answers an earlier release's filtered read with the whole range", async () => {
+  const partition = await createOnLeader('earlier');
   await roaming.hub(LEADER).publish(partition, records(['key', NOISE]));
   const request = {
     key: partitionKey(partition.topicId, 0),
     offset: 0,
     maxBytes: 1,
     upTo: 'lastStable',
-    ...filter,
+    filterId: 'unknown',
   };
   const result = await roaming
     .hub(READER)
@@ -213,6 +120,7 @@ it.each([
     expect.toSatisfy((end) => end > NOISE.length),
   );
   expect(result).not.toHaveProperty('reply.result.isFiltered');
+  expect(result).not.toHaveProperty('reply.result.isFilterUnknown');
 });
 
 it('reports the size of a large batch instead of sending it, until the reader asks for that much', async () => {

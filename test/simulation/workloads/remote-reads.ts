@@ -1,5 +1,5 @@
-// Roaming subscribers add narrow subscriptions to a topic with two replicas, so one node reads each partition through a
-// filter. Every message that is published after a SUBACK and acknowledged arrives, and arrives once.
+// Roaming subscribers add narrow subscriptions to a topic with two replicas, so one node reads each partition from its
+// leader. Every message that is published after a SUBACK and acknowledged arrives, and arrives once.
 import assert from 'node:assert/strict';
 import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
 import { RoamingClient } from '../../roaming/client.ts';
@@ -9,10 +9,9 @@ import type { NodeProcess } from '../node.ts';
 import type { Workload } from './workload.ts';
 
 const IN_FLIGHT_MAX = 12;
-/** Makes the unwanted records the larger part of a range, or else the leader would send it whole. */
 const NOISE = 'n'.repeat(600);
 
-export const filteredReads: Workload = async (world) => {
+export const remoteReads: Workload = async (world) => {
   const { random, clock } = world;
   const environment = await startMqtt(world);
   // With two replicas the default minimum is 1, which does not survive the loss of a disk.
@@ -49,7 +48,7 @@ export const filteredReads: Workload = async (world) => {
     void publish(topic);
   }
 
-  /** Lets a request with an outdated filter reach the leader after new messages. */
+  /** Lets a read from before a subscription reach the leader after new messages. */
   function delayReads({ member, actor }: NodeProcess): void {
     const peers = member.hub.cluster.multiNode!.peers;
     const request = peers.request.bind(peers);
