@@ -67,4 +67,5 @@ export type { PartitionOptions } from './store-partitions.ts';
 export { Throttle } from './throttle.ts';
 export type { BatchWriter } from './write/batch-writer.ts';
 export { copyBatch, DetachedBatch, type EncodedBatch } from './write/detached-batch.ts';
+export { FlushLinger } from './write/flush-linger.ts';
 export type { Append, WriteProgress } from './write/write-group.ts';

@@ -278,7 +278,13 @@ class ClusterNode {
       },
       (feature) => metadataAllows(context.metadata, feature),
     );
-    const dataPlane = new ClusterDataPlane(context, this.#network, topics, forwardingIds);
+    const dataPlane = new ClusterDataPlane(
+      context,
+      this.#network,
+      topics,
+      forwardingIds,
+      this.config.cluster.lingerMs,
+    );
     this.#dataPlane = dataPlane;
     this.#closeSteps.push(() => dataPlane.close());
     const cluster = createPortCluster(context, {

@@ -104,6 +104,11 @@ export const clusterSchema = z.strictObject({
   replica_lag_max: duration(100, DAY_MS).prefault('10s').meta({
     description: 'A follower that has not caught up for this long leaves the in-sync replica set.',
   }),
+  linger: duration(0, 250).prefault('4ms').meta({
+    restart: true,
+    description:
+      'Time, up to "250ms", for which a leader collects the messages of MQTT devices, so that they are replicated and flushed together. It saves CPU time and adds latency. Busy clients never wait. "0ms": never wait.',
+  }),
   catch_up_rate_max: size(0, 1024 * GIB)
     .prefault('0B')
     .meta({ description: 'Bytes per second that a node sends to out-of-sync replicas. "0B": unlimited.' }),
@@ -140,6 +145,7 @@ export function resolveCluster(
     heartbeatIntervalMs: cluster.heartbeat_interval,
     suspectAfterMs: cluster.suspect_after,
     replicaLagMaxMs: cluster.replica_lag_max,
+    lingerMs: cluster.linger,
     /** Bytes per second; 0 = unlimited. */
     catchUpRateMax: cluster.catch_up_rate_max,
     etcd,

@@ -16,7 +16,7 @@ export const storageSchema = z
     flush_linger: duration(0, 250).prefault('4ms').meta({
       restart: true,
       description:
-        'Time, up to "250ms", for which a flush waits for the messages of other MQTT devices. It saves CPU time and flash wear, and adds latency. Busy clients never wait. Messages are still acknowledged after their flush. "0ms": never wait. Ignored in a cluster, and for topics with flush.messages above 1.',
+        'Time, up to "250ms", for which a flush waits for the messages of other MQTT devices. It saves CPU time and flash wear, and adds latency. Busy clients never wait. Messages are still acknowledged after their flush. "0ms": never wait. Ignored for topics with flush.messages above 1. A cluster uses `cluster.linger` instead.',
     }),
     flush_timeout: duration(100, DAY_MS).prefault('30s').meta({
       restart: true,

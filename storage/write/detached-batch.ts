@@ -19,6 +19,8 @@ export interface EncodedBatch {
 }
 
 export class DetachedBatch {
+  /** The shortest pause that preceded any of the records; see `RecordWriter.clientPauseMs`. */
+  clientPauseMs = Number.POSITIVE_INFINITY;
   readonly #writer: BatchWriter;
   #encoded: EncodedBatch | undefined;
 
@@ -46,8 +48,10 @@ export class DetachedBatch {
   add(fill: (writer: BatchWriter) => void): void {
     const writer = this.#writer;
     const { recordCount, byteLength, maxTimestampMs } = writer;
+    writer.clientPauseMs = 0;
     try {
       fill(writer);
+      this.clientPauseMs = Math.min(this.clientPauseMs, writer.clientPauseMs);
     } catch (error) {
       writer.rewind(recordCount, byteLength, maxTimestampMs);
       throw error;

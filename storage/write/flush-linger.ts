@@ -1,7 +1,7 @@
 // Delays flushes briefly while many devices each send a message now and then. A fast disk would flush nearly every message
 // alone, which costs CPU time and wears flash memory. A client that sends in quick succession may be waiting for each
 // acknowledgement, so it is never delayed.
-import type { Clock } from '../base/environment.ts';
+import type { Clock, Timer } from '../base/environment.ts';
 import { timers } from '../base/timers.ts';
 
 /** A client counts as sporadic after a pause of this many lingers, so that a short linger costs it at most 5% of its rate. */
@@ -18,18 +18,28 @@ interface Lingering {
   onLingerEnded(): void;
 }
 
+/** A test's clock must not be able to stop a flush. */
+const REAL_TIMERS: Pick<Clock, 'setTimer'> = {
+  setTimer(delayMs, callback) {
+    const handle = timers.setTimeout(callback, delayMs);
+    return { cancel: () => timers.clearTimeout(handle) };
+  },
+};
+
 export class FlushLinger {
   readonly #clock: Pick<Clock, 'monotonic'>;
   readonly #lingerMs: number;
+  readonly #timerSource: Pick<Clock, 'setTimer'>;
   #sampleStartMs = Number.NEGATIVE_INFINITY;
   #sampleRecords = 0;
   /** Whether the last sample had at least one record per linger. */
   #isWorthwhile = false;
   readonly #targets = new Set<Lingering>();
-  #timer: NodeJS.Timeout | undefined;
+  #timer: Timer | undefined;
 
   /** @param lingerMs 0 disables lingering */
-  constructor(clock: Pick<Clock, 'monotonic'>, lingerMs: number) {
+  constructor(clock: Pick<Clock, 'monotonic'>, lingerMs: number, timerSource = REAL_TIMERS) {
+    this.#timerSource = timerSource;
     this.#clock = clock;
     this.#lingerMs = lingerMs;
   }
@@ -38,19 +48,24 @@ export class FlushLinger {
    * Returns whether a record's flush may wait. If not, the wait ends in every log.
    * @param pauseMs the time since its client's previous input
    */
-  admits(pauseMs: number): boolean {
-    const isSporadic =
-      this.#lingerMs > 0 && pauseMs >= Math.min(PAUSE_LINGERS_MIN * this.#lingerMs, SUFFICIENT_PAUSE_MS);
-    if (isSporadic) this.#countRecord();
+  admits(pauseMs: number, recordCount = 1): boolean {
+    const isSporadic = this.isSporadic(pauseMs);
+    if (isSporadic) this.#countRecords(recordCount);
     if (isSporadic && this.#isWorthwhile) return true;
     this.end();
     return false;
   }
 
-  #countRecord(): void {
-    if (++this.#sampleRecords === SAMPLE_RECORDS) {
+  /** Whether a client that has paused for this long can afford to wait. */
+  isSporadic(pauseMs: number): boolean {
+    return this.#lingerMs > 0 && pauseMs >= Math.min(PAUSE_LINGERS_MIN * this.#lingerMs, SUFFICIENT_PAUSE_MS);
+  }
+
+  #countRecords(count: number): void {
+    this.#sampleRecords += count;
+    if (this.#sampleRecords >= SAMPLE_RECORDS) {
       const nowMs = this.#clock.monotonic();
-      const intervalMs = (nowMs - this.#sampleStartMs) / SAMPLE_RECORDS;
+      const intervalMs = (nowMs - this.#sampleStartMs) / this.#sampleRecords;
       this.#isWorthwhile = intervalMs >= INTERVAL_MS_MIN && intervalMs <= this.#lingerMs;
       this.#sampleStartMs = nowMs;
       this.#sampleRecords = 0;
@@ -64,7 +79,7 @@ export class FlushLinger {
 
   /** Called when a target could write. All logs share one timer, so that they can also share a journal block. */
   wait(): void {
-    this.#timer ??= timers.setTimeout(this.#onTimer, this.#lingerMs);
+    this.#timer ??= this.#timerSource.setTimer(this.#lingerMs, this.#onTimer);
   }
 
   readonly #onTimer = (): void => {
@@ -80,7 +95,7 @@ export class FlushLinger {
    */
   end(): void {
     if (this.#targets.size === 0) return;
-    timers.clearTimeout(this.#timer);
+    this.#timer?.cancel();
     this.#timer = undefined;
     for (const target of this.#targets) target.onLingerEnded();
     this.#targets.clear();

@@ -1,11 +1,13 @@
 // The services and counters that the parts of the data plane share.
 import type { Peers } from '../../../protocols/port/index.ts';
+import type { FlushLinger } from '../../../storage/index.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import type { SendQueue } from './send-queue.ts';
 
 export interface ForwardingContext extends NodeContext {
   readonly peers: Peers;
   readonly sends: SendQueue;
+  readonly linger: FlushLinger;
   /** Undefined while the node is not registered. */
   brokerEpoch: number | undefined;
   isClosed: boolean;

@@ -9,7 +9,7 @@ import type {
   RecordWriter,
 } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { MetaChange } from '../../../storage/index.ts';
+import { FlushLinger, type MetaChange } from '../../../storage/index.ts';
 import { AdvanceListeners } from '../../hub/advance-listeners.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { HubTopics } from '../../hub/topics/topics.ts';
@@ -50,12 +50,19 @@ export class ClusterDataPlane implements DataPlane {
   /** Unlike the cache's revision, this ignores other users of etcd, so every node reaches it through its watch. */
   #lastChangeRevision: number;
 
-  constructor(node: NodeContext, peers: Peers, topics: HubTopics, producerIds: ProducerIdSource) {
+  constructor(
+    node: NodeContext,
+    peers: Peers,
+    topics: HubTopics,
+    producerIds: ProducerIdSource,
+    lingerMs: number,
+  ) {
     const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0 };
     const context = {
       ...node,
       peers,
       sends: new SendQueue(),
+      linger: new FlushLinger(node.clock, lingerMs, node.clock),
       counters,
       brokerEpoch: undefined,
       isClosed: false,
@@ -152,6 +159,7 @@ export class ClusterDataPlane implements DataPlane {
     this.setBrokerEpoch(undefined);
     for (const stop of this.#stopSteps) stop();
     for (const { route } of this.#proxies.values()) route.interrupt();
+    this.#context.linger.end();
     this.#feed.close();
     this.#services.ranges.close();
   }

@@ -100,6 +100,7 @@ export class Forwarder {
       const { byteLength } = last.records;
       last.records.add(fill);
       counters.queuedBytes += last.records.byteLength - byteLength;
+      this.#sendSoon();
       return last.result;
     } catch (error) {
       if (error instanceof StorageError) return toAppendRejection(error);
@@ -165,7 +166,14 @@ export class Forwarder {
   }
 
   #sendSoon(): void {
-    if (this.#sentCount < this.#queue.length) this.#context.sends.add(this);
+    if (this.#sentCount < this.#queue.length && !this.#isCollecting) this.#context.sends.add(this);
+  }
+
+  /** A batch of sporadic messages stays open until the earlier batches are committed, as in Nagle's algorithm. */
+  get #isCollecting(): boolean {
+    if (this.#sentCount === 0 || this.#sentCount !== this.#queue.length - 1) return false;
+    const { hasRoom, clientPauseMs } = this.#queue[this.#sentCount]!.records;
+    return hasRoom && this.#context.linger.isSporadic(clientPauseMs);
   }
 
   sendQueued(): void {
@@ -202,6 +210,7 @@ export class Forwarder {
       baseSequence: batch.baseSequence,
       logAppendTime: batch.logAppendTime,
       isPipelined: batch !== this.#queue[0],
+      clientPauseMs: batch.records.clientPauseMs,
       bytes,
       recordCount,
       isMarked,

@@ -43,7 +43,7 @@ export class LeaderService {
   serve(): (() => void)[] {
     const { peers } = this.#context;
     return [
-      peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#append(request, from)),
+      peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#appendAfterLinger(request, from)),
       peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => this.#commitTail(request, from)),
       peers.handle(METHOD.READ, (request: ReadRequest) => this.#read(request)),
       peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),
@@ -59,6 +59,19 @@ export class LeaderService {
   #admit({ brokerEpoch, requestNumber }: Numbered, { nodeId }: PeerIdentity): boolean {
     const isLive = this.#context.view.live.get(nodeId) === brokerEpoch;
     return isLive && this.#fence.admit({ nodeId, brokerEpoch }, requestNumber);
+  }
+
+  /**
+   * Appends the sporadic messages of all nodes in one turn, so that they share replication frames and flushes. Requests keep
+   * their order, as the fence requires: one that cannot wait ends the linger first.
+   */
+  #appendAfterLinger(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {
+    const { linger } = this.#context;
+    if (!linger.admits(request.clientPauseMs ?? 0, request.recordCount)) return this.#append(request, from);
+    return new Promise((resolve) => {
+      linger.add({ onLingerEnded: () => resolve(this.#append(request, from)) });
+      linger.wait();
+    });
   }
 
   async #append(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {
@@ -90,7 +103,8 @@ export class LeaderService {
   }
 
   async #commitTail(request: CommitTailRequest, from: PeerIdentity): Promise<Reported<number> | undefined> {
-    const { metadata } = this.#context;
+    const { metadata, linger } = this.#context;
+    linger.end();
     const isAdmitted = this.#admit(request, from);
     if (metadata.cachedRevision < request.revision && !(await metadata.sync())) return undefined;
     const handle = this.#ledPartition(request);

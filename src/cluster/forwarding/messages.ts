@@ -37,6 +37,8 @@ export interface AppendRequest extends Numbered, EncodedBatch {
   readonly logAppendTime: boolean;
   /** Whether an earlier batch of this producer is still unacknowledged. */
   readonly isPipelined: boolean;
+  /** Decides whether the leader may linger. Absent in older releases. */
+  readonly clientPauseMs?: number;
 }
 
 export type AppendReply = (Published & { readonly baseOffset: number }) | AppendRejected;
