@@ -1,10 +1,9 @@
 // Tracks one partition's leader in the cached metadata, and sends it requests.
-import { delay } from '../../../storage/base/timeout.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import { NO_LEADER, type PartitionRecord, partitionKey } from '../metadata/records.ts';
 import { hasLiveLeader } from '../metadata/view.ts';
 import type { ForwardingContext } from './context.ts';
-import { retryDelayMs } from './limits.ts';
+import { RetryQueue } from './retry-queue.ts';
 
 export class LeaderRoute {
   readonly handle: HubPartition;
@@ -14,8 +13,10 @@ export class LeaderRoute {
   leader = NO_LEADER;
   leaderEpoch = -1;
   readonly #context: ForwardingContext;
-  /** Ends the waits of the requests in progress. */
+  /** Ends the waits of the requests in progress. Dropped when empty; see "Garbage collection" in ../README.md. */
   #interrupts: Set<() => void> | undefined;
+  /** By method. Created by the first refusal. */
+  #retries: Map<string, RetryQueue> | undefined;
 
   constructor(context: ForwardingContext, handle: HubPartition) {
     this.#context = context;
@@ -47,6 +48,7 @@ export class LeaderRoute {
 
   interrupt(): void {
     for (const interrupt of this.#interrupts ?? []) interrupt();
+    for (const retries of this.#retries?.values() ?? []) retries.releaseAll();
   }
 
   /** See {@link DataPlane.askLeader}. */
@@ -71,16 +73,27 @@ export class LeaderRoute {
           ),
         );
         if (result === undefined) continue;
-        if (result.failed === undefined && result.reply !== undefined) return result.reply;
+        if (result.failed === undefined && result.reply !== undefined) {
+          this.#retries?.get(method)?.onServed(failures > 0);
+          return result.reply;
+        }
       }
-      await this.#unlessInterrupted(delay(clock, retryDelayMs(failures)));
+      await this.#retriesOf(method).wait(failures, deadlineMs);
     }
+  }
+
+  #retriesOf(method: string): RetryQueue {
+    this.#retries ??= new Map();
+    const retries = this.#retries.get(method) ?? new RetryQueue(this.#context.clock);
+    this.#retries.set(method, retries);
+    return retries;
   }
 
   #unlessInterrupted<Result>(work: Promise<Result>): Promise<Result | undefined> {
     return new Promise((resolve) => {
       const finish = (result?: Result): void => {
         this.#interrupts?.delete(finish);
+        if (this.#interrupts?.size === 0) this.#interrupts = undefined;
         resolve(result);
       };
       this.#interrupts ??= new Set();
