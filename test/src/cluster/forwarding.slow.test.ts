@@ -3,7 +3,9 @@ import { ERROR_CODES } from '../../../protocols/kafka/error-codes.ts';
 import type { Hub, Partition, RecordWriter } from '../../../protocols/port/index.ts';
 import { QUEUED_BYTES_MAX } from '../../../src/cluster/forwarding/limits.ts';
 import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { DetachedBatch } from '../../../storage/write/detached-batch.ts';
+import { FlushLinger } from '../../../storage/write/flush-linger.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { KafkaSocket } from '../../helpers/kafka-socket.ts';
 import { recordBatch } from '../../helpers/raw-kafka.ts';
@@ -99,6 +101,75 @@ function giveUp(topic: string): void {
   const { proxy } = handleOn(4, topic) as unknown as { proxy: { forwarder: { fail(reason: object): void } } };
   proxy.forwarder.fail({ refused: 'timeout', message: 'gave up' });
 }
+
+describe('sporadic messages', () => {
+  const publish = (nodeId: number, topic: string, text: string, clientPauseMs = 10_000) =>
+    hubOf(nodeId).publish(handleOn(nodeId, topic), (writer) => {
+      writer.clientPauseMs = clientPauseMs;
+      record(text)(writer);
+    });
+
+  /** Delivers node 4's next forward, and holds its reply until the returned function is called. */
+  function holdReply(): () => void {
+    let release!: () => void;
+    const released = new Promise<void>((resolve) => {
+      release = resolve;
+    });
+    interceptForwards((send) => send().finally(() => released));
+    return release;
+  }
+
+  /** Makes the leader hold a message of each node, whatever their rate, in a linger that has no timer. */
+  async function linger(topic: string, nodeIds: readonly number[]) {
+    const results: Promise<unknown>[] = [];
+    for (const nodeId of nodeIds) {
+      vi.spyOn(FlushLinger.prototype, 'admits').mockReturnValueOnce(true);
+      await new Promise<void>((resolve) => {
+        vi.spyOn(FlushLinger.prototype, 'wait').mockImplementationOnce(resolve);
+        results.push(publish(nodeId, topic, `from ${nodeId}`));
+      });
+    }
+    expect(handleOn(1, topic).logEndOffset).toBe(0);
+    return results;
+  }
+
+  it('share a batch while an earlier one is in flight', async () => {
+    const topic = await createTopic();
+    const release = holdReply();
+    const results: Promise<unknown>[] = [];
+    for (const value of 'abc') {
+      results.push(publish(4, topic, value));
+      await nextTurn();
+    }
+    await expectLog(topic, ['a']);
+    release();
+    expect(await Promise.all(results)).toEqual([0, 1, 1].map((baseOffset) => ({ baseOffset })));
+    await expectLog(topic, [...'abc']);
+  });
+
+  it("are sent at once when a busy client's message joins them", async () => {
+    const topic = await createTopic();
+    onTestFinished(holdReply());
+    for (const value of 'abc') {
+      void publish(4, topic, value, value === 'c' ? 1 : undefined);
+      await nextTurn();
+    }
+    await expectLog(topic, [...'abc']);
+  });
+
+  it('wait on the leader, and precede a later write that cannot wait', async () => {
+    const topic = await createTopic();
+    const results = await linger(topic, [2, 1, 4]);
+    expect(await write(topic, 'urgent')).toEqual({ baseOffset: 3 });
+    expect(await Promise.all(results)).toEqual([0, 1, 2].map((baseOffset) => ({ baseOffset })));
+  });
+
+  it('are appended before a barrier is answered', async () => {
+    const topic = await createTopic();
+    await linger(topic, [4]);
+    await expectLog(topic, ['from 4']);
+  });
+});
 
 describe('forwarding', () => {
   it('shares a batch between concurrent publishes, without the record of a failed callback', async () => {
