@@ -31,6 +31,7 @@ import type { DeviceDirectory } from './devices/directory.ts';
 import type { Hooks } from './hooks.ts';
 import { ALLOW_ALL } from './hooks.ts';
 import { LastValues } from './last/last-values.ts';
+import { AdmissionProbe } from './limits/admission-probe.ts';
 import { Arrivals } from './limits/arrivals.ts';
 import { InputBudget } from './limits/input-budget.ts';
 import { LoginRuleLimits } from './limits/login-rule-limits.ts';
@@ -463,7 +464,10 @@ class ListeningFrontEnd implements MqttFrontEnd {
       sessions,
       forwarders: new Map(),
       loginRuleLimits: new LoginRuleLimits(options.loginRuleBytesTotalMax),
-      arrivals: new Arrivals(hub.clock),
+      arrivals: new Arrivals(
+        hub.clock,
+        hub.cluster.multiNode && new AdmissionProbe(hub.clock, async () => retained.settled()),
+      ),
       departures: new WorkTurns(),
       willLimits: new WillLimits(hub, options),
       subscriptionLimits: new SubscriptionLimits({

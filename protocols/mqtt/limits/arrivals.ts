@@ -5,6 +5,7 @@ import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { Clock, Timer } from '../../port/index.ts';
+import type { AdmissionProbe } from './admission-probe.ts';
 
 /** Sessions that start concurrently on a fast machine: enough to share flushes. */
 export const STARTS_MAX = 128;
@@ -55,6 +56,7 @@ export class Arrivals {
   /** The number of the newest CONNECT whose session is starting, by client ID and user. */
   readonly startingConnects = new Map<string, number>();
   readonly #clock: Clock;
+  readonly #probe: AdmissionProbe | undefined;
   readonly #waiters = new FairQueue<Waiter>();
   readonly #byAge = new LruList<Waiter>();
   readonly #starts = new Set<Promise<void>>();
@@ -71,8 +73,10 @@ export class Arrivals {
   #startCount = 0;
   #stallTimer: Timer | undefined;
 
-  constructor(clock: Clock) {
+  /** @param probe set in a cluster */
+  constructor(clock: Clock, probe?: AdmissionProbe) {
     this.#clock = clock;
+    this.#probe = probe;
   }
 
   get waitingCount(): number {
@@ -150,6 +154,11 @@ export class Arrivals {
   }
 
   #takeTurn(): void {
+    const pause = this.#probe?.check();
+    if (pause !== undefined) {
+      void pause.then(() => this.#takeTurn());
+      return;
+    }
     this.#isScheduled = false;
     const isGathering =
       ++this.#queuedTurns <= GATHERING_TURNS_MAX &&
