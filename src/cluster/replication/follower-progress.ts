@@ -20,6 +20,8 @@ export class FollowerProgress {
   barrier = 0;
   /** Set when a member of the ISR or ELR turns out to lack committed records, until it has been removed. */
   isIncomplete = false;
+  /** Set while the follower cuts off records above its high watermark, until its next request. */
+  isTruncating = false;
   /** How much longer the high watermark waits for this follower although it is not in the ISR. */
   joinWaitMs = 0;
   /** Set once the lag exceeds its limit, until the follower has made it up. */

@@ -11,7 +11,7 @@ import { Confirmations } from './confirmations.ts';
 import { healthyBrokerEpoch, type ReplicationContext } from './context.ts';
 import { FollowerProgress, type FollowerStream } from './follower-progress.ts';
 import { isCandidate, withIsr, withoutImpaired } from './isr-changes.ts';
-import { COMMIT_TIMEOUT_MS, JOIN_WAIT_MS } from './limits.ts';
+import { COMMIT_TIMEOUT_MS, JOIN_WAIT_MS, TRUNCATION_WAIT_MS } from './limits.ts';
 import { findMismatch } from './log-matching.ts';
 import type { Ack, Diverged, Open, Reset } from './messages.ts';
 import type { StoredRecord } from './record-writer.ts';
@@ -187,6 +187,10 @@ export class Leader implements Leadership {
     follower.offset = -1;
     const isSuccessor = this.isSuccessor(nodeId);
     const mismatch = findMismatch(this.log, open, isSuccessor);
+    follower.isTruncating =
+      mismatch?.type === 'diverged' &&
+      mismatch.leaderEpoch === open.lastEpoch &&
+      mismatch.endOffset >= open.highWatermark;
     if (isSuccessor && (mismatch?.type === 'reset' || open.logEndOffset < this.log.highWatermark)) {
       follower.isIncomplete = true;
       this.#reviewIsr();
@@ -246,7 +250,7 @@ export class Leader implements Leadership {
     const { logEndOffset, name } = this.log;
     let isIdle = this.#waiters.isEmpty && this.#confirmations.isEmpty;
     for (const follower of this.followers.values()) {
-      follower.tick(logEndOffset, this.#context.host.replicaLagMaxMs);
+      follower.tick(logEndOffset, this.#lagMaxMsOf(follower));
       const isBehind = this.record.isr.includes(follower.nodeId) && !follower.hasReached(logEndOffset);
       if (isBehind || follower.joinWaitMs > 0) isIdle = false;
     }
@@ -256,6 +260,19 @@ export class Leader implements Leadership {
     }
     this.#waiters.expire(name);
     this.#review();
+  }
+
+  /**
+   * A former leader usually has a tail to cut off. That takes seconds on a busy node, and nothing is committed meanwhile.
+   * Next to an unverified log, the tail may instead be the only copy of committed records.
+   */
+  #lagMaxMsOf({ isTruncating }: FollowerProgress): number {
+    const { replicaLagMaxMs } = this.#context.host;
+    const { isr, minIsr, unverified } = this.record;
+    if (!isTruncating || unverified !== undefined) return replicaLagMaxMs;
+    const matched = isr.filter((nodeId) => this.followers.get(nodeId)?.hasReached(this.epochStartOffset));
+    const hasEnough = matched.length > 0 && matched.length + 1 >= minIsr;
+    return hasEnough ? Math.min(replicaLagMaxMs, TRUNCATION_WAIT_MS) : replicaLagMaxMs;
   }
 
   #startTicking(): void {

@@ -19,6 +19,8 @@ export const TICK_MS = 250;
 export const SILENCE_MAX_MS = 2000;
 /** How long the high watermark waits for a follower that is about to catch up. */
 export const JOIN_WAIT_MS = 2 * TICK_MS;
+/** How long a new epoch waits for a follower to cut off its uncommitted tail, if enough others are in sync. */
+export const TRUNCATION_WAIT_MS = 2 * TICK_MS;
 export const COMMIT_TIMEOUT_MS = 30_000;
 /** Time limit of a barrier, and of replicating a log start offset. */
 export const CONFIRMATION_TIMEOUT_MS = 5000;

@@ -41,6 +41,16 @@ it.each([
   expect(linger.admits(pauseMs)).toBe(lingers);
 });
 
+it('measures the rate of forwarded batches in records', () => {
+  const clock = new TestClock();
+  const linger = new FlushLinger(clock, LINGER_MS);
+  for (let count = 0; count < SAMPLE_RECORDS; count++) {
+    clock.advance(4 * LINGER_MS);
+    linger.admits(PAUSE_MS, 5);
+  }
+  expect(linger.admits(PAUSE_MS)).toBe(true);
+});
+
 /** Two logs with one record each, in a store that lingers until the test ends the wait. */
 async function openLingering(...configs) {
   const fileSystem = new FaultyFileSystem(['/']).process();

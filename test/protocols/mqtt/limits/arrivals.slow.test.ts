@@ -4,6 +4,11 @@ import { generate, type Packet } from 'mqtt-packet';
 import { expect, it } from 'vitest';
 import { ENDS_PER_TURN } from '../../../../protocols/mqtt/connections.ts';
 import {
+  AdmissionProbe,
+  PAUSE_MAX_MS,
+  PROBE_INTERVAL_MS,
+} from '../../../../protocols/mqtt/limits/admission-probe.ts';
+import {
   Arrivals,
   BURST_TURNS,
   GATHERING_TURNS_MAX,
@@ -19,9 +24,9 @@ import { untilTrue } from '../../../helpers/wait.ts';
 import { type Serving, serve } from '../front-end-fixture.ts';
 import { recordCount, stateLogOf } from '../persistence/sessions-fixture.ts';
 
-function queueFleet() {
+function queueFleet(probe?: () => Promise<void>) {
   const clock = new TestClock();
-  const arrivals = new Arrivals(clock);
+  const arrivals = new Arrivals(clock, probe && new AdmissionProbe(clock, probe));
   const starts: { owner: string; finish(): void }[] = [];
   const client = { isAwaitingConnect: true, onQueued() {}, async pollInput() {} };
   const arrive = (owner: string) =>
@@ -53,6 +58,27 @@ it('starts more sessions together while they finish quickly, a few per turn, and
     counts.push(starts.length);
   }
   expect(counts).toEqual([32, 64, STARTS_MAX, STARTS_MAX, STARTS_PER_TURN, 32]);
+});
+
+it("pauses while a cluster's probe is overdue, but not for ever", async () => {
+  const probes: (() => void)[] = [];
+  const { clock, starts } = queueFleet(() => new Promise((resolve) => probes.push(resolve)));
+  const admitsAfter = async (durationMs: number): Promise<boolean> => {
+    clock.advance(durationMs);
+    for (const { finish } of starts.splice(0)) finish();
+    await turns(20);
+    return starts.length > 0;
+  };
+  expect(await admitsAfter(0)).toBe(true);
+  probes[0]!();
+  expect(await admitsAfter(PROBE_INTERVAL_MS)).toBe(true);
+  expect(await admitsAfter(PROBE_INTERVAL_MS - 1)).toBe(true);
+  expect(await admitsAfter(1)).toBe(false);
+  probes[1]!();
+  expect(await admitsAfter(0)).toBe(true);
+  expect(await admitsAfter(PROBE_INTERVAL_MS)).toBe(false);
+  expect(await admitsAfter(PAUSE_MAX_MS)).toBe(true);
+  expect(probes).toHaveLength(4);
 });
 
 it('admits further clients if no start finishes', async () => {

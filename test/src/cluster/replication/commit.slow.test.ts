@@ -1,7 +1,9 @@
 import { describe, expect, it } from 'vitest';
+import type { Leader } from '../../../../src/cluster/replication/leader.ts';
 import { REPLICATION_SERVICE } from '../../../../src/cluster/replication/messages.ts';
 import { openStateTable } from '../../../../src/hub/state-tables.ts';
 import type { HubTopic } from '../../../../src/hub/topics/topic.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
 import { LAG_MAX_MS, NODE_IDS, type ReplicaSet, startReplicaSet } from './replica-set.ts';
 
 const PRODUCER = { producerId: 7, producerEpoch: 0, baseSequence: 0, recordCount: 1 };
@@ -121,6 +123,25 @@ describe('a change of leader', () => {
     expect(await set.produce(2, 'b')).toBe('committed');
     set.node(1).etcd.heal();
     expect(await set.run(stale)).toBe('not-leader');
+    await set.inSync();
+    for (const id of NODE_IDS) expect(await set.committedValues(id)).toEqual(['a', 'b']);
+  });
+
+  it.each([
+    ['commits without a former leader that is slow to truncate', 2, [2, 3]],
+    ['waits for a truncation if the minimum ISR needs that replica', 3, NODE_IDS],
+  ])('%s', async (_, minIsr, isr) => {
+    const set = await startReplicaSet();
+    set.change({ minIsr });
+    await set.produce(1, 'a');
+    (set.handle(1).leadership as Leader).setHandingOver(true);
+    void set.send(1, 'lost');
+    const { store } = set.node(1).host;
+    const close = store.closePartition.bind(store);
+    store.closePartition = (log) => delay(set.clock, LAG_MAX_MS / 4).then(() => close(log));
+    await set.elect(2);
+    expect(await set.produce(2, 'b')).toBe('committed');
+    expect(set.record().isr).toEqual(isr);
     await set.inSync();
     for (const id of NODE_IDS) expect(await set.committedValues(id)).toEqual(['a', 'b']);
   });
