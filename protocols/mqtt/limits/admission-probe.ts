@@ -4,8 +4,8 @@
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Clock } from '../../port/index.ts';
 
-/** Admission continues for this long after a probe starts, whatever its outcome. */
-export const PROBE_INTERVAL_MS = 1000;
+/** Admission continues for this long after a probe starts. Shorter periods make small batches, which cost more per login. */
+export const PROBE_INTERVAL_MS = 3000;
 /** The probe may be waiting for an unavailable partition that the queued clients do not need. */
 export const PAUSE_MAX_MS = 5000;
 
