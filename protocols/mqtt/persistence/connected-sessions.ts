@@ -1,10 +1,13 @@
 // Periodically flushes the non-urgent state changes of connected persistent sessions.
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Clock, Timer } from '../../port/index.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { DurableSession } from './durable-session.ts';
 
 /** Flush interval for cursors and QoS 1 acknowledgements. After a crash, unflushed ones cause redelivery. */
 const FLUSH_INTERVAL_MS = 1000;
+/** A broadcast changes every session at once. */
+export const FLUSHES_PER_TURN = 128;
 /** Age at which a session's full set of cursors is rewritten, if any have moved. */
 const REFRESH_AGE_MS = 60_000;
 /** At most REFRESHES_MAX sessions are refreshed per interval. They share one checkpoint. */
@@ -38,11 +41,18 @@ export class ConnectedSessions {
 
   markDirty(session: DurableSession): void {
     this.#dirtySessions.add(session);
-    this.#flushTimer ??= this.#clock.setTimer(FLUSH_INTERVAL_MS, () => {
-      this.#flushTimer = undefined;
-      for (const dirtySession of this.#dirtySessions) void dirtySession.flush(); // never rejects
-      this.#dirtySessions.clear();
-    });
+    this.#flushTimer ??= this.#clock.setTimer(FLUSH_INTERVAL_MS, () => void this.#flushDirty());
+  }
+
+  /** Never rejects. */
+  async #flushDirty(): Promise<void> {
+    this.#flushTimer = undefined;
+    let count = 0;
+    for (const session of [...this.#dirtySessions]) {
+      if (!this.#dirtySessions.delete(session)) continue;
+      void session.flush();
+      if (++count % FLUSHES_PER_TURN === 0) await nextTurn();
+    }
   }
 
   /** Writes the inbound QoS 2 state of the sessions that have changed it; see qos2-recovery.ts. */
@@ -52,6 +62,7 @@ export class ConnectedSessions {
   }
 
   close(): void {
+    this.#dirtySessions.clear();
     this.#flushTimer?.cancel();
     this.#refreshTimer?.cancel();
   }

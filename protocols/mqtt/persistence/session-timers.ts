@@ -11,6 +11,8 @@ const ROUND_MS = 1000;
 
 interface TimerOptions {
   readonly retryDelayMs: number;
+  /** Default: {@link DUE_SESSIONS_MAX}. */
+  readonly roundSize?: number;
   /** Infinity if there is no work. */
   dueAtMs(clientId: string): number;
   /** Called once per `schedule`. It must call `recordAttempt` when it has finished, and never reject. */
@@ -53,7 +55,8 @@ export class SessionTimers {
 
   #run(clientId: string): void {
     const work = this.#options.onDue(clientId).finally(() => this.#running.delete(work));
-    if (this.#running.add(work).size >= DUE_SESSIONS_MAX) void this.#finishRound();
+    if (this.#running.add(work).size >= (this.#options.roundSize ?? DUE_SESSIONS_MAX))
+      void this.#finishRound();
   }
 
   async #finishRound(): Promise<void> {

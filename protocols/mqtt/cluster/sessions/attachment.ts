@@ -175,7 +175,13 @@ export class ClusterAttachment implements Attachment, PublishGate {
     const records = received
       ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() })
       : [];
-    await coordinator.repeat(() => coordinator.ask('release', { ...this.ref, ...ending, records }));
+    const request = { ...this.ref, ...ending, records };
+    // The release of a failed CONNECT waits for whatever blocked that CONNECT, so it must not occupy the window.
+    await coordinator.repeat(() =>
+      this.#brokerEpoch === undefined
+        ? coordinator.ask('release', request)
+        : coordinator.askInTurn('release', request),
+    );
   }
 
   /** Afterwards an uncertain publish is either in the log, where the coordinator's scan finds it, or never will be. */
@@ -193,7 +199,7 @@ export class ClusterAttachment implements Attachment, PublishGate {
     const stalledAtMs = clock.monotonic() + WRITE_STALL_MS;
     const attempt = () => {
       if (clock.monotonic() >= stalledAtMs && this.ending === undefined) this.client.fail(lostContactError());
-      return coordinator.ask('write', request);
+      return coordinator.askInTurn('write', request);
     };
     const write = this.#lastWrite.then(async () => {
       const reply = await coordinator.repeat(attempt);

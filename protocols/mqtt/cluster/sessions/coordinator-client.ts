@@ -2,16 +2,23 @@
 import { delay } from '../../../../storage/base/timeout.ts';
 import type { Hub, MultiNode, Partition, StateTable } from '../../../port/index.ts';
 import { type CoordinatorMethods, peerMethod } from './messages.ts';
+import { RequestWindow } from './request-window.ts';
 
 /** Longer than a coordinator failover. */
 export const REQUEST_TIMEOUT_MS = 5000;
 const ROUND_DELAY_MS = 250;
+/** A node's writes in flight, divided among the state partitions. Its releases have windows of the same size. */
+const NODE_WINDOW = 256;
+const PARTITION_WINDOW_MIN = 16;
+
+type BulkMethod = 'write' | 'release';
 
 export class CoordinatorClient {
   readonly hub: Hub;
   readonly multiNode: MultiNode;
   readonly partitions: readonly Partition[];
   readonly #table: StateTable;
+  readonly #windows: readonly Record<BulkMethod, RequestWindow>[];
   #isClosed = false;
 
   constructor(hub: Hub, multiNode: MultiNode, table: StateTable) {
@@ -19,6 +26,11 @@ export class CoordinatorClient {
     this.multiNode = multiNode;
     this.#table = table;
     this.partitions = hub.topics.get(table.topic)!.partitions;
+    const size = Math.max(PARTITION_WINDOW_MIN, Math.floor(NODE_WINDOW / this.partitions.length));
+    this.#windows = this.partitions.map(() => ({
+      write: new RequestWindow(size),
+      release: new RequestWindow(size),
+    }));
   }
 
   partitionOf(clientId: string): number {
@@ -41,6 +53,14 @@ export class CoordinatorClient {
       return { leaderEpoch, body };
     };
     return this.multiNode.dataPlane.askLeader(partition, peerMethod(name), request, timeoutMs);
+  }
+
+  /** Like {@link ask}, through the partition's {@link RequestWindow}. */
+  askInTurn<Name extends BulkMethod>(
+    name: Name,
+    body: CoordinatorMethods[Name][0],
+  ): Promise<CoordinatorMethods[Name][1] | undefined> {
+    return this.#windows[this.partitionOf(body.clientId)]![name].run(() => this.ask(name, body));
   }
 
   /** Repeats `attempt` until it has a result. Returns undefined only after {@link close}. */

@@ -34,6 +34,8 @@ import { type OfflineOptions, OfflineSessions } from './offline-sessions.ts';
 import { type PartitionState, RetryLater } from './partition-state.ts';
 
 const RETRY_DELAY_MS = 1000;
+/** Wills and expiries per round. A node runs the rounds of all its partitions together. */
+const ROUND_SIZE = 64;
 const REASON_BY_CAUSE = { takeover: 'taken-over', admin: 'administrator' } as const;
 
 export interface CoordinatorOptions extends OfflineOptions {
@@ -59,6 +61,7 @@ export class Coordinator {
     this.#nodes = new HolderNodes(options.hub, options.multiNode, state);
     this.#timers = new SessionTimers(options.hub.clock, {
       retryDelayMs: RETRY_DELAY_MS,
+      roundSize: ROUND_SIZE,
       dueAtMs: (clientId) => this.#dueAtMs(clientId),
       onDue: (clientId) => this.#onTimer(clientId),
     });
