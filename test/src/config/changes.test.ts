@@ -79,6 +79,7 @@ describe('keys', () => {
       'cluster.lease_ttl',
       'cluster.heartbeat_interval',
       'cluster.suspect_after',
+      'cluster.linger',
       'cluster.etcd.endpoints',
       'cluster.etcd.user',
       'cluster.etcd.password',
