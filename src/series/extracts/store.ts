@@ -9,7 +9,7 @@ import { EXTRACT_DIRECTORY, type ExtractId, extractName, FORMAT_VERSION, parseEx
 
 /** An extract is evicted only after this long without use, so that queries beyond the budget do not rebuild in a cycle. */
 const IN_USE_MS = 3_600_000;
-/** Compaction raises no event, so compacted partitions are checked at this interval. */
+/** Compaction and truncation raise no event, and neither does retention on a node without a replica. */
 const CHECK_INTERVAL_MS = 60_000;
 /** The cache grows only while this much is free beyond the disk reserve. */
 const FREE_BYTES_MIN = 512 * 1024 * 1024;
@@ -39,7 +39,7 @@ export class ExtractStore {
   readonly #partitions = new Map<Partition, PartitionExtracts>();
   /** Orders the deletion of a file before the write that replaces it. */
   readonly #fileOperations = new Semaphore(1);
-  readonly #subscriptions: ((() => void) | undefined)[];
+  readonly #unsubscribe: (() => void) | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -47,10 +47,7 @@ export class ExtractStore {
     this.bytesMax = bytesMax;
     this.#hub = hub;
     this.#directory = join(hub.settings.dataDirectory, EXTRACT_DIRECTORY);
-    this.#subscriptions = [
-      hub.cacheSpace?.onScarce(() => this.#clear()),
-      hub.topics.onChange(() => this.#scheduleCheck()),
-    ];
+    this.#unsubscribe = hub.cacheSpace?.onScarce(() => this.#clear());
     this.loaded = this.#load().catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOENT') this.report(error);
     });
@@ -128,7 +125,7 @@ export class ExtractStore {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    for (const unsubscribe of this.#subscriptions) unsubscribe?.();
+    this.#unsubscribe?.();
     await this.loaded;
     await this.#fileOperations.run(async () => {});
     for (const { stopListening } of this.#partitions.values()) stopListening();
@@ -183,12 +180,12 @@ export class ExtractStore {
   }
 
   async #check(): Promise<void> {
-    this.#timer = undefined;
     for (const log of [...this.#partitions.keys()]) {
       // Extracts that cannot be checked are deleted.
       this.validate(log, await log.segments().catch(() => []));
-      if (this.isCompacted(log)) this.#scheduleCheck();
     }
+    this.#timer = undefined;
+    this.#scheduleCheck();
   }
 
   #all(): Extract[] {

@@ -1,20 +1,29 @@
 // The disk cache saves scans, and never outlives its records. property.slow.test.ts checks its results.
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DiskSpace } from '../../../storage/files/disk-space.ts';
 import { LogStore } from '../../../storage/log-store.ts';
 import { SkippingClock } from '../../helpers/clocks.ts';
+import { startCluster } from '../../helpers/cluster.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
+import { StallFreeClock } from '../../helpers/stall-free-clock.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { succeed } from '../backup/points/fixture.ts';
 import { appendReadings, hubToml, NO_DISK_CACHE, openSeriesHub, T0 } from './fixture.ts';
 
 const ROUNDS = 7;
+const PADDED = `{"v":1,"pad":"${'x'.repeat(40_000)}"}`;
+
+const appendRound = (log, prefix = 'plant', value = PADDED) =>
+  appendReadings(
+    log,
+    Array.from({ length: 10 }, (_, device) => ({ topic: `${prefix}/${device}`, timeMs: T0, value })),
+  );
 
 /** Stores three closed segments of ten devices, and queries the first device. */
-async function open({ toml = '', prefix = 'plant', value = `{"v":1,"pad":"${'x'.repeat(40_000)}"}` } = {}) {
+async function open({ toml = '', prefix = 'plant', value = PADDED } = {}) {
   const directory = temporaryDirectory();
   const opens = vi.spyOn(LogStore.prototype, 'openPartition');
   const clock = new SkippingClock();
@@ -25,8 +34,8 @@ async function open({ toml = '', prefix = 'plant', value = `{"v":1,"pad":"${'x'.
     store: () => opens.mock.contexts.at(-1),
     log: () => site.running.hub.topics.partition(prefix.split('/')[0], 0),
     hasFiles: (count) => eventually(async () => expect(await site.running.cacheFiles()).toHaveLength(count)),
-    async restart(next = hubToml(toml)) {
-      await site.running.stop();
+    async restart(next = hubToml(toml), whileStopped = async () => {}) {
+      await site.running.stop().then(whileStopped);
       site.running = await openSeriesHub(next, clock, directory.path);
     },
     count: async (device) =>
@@ -38,11 +47,7 @@ async function open({ toml = '', prefix = 'plant', value = `{"v":1,"pad":"${'x'.
     await site.running.stop().then(directory.remove);
   });
   await site.running.createTopic(prefix.split('/')[0], 1, { 'segment.bytes': '1048576' });
-  for (let round = 0; round < ROUNDS; round++)
-    await appendReadings(
-      site.log(),
-      Array.from({ length: 10 }, (_, device) => ({ topic: `${prefix}/${device}`, timeMs: T0, value })),
-    );
+  for (let round = 0; round < ROUNDS; round++) await appendRound(site.log(), prefix, value);
   await site.hasFiles(0);
   expect(await site.count(0)).toBe(ROUNDS);
   await site.running.cacheFiles();
@@ -108,4 +113,54 @@ it('is deleted by a hub without an admin listener', async () => {
   const site = await open();
   await site.restart(hubToml().replace('protocol = "http"', 'protocol = "kafka"'));
   expect(existsSync(join(site.path, 'data', 'series-cache'))).toBe(false);
+});
+
+it('is not used for the records that replace truncated ones', async () => {
+  const site = await open();
+  await site.restart(undefined, () => succeed('log truncate data plant:0 --at 20', site.path));
+  for (let round = 2; round < ROUNDS; round++) await appendRound(site.log(), 'plans');
+  expect(await site.count(1)).toBe(2);
+});
+
+it('is deleted with its records on every node of a cluster, also after a replica has moved away', async () => {
+  // Skipping a minute would expire the nodes' leases, so only the cache's timer is shortened.
+  class QuickCheckClock extends StallFreeClock {
+    setTimer(delayMs, ...rest) {
+      const isCheck = delayMs === 60_000 && new Error().stack.includes('extracts/store');
+      return super.setTimer(isCheck ? 20 : delayMs, ...rest);
+    }
+  }
+  const cluster = await startCluster({ clock: new QuickCheckClock() });
+  onTestFinished(() => cluster.stop());
+  const { hub } = cluster.node(1).broker;
+  const log = () => cluster.leaderOf('plant').broker.hub.topics.partition('plant', 0);
+  const create = async (rounds) => {
+    const config = { 'segment.bytes': '1048576' };
+    await hub.topics.create({ name: 'plant', partitions: 1, replicationFactor: 3, config });
+    await cluster.settled();
+    for (let round = 0; round < rounds; round++) await appendRound(log());
+  };
+  const hasCount = async (device, count) => {
+    for (const { adminUrl } of cluster.nodes) {
+      const response = await fetch(`${adminUrl}/api/v1/series?filter=plant/${device}&field=v&from=${T0}`);
+      expect((await response.json()).series[0].points[0].count).toBe(count);
+    }
+  };
+  const filesOf = ({ broker }) => readdirSync(join(broker.hub.settings.dataDirectory, 'series-cache')).length;
+  const hasFiles = (count) =>
+    eventually(async () => expect(cluster.nodes.map(filesOf)).toEqual([count, count, count]));
+  await create(ROUNDS);
+  await hasCount(0, ROUNDS);
+  await hasFiles(3);
+  const { nodeId, adminUrl } = cluster.leaderOf('plant');
+  await succeed(`partitions move plant:0 --to ${nodeId},${(nodeId % 3) + 1} --admin ${adminUrl}`);
+  await cluster.settled();
+  await eventually(async () => expect(hub.cluster.multiNode.operations.reassignments()).toEqual([]));
+  await log().deleteRecords(25);
+  await hasFiles(1);
+  await hasCount(1, ROUNDS - 3);
+  await hub.topics.delete('plant');
+  await hasFiles(0);
+  await create(3);
+  await hasCount(1, 3);
 });
