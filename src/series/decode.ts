@@ -5,8 +5,8 @@ import { type Block, BUCKET_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { MessageReader, plainValue, type ReadingOptions } from './message-reader.ts';
 
-/** Matches the decoder's reasons for a value beyond one of its limits. */
-const BEYOND_LIMIT = /\b(exceeds|more than) \d/;
+/** Matches the decoder's reasons for a value beyond one of its limits. An integer with too many bits is malformed. */
+const BEYOND_LIMIT = /\b(exceeds|more than) \d+ (?!bits)/;
 
 export interface DecodingOptions extends ReadingOptions {
   readonly decoder: ValueDecoder;

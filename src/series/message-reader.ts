@@ -122,7 +122,7 @@ export class MessageReader {
         value = memberOf(value, path[depth]!);
       const reading = readingNumber(value);
       this.#moveTo(sample, at / samples.length);
-      if (sample.omission === 'birth') this.#omit('birth');
+      if (sample.omission === 'birth' && mayHoldReading(sample, path)) this.#omit('birth');
       else if (reading === undefined) continue;
       else this.#addReading(field, reading);
       isFound = true;
@@ -142,10 +142,10 @@ export class MessageReader {
 
   #visitNumbers(value: unknown, field: string, depth: number): void {
     if (typeof value === 'object' && value !== null) {
-      const names = Object.keys(value);
-      if (names.length > 0 && (depth >= DEPTH_MAX || field.length > FIELD_LENGTH_MAX)) this.#omit('fields');
-      else
-        for (const name of names) {
+      if (depth >= DEPTH_MAX || field.length > FIELD_LENGTH_MAX) {
+        if (hasReading(value)) this.#omit('fields');
+      } else
+        for (const name of Object.keys(value)) {
           if (this.#fieldCount > FIELDS_MAX) return;
           this.#visitNumbers(
             memberOf(value, name),
@@ -198,6 +198,22 @@ export class MessageReader {
       this.#position,
     );
   }
+}
+
+/** For a Sparkplug metric without a birth. A field below it can be an element of an array that looks like bytes. */
+function mayHoldReading({ path, value }: Sample, fieldPath: readonly string[]): boolean {
+  return fieldPath.length > path.length + 1 || readingNumber(value) !== undefined;
+}
+
+/** Does not recurse, because JSON can be nested deeper than the stack allows. */
+function hasReading(root: object): boolean {
+  const containers = [root];
+  for (const container of containers)
+    for (const value of Object.values(container)) {
+      if (typeof value === 'object' && value !== null) containers.push(value);
+      else if (readingNumber(value) !== undefined) return true;
+    }
+  return false;
 }
 
 /** A payload as a JSON object or array, or else as text. Undefined if it is null or empty. */

@@ -13,6 +13,11 @@ export const OMISSIONS = {
 
 export type Omission = keyof typeof OMISSIONS;
 
+/** Whether the readings break their rule. For every other reason, a valid reading may be missing. */
+export function isInvalidReading(reason: string): boolean {
+  return reason === 'late' || reason === 'name';
+}
+
 /** No valid field starts with a dot. */
 export function omissionField(omission: Omission): string {
   return `.${omission}`;

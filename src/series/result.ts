@@ -17,7 +17,7 @@ import {
   START_MS,
   SUM,
 } from './buckets.ts';
-import { OMISSIONS, omissionOf } from './omissions.ts';
+import { isInvalidReading, OMISSIONS, omissionOf } from './omissions.ts';
 import type { TimeRange } from './query.ts';
 
 /** Memory of a row's entry in its column's map, and of the table's spare capacity. */
@@ -40,6 +40,8 @@ export type PartialReason = (typeof PARTIAL_REASONS)[number];
 export interface ResultLimits {
   readonly seriesMax: number;
   readonly pointsMax: number;
+  /** Whether the caller uses any time between these two, inclusive. Omissions at other times do not count. */
+  readonly usesTimes?: ((firstMs: number, lastMs: number) => boolean) | undefined;
 }
 
 export interface Bucket {
@@ -69,8 +71,10 @@ export class SeriesResult {
   notNumbers = 0;
   /** The time of the oldest reading found, including those that a limit left out. */
   earliestMs = Number.POSITIVE_INFINITY;
-  /** The first reason why readings are missing. Those that concern only single messages rank last. */
-  partial: { readonly reason: PartialReason; readonly message: string } | undefined;
+  /** The first of the most severe reasons why readings are missing. An omission has its MQTT topic. */
+  partial:
+    | { readonly reason: PartialReason; readonly message: string; readonly topic: string | undefined }
+    | undefined;
   readonly #range: TimeRange;
   readonly #limits: ResultLimits;
   readonly #table = new BucketTable();
@@ -85,9 +89,9 @@ export class SeriesResult {
     return this.#table.byteLength + this.#table.rowCount * ROW_OVERHEAD_BYTES;
   }
 
-  markPartial(reason: PartialReason, message: string): void {
-    const outranks = this.partial !== undefined && this.partial.reason in OMISSIONS && !(reason in OMISSIONS);
-    if (this.partial === undefined || outranks) this.partial = { reason, message };
+  markPartial(reason: PartialReason, message: string, topic?: string): void {
+    if (this.partial === undefined || severityOf(reason) > severityOf(this.partial.reason))
+      this.partial = { reason, message, topic };
   }
 
   /**
@@ -109,9 +113,9 @@ export class SeriesResult {
       const { topic, field, isNumber } = columns[rows[at + COLUMN]!]!;
       const omission = isNumber ? undefined : omissionOf(field);
       if (isNumber) this.#addNumbers(topic, field, rows, at);
-      else if (omission)
-        this.markPartial(omission, `a message on ${JSON.stringify(topic)} ${OMISSIONS[omission]}`);
-      else this.#addOthers(topic, field, rows, at);
+      else if (omission === undefined) this.#addOthers(topic, field, rows, at);
+      else if (this.#limits.usesTimes?.(rows[at + FIRST_MS]!, rows[at + LAST_MS]!) ?? true)
+        this.markPartial(omission, `a message on ${JSON.stringify(topic)} ${OMISSIONS[omission]}`, topic);
     }
     return true;
   }
@@ -179,6 +183,11 @@ export class SeriesResult {
 export function averageOf({ sum, count, min, max }: Pick<Bucket, 'sum' | 'count' | 'min' | 'max'>): number {
   const average = Number.isFinite(sum) ? Number((sum / count).toPrecision(15)) : min / 2 + max / 2;
   return Math.min(max, Math.max(min, average));
+}
+
+function severityOf(reason: PartialReason): number {
+  if (isInvalidReading(reason)) return 0;
+  return reason in OMISSIONS ? 1 : 2;
 }
 
 function compareText(left: string, right: string): number {

@@ -69,8 +69,10 @@ export class PrometheusCall {
     const expression = parseExpression(this.#required('query'));
     if (expression.kind === 'scalar' && isInstant)
       return [`{"resultType":"scalar","result":${sample(steps.startMs, expression.value)}}`];
-    const evaluation = new Evaluation(new Scans(this.#request), steps);
-    return samples(await evaluation.evaluate(expression), steps, isInstant);
+    const scans = new Scans(this.#request);
+    const list = await new Evaluation(scans, steps).evaluate(expression);
+    for (const warning of scans.warnings) this.#warnings.add(warning);
+    return samples(list, steps, isInstant);
   }
 
   async #labelValues(label: string): Promise<string[]> {

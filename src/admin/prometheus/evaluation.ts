@@ -70,7 +70,11 @@ export class Evaluation {
     const selector = new Selector(matchers);
     const windows = { ...this.#steps, name, rangeMs };
     const isCounter = name === 'rate' || name === 'increase';
-    let list = await this.#scans.find(selector, { ...scanOf(windows), isOrdered: isCounter });
+    let list = await this.#scans.find(selector, {
+      ...scanOf(windows),
+      isOrdered: isCounter,
+      usesTimes: (firstMs, lastMs) => nextStepMs(windows, firstMs) - rangeMs < lastMs,
+    });
     const steps = stepCount(windows);
     if (list.length * steps > SAMPLES_MAX)
       throw new ExecutionError(
@@ -136,6 +140,11 @@ export function labeller(list: readonly Series[]): (series: Series) => Labels {
     else if (label !== field) taken.add(`${topic}\0${label}`);
     return { __name__: METRIC, ...(label !== '' && { field: label }), topic };
   };
+}
+
+/** The first step at or after the time. */
+function nextStepMs({ startMs, stepMs }: Steps, timeMs: number): number {
+  return startMs + Math.max(0, Math.ceil((timeMs - startMs) / stepMs)) * stepMs;
 }
 
 function withoutName({ __name__, ...labels }: Labels): Labels {

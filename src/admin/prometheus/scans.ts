@@ -1,6 +1,7 @@
 // Runs the scans of one request, which share its limits of time and memory.
+import { isInvalidReading } from '../../series/omissions.ts';
 import type { Grid, TimeRange } from '../../series/query.ts';
-import type { Series, SeriesResult } from '../../series/result.ts';
+import type { ResultLimits, Series, SeriesResult } from '../../series/result.ts';
 import { type SeriesRequest, TIMEOUT_MS } from '../series/request.ts';
 import { ExecutionError } from './errors.ts';
 import type { Selector } from './selector.ts';
@@ -10,7 +11,7 @@ const SERIES_MAX = 100_000;
 const POINTS_PER_SERIES = 3;
 const POINT_BYTES = 200;
 
-export interface Scan {
+export interface Scan extends Pick<ResultLimits, 'usesTimes'> {
   readonly range: TimeRange;
   readonly grid: Grid;
   readonly timeoutMs?: number;
@@ -23,6 +24,8 @@ export type SeriesFilter = Pick<Selector, 'filters' | 'fields' | 'accepts'> & {
 };
 
 export class Scans {
+  /** The invalid readings that {@link find} has skipped. */
+  readonly warnings: string[] = [];
   readonly #request: SeriesRequest;
   #keptBytes = 0;
 
@@ -43,6 +46,7 @@ export class Scans {
     if (selector.isEmpty) return [];
     const result = await this.run(selector, scan);
     requireComplete(result);
+    if (result.partial !== undefined) this.warnings.push(result.partial.message);
     if (selector.hasSkipped)
       throw new ExecutionError(
         'execution',
@@ -60,7 +64,7 @@ export class Scans {
   /** The result may be partial. */
   async run(
     filter: SeriesFilter,
-    { range, grid, timeoutMs, isOrdered = false }: Scan,
+    { range, grid, timeoutMs, usesTimes, isOrdered = false }: Scan,
   ): Promise<SeriesResult> {
     const { filters, fields } = filter;
     const request = this.#request;
@@ -70,6 +74,7 @@ export class Scans {
       partitions: await request.partitionsOf(filters),
       accepts: (topic: string, field: string) => filter.accepts(topic, field),
       isOrdered,
+      usesTimes,
       seriesMax: Math.min(SERIES_MAX, Math.floor(this.pointsLeft / POINTS_PER_SERIES)),
       pointsMax: this.pointsLeft,
       timeoutMs: timeoutMs ?? TIMEOUT_MS - request.scanMs,
@@ -82,14 +87,18 @@ export class Scans {
   }
 }
 
-/** Alerts ignore warnings, so a partial result is an error. @throws ExecutionError */
+/** Alerts ignore warnings, so a result that may lack a valid reading is an error. @throws ExecutionError */
 export function requireComplete({ partial }: SeriesResult): void {
-  if (partial === undefined) return;
+  if (partial === undefined || isInvalidReading(partial.reason)) return;
   if (partial.reason === 'time')
     throw new ExecutionError(
       'timeout',
       `the query did not finish within ${TIMEOUT_MS / 1000} s; repeat it, or use a shorter range or fewer series`,
     );
   const isTemporary = ['unavailable', 'indexing'].includes(partial.reason);
-  throw new ExecutionError(isTemporary ? 'unavailable' : 'execution', partial.message);
+  const advice =
+    partial.topic === undefined
+      ? ''
+      : `. To query the other devices, add topic!=${JSON.stringify(partial.topic)}`;
+  throw new ExecutionError(isTemporary ? 'unavailable' : 'execution', partial.message + advice);
 }

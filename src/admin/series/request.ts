@@ -43,7 +43,9 @@ export interface SeriesContext {
 }
 
 export type RequestQuery = Pick<QueryOptions, 'selection' | 'range' | 'partitions'> &
-  Partial<Pick<QueryOptions, 'accepts' | 'isOrdered' | 'seriesMax' | 'pointsMax' | 'timeoutMs'>>;
+  Partial<
+    Pick<QueryOptions, 'accepts' | 'usesTimes' | 'isOrdered' | 'seriesMax' | 'pointsMax' | 'timeoutMs'>
+  >;
 
 export class SeriesRequest {
   readonly messaging: MessagingDirectory | undefined;

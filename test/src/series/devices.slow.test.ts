@@ -1,6 +1,7 @@
 // The payloads of real devices give right readings, or a partial result.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
+import { registryAt } from '../../helpers/schema-registry.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
 import { runCommand } from '../cli/run-command.ts';
 import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
@@ -191,6 +192,39 @@ it.each([
   const query = await store(`gateway/${name}`, [T0, { values: [item, { id: 'a', v: 2 }] }]);
   for (const field of ['*', 'a'])
     expect(summary(await query({ field }))).toEqual({ a: '0:2', partialReason });
+});
+
+it('fails a Prometheus query only if a selected, valid reading may be missing', async () => {
+  const timeMs = T0 + 30 * HOUR;
+  const query = async (matchers) => {
+    const range = { start: timeMs / 1000, end: (timeMs + HOUR) / 1000, step: '1h' };
+    const parameters = new URLSearchParams({ query: `sum(mqtt_value{${matchers}})`, ...range });
+    const { body } = await hub.call(`/prometheus/api/v1/query_range?${parameters}`);
+    return body.error ?? [body.data.result[0]?.values[0][1], ...(body.warnings ?? [])].join(' ');
+  };
+  const fleet = 'topic=~"(gateway|spBv1.0)/.+"';
+  await store('gateway/hot', [timeMs, { values: [{ id: 'c', v: 95 }] }]);
+  await store(
+    'gateway/junk',
+    [timeMs, '{"values":['],
+    [timeMs, `{"a":${'['.repeat(50_000)}"x"${']'.repeat(50_000)}}`],
+  );
+  await store('spBv1.0/g/NDATA/junk', [timeMs, Buffer.from('12ffff7f00', 'hex')]);
+  const registry = registryAt(hub.url);
+  const { id } = (await registry('POST /subjects/junk/versions', { schema: '"long"' })).body;
+  await store('gateway/varint', [timeMs, Buffer.from([0, 0, 0, 0, id, ...Array(12).fill(255)])]);
+  // Alias 1 with the string "x".
+  await store('spBv1.0/g/NDATA/text', [timeMs, Buffer.from('120510017a0178', 'hex')]);
+  await store('gateway/between-steps', [timeMs + 55 * MINUTE, wide(1001)]);
+  expect([await query(fleet), await query(`${fleet},field=~"c|values\\\\.T"`)]).toEqual(['95', '95']);
+  await store('gateway/bad', [timeMs, { values: [{ v: 1 }, { id: 'c', v: 1, t: 'noon' }] }]);
+  expect(await query(fleet)).toMatch(/^95 a message on "gateway\/bad"/);
+  await store('gateway/bad', [timeMs + 55 * MINUTE + 1, wide(1001)]);
+  expect(await query(fleet)).toMatch(/^a message .* add topic!="gateway\/bad"$/);
+  expect(await query(`${fleet},topic!="gateway/bad"`)).toBe('95');
+  await store('spBv1.0/g/NDATA/alias', [timeMs, sparkplug({ alias: 1, value: 5 })]);
+  expect(await query(`${fleet},field="c"`)).toMatch(/^95 /);
+  expect(await query(`${fleet},field="values.T"`)).toContain('topic!="spBv1.0/g/NDATA/alias"');
 });
 
 it('applies a reloaded rule to stored messages', async () => {
