@@ -76,8 +76,8 @@ export interface RegistryResponse {
 
 export interface RegistryProblem {
   /** `full` means that a change was refused at a limit that all users share. */
-  readonly kind: 'failing' | 'full';
-  /** Names no subject. */
+  readonly kind: 'failing' | 'full' | 'births-failing' | 'births-lost';
+  /** Names no subject or topic. */
   readonly message: string;
 }
 
@@ -111,7 +111,7 @@ export interface Schemas {
   mayRead(principal: Principal, id: number): boolean;
   /** Applies the access rules, and audits changes. Rejects only for an internal error. */
   serve(request: RegistryRequest): Promise<RegistryResponse>;
-  /** This node's failures in the last minute. Does not open the registry. */
+  /** This node's failures in the last minute, and Sparkplug births lost in the last day. Does not open the registry. */
   problems(): readonly RegistryProblem[];
   collect(sink: MetricSink): void;
 }

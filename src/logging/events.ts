@@ -85,8 +85,10 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'series-cache-failed': 'The history cache could not be read or written. Queries read the log instead.',
     'sparkplug-births-full':
       'A topic has more Sparkplug births than the index holds, so some metrics cannot be named. Logged once per topic.',
+    'sparkplug-births-lost':
+      'Records were removed before their Sparkplug births could be stored. Request a rebirth.',
     'sparkplug-births-not-stored':
-      'Sparkplug births could not be copied to `__mqtt_births`. Their topic keeps its records until a retry succeeds.',
+      'Sparkplug births could not be copied to `__mqtt_births`. Their topic keeps its records for up to an hour while the node retries.',
     'mapping-value-escaped':
       'A rule escaped a character that is legal in a Kafka topic name. Logged once per rule.',
     'mqtt-copied-headers-followed':

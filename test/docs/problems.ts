@@ -72,6 +72,9 @@ const CONDITIONS: Record<string, string> = {
   'segments-damaged': 'Segments have missing or corrupt records',
   'sink-down': 'A sink is retrying, or no node runs it',
   'sink-dropping': "A sink's record was rejected or lost to retention in the last 15 minutes",
+  'sparkplug-births-failing':
+    '[Sparkplug births](../internals/feature-internals.md#sparkplug-births) could not be stored in the last minute',
+  'sparkplug-births-lost': 'Sparkplug births were dropped in the last day, so some metrics may have no name',
   'transactions-stalled': 'Transactions have been open for over a minute',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',
   'volume-move-failing': 'A partition cannot move to another [volume](../operations/volumes.md)',

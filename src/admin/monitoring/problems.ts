@@ -346,10 +346,24 @@ function* delayedMessages({ target: { hub } }: CheckContext): Generator<Problem>
 
 function* schemaRegistry({ target: { hub } }: CheckContext): Generator<Problem> {
   const link = pageLink('schemas');
-  for (const { kind, message } of hub.schemas.problems())
-    yield kind === 'failing'
-      ? error('schema-registry-failing', `the schema registry failed in the last minute: ${message}`, link)
-      : warning('schema-registry-full', `the schema registry refused a change: ${message}`, link);
+  for (const { kind, message } of hub.schemas.problems()) {
+    if (kind === 'failing')
+      yield error(
+        'schema-registry-failing',
+        `the schema registry failed in the last minute: ${message}`,
+        link,
+      );
+    else if (kind === 'full')
+      yield warning('schema-registry-full', `the schema registry refused a change: ${message}`, link);
+    else if (kind === 'births-failing')
+      yield error(
+        'sparkplug-births-failing',
+        `Sparkplug births cannot be stored, which delays retention; ${message}`,
+        pageLink('topics'),
+      );
+    else
+      yield warning('sparkplug-births-lost', `Sparkplug births were dropped: ${message}`, pageLink('topics'));
+  }
 }
 
 function* invalidValues({ target: { hub }, principal }: CheckContext): Generator<Problem> {

@@ -2,9 +2,11 @@
 
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { BirthStore } from '../../../src/features/schemas/decoding/birth-store.ts';
 import { BirthTable } from '../../../src/features/schemas/decoding/birth-table.ts';
 import { DiskSpace } from '../../../storage/files/disk-space.ts';
 import { LogStore } from '../../../storage/log-store.ts';
+import { SkippingClock } from '../../helpers/clocks.ts';
 import { startCluster } from '../../helpers/cluster.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
@@ -36,7 +38,8 @@ async function readings(url) {
 async function open(config = {}) {
   const directory = temporaryDirectory();
   const opens = vi.spyOn(LogStore.prototype, 'openPartition');
-  let running = await openSeriesHub(hubToml(), undefined, directory.path);
+  const clock = new SkippingClock();
+  let running = await openSeriesHub(hubToml(), clock, directory.path);
   onTestFinished(async () => {
     vi.restoreAllMocks();
     await running.stop().then(directory.remove);
@@ -44,6 +47,9 @@ async function open(config = {}) {
   await running.createTopic(TOPIC, 1, config);
   return {
     path: directory.path,
+    clock,
+    hub: () => running.hub,
+    problems: async () => (await running.call('/api/v1/problems')).text,
     url: () => running.url,
     topics: () => running.hub.topics,
     log: (partition = 0) => running.hub.topics.partition(TOPIC, partition),
@@ -52,7 +58,7 @@ async function open(config = {}) {
     maintain: () => opens.mock.contexts.at(-1).maintain(),
     async restart(whileStopped = async () => {}, toml = hubToml()) {
       await running.stop().then(whileStopped);
-      running = await openSeriesHub(toml, undefined, directory.path);
+      running = await openSeriesHub(toml, clock, directory.path);
     },
     async storedOffsets() {
       const lines = (await running.call('/api/v1/topics/__mqtt_births/records?from=earliest')).text
@@ -134,6 +140,62 @@ it('lets records be removed below the disk reserve, and without new births on a 
   expect(await query()).toBe('values.Temp=-18');
 });
 
+it.each([
+  ['writes fail', HOUR, [0, 1]],
+  ['reads fail', HOUR, []],
+  ['the disk is full', 60_000, [0, 1]],
+])('delays a removal for a limited time if %s, and then flags the data', async (cause, holdMs, offsets) => {
+  const { log, query, clock, problems, storedOffsets, restart } = await open();
+  await appendReadings(log(), [birth(0)]);
+  await log().deleteRecords(1);
+  for (const record of [birth(1, 'Level'), data(2)]) await appendReadings(log(), [record]);
+  if (cause === 'reads fail')
+    vi.spyOn(log(), 'read').mockResolvedValue({ refused: 'storage', message: 'EIO' });
+  else vi.spyOn(BirthTable.prototype, 'append').mockResolvedValue('failed');
+  if (cause === 'the disk is full') vi.spyOn(DiskSpace.prototype, 'isScarce', 'get').mockReturnValue(true);
+  for (let half = 0; half < 2; half++) {
+    expect(await log().deleteRecords(2)).toMatchObject({ refused: 'storage' });
+    expect(await problems()).toContain('sparkplug-births-failing');
+    clock.skip(holdMs / 2);
+  }
+  expect(await log().deleteRecords(2)).toEqual({ logStartOffset: 2 });
+  vi.restoreAllMocks();
+  await eventually(async () => {
+    clock.skip(30_000);
+    expect(await problems()).not.toContain('sparkplug-births-failing');
+    expect(await storedOffsets()).toEqual(offsets);
+  });
+  expect(await problems()).toContain('sparkplug-births-lost');
+  await restart();
+  expect(await query()).toBe('birth');
+});
+
+it('limits the size of the stored births, and keeps those of other devices', async () => {
+  const { log, hub, query, problems, restart } = await open();
+  await appendReadings(log(), [birth(0)]);
+  for (const name of ['small', 'x'.repeat(1_000_000)])
+    for (const device of [1, 2, 3]) {
+      await appendReadings(log(), [{ ...birth(0, name), topic: `${TOPIC}/g/DBIRTH/n/${device}` }]);
+      if (device === 3) await restart();
+      const budget = vi.spyOn(hub().memory.buffers, 'bytesMax', 'get').mockReturnValue(1_000_000);
+      expect((await log().deleteRecords(log().highWatermark)).refused).toBeUndefined();
+      budget.mockRestore();
+    }
+  expect(Math.floor(hub().topics.partition('__mqtt_births', 0).byteSize / 1_333_333)).toBe(1);
+  expect(await problems()).toContain('sparkplug-births-lost');
+  await appendReadings(log(), [data(1)]);
+  expect(await query()).toBe('values.Temp=-18');
+});
+
+it('removes the records of other topics without reading them or the births', async () => {
+  const { topics } = await open();
+  const [log] = (await topics().ensure('plant')).partitions;
+  await appendReadings(log, [{ topic: 'plant/1', timeMs: T0, value: '1' }]);
+  const spies = [vi.spyOn(log, 'read'), vi.spyOn(BirthTable.prototype, 'sync')];
+  expect(await log.deleteRecords(1)).toEqual({ logStartOffset: 1 });
+  for (const spy of spies) expect(spy).not.toHaveBeenCalled();
+});
+
 it('keeps a birth that compaction removes, and the history within the compaction lag', async () => {
   const config = {
     'cleanup.policy': 'compact',
@@ -178,4 +240,30 @@ it('names metrics on every node of a cluster, whichever node removed the birth',
     await eventually(async () =>
       expect(await readings(adminUrl)).toBe('values.m0=-18 values.m1=-18 values.m2=-18'),
     );
+});
+
+it('lets followers remove what their leader has removed while the births are unavailable', async () => {
+  const cluster = await startCluster();
+  onTestFinished(async () => {
+    vi.restoreAllMocks();
+    await cluster.stop();
+  });
+  await cluster
+    .node(1)
+    .broker.hub.topics.create({ name: TOPIC, partitions: 1, replicationFactor: 3, config: {} });
+  await cluster.settled();
+  const log = cluster.leaderOf(TOPIC).broker.hub.topics.partition(TOPIC, 0);
+  await appendReadings(log, [birth(0), data(1)]);
+  const { load } = BirthStore.prototype;
+  const loads = vi.spyOn(BirthStore.prototype, 'load').mockImplementation(function () {
+    // The leader's guard runs first.
+    return this === loads.mock.contexts[0] ? load.call(this) : Promise.reject(new Error('unavailable'));
+  });
+  const guards = vi.spyOn(BirthStore.prototype, 'beforeRemoval');
+  expect(await log.deleteRecords(1)).toEqual({ logStartOffset: 1 });
+  await eventually(async () =>
+    expect(guards.mock.settledResults.map(({ value }) => value)).toEqual([1, 1, 1]),
+  );
+  loads.mockRestore();
+  for (const { adminUrl } of cluster.nodes) expect(await readings(adminUrl)).toBe('values.Temp=-18');
 });

@@ -15,6 +15,8 @@ export interface IndexedBirth extends LogPosition {
   readonly mqttTopic: string;
   /** Equal for births that define the same metrics. */
   readonly digest: string;
+  /** The length of its definitions in base64. */
+  readonly storedBytes: number;
   /** The offset of its latest repetition, which retention removes last. */
   sourceOffset: number;
   /** The offset of its copy in the state table. */
@@ -25,6 +27,7 @@ const entryBytes = ({ mqttTopic }: IndexedBirth): number => ENTRY_BYTES + 2 * st
 
 export class BirthIndex {
   byteLength = 0;
+  storedBytes = 0;
   /** By MQTT topic, in offset order. */
   readonly #births = new Map<string, IndexedBirth[]>();
 
@@ -54,6 +57,7 @@ export class BirthIndex {
     if (births === undefined) this.#births.set(birth.mqttTopic, [birth]);
     else births.splice(births.findLastIndex(({ offset }) => offset <= birth.offset) + 1, 0, birth);
     this.byteLength += entryBytes(birth);
+    this.storedBytes += birth.storedBytes;
   }
 
   delete(birth: IndexedBirth): void {
@@ -62,10 +66,11 @@ export class BirthIndex {
     births.splice(births.indexOf(birth), 1);
     if (births.length === 0) this.#births.delete(birth.mqttTopic);
     this.byteLength -= entryBytes(birth);
+    this.storedBytes -= birth.storedBytes;
   }
 
   /**
-   * Returns the birth to give up if the device has too many or memory is short. It is the device's oldest one, so that
+   * Returns the birth to give up if the device has too many or the index is full. It is the device's oldest one, so that
    * no message is decoded with a superseded birth.
    */
   surplusOf(mqttTopic: string, isFull: boolean): IndexedBirth | undefined {

@@ -1,10 +1,11 @@
 // A node's Sparkplug births. A topic is indexed when it is first decoded or loses records, and its leader then keeps up.
 import { TurnScheduler } from '../../../../protocols/net/turn-scheduler.ts';
-import type { Hub, Partition, TopicView } from '../../../../protocols/port/index.ts';
+import type { Hub, Partition, RegistryProblem, Timer, TopicView } from '../../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { QUICK_PAYLOAD_BYTES_MAX } from '../formats/decode-payload.ts';
 import { reduceBirth } from '../formats/sparkplug/payload.ts';
 import { type SchemaWorker, WorkerError } from '../worker/schema-worker.ts';
+import type { BirthIndex } from './birth-index.ts';
 import { BIRTH_TOPIC, BirthTable } from './birth-table.ts';
 import { type BirthServices, TopicBirths } from './topic-births.ts';
 
@@ -14,6 +15,15 @@ const BIRTH_BYTES_MAX = 2 * 1024 * 1024;
 /** Bounds the records that a lookup has to read first, also after a restart. */
 const CHECKPOINT_OFFSETS = 100_000;
 const SCANS_AT_ONCE = 4;
+/** Retention never removes a device's last birth, so all stored definitions share a limit. */
+const STORED_BYTES_MAX = 1024 ** 3;
+const STORED_BYTES_PER_BUDGET_BYTE = 4;
+const RETRY_MS = 30_000;
+/** Births that cannot be stored delay the removal of their records for at most this long. */
+const HOLD_MS = 3_600_000;
+const LOW_DISK_HOLD_MS = 60_000;
+
+type ProblemListener = (kind: RegistryProblem['kind'], message: string) => void;
 
 export class BirthStore {
   readonly table: BirthTable;
@@ -22,11 +32,16 @@ export class BirthStore {
   /** By topic ID. */
   readonly #topics = new Map<string, TopicBirths>();
   readonly #followed = new WeakSet<Partition>();
+  readonly #onProblem: ProblemListener;
+  /** The partitions whose last checkpoint failed, and since when they have failed. */
+  readonly #failingSinceMs = new Map<Partition, number>();
+  #retryTimer: Timer | undefined;
   #loading: Promise<void> | undefined;
 
-  constructor(hub: Hub, worker: SchemaWorker, isClosed: () => boolean) {
+  constructor(hub: Hub, worker: SchemaWorker, isClosed: () => boolean, onProblem: ProblemListener) {
     const turns = new TurnScheduler(hub.clock);
     this.#hub = hub;
+    this.#onProblem = onProblem;
     this.table = new BirthTable(hub, {
       onBirth: (key, value, offset) =>
         (value ? this.#open(key[1]) : this.#topics.get(key[1]))?.onBirth(key, value, offset),
@@ -37,10 +52,8 @@ export class BirthStore {
       hub,
       table: this.table,
       isClosed,
-      // A topic may take half of the memory that the others leave.
-      isFull: ({ byteLength }) =>
-        [...this.#topics.values()].reduce((sum, { index }) => sum + index.byteLength, byteLength) >
-        hub.memory.buffers.bytesMax / 2,
+      isFull: (index) => this.#isFull(index),
+      onFull: () => onProblem('births-lost', 'a limit was reached; see sparkplug-births-full in the log'),
       reduce: async (birth) => {
         await turns.wait(OWNER);
         return Buffer.from(
@@ -93,14 +106,80 @@ export class BirthStore {
       await births.scan(log, endOffset);
       await births.prune(topic.partitions);
       await births.save(log.partition);
+      this.#failingSinceMs.delete(log);
       if (births.index.byteLength > 0) this.#follow(births, log);
       return endOffset;
     } catch (error) {
       if (!isGuarded()) return endOffset;
-      this.#report(topic.name, error);
-      // Retention must be able to free a full disk.
-      return Math.min(endOffset, this.#topics.get(topic.topicId)?.storedEnd(log.partition) ?? 0);
+      this.#onFailure(log, error);
+      return this.#limitRemoval(topic, log, endOffset);
     }
+  }
+
+  close(): void {
+    this.#retryTimer?.cancel();
+  }
+
+  /** Keeps the records of unstored births for a limited time, because retention must be able to free the disk. */
+  async #limitRemoval({ config }: TopicView, log: Partition, endOffset: number): Promise<number> {
+    const { cacheSpace, clock, cluster } = this.#hub;
+    const holdMs = (await cacheSpace?.hasRoom(0)) === false ? LOW_DISK_HOLD_MS : HOLD_MS;
+    if (log.deleted || this.#services.isClosed()) return 0;
+    const isFollower = cluster.leaderOf(log.topic, log.partition) !== cluster.nodeId;
+    // The leader has already removed these records. Only compaction is up to each replica.
+    if (isFollower && !config.cleanupPolicy.includes('compact')) return endOffset;
+    const births = this.#open(log.topicId);
+    const storedEnd = births.storedEnd(log.partition);
+    if (storedEnd >= endOffset) return endOffset;
+    const sinceMs = this.#failingSinceMs.get(log);
+    if (sinceMs === undefined || clock.monotonic() - sinceMs < holdMs) return storedEnd;
+    if (isFollower) return endOffset;
+    births.abandon(log.partition, endOffset);
+    this.#hub.log.warn('sparkplug-births-lost', { topic: log.topic, partition: log.partition, endOffset });
+    this.#onProblem('births-lost', 'they could not be stored in time; request a rebirth');
+    return endOffset;
+  }
+
+  /** A topic may take half of the memory and storage that the others leave. */
+  #isFull({ byteLength, storedBytes }: BirthIndex): boolean {
+    const { bytesMax } = this.#hub.memory.buffers;
+    const indexes = [...this.#topics.values()].map(({ index }) => index);
+    return (
+      indexes.reduce((sum, index) => sum + index.byteLength, byteLength) > bytesMax / 2 ||
+      indexes.reduce((sum, index) => sum + index.storedBytes, storedBytes) >
+        Math.min(STORED_BYTES_MAX, STORED_BYTES_PER_BUDGET_BYTE * bytesMax)
+    );
+  }
+
+  /** Stores the partition's births and progress. Never rejects. */
+  async #checkpoint(log: Partition): Promise<void> {
+    try {
+      await this.load();
+      const births = this.#topics.get(log.topicId);
+      await births?.scan(log);
+      await births?.save(log.partition);
+      this.#failingSinceMs.delete(log);
+    } catch (error) {
+      this.#onFailure(log, error);
+    }
+  }
+
+  #onFailure(log: Partition, error: unknown): void {
+    if (!this.#failingSinceMs.has(log)) this.#failingSinceMs.set(log, this.#hub.clock.monotonic());
+    this.#report(log.topic, error);
+    this.#onProblem('births-failing', 'see sparkplug-births-not-stored in the log');
+    this.#scheduleRetry();
+  }
+
+  #scheduleRetry(): void {
+    if (this.#failingSinceMs.size > 0 && !this.#services.isClosed())
+      this.#retryTimer ??= this.#hub.clock.setTimer(RETRY_MS, () => void this.#retry());
+  }
+
+  async #retry(): Promise<void> {
+    await mapConcurrently([...this.#failingSinceMs.keys()], SCANS_AT_ONCE, (log) => this.#checkpoint(log));
+    this.#retryTimer = undefined;
+    this.#scheduleRetry();
   }
 
   async #load(): Promise<void> {
@@ -129,13 +208,9 @@ export class BirthStore {
       const endOffset = log.lastStableOffset;
       if (endOffset < dueOffset || !log.isLeader || log.deleted || this.#services.isClosed()) return;
       dueOffset = Number.POSITIVE_INFINITY;
-      void births
-        .scan(log)
-        .then(() => births.save(log.partition))
-        .catch((error: unknown) => this.#report(log.topic, error))
-        .then(() => {
-          dueOffset = endOffset + CHECKPOINT_OFFSETS;
-        });
+      void this.#checkpoint(log).then(() => {
+        dueOffset = endOffset + CHECKPOINT_OFFSETS;
+      });
     };
     log.onAdvance(check);
     check();

@@ -37,6 +37,7 @@ export interface BirthServices {
   /** See `reduceBirth`. */
   reduce(birth: Buffer): Promise<Buffer>;
   isFull(index: BirthIndex): boolean;
+  onFull(): void;
   isClosed(): boolean;
 }
 
@@ -49,6 +50,8 @@ export class TopicBirths implements BirthListener {
   readonly #saved = new Map<number, Progress>();
   /** Stored births that have left the index, until their tombstones are written. */
   readonly #dropped = new Set<IndexedBirth>();
+  /** By partition. The records below this offset may have been removed unread. */
+  readonly #abandoned = new Map<number, number>();
   readonly #scans = new KeyedMutex();
   readonly #saves = new Semaphore(1);
   #hasWarned = false;
@@ -70,6 +73,11 @@ export class TopicBirths implements BirthListener {
       .reduce((end, { offset }) => Math.min(end, offset), this.#scanned.get(partition)?.offset ?? 0);
   }
 
+  /** Call before records are removed although their births may not be stored. */
+  abandon(partition: number, endOffset: number): void {
+    this.#abandoned.set(partition, Math.max(endOffset, this.#abandoned.get(partition) ?? 0));
+  }
+
   onBirth(
     [, , partition, offset, mqttTopic]: BirthKey,
     value: StoredBirth | null,
@@ -85,7 +93,16 @@ export class TopicBirths implements BirthListener {
     if (known !== undefined) this.index.delete(known);
     if (value === null) return;
     const { timestampMs, digest } = value;
-    this.index.add({ mqttTopic, partition, offset, timestampMs, digest, sourceOffset: offset, stateOffset });
+    this.index.add({
+      mqttTopic,
+      partition,
+      offset,
+      timestampMs,
+      digest,
+      storedBytes: value.definitions.length,
+      sourceOffset: offset,
+      stateOffset,
+    });
   }
 
   onProgress([, , partition]: ProgressKey, progress: Progress | null): void {
@@ -105,6 +122,11 @@ export class TopicBirths implements BirthListener {
     const position = (): number => this.#scanned.get(partition)?.offset ?? 0;
     return this.#scans.run(String(partition), async () => {
       this.#rewindIfTruncated(log);
+      if (this.#abandoned.has(partition)) await this.#services.table.sync();
+      // An unread birth may have superseded any of the known ones.
+      if (position() < (this.#abandoned.get(partition) ?? 0))
+        for (const birth of this.index.all()) if (birth.partition === partition) this.#drop(birth);
+      this.#abandoned.delete(partition);
       if (position() < log.logStartOffset) {
         const offset = log.logStartOffset;
         // The node that removed these records has stored their births.
@@ -190,15 +212,14 @@ export class TopicBirths implements BirthListener {
         const mqttTopic = sparkplugTopicOf(hub, log, cursor);
         if (!BIRTH_MESSAGE.test(mqttTopic) || cursor.valueEnd <= cursor.valueStart) continue;
         const { offset, timestampMs } = cursor;
-        const digest = createHash('sha256')
-          .update(await reduce(payloadOf(cursor)))
-          .digest('base64');
+        const definitions = await reduce(payloadOf(cursor));
         const birth = {
           mqttTopic,
           partition,
           offset,
           timestampMs,
-          digest,
+          digest: createHash('sha256').update(definitions).digest('base64'),
+          storedBytes: 4 * Math.ceil(definitions.length / 3),
           sourceOffset: offset,
           stateOffset: undefined,
         };
@@ -217,12 +238,17 @@ export class TopicBirths implements BirthListener {
       previous.sourceOffset = offset;
       return;
     }
+    const { storedBytes } = index;
     index.add(birth);
-    const surplus = index.surplusOf(mqttTopic, this.#services.isFull(index));
-    if (surplus === undefined) return;
-    this.#drop(surplus);
-    if (!this.#hasWarned) this.#services.hub.log.warn('sparkplug-births-full', { topic });
-    this.#hasWarned = true;
+    // A full index must not grow, so a large birth can displace several small ones.
+    do {
+      const surplus = index.surplusOf(mqttTopic, this.#services.isFull(index));
+      if (surplus === undefined) return;
+      this.#drop(surplus);
+      this.#services.onFull();
+      if (!this.#hasWarned) this.#services.hub.log.warn('sparkplug-births-full', { topic });
+      this.#hasWarned = true;
+    } while (index.storedBytes > storedBytes);
   }
 
   #drop(birth: IndexedBirth): void {

@@ -34,6 +34,7 @@ import { SUBJECT_ROUTES } from './subject-routes.ts';
 import { admitChange, chargeChange } from './write-quota.ts';
 
 const PROBLEM_DURATION_MS = 60_000;
+const LOSS_DURATION_MS = 86_400_000;
 
 const ROUTES = Object.entries({ ...SCHEMA_ROUTES, ...SUBJECT_ROUTES, ...SETTINGS_ROUTES }).map(
   ([route, handler]) => {
@@ -74,9 +75,11 @@ export class Registry {
   }
 
   problems(): RegistryProblem[] {
-    const cutoffMs = this.#hub.clock.monotonic() - PROBLEM_DURATION_MS;
+    const nowMs = this.#hub.clock.monotonic();
     return [...this.#problems].flatMap(([kind, { message, atMs }]) =>
-      atMs > cutoffMs ? { kind, message } : [],
+      nowMs - atMs < (kind === 'births-lost' ? LOSS_DURATION_MS : PROBLEM_DURATION_MS)
+        ? { kind, message }
+        : [],
     );
   }
 
@@ -116,13 +119,20 @@ export class Registry {
 
   births(): Promise<BirthStore> {
     this.#births ??= import('../decoding/birth-store.ts').then(
-      ({ BirthStore }) => new BirthStore(this.#hub, this.#worker, () => this.#isClosed),
+      ({ BirthStore }) =>
+        new BirthStore(
+          this.#hub,
+          this.#worker,
+          () => this.#isClosed,
+          (kind, message) => this.#report(kind, message),
+        ),
     );
     return this.#births;
   }
 
   close(): void {
     this.#isClosed = true;
+    this.#births?.then((births) => births.close()).catch(() => {});
     this.store.close();
     this.#worker.close();
   }

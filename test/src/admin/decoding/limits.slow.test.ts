@@ -114,7 +114,12 @@ function openBirths(hub: Hub, topic: string): Births {
   return new Births({
     hub,
     topic,
-    store: new BirthStore(hub, undefined, () => false),
+    store: new BirthStore(
+      hub,
+      undefined,
+      () => false,
+      () => {},
+    ),
     isExact: false,
     define,
   });

@@ -163,6 +163,7 @@ await measure('index of births', async () => {
       offset,
       timestampMs: Date.now(),
       digest,
+      storedBytes: 1000,
       sourceOffset: offset,
       stateOffset: offset,
     });
