@@ -173,7 +173,10 @@ function fakeHub(fake: FakeHub, log: Logger): Hub {
   const topics = () => [...(fake.topics ?? [])].sort((left, right) => (left.name < right.name ? -1 : 1));
   // Omits members that the admin API does not use.
   return {
+    settings: { dataDirectory: '/nonexistent' },
+    mapping: { redirects: { hasMark: () => true } },
     topics: {
+      onChange: () => () => {},
       get: (name: string) => topics().find((topic) => topic.name === name),
       list: topics,
       declaredAt: () => undefined,
