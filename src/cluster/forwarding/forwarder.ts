@@ -20,6 +20,7 @@ import {
   BATCH_OVERHEAD_BYTES,
   BATCHES_IN_FLIGHT_MAX,
   FORWARD_TIMEOUT_MS,
+  PAUSE_COMMITS_MIN,
   PRODUCER_EPOCH_MAX,
   QUEUED_BYTES_MAX,
   retryDelayMs,
@@ -48,6 +49,7 @@ interface QueuedBatch {
   resolve(result: Result): void;
   /** Assigned when the batch is first sent. */
   baseSequence: number | undefined;
+  sentAtMs: number;
   /** The requests that are not known to have appended nothing. */
   possibleAppends: number;
   /** The reply in the current attempt. */
@@ -64,6 +66,8 @@ export class Forwarder {
   /** Bounded by {@link QUEUED_BYTES_MAX}. The first `#sentCount` batches are in flight. */
   readonly #queue: QueuedBatch[] = [];
   #sentCount = 0;
+  /** The round trip of the latest committed batch. */
+  #commitMs = 0;
   #attempt = 0;
   #failures = 0;
   #producerId: number;
@@ -157,6 +161,7 @@ export class Forwarder {
       result,
       resolve,
       baseSequence: undefined,
+      sentAtMs: 0,
       possibleAppends: 0,
       reply: undefined,
     });
@@ -173,7 +178,11 @@ export class Forwarder {
   get #isCollecting(): boolean {
     if (this.#sentCount === 0 || this.#sentCount !== this.#queue.length - 1) return false;
     const { hasRoom, clientPauseMs } = this.#queue[this.#sentCount]!.records;
-    return hasRoom && this.#context.linger.isSporadic(clientPauseMs);
+    return (
+      hasRoom &&
+      clientPauseMs >= PAUSE_COMMITS_MIN * this.#commitMs &&
+      this.#context.linger.isSporadic(clientPauseMs)
+    );
   }
 
   sendQueued(): void {
@@ -217,7 +226,8 @@ export class Forwarder {
       needsFlush,
     };
     const attempt = this.#attempt;
-    const timeoutMs = Math.max(1, Math.ceil(batch.deadlineMs - context.clock.monotonic()));
+    batch.sentAtMs = context.clock.monotonic();
+    const timeoutMs = Math.max(1, Math.ceil(batch.deadlineMs - batch.sentAtMs));
     batch.possibleAppends++;
     void context.peers
       .request<AppendRequest, AppendReply | undefined>(leader, METHOD.APPEND, request, timeoutMs)
@@ -248,6 +258,7 @@ export class Forwarder {
       assert(this.#sentCount > 0, 'only the first #sentCount batches have a reply');
       this.#queue.shift();
       this.#sentCount--;
+      this.#commitMs = this.#context.clock.monotonic() - batch.sentAtMs;
       this.#failures = 0;
       this.#onCommitted(reply.baseOffset + batch.records.finish().recordCount);
       this.#complete(batch, reply);

@@ -2,6 +2,8 @@
 
 /** A log recognises a producer's last five batches as duplicates. */
 export const BATCHES_IN_FLIGHT_MAX = 5;
+/** A client that pauses for fewer commit times may only be waiting for its acknowledgements, so its batch is not held. */
+export const PAUSE_COMMITS_MIN = 4;
 /** Unacknowledged bytes on one node. The front ends apply backpressure below this; beyond it, writes are refused. */
 export const QUEUED_BYTES_MAX = 256 * 1024 * 1024;
 /** Memory that a queued batch or cached range uses in addition to its records. */

@@ -4,6 +4,7 @@ import type { Hub, Partition, RecordWriter } from '../../../protocols/port/index
 import { QUEUED_BYTES_MAX } from '../../../src/cluster/forwarding/limits.ts';
 import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { delay } from '../../../storage/base/timeout.ts';
 import { DetachedBatch } from '../../../storage/write/detached-batch.ts';
 import { FlushLinger } from '../../../storage/write/flush-linger.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
@@ -152,6 +153,20 @@ describe('sporadic messages', () => {
     onTestFinished(holdReply());
     for (const value of 'abc') {
       void publish(4, topic, value, value === 'c' ? 1 : undefined);
+      await nextTurn();
+    }
+    await expectLog(topic, [...'abc']);
+  });
+
+  it('exclude those of a client that only waited for a slow commit', async () => {
+    const topic = await createTopic();
+    const commitMs = 100;
+    interceptForwards((send) => send().finally(() => delay(hubOf(4).clock, commitMs)));
+    await publish(4, topic, 'a');
+    vi.restoreAllMocks();
+    onTestFinished(holdReply());
+    for (const value of 'bc') {
+      void publish(4, topic, value, commitMs);
       await nextTurn();
     }
     await expectLog(topic, [...'abc']);
