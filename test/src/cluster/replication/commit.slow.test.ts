@@ -128,17 +128,22 @@ describe('a change of leader', () => {
   });
 
   it.each([
-    ['commits without a former leader that is slow to truncate', 2, [2, 3]],
-    ['waits for a truncation if the minimum ISR needs that replica', 3, NODE_IDS],
-  ])('%s', async (_, minIsr, isr) => {
+    ['commits without a former leader that is slow to truncate', { minIsr: 2 }, [2, 3]],
+    ['waits for a truncation if the minimum ISR needs that replica', { minIsr: 3 }, NODE_IDS],
+    [
+      'waits for a truncation while a log is unverified',
+      { minIsr: 2, unverified: [{ nodeId: 1, lastEpoch: 1, logEndOffset: 2 }] },
+      NODE_IDS,
+    ],
+  ])('%s', async (_, fields, isr) => {
     const set = await startReplicaSet();
-    set.change({ minIsr });
     await set.produce(1, 'a');
     (set.handle(1).leadership as Leader).setHandingOver(true);
     void set.send(1, 'lost');
     const { store } = set.node(1).host;
     const close = store.closePartition.bind(store);
     store.closePartition = (log) => delay(set.clock, LAG_MAX_MS / 4).then(() => close(log));
+    set.change(fields);
     await set.elect(2);
     expect(await set.produce(2, 'b')).toBe('committed');
     expect(set.record().isr).toEqual(isr);
