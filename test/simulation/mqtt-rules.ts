@@ -67,7 +67,7 @@ export const MQTT_RULES = {
       [
         'protocols/mqtt/persistence/durable-session.ts',
         'this.#heldPackets.push(packet); this.#heldBytes += packet.length;',
-        'this.#options.send(packet);',
+        'this.#session.release(packet);',
       ],
     ],
   },
