@@ -44,6 +44,7 @@ export function collectGauges(
   sink.add('mqtt_sessions', clients.size, { state: 'connected' });
   sink.add('mqtt_sessions', sessions.offlineCount, { state: 'offline' });
   sink.add('mqtt_waiting_connects', arrivals.waitingCount);
+  sink.add('mqtt_waiting_session_writes', sessions.waitingWriteCount ?? 0);
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_deferred_subscriptions', tree.deferredCount);
   const memory = {

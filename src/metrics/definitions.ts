@@ -64,6 +64,9 @@ export const METRICS = {
   mqtt_sessions: gauge('MQTT sessions, by connection state', 'state'),
   mqtt_subscriptions: gauge('Subscriptions of connected clients'),
   mqtt_waiting_connects: gauge('Clients that have logged in and wait for their turn to start a session'),
+  mqtt_waiting_session_writes: gauge(
+    'Session writes and disconnections queued for coordinators, in a cluster',
+  ),
   mqtt_deferred_subscriptions: gauge('Subscriptions whose costly filters are matched in their own turns'),
   mqtt_memory_bytes: gauge('Estimated memory that counts towards each MQTT memory limit', 'use'),
   mqtt_device_history_evictions_total: counter('Offline devices removed from the full device history'),

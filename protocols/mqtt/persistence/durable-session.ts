@@ -29,6 +29,8 @@ export interface SessionStorage {
   readonly connectedSessions: Record<'add' | 'delete' | 'markDirty', (session: DurableSession) => void>;
   readonly received: ReceivedState;
   write(changes: SessionChanges): Promise<undefined | AppendRejected>;
+  /** Called when packets begin to wait for the pending writes. */
+  onHolding?(): void;
   /** Called when a write fails. The connection must be closed. */
   onWriteError(failure: AppendRejected): void;
 }
@@ -113,6 +115,7 @@ export class DurableSession implements SessionPersistence {
   hold(packet: Buffer): void {
     this.#heldPackets.push(packet);
     this.#heldBytes += packet.length;
+    if (this.#heldPackets.length === 1) this.#storage.onHolding?.();
     this.#schedule();
   }
 

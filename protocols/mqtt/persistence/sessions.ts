@@ -20,6 +20,8 @@ export interface Sessions {
   readonly offlineCount: number;
   /** How long a shutdown waits for a bridge to store its session; 0 for no limit. */
   readonly stopWaitMs: number;
+  /** Session writes that are queued for a coordinator. Absent on a single node. */
+  readonly waitingWriteCount?: number;
   /** Takes the client ID from its previous connection. Undefined if the client has left or been rejected. @throws MqttError */
   connect(request: ConnectRequest): Grant | undefined | Promise<Grant | undefined>;
   /** Whether these packets after CONNECT must be handled although their client has closed the socket. */

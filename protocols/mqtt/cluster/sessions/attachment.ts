@@ -26,8 +26,9 @@ import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client
 import type { ConnectionRef, Ending, RevocationCause } from './messages.ts';
 import { NumberedPublishes, type PublishGate } from './numbered-publishes.ts';
 import { resolveTopics } from './publish-scanner.ts';
+import type { Requester } from './request-window.ts';
 
-/** If a write takes this long, the client is disconnected so that it can try another node. */
+/** If a write fails for this long, the client is disconnected so that it can try another node. */
 const WRITE_STALL_MS = 15_000;
 const FENCED: AppendRejected = { refused: 'fenced-epoch', message: 'The connection has lost its session' };
 
@@ -41,7 +42,7 @@ export interface AttachmentHost {
   onRelease(attachment: ClusterAttachment, released: Promise<void>): void;
 }
 
-export class ClusterAttachment implements Attachment, PublishGate {
+export class ClusterAttachment implements Attachment, PublishGate, Requester {
   readonly ref: ConnectionRef;
   readonly partition: number;
   readonly client: SessionClient;
@@ -52,6 +53,9 @@ export class ClusterAttachment implements Attachment, PublishGate {
   /** The broker epoch in the holder record; undefined until attached. */
   #brokerEpoch: number | undefined;
   #mayBeStored = false;
+  #isRevoked = false;
+  /** The writes for which a QoS 2 publish is waiting. */
+  #gatingWriteCount = 0;
   #sequence = 0;
   #lastWrite: Promise<unknown> = Promise.resolve();
   #persistent: { readonly durable: DurableSession; readonly received: NumberedPublishes } | undefined;
@@ -65,6 +69,16 @@ export class ClusterAttachment implements Attachment, PublishGate {
 
   get isConnecting(): boolean {
     return this.ending === undefined && this.#brokerEpoch === undefined && this.client.isAwaitingConnect;
+  }
+
+  /** A coordinator discards the final state of a revoked connection if it is late. Admission bounds the takeovers. */
+  get priority(): Requester['priority'] {
+    if (this.#isRevoked) return 'immediate';
+    return this.#gatingWriteCount > 0 || this.#persistent?.durable.isHolding ? 'urgent' : 'background';
+  }
+
+  #promote(): void {
+    this.#host.coordinator.promote(this.partition, this);
   }
 
   /** Takes the client ID. Whatever the outcome, {@link release} must follow. @throws MqttError */
@@ -119,6 +133,7 @@ export class ClusterAttachment implements Attachment, PublishGate {
       connectedSessions,
       received,
       write: (changes: SessionChanges) => this.#write(encodeChanges(this.ref.clientId, changes)),
+      onHolding: () => this.#promote(),
       onWriteError: () => this.client.fail(lostContactError()),
     };
     this.#persistent = { received, durable: restoreSession(session, records, storage, options) };
@@ -129,13 +144,17 @@ export class ClusterAttachment implements Attachment, PublishGate {
   }
 
   async commitReceived(): Promise<boolean> {
-    return (await this.#persistent?.durable.writeReceived()) !== undefined;
+    this.#gatingWriteCount++;
+    this.#promote();
+    const pendingAppends = await this.#persistent?.durable.writeReceived();
+    this.#gatingWriteCount--;
+    return pendingAppends !== undefined;
   }
 
   /** Limits the part of the log that a QoS 2 recovery would scan. */
   checkpoint(): void {
     if (this.ending === undefined && this.#persistent?.received.closeIdlePartitions())
-      void this.commitReceived();
+      void this.#persistent.durable.writeReceived();
   }
 
   /** Registers this node's broker epoch, or closes the connection if it is no longer the holder. Never rejects. */
@@ -145,6 +164,8 @@ export class ClusterAttachment implements Attachment, PublishGate {
   }
 
   revoke(cause: RevocationCause): void {
+    this.#isRevoked = true;
+    this.#promote();
     const wasConnecting = this.client.isAwaitingConnect;
     const message = 'The session was ended by an administrator';
     if (cause === 'takeover') this.client.takeOver();
@@ -180,7 +201,7 @@ export class ClusterAttachment implements Attachment, PublishGate {
     await coordinator.repeat(() =>
       this.#brokerEpoch === undefined
         ? coordinator.ask('release', request)
-        : coordinator.askInTurn('release', request),
+        : coordinator.askInTurn('release', request, this),
     );
   }
 
@@ -196,10 +217,16 @@ export class ClusterAttachment implements Attachment, PublishGate {
     const { coordinator } = this.#host;
     const request = { ...this.ref, sequence: ++this.#sequence, records };
     const { clock } = coordinator.hub;
-    const stalledAtMs = clock.monotonic() + WRITE_STALL_MS;
-    const attempt = () => {
+    const queuedAtMs = clock.monotonic();
+    let stalledAtMs = Number.POSITIVE_INFINITY;
+    const attempt = async () => {
       if (clock.monotonic() >= stalledAtMs && this.ending === undefined) this.client.fail(lostContactError());
-      return coordinator.askInTurn('write', request);
+      const reply = await coordinator.askInTurn('write', request, this);
+      if (reply !== undefined) return reply;
+      // Any earlier time was spent behind other writes, which is no sign of lost contact.
+      const failingSinceMs = Math.max(queuedAtMs, clock.monotonic() - REQUEST_TIMEOUT_MS);
+      stalledAtMs = Math.min(stalledAtMs, failingSinceMs + WRITE_STALL_MS);
+      return undefined;
     };
     const write = this.#lastWrite.then(async () => {
       const reply = await coordinator.repeat(attempt);

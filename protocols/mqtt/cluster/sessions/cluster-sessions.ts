@@ -98,6 +98,10 @@ export class ClusterSessions implements Sessions {
     return countSessions(this.#coordinators);
   }
 
+  get waitingWriteCount(): number {
+    return this.#client.waitingCount;
+  }
+
   get offlineCount(): number {
     let { count } = this;
     for (const { holders, store } of this.#coordinators.states())

@@ -2,7 +2,7 @@
 import { delay } from '../../../../storage/base/timeout.ts';
 import type { Hub, MultiNode, Partition, StateTable } from '../../../port/index.ts';
 import { type CoordinatorMethods, peerMethod } from './messages.ts';
-import { RequestWindow } from './request-window.ts';
+import { type Requester, RequestWindow } from './request-window.ts';
 
 /** Longer than a coordinator failover. */
 export const REQUEST_TIMEOUT_MS = 5000;
@@ -59,8 +59,23 @@ export class CoordinatorClient {
   askInTurn<Name extends BulkMethod>(
     name: Name,
     body: CoordinatorMethods[Name][0],
+    requester: Requester,
   ): Promise<CoordinatorMethods[Name][1] | undefined> {
-    return this.#windows[this.partitionOf(body.clientId)]![name].run(() => this.ask(name, body));
+    return this.#windows[this.partitionOf(body.clientId)]![name].run(requester, () => this.ask(name, body));
+  }
+
+  /** Applies a raised priority to the requester's waiting requests. */
+  promote(partition: number, requester: Requester): void {
+    const { write, release } = this.#windows[partition]!;
+    write.promote(requester);
+    release.promote(requester);
+  }
+
+  get waitingCount(): number {
+    return this.#windows.reduce(
+      (sum, { write, release }) => sum + write.waitingCount + release.waitingCount,
+      0,
+    );
   }
 
   /** Repeats `attempt` until it has a result. Returns undefined only after {@link close}. */

@@ -1,6 +1,8 @@
 // Session writes that a whole fleet causes at once.
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
+import { ClusterAttachment } from '../../../../protocols/mqtt/cluster/sessions/attachment.ts';
 import { CoordinatorClient } from '../../../../protocols/mqtt/cluster/sessions/coordinator-client.ts';
+import type { Requester } from '../../../../protocols/mqtt/cluster/sessions/request-window.ts';
 import {
   ConnectedSessions,
   FLUSHES_PER_TURN,
@@ -18,11 +20,11 @@ async function queueWrites() {
     { partitionOf: Number },
   ] as unknown as ConstructorParameters<typeof CoordinatorClient>;
   const client = new CoordinatorClient(...parts);
-  const write = (clientId: string) =>
-    client.askInTurn('write', { clientId, connectionId: '', sequence: 1, records: [] });
+  const write = (clientId: string, priority: Requester['priority'] = 'background') =>
+    client.askInTurn('write', { clientId, connectionId: '', sequence: 1, records: [] }, { priority });
   const replies = Array.from({ length: 100 }, () => write('0'));
   await turns(1);
-  return { sent, write, replies };
+  return { client, sent, write, replies };
 }
 
 it('limits the writes in flight for each coordinator', async () => {
@@ -41,6 +43,49 @@ it('fails the queued writes when one gets no reply, and sends later ones', async
   void write('0');
   await turns(1);
   expect(sent).toHaveLength(17);
+});
+
+it('keeps the queued writes when one gets no reply from a coordinator that answers others', async () => {
+  const { client, sent } = await queueWrites();
+  sent[1]!('ended');
+  sent[0]!();
+  await turns(1);
+  expect([sent.length, client.waitingCount]).toEqual([18, 82]);
+});
+
+it('alternates between urgent writes and the oldest', async () => {
+  const { sent, write, replies } = await queueWrites();
+  const expected = [write('0', 'urgent'), replies[16], write('0', 'urgent'), replies[17]];
+  for (let index = 15; index < 20; index++) {
+    sent[index]!(String(index));
+    await turns(1);
+  }
+  expect(await Promise.all(expected)).toEqual(['16', '17', '18', '19']);
+});
+
+it.each([
+  [[60_000, 5000], 0],
+  [[5000, 5000, 5000], 1],
+])('after write attempts that fail in %j ms, disconnects %i clients', async (durationsMs, count) => {
+  const clock = new TestClock();
+  const remainingMs = [...durationsMs];
+  const reply = { brokerEpoch: 1 };
+  const coordinator = {
+    hub: { clock, random: { uuid: () => '' } },
+    partitionOf: Number,
+    ask: async () => reply,
+    askInTurn: async () => (remainingMs.length === 0 ? reply : void clock.advance(remainingMs.shift()!)),
+    repeat: async (attempt: () => unknown): Promise<unknown> =>
+      (await attempt()) ?? coordinator.repeat(attempt),
+  };
+  const fail = vi.fn();
+  const parts = [{ coordinator }, { fail }, '0'] as unknown as ConstructorParameters<
+    typeof ClusterAttachment
+  >;
+  const attachment = new ClusterAttachment(...parts);
+  await attachment.attach({} as never, 1000);
+  await attachment.verify();
+  expect(fail).toHaveBeenCalledTimes(count);
 });
 
 it('spreads the periodic flush over several turns', async () => {
