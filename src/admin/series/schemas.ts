@@ -1,11 +1,10 @@
 // The parameters and the response of GET /api/v1/series.
 import * as z from 'zod';
-import { FIELD_LENGTH_MAX } from '../../series/fields.ts';
+import { FIELD_LENGTH_MAX, NAMED_FIELDS_MAX } from '../../series/fields.ts';
 import { PARTIAL_REASONS } from '../../series/result.ts';
 import { count, integerQuery, milliseconds, topicParam } from '../http/schemas.ts';
 
 export const FILTERS_MAX = 64;
-const FIELDS_MAX = 16;
 export const DEFAULT_POINTS = 500;
 export const BUCKETS_MAX = 100_000;
 
@@ -20,7 +19,7 @@ export const seriesQuery = z.strictObject({
   filter: repeatable(z.string().max(65_535), FILTERS_MAX).meta({
     description: 'An MQTT topic filter. Repeat it to select more topics.',
   }),
-  field: repeatable(z.string().max(FIELD_LENGTH_MAX), FIELDS_MAX).optional().meta({
+  field: repeatable(z.string().max(FIELD_LENGTH_MAX), NAMED_FIELDS_MAX).optional().meta({
     description:
       'A path such as `climate.celsius`, or `*` for every numeric field. Repeatable. Default: the payload itself.',
   }),
@@ -94,12 +93,9 @@ export const seriesResponse = z
     retention: z
       .strictObject({
         startMs: milliseconds.meta({ description: 'Earlier readings are no longer kept.' }),
-        suggestedDays: count
-          .optional()
-          .meta({
-            description:
-              'Present if `retention.ms` is too short for the range: the days that would cover it.',
-          }),
+        suggestedDays: count.optional().meta({
+          description: 'Present if `retention.ms` is too short for the range: the days that would cover it.',
+        }),
         kafkaTopic: z.string().optional().meta({ description: 'Present if the caller may describe it.' }),
       })
       .optional()

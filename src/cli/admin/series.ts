@@ -3,9 +3,11 @@
 import { Option } from 'commander';
 import { formatDuration } from '../../../storage/base/time-spec.ts';
 import { csvTime } from '../../admin/csv.ts';
+import { fieldsOfLabel } from '../../admin/prometheus/field-label.ts';
 import { seriesCsv } from '../../admin/series/csv.ts';
 import type { SeriesResponse } from '../../admin/series/schemas.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
+import { FIELD_LENGTH_MAX, NAMED_FIELDS_MAX } from '../../series/fields.ts';
 import { timeZoneOf } from '../../series/time-zone.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { collect } from '../arguments.ts';
@@ -64,7 +66,6 @@ export function addSeriesCommand(cli: CommandLine): void {
         const query = new URLSearchParams({ points: String(POINTS[format]) });
         for (const [name, values] of Object.entries({
           filter: filters,
-          field: options.field,
           from,
           to,
           step,
@@ -72,11 +73,40 @@ export function addSeriesCommand(cli: CommandLine): void {
           kafkaTopic,
         }))
           for (const value of [values ?? []].flat()) query.append(name, value);
-        const response = await admin.request<SeriesResponse>('GET', `/api/v1/series?${query}`);
+        const response = await findSeries(options.field ?? [], (fields) => {
+          query.delete('field');
+          for (const field of fields) query.append('field', field);
+          return admin.request<SeriesResponse>('GET', `/api/v1/series?${query}`);
+        });
         await cli.io.write(render(response, format, cli.io, timeZone));
         report(response, options, cli.io);
       }),
     );
+}
+
+/** If a path such as `L1.temp` has no readings, tries the names that contain its dots, such as `"L1.temp"`. */
+async function findSeries(
+  fields: readonly string[],
+  request: (fields: readonly string[]) => Promise<SeriesResponse>,
+): Promise<SeriesResponse> {
+  const response = await request(fields);
+  if (response.notNumbers === 0 || response.partialReason === 'time') return response;
+  const spellings = fields.map((field) => (hasField(response, field) ? [] : quotedSpellings(field)));
+  const candidates = spellings.flat();
+  const found = new Set<string | null>();
+  while (candidates.length > 0)
+    for (const { field } of (await request(candidates.splice(0, NAMED_FIELDS_MAX))).series) found.add(field);
+  if (found.size === 0) return response;
+  // The spellings that do not exist must not count as missing values.
+  return request(fields.map((field, at) => spellings[at]!.find((each) => found.has(each)) ?? field));
+}
+
+function hasField({ series }: SeriesResponse, field: string): boolean {
+  return series.some((each) => each.field === field);
+}
+
+function quotedSpellings(field: string): string[] {
+  return (fieldsOfLabel(field) ?? []).filter((each) => each !== field && each.length <= FIELD_LENGTH_MAX);
 }
 
 /** Midnight in the named zone, or else in the caller's. The hub reports an invalid name. */
@@ -128,13 +158,18 @@ function report(
   { field }: SeriesOptions,
   io: CliIo,
 ): void {
+  const quoting = field?.some((each) => each.includes('.'))
+    ? ` Quote a name that contains a dot, as in --field 'air."pm2.5"'.`
+    : '';
   const hint =
-    series.length === 0 && field?.[0] !== '*' ? " To find the numeric fields, use --field '*'." : '';
+    series.length === 0 && field?.[0] !== '*'
+      ? ` To find the numeric fields, use --field '*'.${quoting}`
+      : '';
   if (notNumbers > 0)
     io.err(
       `${notNumbers === 1 ? '1 value was' : `${notNumbers} values were`} missing or not a number.${hint}\n`,
     );
-  else if (series.length === 0)
+  else if (series.length === 0 && partialMessage === undefined)
     io.err('No messages in this range. To search all of the log, use --from earliest.\n');
   if (retention !== undefined) {
     const { startMs, suggestedDays, kafkaTopic = 'TOPIC' } = retention;

@@ -152,6 +152,7 @@ export function PlotResults({ query }: { query: PlotQuery }) {
       ) : (
         <Empty title="No numbers in this range">
           Choose a longer range, or check the topic and the field.
+          {query.field.includes('.') && ' Quote a name that contains a dot, as in air."pm2.5".'}
         </Empty>
       )}
       {previousFromMs !== undefined && (

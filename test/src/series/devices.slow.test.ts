@@ -94,6 +94,9 @@ it('flags a Sparkplug metric without a birth instead of guessing', async () => {
   ]);
   for (const field of ['*', 'values.Temp'])
     expect(summary(await query({ field }))).toEqual({ partialReason: 'birth' });
+  const { err } = await runCommand(hub, `series spBv1.0/g/NDATA/unborn --field * --from ${T0}`);
+  expect(err).toContain('partial');
+  expect(err).not.toContain('No messages');
 });
 
 const wide = (length) => Object.fromEntries(Array.from({ length }, (_, at) => [`f${at}`, at]));
@@ -156,6 +159,17 @@ it('names the items of a list, and keeps the fields beside it', async () => {
     '"a.b"': '0:1',
   });
   expect(summary(await query({ field: 'rpm', to: T0 + 2 * MINUTE }))).toEqual({ rpm: '0:1500 1:1510' });
+});
+
+it('lets `polylog series` find a name with a dot without quotes, unless that path exists', async () => {
+  const values = Object.entries({ 'L1.temp': 20, 'a.b.c.d.e.f': 3, 'L2.temp': 4, L2: { temp: 5 } });
+  await store('gateway/dots', [T0, { values: values.map(([id, v]) => ({ id, v })) }]);
+  const series = (...fields) =>
+    runCommand(hub, `series gateway/dots --from ${T0} --step 1m -o json --field ${fields.join(' --field ')}`);
+  const { out, err } = await series('L1.temp', 'a.b.c.d.e.f', 'L2.temp');
+  expect(summary(JSON.parse(out))).toEqual({ '"L1.temp"': '0:20', '"a.b.c.d.e.f"': '0:3', 'L2.temp': '0:5' });
+  expect(err).toBe('');
+  expect((await series('L3.temp')).err).toMatch(/^1 value was missing.* --field 'air."pm2.5"'/);
 });
 
 it('tells apart the sensors of one topic', async () => {
