@@ -48,6 +48,9 @@ export class TimeZone {
     // A repeated hour has buckets of its own, but a repeated midnight starts no new day.
     const earlierOffsetMs = this.offsetMs(stepMs < DAY_MS ? startMs : startMs - 1);
     if (earlierOffsetMs === offsetMs) return startMs;
+    // The clocks went back, so the bucket that was open then continues. An earlier one must not reopen.
+    if (stepMs < DAY_MS && earlierOffsetMs > offsetMs)
+      return this.bucketStart(stepMs, firstChange(startMs, timeMs, (ms) => this.offsetMs(ms)) - 1);
     const earlierMs = localMs - earlierOffsetMs;
     if (this.offsetMs(earlierMs) === earlierOffsetMs) return earlierMs;
     // The clocks skipped the bucket's start.

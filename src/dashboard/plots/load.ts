@@ -1,5 +1,5 @@
 // Loads a plot from GET /api/v1/series in consecutive parts, which gives progress and keeps each request short.
-import { get } from '../api/client.ts';
+import { ApiError, get } from '../api/client.ts';
 import { type Query, withQuery } from '../state/route.ts';
 import { parseTime, partsOf, type Range, stepOf } from './range.ts';
 
@@ -60,8 +60,7 @@ export interface Plot extends Range, Limits {
 export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGenerator<Plot> {
   const filters = new URLSearchParams(query.filters.map((filter) => ['filter', filter]));
   const { field, kafkaTopic } = query;
-  // A browser that cannot tell its zone reports Etc/Unknown.
-  const timeZone = new Intl.DateTimeFormat().resolvedOptions().timeZone?.replace('Etc/Unknown', 'UTC');
+  let { timeZone } = new Intl.DateTimeFormat().resolvedOptions();
   async function request(range: Query): Promise<SeriesResponse> {
     const path = withQuery(`series?${filters}`, { field: field || '*', kafkaTopic, timeZone, ...range });
     for (let attempt = 1; ; attempt++) {
@@ -70,7 +69,13 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
     }
   }
   // The hub's clock defines "now", because the browser's may differ.
-  const stored = await request({ from: 'earliest', rangeOnly: true });
+  const requestRange = () => request({ from: 'earliest', rangeOnly: true });
+  const stored = await requestRange().catch((error: unknown) => {
+    if (!(error instanceof ApiError && error.message.startsWith('timeZone:'))) throw error;
+    // The browser's zone can be Etc/Unknown, or newer than the hub's time zone database.
+    timeZone = 'UTC';
+    return requestRange();
+  });
   const toMs = parseTime(query.to, stored.toMs);
   const fromMs =
     query.from === 'earliest' ? Math.min(stored.fromMs, toMs - 1) : parseTime(query.from, stored.toMs);

@@ -30,3 +30,18 @@ it('keeps a repeated hour apart', () => {
     expect(timeZoneOf('America/Los_Angeles').bucketStart(HOUR, startMs + HOUR / 2)).toBe(startMs);
   }
 });
+
+it.each([
+  ['America/Los_Angeles', '2025-03-09'],
+  ['America/Los_Angeles', '2025-11-02'],
+  ['Pacific/Chatham', '2025-04-05'],
+  ['Australia/Lord_Howe', '2025-04-05'],
+])('has consecutive buckets of any width in %s on %s', (timeZone, date) => {
+  const zone = timeZoneOf(timeZone);
+  for (const hours of [0.75, 1, 1.5, 2, 6, 24, 168])
+    for (let quarter = 0; quarter < 96; quarter++) {
+      const timeMs = Date.parse(date) + (quarter * HOUR) / 4;
+      const startOf = (ms) => zone.bucketStart(hours * HOUR, ms);
+      expect([timeMs, startOf(timeMs - 1)], `${hours} h`).toContain(startOf(timeMs));
+    }
+});
