@@ -13,6 +13,7 @@ const LISTS_MAX = 8;
 /** Plain text, an escape, a character class or an operator. */
 const PATTERN_TOKEN = /[^\\.+*?()|[{^$]+|\\.|\[\^?\]?(?:\[:\^?\w+:\]|\\.|[^\]])*\]?|./gsu;
 const LITERAL_TOKEN = /^(?:\\[^\w\u0080-\u{10ffff}]|[^\\.+*?()|[{^$])/u;
+const QUANTIFIER_TOKEN = /^[*+?{]/;
 const ASSERTION_TOKEN = /^(?:[$^]|\\[AbBz])$/;
 
 /** The literal text with which one alternative of a pattern starts. */
@@ -49,7 +50,7 @@ export function compilePattern(label: string, source: string): Pattern {
   const unsplit = { gaps: [[source]], lists: [] };
   // Flags and quoting change the meaning of what follows them.
   if (/\(\?[^:]|\\Q/.test(source)) return { prefixes: ANY_TEXT, matches: compileSequence(label, unsplit) };
-  const tokens: string[] = source.match(PATTERN_TOKEN) ?? [];
+  const tokens = withoutAnchors(source.match(PATTERN_TOKEN) ?? []);
   const isWrapped =
     tokens.lastIndexOf('(') === 0 && tokens.indexOf(')') === tokens.length - 1 && tokens[1] !== '?';
   const alternatives = alternativesOf(isWrapped ? tokens.slice(1, -1) : tokens);
@@ -58,6 +59,12 @@ export function compilePattern(label: string, source: string): Pattern {
   if (prefixes.every(({ isWhole }) => isWhole)) return literalPattern(prefixes.map(({ text }) => text));
   const isLong = source.length > PATTERN_LENGTH_MAX;
   return { prefixes, matches: compileSequence(label, isLong && sequence ? sequence : unsplit) };
+}
+
+/** A pattern must match the whole label anyway, and a leading `^` would hide its prefix. */
+function withoutAnchors(tokens: readonly string[]): string[] {
+  const hasStart = tokens[0] === '^' && !QUANTIFIER_TOKEN.test(tokens[1] ?? '');
+  return tokens.slice(Number(hasStart), tokens.at(-1) === '$' ? -1 : undefined);
 }
 
 function alternativesOf(tokens: readonly string[]): string[][] {
@@ -80,15 +87,14 @@ function prefixOf(tokens: readonly string[]): Prefix {
 
 /** Undefined if the parts cannot be matched separately, because an assertion depends on its neighbours. */
 function splitAtLists(tokens: readonly string[]): Sequence | undefined {
-  const inner = tokens.slice(Number(tokens[0] === '^'), tokens.at(-1) === '$' ? -1 : undefined);
-  if (inner.some((token) => ASSERTION_TOKEN.test(token))) return undefined;
+  if (tokens.some((token) => ASSERTION_TOKEN.test(token))) return undefined;
   const sequence: Sequence = { gaps: [], lists: [] };
   let gapStart = 0;
   let groupStart = 0;
   let depth = 0;
   for (const [at, token] of tokens.entries()) {
     if (token === '(' && depth++ === 0) groupStart = at;
-    if (token !== ')' || --depth !== 0 || /^[*+?{]/.test(tokens[at + 1] ?? '')) continue;
+    if (token !== ')' || --depth !== 0 || QUANTIFIER_TOKEN.test(tokens[at + 1] ?? '')) continue;
     const names = alternativesOf(tokens.slice(groupStart + 1, at)).map(prefixOf);
     if (!names.every(({ isWhole }) => isWhole)) continue;
     sequence.gaps.push(tokens.slice(gapStart, groupStart));
