@@ -26,6 +26,7 @@ export interface Extract extends ExtractId {
 interface PartitionExtracts {
   /** In offset order. */
   readonly extracts: Extract[];
+  hasMissedCheck?: boolean;
   stopListening(): void;
 }
 
@@ -180,9 +181,11 @@ export class ExtractStore {
   }
 
   async #check(): Promise<void> {
-    for (const log of [...this.#partitions.keys()]) {
-      // Extracts that cannot be checked are deleted.
-      this.validate(log, await log.segments().catch(() => []));
+    for (const [log, entry] of [...this.#partitions]) {
+      const segments = await log.segments().catch(() => undefined);
+      // Extracts that cannot be checked twice in a row are deleted. One failure may be a leader election.
+      if (segments !== undefined || entry.hasMissedCheck) this.validate(log, segments ?? []);
+      entry.hasMissedCheck = segments === undefined;
     }
     this.#timer = undefined;
     this.#scheduleCheck();

@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
 import { StallFreeClock } from '../../helpers/stall-free-clock.ts';
 import { eventually } from '../../helpers/wait.ts';
-import { succeed } from '../backup/points/fixture.ts';
+import { backupToml, MemoryTarget, succeed, URL } from '../backup/points/fixture.ts';
 import { appendReadings, hubToml, NO_DISK_CACHE, openSeriesHub, T0 } from './fixture.ts';
 
 const ROUNDS = 7;
@@ -70,11 +70,38 @@ it.each([
   expect(await site.running.metric('series_scanned_bytes_total')).toBeLessThan(site.log().byteSize / 5);
 });
 
-it('is absent from a backup, and is deleted with its records and its topic', async () => {
-  const site = await open();
+it('is absent from archives and restore points, and is built again after a restore', async () => {
+  new MemoryTarget();
+  const site = await open({ toml: backupToml() });
   await site.hasFiles(3);
   await succeed(`backup ${join(site.path, 'hub.tar')} --admin ${site.running.url}`);
   expect(readFileSync(join(site.path, 'hub.tar')).includes('series-cache')).toBe(false);
+  await succeed(`backups now --admin ${site.running.url}`);
+  for (const [name, source] of Object.entries({ archive: 'hub.tar', point: URL })) {
+    await site.restart(hubToml().replace('"data"', `"${name}"`), async () => {
+      await succeed(`restore ${source} ${name}`, site.path);
+      expect(readdirSync(join(site.path, name), { recursive: true }).join()).not.toContain('cache');
+    });
+    expect(await site.count(1)).toBe(ROUNDS);
+    expect(await site.running.cacheFiles()).not.toEqual([]);
+  }
+});
+
+it('survives one failed check, but not two in a row', async () => {
+  const site = await open();
+  const segments = vi.spyOn(site.log(), 'segments');
+  for (const [check, fails] of [true, false, true, true].entries()) {
+    await site.hasFiles(3);
+    if (fails) segments.mockRejectedValueOnce(new Error('no leader'));
+    site.clock.skip(60_000);
+    await eventually(async () => expect(segments).toHaveBeenCalledTimes(check + 1));
+  }
+  await site.hasFiles(0);
+});
+
+it('is deleted with its records and its topic', async () => {
+  const site = await open();
+  await site.hasFiles(3);
   await site.restart();
   await site.log().deleteRecords(1);
   await site.hasFiles(2);
