@@ -68,19 +68,31 @@ export class RawKafka {
     this.#socket.pause();
   }
 
-  /** Returns the response after its correlation ID. Rejects if the connection closes first. */
-  request(apiKey: number, version: number, body: Buffer): Promise<Buffer> {
+  /**
+   * Returns the response after its correlation ID. Rejects if the connection closes first.
+   * @param tail follows the body without being copied. Copying gigabytes in one turn would stall the requests already begun
+   */
+  request(apiKey: number, version: number, body: Buffer, tail: Buffer = Buffer.alloc(0)): Promise<Buffer> {
     this.#correlationId += 1;
     const header = new Bytes().i16(apiKey).i16(version).i32(this.#correlationId).string('raw').done();
     const response = new Promise<Buffer>((resolve, reject) => this.#waiting.push({ resolve, reject }));
-    this.write(framed(Buffer.concat([header, body])));
+    this.#socket.cork();
+    this.write(
+      new Bytes()
+        .i32(header.length + body.length + tail.length)
+        .raw(header)
+        .raw(body)
+        .done(),
+    );
+    if (tail.length > 0) this.write(tail);
+    this.#socket.uncork();
     return response;
   }
 
   async produce(topic: string, partition: number, batch: Buffer, acks = -1): Promise<RawProduceResponse> {
     const body = new Bytes().string(null).i16(acks).i32(10_000);
-    body.i32(1).string(topic).i32(1).i32(partition).bytes(batch);
-    const response = new Cursor(await this.request(api.produce, 7, body.done()));
+    body.i32(1).string(topic).i32(1).i32(partition).i32(batch.length);
+    const response = new Cursor(await this.request(api.produce, 7, body.done(), batch));
     response.skip(4).string();
     response.skip(4 + 4);
     return { error: response.i16(), baseOffset: response.i64() };
