@@ -27,12 +27,14 @@ for (const [index, selection] of selections.entries()) {
     watchMs: 0,
     onProgress({ totalOffsets, copiedOffsets, comparedRecords }) {
       if ((copiedOffsets + comparedRecords) / (2 * totalOffsets) >= (samples.length + 1) / SAMPLES)
-        samples.push(reachableBytes() - initialBytes);
+        samples.push(reachableBytes());
     },
   });
   const copiedBytes = topics
     .flatMap(({ partitions }) => partitions)
     .reduce((sum, { bytes }) => sum + bytes!, 0);
-  results.push({ copiedBytes, peakBytes: Math.max(...samples) });
+  // The first figure can include memory that loading the modules has not released yet.
+  const idleBytes = Math.min(initialBytes, reachableBytes());
+  results.push({ copiedBytes, peakBytes: Math.max(...samples) - idleBytes });
 }
 process.stdout.write(JSON.stringify(results));
