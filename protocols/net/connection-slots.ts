@@ -6,7 +6,7 @@ import type { Owner } from '../access/owners.ts';
 import type { Clock, Principal, Quotas } from '../port/index.ts';
 
 /** The time to log in that a connection has even on a full listener. */
-const LOGIN_GRACE_MS = 1000;
+export const LOGIN_GRACE_MS = 1000;
 /** A listener admits this many connections even while memory is short, so that stored state cannot lock everyone out. */
 export const SHORT_MEMORY_CONNECTIONS = 100;
 /** The reason of a temporary refusal. */

@@ -1,6 +1,9 @@
 // A greedy user against the connection limit of each listener.
+
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, it } from 'vitest';
+import { LOGIN_GRACE_MS } from '../../protocols/net/connection-slots.ts';
 import { basicAuthorization, type LimitedHub } from './harness/limited-hub.ts';
 import { MqttSocket, openSocket, QUOTA_EXCEEDED, times } from './harness/mqtt-socket.ts';
 import { assertOthersServed } from './harness/ordinary-user.ts';
@@ -59,8 +62,11 @@ it('closes connections that have not logged in to make room on a full listener',
   // The default timeout would close the silent connections during a slow run.
   const hub = await startLimitedHub('[mqtt]\nconnect_timeout = "2m"', `limits.connections = ${LIMIT}`);
   const silent = await Promise.all(times(LIMIT, () => openSocket(hub.process.mqttPort)));
-  const isAdmitted = async () => (await MqttSocket.connect(hub, 'ordinary')).connack?.reasonCode === 0;
-  await expect.poll(isAdmitted, { timeout: 30_000, interval: 200 }).toBe(true);
+  // The hub accepts from several queues, so a later connection could overtake the silent ones.
+  const accepted = () => hub.metric('polylog_connections{protocol="mqtt",listener="mqtt"}');
+  await expect.poll(accepted).toBe(LIMIT);
+  await sleep(LOGIN_GRACE_MS);
+  expect((await MqttSocket.connect(hub, 'ordinary')).connack?.reasonCode).toBe(0);
   await assertOthersServed(hub);
   expect(silent.filter((socket) => !socket.resume().destroyed).length).toBeGreaterThan(LIMIT / 2);
 });
