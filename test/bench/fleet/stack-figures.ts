@@ -10,18 +10,32 @@ import type { FleetTarget } from './target.ts';
 
 const TIMEOUT_MS = 120_000;
 const RATE_STEP = 1.25;
-const FIRST_RATE_FACTOR = 4;
+const FIRST_RATE_FACTOR = 5;
 const SUSTAINED_SHARE = 0.95;
 const SUSTAINED_P99_MS = 500;
 const ABSENCE_MS = 5000;
 
 export type Figures = Record<string, number>;
 
-export async function measureFigures(target: FleetTarget, fleet: Fleet, steadyMs: number): Promise<Figures> {
+/** Returns the figures of each round. The crashes come last, because a restarted process is cold. */
+export async function measureFigures(
+  target: FleetTarget,
+  fleet: Fleet,
+  steadyMs: number,
+  rounds: number,
+): Promise<Figures[]> {
   for (const device of fleet.devices) device.start();
   await expectState('the fleet did not connect', () => fleet.isSettled);
-  // Both the JVM and V8 compile their hot code in this time.
-  await runTraffic(target, fleet, 2, steadyMs);
+  // The JVM needs far longer than V8 to compile its hot code.
+  await runTraffic(target, fleet, 2, 5 * steadyMs);
+  const results: Figures[] = [];
+  while (results.length < rounds) results.push(await measureSteadily(target, fleet, steadyMs));
+  for (const figures of results) Object.assign(figures, await findHighestRate(target, fleet, steadyMs / 5));
+  for (const figures of results) Object.assign(figures, await crash(target, fleet));
+  return results;
+}
+
+async function measureSteadily(target: FleetTarget, fleet: Fleet, steadyMs: number): Promise<Figures> {
   const { cpuShare, memoryMiB, readingsMs, commandsMs } = await runTraffic(target, fleet, 1, steadyMs);
   return {
     'Memory (MiB)': memoryMiB,
@@ -30,8 +44,6 @@ export async function measureFigures(target: FleetTarget, fleet: Fleet, steadyMs
     'Device to backend, p99 (ms)': percentile(readingsMs, 0.99),
     'Backend to device, median (ms)': percentile(commandsMs, 0.5),
     'Backend to device, p99 (ms)': percentile(commandsMs, 0.99),
-    ...(await findHighestRate(target, fleet, steadyMs / 5)),
-    ...(await crash(target, fleet)),
   };
 }
 
@@ -90,17 +102,16 @@ async function findHighestRate(target: FleetTarget, fleet: Fleet, stepMs: number
 
 /** Kills the process that the devices connect to, while a tenth of them are away and have commands queued. */
 async function crash(target: FleetTarget, fleet: Fleet): Promise<Figures> {
+  const earlier = { readings: fleet.readings.missing, commands: fleet.commands.missing };
   await target.save?.();
   const absent = fleet.devices.filter((_, index) => index % 10 === 0);
   for (const device of absent) device.stop();
   fleet.startTraffic();
   await sleep(ABSENCE_MS);
   await target.stopNode('SIGKILL');
-  const killedMs = performance.now();
   await target.startNode();
   for (const device of absent) device.start();
   await expectState('the fleet did not return', () => fleet.isOnline);
-  const seconds = (performance.now() - killedMs) / 1000;
   await fleet.stopTraffic();
   // Each direction is ordered, so a message that is missing after these last two is lost.
   const lastReading = fleet.readings.sent;
@@ -111,8 +122,7 @@ async function crash(target: FleetTarget, fleet: Fleet): Promise<Figures> {
     () => fleet.readings.hasReceived(lastReading) && fleet.devices.every((device) => device.hasBroadcast),
   );
   return {
-    'Acknowledged readings lost at kill -9': fleet.readings.missing,
-    'Acknowledged commands lost at kill -9': fleet.commands.missing,
-    'Time until all devices are back (s)': seconds,
+    'Acknowledged readings lost at kill -9': fleet.readings.missing - earlier.readings,
+    'Acknowledged commands lost at kill -9': fleet.commands.missing - earlier.commands,
   };
 }

@@ -1,5 +1,5 @@
 // Mosquitto with persistence, Apache Kafka and a connector. The node that stops and starts is Mosquitto.
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../../helpers/child.ts';
@@ -53,8 +53,10 @@ export async function startStackTarget(directory: string): Promise<FleetTarget> 
     },
     openBackend: (onMessage) => openKafkaBackend([kafka.port], onMessage),
     async save() {
+      const database = join(directory, 'mosquitto.db');
+      rmSync(database, { force: true });
       mosquitto.kill('SIGUSR1');
-      await until('Mosquitto has saved its sessions', () => existsSync(join(directory, 'mosquitto.db')));
+      await until('Mosquitto has saved its sessions', () => existsSync(database));
     },
     async stopNode(signal) {
       mosquitto.kill(signal);

@@ -1,5 +1,5 @@
 // Entry point of `npm run bench:stack`; see test/bench/README.md. Runs the fleet against the hub and against the three
-// programs that it replaces, in turns. Prints one line of JSON per run, and then a table of the medians.
+// programs that it replaces. Prints one line of JSON per round, and then a table of the medians.
 import { parseArgs } from 'node:util';
 import { killChildrenExcept } from '../../helpers/child.ts';
 import { OWN_CHECKOUT, programOf, temporaryDirectory } from '../../helpers/hub-process.ts';
@@ -17,7 +17,7 @@ const { values } = parseArgs({
   options: {
     devices: { type: 'string', default: '9000' },
     rate: { type: 'string', default: '1000' },
-    steady: { type: 'string', default: '20' },
+    steady: { type: 'string', default: '15' },
     rounds: { type: 'string', default: '3' },
   },
 });
@@ -43,7 +43,7 @@ const systems = [
 ];
 const print = (line: string) => process.stdout.write(`${line}\n`);
 
-async function runOnce(start: (directory: string) => Promise<FleetTarget>): Promise<Figures> {
+async function measureSystem(start: (directory: string) => Promise<FleetTarget>): Promise<Figures[]> {
   const directory = temporaryDirectory();
   let target: FleetTarget | undefined;
   try {
@@ -56,7 +56,7 @@ async function runOnce(start: (directory: string) => Promise<FleetTarget>): Prom
       commandsPerSecond: 0.1 * rate,
       unrelatedPerSecond: 0,
     });
-    const figures = await measureFigures(target, fleet, steadyMs);
+    const figures = await measureFigures(target, fleet, steadyMs, rounds);
     await fleet.close();
     return figures;
   } finally {
@@ -70,11 +70,9 @@ const problem = await prepareStack();
 if (problem !== undefined) throw new Error(`The comparison cannot run: ${problem}.`);
 keepDefaultIoThreads();
 print(JSON.stringify(describeMachine()));
-for (let round = 1; round <= rounds; round++) {
-  for (const { name, start, runs } of systems) {
-    runs.push(await runOnce(start));
-    print(JSON.stringify({ system: name, round, ...runs.at(-1) }));
-  }
+for (const { name, start, runs } of systems) {
+  runs.push(...(await measureSystem(start)));
+  for (const figures of runs) print(JSON.stringify({ system: name, ...figures }));
 }
 print(`\n| Measurement | ${systems.map(({ name }) => name).join(' | ')} |\n|---|---|---|`);
 for (const label of Object.keys(systems[0]!.runs[0]!)) {
