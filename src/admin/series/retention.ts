@@ -7,7 +7,7 @@ const DAY_MS = 86_400_000;
 /** A range of exactly the retention was resolved a little earlier. */
 const TOLERANCE_MS = 600_000;
 
-/** Of several Kafka topics, reports the one with the shortest history. */
+/** Reports the Kafka topic with the shortest history. */
 export async function findRetention(
   { topics, access, clock }: Hub,
   call: SeriesRequest,
