@@ -25,12 +25,6 @@ export interface PhaseResult {
   readonly missing: number;
 }
 
-export async function reaches(isDone: () => boolean, timeoutMs: number): Promise<boolean> {
-  const deadlineMs = performance.now() + timeoutMs;
-  while (!isDone() && performance.now() < deadlineMs) await sleep(POLL_MS);
-  return isDone();
-}
-
 export async function* runPhases(
   target: FleetTarget,
   fleet: Fleet,
@@ -38,10 +32,14 @@ export async function* runPhases(
 ): AsyncGenerator<PhaseResult> {
   const { devices } = fleet;
   const measure = (phase: string, work: () => Promise<boolean>) => measurePhase(target, fleet, phase, work);
-  const { timeoutMs } = options;
+  const reaches = async (isDone: () => boolean): Promise<boolean> => {
+    const deadlineMs = performance.now() + options.timeoutMs;
+    while (!isDone() && performance.now() < deadlineMs) await sleep(POLL_MS);
+    return isDone();
+  };
   const connectAll = (): Promise<boolean> => {
     for (const device of devices) device.start();
-    return reaches(() => fleet.isSettled, timeoutMs);
+    return reaches(() => fleet.isSettled);
   };
 
   yield measure('first connection', connectAll);
@@ -49,12 +47,12 @@ export async function* runPhases(
   yield measure('steady traffic', () => sleep(options.steadyMs).then(() => fleet.isOnline));
   yield measure('broadcast', async () => {
     await fleet.broadcast();
-    return reaches(() => devices.every((device) => device.hasBroadcast), timeoutMs);
+    return reaches(() => devices.every((device) => device.hasBroadcast));
   });
   yield measure('outage', async () => {
     for (const device of devices) device.stop();
     await sleep(options.outageMs);
-    return reaches(() => fleet.reportedOnline.size === 0, timeoutMs);
+    return reaches(() => fleet.reportedOnline.size === 0);
   });
   await fleet.stopTraffic();
   yield measure('return from outage', connectAll);
@@ -68,10 +66,10 @@ export async function* runPhases(
     yield measure(`return from ${signal}`, async () => {
       // In a cluster, the devices move to the other nodes once they have seen their sockets close.
       await (isCluster ? sleep(POLL_MS) : target.startNode());
-      return reaches(() => fleet.isOnline, timeoutMs);
+      return reaches(() => fleet.isOnline);
     });
     await fleet.stopTraffic();
-    yield measure(`delivery after ${signal}`, () => reaches(() => fleet.isSettled, timeoutMs));
+    yield measure(`delivery after ${signal}`, () => reaches(() => fleet.isSettled));
     if (isCluster) await target.startNode();
   }
 }

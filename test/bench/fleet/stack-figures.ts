@@ -5,7 +5,6 @@ import { until } from '../../helpers/wait.ts';
 import { processCpuSeconds, residentMiB } from '../process-usage.ts';
 import { percentile } from '../statistics.ts';
 import type { Fleet } from './fleet.ts';
-import { reaches } from './phases.ts';
 import type { FleetTarget } from './target.ts';
 
 const TIMEOUT_MS = 120_000;
@@ -25,7 +24,7 @@ export async function measureFigures(
   rounds: number,
 ): Promise<Figures[]> {
   for (const device of fleet.devices) device.start();
-  await expectState('the fleet did not connect', () => fleet.isSettled);
+  await until('the fleet has connected', () => fleet.isSettled, TIMEOUT_MS);
   // The JVM needs far longer than V8 to compile its hot code.
   await runTraffic(target, fleet, 2, 5 * steadyMs);
   const results: Figures[] = [];
@@ -47,10 +46,6 @@ async function measureSteadily(target: FleetTarget, fleet: Fleet, steadyMs: numb
   };
 }
 
-async function expectState(failure: string, isDone: () => boolean): Promise<void> {
-  if (!(await reaches(isDone, TIMEOUT_MS))) throw new Error(`${failure} within ${TIMEOUT_MS / 1000} s`);
-}
-
 /** The latencies cover every message, including those that arrive after the traffic has stopped. */
 async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, durationMs: number) {
   const { readings, commands } = fleet;
@@ -68,9 +63,10 @@ async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, dur
     (after[key] - before[key]) / (after.seconds - before.seconds);
   const memoryMiB = sum(target.pids, residentMiB);
   await fleet.stopTraffic();
-  await expectState(
-    'the messages did not all arrive',
+  await until(
+    'the messages have all arrived',
     () => fleet.missing === 0 && readings.received === readings.sent,
+    TIMEOUT_MS,
   );
   return {
     cpuShare: perSecond('servers'),
@@ -111,15 +107,16 @@ async function crash(target: FleetTarget, fleet: Fleet): Promise<Figures> {
   await target.stopNode('SIGKILL');
   await target.startNode();
   for (const device of absent) device.start();
-  await expectState('the fleet did not return', () => fleet.isOnline);
+  await until('the fleet has returned', () => fleet.isOnline, TIMEOUT_MS);
   await fleet.stopTraffic();
   // Each direction is ordered, so a message that is missing after these last two is lost.
   const lastReading = fleet.readings.sent;
   fleet.devices[0]!.sendReading();
   await until('the last command is acknowledged', () => fleet.broadcast());
-  await expectState(
-    'the last messages did not arrive',
+  await until(
+    'the last messages have arrived',
     () => fleet.readings.hasReceived(lastReading) && fleet.devices.every((device) => device.hasBroadcast),
+    TIMEOUT_MS,
   );
   return {
     'Acknowledged readings lost at kill -9': fleet.readings.missing - earlier.readings,
