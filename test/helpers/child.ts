@@ -15,6 +15,8 @@ export interface ChildOptions {
   readonly workingDirectory?: string;
   /** Kills the child after this time. Default: 60 s. */
   readonly timeoutMs?: number;
+  /** Also prints the output as it arrives. */
+  readonly echo?: boolean;
 }
 
 /** Output shown per child; enough for a couple of Java stack traces with context. */
@@ -81,6 +83,10 @@ export class Child {
     });
     this.#process.stdout?.on('data', (bytes: Buffer) => this.#onData(this.#stdout, bytes));
     this.#process.stderr?.on('data', (bytes: Buffer) => this.#onData(this.#stderr, bytes));
+    if (options.echo) {
+      this.#process.stdout?.pipe(process.stdout);
+      this.#process.stderr?.pipe(process.stderr);
+    }
     // Ignore EPIPE: the exit code already reports a child that exits before reading its input.
     this.#process.stdin?.on('error', () => undefined);
     this.#process.stdin?.end(options.input ?? '');
