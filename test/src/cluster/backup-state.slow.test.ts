@@ -40,6 +40,8 @@ async function backUp(
 ): Promise<string[]> {
   await polylog(cluster, 'backup hub.tar', environment);
   expect(await enableBackup(cluster, cluster.node(2))).toMatchObject({ state: 'ok' });
+  // A stop would take another point, while the other nodes disconnect their clients and publish the wills.
+  await cluster.node(2).broker.continuousBackup.prepare(undefined)();
   await Promise.all(cluster.nodes.map((node) => node.stop()));
   return ['hub.tar', targetOf(cluster)];
 }
