@@ -8,6 +8,7 @@ import { expect, it } from 'vitest';
 import { parsePointKey, pointId } from '../../src/backup/points/object-names.ts';
 import { TargetError } from '../../src/backup/targets/index.ts';
 import { LogSlices } from '../../storage/backup/index.ts';
+import { copyCrashImage } from '../helpers/crash-image.ts';
 import { seededRandom } from '../helpers/faulty-file-system.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
@@ -241,7 +242,7 @@ class Program {
     if (this.#fault === 'kill') {
       this.#isKilled = true;
       const data = join(this.node.directory, 'data');
-      fs.cpSync(data, `${data}-killed`, { recursive: true, preserveTimestamps: true });
+      copyCrashImage(data, `${data}-killed`, { preserveTimestamps: true });
     }
     throw injected;
   }

@@ -3,6 +3,7 @@ import { cpSync, mkdirSync, readFileSync, rmSync, statSync, truncateSync, writeF
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { restoreBackup } from '../../src/backup/restore.ts';
+import { copyCrashImage } from '../helpers/crash-image.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { inspect } from '../helpers/inspect.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
@@ -280,7 +281,7 @@ it('withholds a retained message that a crash has outdated, until its volume is 
   let hub = await start(directory, toml);
   await polylog(hub, 'topics create jobs --config polylog.volumes=cold');
   await send(hub, ['old', 'newer', 'newest'], true);
-  cpSync(directory, image, { recursive: true });
+  copyCrashImage(directory, image);
   await hub.stop();
 
   let mount = unmount(join(image, 'cold'));

@@ -1,5 +1,5 @@
 // A hub on a real store in a temporary directory, with helpers for text records.
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
@@ -20,6 +20,7 @@ import type { HubTopic } from '../../../src/hub/topics/topic.ts';
 import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/files/file-system.ts';
 import { type LogStore, type MetaStore, openLogStore, openMetaStore } from '../../../storage/index.ts';
 import type { LogDirConfig } from '../../../storage/log-dirs/log-dir.ts';
+import { copyCrashImage } from '../../helpers/crash-image.ts';
 import { TestLog } from './test-log.ts';
 
 export interface TestHub {
@@ -60,7 +61,7 @@ export function temporaryDirectory(): string {
 /** Copies the directory as kill -9 would leave it. */
 export function copyAsIfKilled(directory: string): string {
   const copy = path.join(temporaryDirectory(), 'data');
-  cpSync(directory, copy, { recursive: true });
+  copyCrashImage(directory, copy);
   return copy;
 }
 

@@ -3,6 +3,7 @@ import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
 import { expect, onTestFinished } from 'vitest';
+import { copyCrashImage } from '../../../helpers/crash-image.ts';
 import { brokerConfigOf, startHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish } from '../../../helpers/mqtt-operations.ts';
@@ -67,10 +68,7 @@ export async function start(toml = ON) {
     /** Continues from the files as they are now, as after kill -9. */
     async crash() {
       const copy = temporaryDirectory();
-      cpSync(dataDirectory(), join(copy.path, 'data'), {
-        recursive: true,
-        filter: (path) => !/lock$/i.test(path),
-      });
+      copyCrashImage(dataDirectory(), join(copy.path, 'data'), { filter: (path) => !/lock$/i.test(path) });
       await stop();
       directories.push(copy);
       hub = await startHub(copy.path, toml);

@@ -1,9 +1,9 @@
 // Deleting a user ends its sessions, wills and shared groups, on one node and in a cluster.
-import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { Hub } from '../../../../protocols/port/index.ts';
 import { startCluster, type TestCluster } from '../../../helpers/cluster.ts';
+import { copyCrashImage } from '../../../helpers/crash-image.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
@@ -67,7 +67,7 @@ describe('on one node', () => {
   /** Starts a hub from the files that a kill -9 would leave now. */
   async function startAfterCrash(config: string): Promise<SecureHub> {
     const copy = temporaryDirectory();
-    cpSync(join(directory.path, 'data'), join(copy.path, 'data'), { recursive: true });
+    copyCrashImage(join(directory.path, 'data'), join(copy.path, 'data'));
     const restarted = await startSecureHub(config, { directory: copy.path });
     onTestFinished(() => restarted.stop().finally(copy.remove));
     return restarted;

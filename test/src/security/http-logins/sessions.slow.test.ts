@@ -1,9 +1,9 @@
 // The sessions, wills and shared subscriptions of the login service's users, on one node and in a cluster.
-import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Hub } from '../../../../protocols/port/index.ts';
 import { startCluster } from '../../../helpers/cluster.ts';
+import { copyCrashImage } from '../../../helpers/crash-image.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub, TEST_ACTOR } from '../../../helpers/secure-hub.ts';
@@ -138,7 +138,7 @@ it('wills keep their rules across a crash', async () => {
   await disconnect(watcher);
   await connect(crashed.port('mqtt'), { ...device('boiler'), ...willOn('t/boiler/1') });
   await connect(crashed.port('mqtt'), { ...credentials('boiler'), ...willOn('t/boiler/2') });
-  cpSync(join(directory.path, 'data'), join(copy.path, 'data'), { recursive: true });
+  copyCrashImage(join(directory.path, 'data'), join(copy.path, 'data'));
   const restarted = await startSecureHub(singleToml(), { directory: copy.path });
   onTestFinished(() => restarted.stop().finally(copy.remove));
   const wills = await receive(await connect(restarted.port('mqtt'), watching), 2);
