@@ -24,6 +24,13 @@ COPY --from=build /build/node_modules node_modules
 COPY --from=build /build/dist dist
 COPY README.md LICENSE CHANGELOG.md ./
 COPY docs docs
+# The manual links to these files.
+COPY protocols/LIMITS.md protocols/
+COPY src/admin/LIMITS.md src/admin/
+COPY src/backup/LIMITS.md src/backup/
+COPY src/dashboard/LIMITS.md src/dashboard/
+COPY src/features/LIMITS.md src/features/
+COPY src/security/LIMITS.md src/security/
 COPY config config
 COPY config/deploy/container.toml /etc/polylog/polylog.toml
 RUN ln -s /opt/polylog/dist/command/main.cjs /usr/local/bin/polylog \

@@ -175,6 +175,8 @@ async function checkImage(root: string, lines: [string, string][]): Promise<void
       'README.md',
       'LICENSE',
       'CHANGELOG.md',
+      'protocols/LIMITS.md',
+      'src/features/LIMITS.md',
     ];
     deepEqual(
       shipped.filter((file) => !existsSync(join(root, 'opt/polylog', file))),

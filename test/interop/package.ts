@@ -129,6 +129,8 @@ function checkPackedFiles(paths: readonly string[]): void {
     ...['dist/command/schema.worker.cjs'],
     ...['config/polylog.toml', 'config/polylog.schema.json', 'config/deploy/polylog.service'],
     ...['README.md', 'LICENSE', 'CHANGELOG.md', 'package.json'],
+    'protocols/LIMITS.md',
+    ...['admin', 'backup', 'dashboard', 'features', 'security'].map((folder) => `src/${folder}/LIMITS.md`),
   ];
   deepEqual(
     needed.filter((path) => !paths.includes(path)),
@@ -137,7 +139,7 @@ function checkPackedFiles(paths: readonly string[]): void {
   const wrong =
     /^(?:test|src|storage|protocols|node_modules)\/|(?<!\.d)\.ts$|\.test\.|\.(?:tsbuildinfo|map)$|^\./;
   deepEqual(
-    paths.filter((path) => wrong.test(path)),
+    paths.filter((path) => wrong.test(path) && !needed.includes(path)),
     [],
   );
 }
