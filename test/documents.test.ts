@@ -14,7 +14,7 @@ const pages = files.filter((file) => file.endsWith('.md'));
 const packaged = (JSON.parse(readFileSync('package.json', 'utf8')) as { files: string[] }).files;
 
 const isShipped = (file: string): boolean =>
-  packaged.includes(file) || packaged.includes(file.split('/')[0]!);
+  [file, `/${file}`, file.split('/')[0]!].some((entry) => packaged.includes(entry));
 const readProse = (page: string): string => readFileSync(page, 'utf8').replace(/^ *```[\s\S]*?^ *```/gm, '');
 
 /** Returns the page's relative links, with targets resolved from the repository root. */

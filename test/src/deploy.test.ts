@@ -103,7 +103,9 @@ describe('Dockerfile', () => {
       files: string[];
     };
     expect(copied).toEqual(
-      expect.arrayContaining(files.filter((file) => file !== 'dist' && existsSync(file))),
+      expect.arrayContaining(
+        files.map((file) => path.join('.', file)).filter((file) => file !== 'dist' && existsSync(file)),
+      ),
     );
   });
 
