@@ -1,6 +1,6 @@
 // Adds the redirects that no writer has indexed: those of releases before 0.5.0, and those of rebuilt metadata.
 //
-// The first start marks the existing topics as `unindexed`. Each is read once, when a reader first needs the whole index.
+// The first start after an upgrade marks the existing topics as `unindexed`. Each is read once, when a reader first needs the whole index.
 // No start offsets are added, so existing queues do not deliver these records.
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import { allowsFeature } from '../cluster/feature-level.ts';

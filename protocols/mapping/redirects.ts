@@ -22,6 +22,10 @@ export const ALL_TOPICS = 'all';
 /** Entries that track the indexing of older records; see redirect-backfill.ts. */
 export type BackfillMark = 'listed' | 'unindexed' | 'indexed';
 
+/** Whether the key is a mark that ends the search for unindexed records. */
+export const isCompletionMark = (key: string): boolean =>
+  key.startsWith(REDIRECTS_PREFIX) && (key.endsWith('/listed') || key.endsWith('/indexed'));
+
 /** The entry `from:<partition>:<offset>`. All others are marks or `<kind>:<level>`. */
 const START_ENTRY = /^from:(\d+):(\d+)$/;
 

@@ -48,8 +48,8 @@ export async function writeRestoredMetadata(
   const entries = metadata.flatMap((entry) => {
     if (isRestoreKey(entry.key) || entry.key === OUTPUTS_KEY) return [];
     if (!entry.key.startsWith(LEADERS_PREFIX)) return entry;
-    const value = readLeadersEntry({ ...entry, revision: 0 }).map(({ nodeId, leaderEpoch }) => ({
-      nodeId,
+    const value = readLeadersEntry({ ...entry, revision: 0 }).map(({ leaderEpoch, ...leader }) => ({
+      ...leader,
       leaderEpoch: leaderEpoch + Math.min(margin, Math.floor((LEADER_EPOCH_MAX - leaderEpoch) / 2)),
     }));
     return { ...entry, value };

@@ -46,6 +46,7 @@ import {
 } from './limits.ts';
 import { checkVolumes, HubLogDirs, localPlacements } from './log-dirs.ts';
 import { MirroredStateTable } from './mirrored-state.ts';
+import { deleteOutdatedMarks } from './outdated-redirects.ts';
 import { HubPartition } from './partition.ts';
 import { ReadyTailers } from './ready-tailers.ts';
 import { RESTORE_KEY, readLastRestore } from './restore-records.ts';
@@ -125,6 +126,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
       return live.defaults.schemaBindings;
     },
   });
+  await deleteOutdatedMarks(metaStore, log);
   const backend = new LocalTopicBackend(topicStore, new TopicRegistry(await topicStore.load(), log));
   const topics = createTopics(backend, declared, live, options);
   const reopener = new PartitionReopener({ topics, store, clock, log });

@@ -7,6 +7,7 @@ import {
   FROM_CLUSTER_KEY,
   type Leadership,
   leadersKeyOf,
+  newLeadership,
   readTopicEntry,
   TOPIC_PREFIX,
 } from '../../hub/topics/meta-records.ts';
@@ -42,7 +43,7 @@ export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number
     if (record.internal) internalTopics.push(key.slice(TOPIC_PREFIX.length));
     const leaders = record.logIds.map((_, partition): Leadership => {
       const { leaderEpoch } = values.get(partitionKey(record.topicId, partition)) as PartitionRecord;
-      return { nodeId, leaderEpoch };
+      return newLeadership(nodeId, leaderEpoch);
     });
     return [
       { key, value: record },

@@ -27,6 +27,7 @@ import {
 import { SharedVolume } from '../../../storage/volume/index.ts';
 import { checkDefaults } from '../../hub/hub.ts';
 import { DEFAULT_REPLICATION_FACTOR } from '../../hub/limits.ts';
+import { findOutdatedMarks } from '../../hub/outdated-redirects.ts';
 import {
   LEADERS_PREFIX,
   leadersKeyOf,
@@ -190,10 +191,11 @@ async function convert(
   };
   const entries: Entry[] = [{ key: nodeKey(nodeId), value: node }];
   const byKey = new Map(source.map((entry) => [entry.key, entry]));
+  const outdated = new Set(findOutdatedMarks(source));
   for (const [index, entry] of source.entries()) {
     onProgress?.('reading metadata', index, source.length);
     if (!entry.key.startsWith(TOPIC_PREFIX)) {
-      if (!entry.key.startsWith(LEADERS_PREFIX)) entries.push(entry);
+      if (!entry.key.startsWith(LEADERS_PREFIX) && !outdated.has(entry.key)) entries.push(entry);
       continue;
     }
     const { name, record } = readTopicEntry(entry);

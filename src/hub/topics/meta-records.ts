@@ -2,6 +2,7 @@
 //
 //   topic/<name>       topic ID, configs and the log ID of each partition
 //   leaders/<topicId>  leader and epoch of each partition; separate because it changes at every start
+import { FEATURE_LEVEL } from '../../../protocols/cluster/feature-level.ts';
 import type { MetaEntry } from '../../../storage/index.ts';
 
 export const TOPIC_PREFIX = 'topic/';
@@ -25,6 +26,12 @@ export interface TopicRecord {
 export interface Leadership {
   readonly nodeId: number;
   readonly leaderEpoch: number;
+  /** The level of the release that wrote the entry. Every start of a release before 0.5.0 removes it. */
+  readonly featureLevel?: number;
+}
+
+export function newLeadership(nodeId: number, leaderEpoch: number): Leadership {
+  return { nodeId, leaderEpoch, featureLevel: FEATURE_LEVEL };
 }
 
 export interface StoredTopic {

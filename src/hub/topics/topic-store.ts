@@ -16,6 +16,7 @@ import {
   LEADERS_PREFIX,
   type Leadership,
   leadersKeyOf,
+  newLeadership,
   readLeadersEntry,
   readTopicEntry,
   type StoredTopic,
@@ -71,7 +72,7 @@ export class TopicStore {
 
   /** Creates the metadata, then the files. Deletes the topic again if a partition cannot be created. */
   async create(name: string, record: TopicRecord): Promise<HubTopic | TopicError> {
-    const leaders = record.logIds.map(() => ({ nodeId: this.#options.nodeId, leaderEpoch: 0 }));
+    const leaders = record.logIds.map(() => newLeadership(this.#options.nodeId, 0));
     const result = await this.#options.metaStore.transact({
       if: [{ key: topicKeyOf(name), absent: true }],
       put: [
@@ -157,7 +158,7 @@ export class TopicStore {
     const entry = await metaStore.get(key);
     const before = entry === undefined ? [] : readLeadersEntry(entry);
     const leaders = record.logIds.map(
-      (_, partition): Leadership => before[partition] ?? { nodeId, leaderEpoch: 0 },
+      (_, partition): Leadership => before[partition] ?? newLeadership(nodeId, 0),
     );
     const result = await metaStore.transact({
       if: [
@@ -255,7 +256,7 @@ export class TopicStore {
     const newLeaders = topic.partitions.map((handle): Leadership => {
       const before = entry === undefined ? undefined : readLeadersEntry(entry)[handle.partition];
       const leaderEpoch = Math.max(before?.leaderEpoch ?? 0, handle.leaderEpoch, diskEpochs.get(handle) ?? 0);
-      return { nodeId, leaderEpoch: partitions.includes(handle) ? leaderEpoch + 1 : leaderEpoch };
+      return newLeadership(nodeId, partitions.includes(handle) ? leaderEpoch + 1 : leaderEpoch);
     });
     const condition =
       entry === undefined ? { key, absent: true as const } : { key, revision: entry.revision };
@@ -286,7 +287,7 @@ export class TopicStore {
       const before = storedLeaders.get(leadersKeyOf(record.topicId))?.leaders;
       const nextEpoch = (partition: number) =>
         Math.max(before?.[partition]?.leaderEpoch ?? 0, diskEpochs[index]![partition]!) + 1;
-      return record.logIds.map((_, partition) => ({ nodeId, leaderEpoch: nextEpoch(partition) }));
+      return record.logIds.map((_, partition) => newLeadership(nodeId, nextEpoch(partition)));
     });
     const result = await metaStore.transact({
       if: storedTopics.map(({ record }) => {
