@@ -56,7 +56,7 @@ async function start(program: string, path: string, commandTopic = 'second') {
     values: async (topic: string) => (await records(topic)).map(({ value }) => value),
     async series(filter: string) {
       const { series } = JSON.parse(
-        await get(`series?filter=${encodeURIComponent(filter)}&from=-1h&to=${Date.now() + 60_000}`),
+        await get(`series?filter=${encodeURIComponent(filter)}&from=earliest&to=${Date.now() + 60_000}`),
       );
       return series.map(({ topic, points }) => `${topic} ${points.at(-1).last}`).sort();
     },
