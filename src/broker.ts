@@ -54,9 +54,6 @@ const services = ({
   {
     name: 'kafka',
     protocols: ['kafka'],
-    // Even without a listener, so that the admin API shows the stored groups and transactions.
-    hasStoredState: ({ cluster, topics }) =>
-      cluster.multiNode === undefined && topics.get('__consumer_offsets') !== undefined,
     create: async ({ hub, config, source }) => {
       const countMax =
         config.kafka.fetchThreads ??

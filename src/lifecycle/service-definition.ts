@@ -42,7 +42,7 @@ export interface CreatedService {
 /** The last step of a shutdown during which a service can still be used. `request` precedes a cluster's handover. */
 export type ShutdownStep = 'request' | 'drain' | 'front-ends' | 'admin';
 
-/** A service is created once, when the first of its conditions applies, and stays until shutdown. */
+/** A service is created once, when the first of `protocols`, `isNeeded` and `topic` applies, and stays until shutdown. */
 export interface ServiceDefinition {
   readonly name: string;
   /** Creates the service for a listener of one of these protocols. Its `listen` then takes the place of `start`. */
@@ -51,8 +51,6 @@ export interface ServiceDefinition {
   isNeeded?(config: BrokerConfig): boolean;
   /** Creates and starts the service once the listeners are open and this internal topic exists. */
   readonly topic?: string;
-  /** Whether an earlier run left state that needs the service. It is asked once, after the client listeners open. */
-  hasStoredState?(hub: LocalHub): boolean;
   /** By default, a needed service starts before the first listener opens. */
   readonly startsAfterListeners?: boolean;
   /** Starts a needed service only when nothing else can fail the broker's start. */

@@ -75,7 +75,6 @@ export class Services {
     for (const definition of this.#options.definitions) {
       const { topic, startsAfterListeners } = definition;
       if (startsAfterListeners && this.#created.has(definition)) await this.#start(definition);
-      if (definition.hasStoredState?.(this.#node.hub)) await this.#start(definition);
       if (topic === undefined) continue;
       await openWithTopic(this.#node.hub, topic, async () => {
         if (!this.#isStopping) await this.#start(definition);
