@@ -17,7 +17,7 @@ async function ok({ adminUrl }: Pick<TestNode, 'adminUrl'>, route: string, body?
   return reply.body;
 }
 
-it('keeps schemas, settings and the highest ID through kill -9 and a restore', async () => {
+it('keeps schemas and settings through kill -9 and a restore, and reuses no ID', async () => {
   const directory = temporaryDirectory();
   const start = (name: string) => startHubProcess(join(directory.path, name), '', ['http']);
   let hub = await start('first');
@@ -35,10 +35,12 @@ it('keeps schemas, settings and the highest ID through kill -9 and a restore', a
   const options = { environment: { POLYLOG_ADMIN: hub.adminUrl }, workingDirectory: directory.path };
   for (const command of ['backup hub.tar', 'restore hub.tar second/data'])
     expect(await captureCommand(command, '', options)).toMatchObject({ exitCode: 0, err: '' });
+  expect(await ok(hub, 'POST /subjects/d/versions', avro('d'))).toMatchObject({ id: 4 });
   await hub.kill();
   hub = await start('second');
   expect(await contents()).toEqual(before);
-  expect(await ok(hub, 'POST /subjects/d/versions', avro('d'))).toMatchObject({ id: 4 });
+  // A restore skips the IDs that the original hub may have assigned since.
+  expect((await ok(hub, 'POST /subjects/d/versions', avro('d'))).id).toBeGreaterThan(100_000);
 });
 
 it('waits for `cluster upgrade`, then serialises the writes of all nodes through a change of leader', async () => {

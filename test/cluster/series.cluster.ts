@@ -41,6 +41,8 @@ test('every node gives the same series, whether it leads, follows or has no repl
       await first.request('POST', '/api/v1/topics/plant/records', record);
     }
   };
+  const sumOf = (hub, selector: string) =>
+    hub.request('GET', `/prometheus/api/v1/query?query=sum_over_time(${selector}[1h])`);
   const expectEverywhere = async (hubs, min: number, max: number): Promise<void> => {
     const point = {
       timeMs: startMs,
@@ -56,10 +58,7 @@ test('every node gives the same series, whether it leads, follows or has no repl
         series: [{ topic: 'plant/7', points: [point] }],
         isPartial: false,
       });
-      const { data } = await hub.request(
-        'GET',
-        '/prometheus/api/v1/query?query=sum_over_time(mqtt_value[1h])',
-      );
+      const { data } = await sumOf(hub, 'mqtt_value{topic="plant/7"}');
       expect(data.result[0].value[1]).toBe(`${point.count * point.avg}`);
     }
   };
@@ -97,6 +96,7 @@ test('every node gives the same series, whether it leads, follows or has no repl
     isPartial: true,
     partialReason: 'unavailable',
   });
+  await expect(sumOf(first, 'mqtt_value')).rejects.toThrow(/503 .*lone-\d has no available leader/);
 
   await first.request('POST', '/api/v1/topics/copied/records', { key: 'copied/7', value: '1', partition: 0 });
   const queryCopies = () => first.request('GET', '/api/v1/series?filter=copied/%23');
