@@ -1,4 +1,4 @@
-// Generates the production tables of docs/reference/benchmarks.md, and its chart, from `--json` files. If several files contain a
+// Generates the production table of docs/reference/benchmarks.md, and its chart, from `--json` files. If several files contain a
 // row, the last one wins. Without `--write`, only prints the section.
 // Run: npx tsx test/bench/measured.ts FILE … [--write]
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -27,29 +27,14 @@ const peerOf = ({ peers }: Row): Measured | undefined =>
   Object.entries(peers).find(([name]) => name !== FLOOR)?.[1];
 const ratioOf = (row: Row): number => row.hub.value / (peerOf(row)?.value ?? Number.NaN);
 
-function throughputCells(row: Row): string[] {
+function cellsOf(row: Row): string[] {
   const peer = peerOf(row);
-  const floor = row.peers[FLOOR];
   return [
     row.scenario,
     `${formatNumber(row.hub.value)} ${METRICS[row.metric]}`,
-    'mosquitto' in row.peers ? 'Mosquitto' : 'Kafka',
-    ...[ratioOf(row), peer?.ratioLowest, peer?.ratioHighest, floor && peer && floor.value / peer.value].map(
-      optional,
-    ),
-  ];
-}
-
-function costCells(row: Row): string[] {
-  const { metrics, brokerCpuMicrosPerRecord } = row.hub;
-  return [
-    row.scenario,
-    ...[
-      metrics.mainThreadMicrosecondsPerRecord,
-      brokerCpuMicrosPerRecord,
-      peerOf(row)?.brokerCpuMicrosPerRecord,
-      metrics.peakResidentMiB,
-    ].map(optional),
+    formatNumber(ratioOf(row)),
+    `${optional(peer?.ratioLowest)} to ${optional(peer?.ratioHighest)}`,
+    optional(row.hub.metrics.peakResidentMiB),
   ];
 }
 
@@ -64,23 +49,12 @@ const rows = [
   ...new Map(runs.flatMap((run) => run.rows.map((row) => [`${row.suite}: ${row.scenario}`, row]))).values(),
 ];
 const production = rows.filter((row) => row.suite === 'production' && peerOf(row) !== undefined);
-const { processor, cores, memoryGiB, node, system } = runs[0]!.machine;
-const rounds = Math.min(...runs.map((run) => run.rounds));
 const section = [
-  `${processor}, ${cores} cores, ${memoryGiB} GiB, Node ${String(node).replace('v', '')}, ${system}; medians of at least ${rounds} rounds.`,
-  '',
   `![Throughput relative to Kafka and Mosquitto](${CHART})`,
   '',
   ...table(
-    ['Load', 'Hub', 'Peer', 'Hub / peer', 'Lowest round', 'Highest round', 'Floor / peer'],
-    ...production.map(throughputCells),
-  ),
-  '',
-  'The next table shows CPU time per record, and memory, under the same loads.',
-  '',
-  ...table(
-    ['Load', "Hub's main thread (µs)", 'Hub (µs)', 'Peer (µs)', "Hub's peak memory (MiB)"],
-    ...production.map(costCells),
+    ['Load', 'Hub', 'Hub / peer', 'Range of the rounds', "Hub's peak memory (MiB)"],
+    ...production.map(cellsOf),
   ),
   '',
 ].join('\n');

@@ -55,7 +55,10 @@ const totals = { passed: 0, failed: 0 };
 
 async function cases(): Promise<void> {
   const config = join(import.meta.dirname, 'vitest.config.ts');
-  const vitest = new Child('npx', ['vitest', 'run', '--config', config], { timeoutMs: 7_200_000, echo: true });
+  const vitest = new Child('npx', ['vitest', 'run', '--config', config], {
+    timeoutMs: 7_200_000,
+    echo: true,
+  });
   const { code } = await vitest.finished;
   const [, passed = 0, failed = 0] = /^(\d+) passed, (\d+) failed$/m.exec(vitest.output) ?? [];
   totals.passed += Number(passed);
