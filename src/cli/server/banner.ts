@@ -76,6 +76,7 @@ function exampleLines(listeners: readonly BannerListener[]): string[] {
   const lines: string[] = [];
   if (mqtt) lines.push(`  mosquitto_sub -h ${mqtt.host} -p ${mqtt.port} -t '#' -v`);
   if (kafka) lines.push(`  echo 'hello from Kafka' | kcat -P -b ${formatAddress(kafka)} -t hello`);
-  if (http) lines.push(`  curl -s http://${formatAddress(http)}/api/v1/topics/hello/offsets`);
+  if (http)
+    lines.push(`  curl -s http://${formatAddress(http)}/api/v1/topics${kafka ? '/hello/offsets' : ''}`);
   return lines.length === 0 ? [] : ['', 'Try these, each in its own terminal:', ...lines];
 }

@@ -154,6 +154,8 @@ Press Ctrl-C to stop.
   });
 
   it('omits examples for protocols without a listener', () => {
-    expect(banner({ ...info, listeners: info.listeners.slice(2) })).not.toMatch(/kcat|mosquitto/);
+    const text = banner({ ...info, listeners: info.listeners.slice(2) });
+    expect(text).not.toMatch(/kcat|mosquitto|hello/);
+    expect(text).toContain('curl -s http://[::1]:9640/api/v1/topics\n');
   });
 });
