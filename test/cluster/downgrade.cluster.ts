@@ -10,14 +10,14 @@ import {
   startConfiguredHub,
   temporaryDirectory,
 } from '../helpers/hub-process.ts';
-import { type Connected, connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
+import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { INT32, sparkplug } from '../helpers/sparkplug.ts';
+import { leave, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import { releasedProgram } from '../release/released-program.ts';
 import { backupTargetIn } from '../release/restore-points.ts';
 
 const TOML = '[topics]\npartitions = 1\nstate_partitions = 1\n';
-const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 const TRUCKS = ['truck-1', 'truck-2'];
 const BIRTH = sparkplug({ name: 'Temp', alias: 1, type: INT32, value: 0 });
 const DATA_TOPIC = 'spBv1.0/g/NDATA/n';
@@ -29,11 +29,6 @@ beforeAll(async () => {
 
 const polylog = (program: string, ...args: string[]) => run(process.execPath, [program, ...args]);
 const willOf = (name: string) => ({ topic: `wills/${name}`, payload: Buffer.from(name), qos: 1 as const });
-
-async function leave(client: Connected): Promise<void> {
-  client.send({ cmd: 'disconnect' });
-  await client.end();
-}
 
 async function start(program: string, path: string, commandTopic = 'second') {
   const config = join(path, 'hub.toml');
