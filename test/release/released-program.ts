@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '20cf921e';
+export const LAST_RELEASE = '94673f31';
+/** Version 0.4.0, which knows neither trials nor the features of cluster level 5. */
+export const LEVEL_4_RELEASE = '20cf921e';
 /** Version 0.3.0, which knows neither merged segments, last values nor the features of cluster level 4. */
 export const LEVEL_3_RELEASE = '9767107f';
 /** Version 0.2.0, which knows neither format version 5 nor the features of cluster level 3. */
