@@ -1,6 +1,7 @@
 // Records where the messages for each persistent subscription are, so that catch-up can skip unrelated traffic. The
 // index is only an optimisation: an offset that it does not cover is treated as a possible match.
 
+import { getHeapStatistics } from 'node:v8';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Partition } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
@@ -9,9 +10,10 @@ import type { PartitionIndex } from './partition-index.ts';
 import type { FilterHash, WatchedFilter } from './watched-filters.ts';
 import { hashFilter, WatchedFilters } from './watched-filters.ts';
 
-/** Limits over all partitions, which take up to about 4 MB and 40 MB. See {@link BacklogIndex.enforceLimits}. */
-const RUNS_MAX = 500_000;
-const RUN_LISTS_MAX = 250_000;
+const HEAP_BYTES = getHeapStatistics().heap_size_limit;
+/** Limits over all partitions. A run takes about 8 bytes and a list 160. See {@link BacklogIndex.enforceLimits}. */
+const RUNS_MAX = Math.max(500_000, Math.floor(HEAP_BYTES / 16 / 8));
+const RUN_LISTS_MAX = Math.max(250_000, Math.floor(HEAP_BYTES / 8 / 160));
 /** Minimum number of new filters between two searches for the runs of released ones. */
 const PRUNE_FILTERS_MIN = 32;
 /** A longer filter is hashed only once, because a session makes a new query whenever it starts to lag. */
