@@ -25,6 +25,7 @@ import type { RecordCursor, RecordWriter } from './records.ts';
 import type { Schemas } from './schemas.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
+import type { TopicIndex } from './topic-index.ts';
 import type { SchemaBinding, Topics } from './topics.ts';
 import type { Validation } from './validation.ts';
 
@@ -75,6 +76,8 @@ export interface Security {
 export interface Hub extends Security {
   readonly topics: Topics;
   readonly mapping: Mapping;
+  /** @internal */
+  readonly topicIndex: TopicIndex;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;

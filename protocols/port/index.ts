@@ -45,6 +45,7 @@ export type * from './security.ts';
 export type * from './service.ts';
 export type * from './sinks.ts';
 export type * from './state.ts';
+export type * from './topic-index.ts';
 export type * from './topics.ts';
 export type * from './validation.ts';
 export type * from './value-origin.ts';

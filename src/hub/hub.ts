@@ -24,6 +24,7 @@ import type {
   StateTable,
   StateTableOptions,
   TailerHandle,
+  TopicIndex,
 } from '../../protocols/port/index.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
@@ -36,6 +37,7 @@ import { PartlyAppliedError } from '../config/partly-applied.ts';
 import { LazyQueues } from '../features/queues/queues.ts';
 import { LazySchemas } from '../features/schemas/registry/lazy-schemas.ts';
 import { SchemaValidation } from '../features/schemas/validation/validation.ts';
+import { everyOffset } from '../topic-index/candidates.ts';
 import { createSingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
@@ -203,6 +205,14 @@ export class LocalHub implements Hub {
   readonly topics: HubTopics;
   readonly cluster: Cluster;
   readonly mapping: HubMapping;
+  /** @internal */
+  readonly topicIndex: TopicIndex = {
+    query: () => ({
+      find: (_, from, to) => everyOffset(from, to),
+      findLast: (_, from, to) => everyOffset(from, to),
+    }),
+    keepCurrent: () => () => undefined,
+  };
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
