@@ -121,6 +121,12 @@ export interface RecordCursor {
   /** Bounds of the encoded attributes, which are often identical in records from one publisher. */
   readonly attributesStart: number;
   readonly attributesEnd: number;
+  /**
+   * The current record's place in the order of arrival; 0 if an earlier release stored it without one. Stamps do not
+   * decrease within a partition. Records of different partitions with equal stamps are concurrent.
+   * @internal
+   */
+  readonly arrivalStamp: number;
 
   /**
    * Consumes plain records that follow in the batch, enters them in the table and returns their count, which may be 0.

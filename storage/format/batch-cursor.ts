@@ -16,6 +16,7 @@ import {
 } from '../base/plain-records.ts';
 import { StorageError } from '../errors.ts';
 import { AbortedBatches } from './aborted-batches.ts';
+import { StampScanner } from './arrival-stamp.ts';
 import type { AttributeFilter } from './attribute-filter.ts';
 import { type ControlRecord, decodeControlRecord } from './control-record.ts';
 import {
@@ -108,6 +109,7 @@ export class BatchCursor {
   itemEnd = -1;
 
   readonly #prefix = new LengthPrefix();
+  readonly #stamps = new StampScanner();
   #view: DataView = NO_VIEW;
   #end = 0;
   #batchEnd = 0;
@@ -182,6 +184,7 @@ export class BatchCursor {
     this.#batchEnd = at + byteLength;
     this.#nextRecordAt = at + BATCH_FRAME_BYTES;
     this.#recordsLeft = this.batchRecordCount;
+    this.#stamps.reset(this.#nextRecordAt);
     return true;
   }
 
@@ -219,6 +222,16 @@ export class BatchCursor {
     this.#nextRecordAt = frameEnd;
     this.#recordsLeft--;
     return true;
+  }
+
+  /** @internal */
+  get arrivalStamp(): number {
+    return this.arrival.stamp;
+  }
+
+  /** @internal */
+  get arrival(): Readonly<Pick<StampScanner, 'stamp' | 'holderAt' | 'isTimed'>> {
+    return this.#stamps.scanTo(this.#view, this.recordStart);
   }
 
   /** Stops before any record that it cannot describe, including a corrupt one, which `nextRecord` then reports. */

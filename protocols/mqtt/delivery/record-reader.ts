@@ -3,7 +3,6 @@
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Clock, Partition, RecordCursor, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import { readStamp } from '../order/stamp.ts';
 import type { QoS } from '../packets/publish.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
@@ -44,8 +43,6 @@ export class RecordReader implements Origin {
   #hasSameAttributes = false;
   #isLastMatchDecoded = false;
   #source: LogSource | undefined;
-  /** The stamp in the last matched record's attributes; −1 until it is read. */
-  #stamp = -1;
   #isUnread = false;
   /** A view of the cursor's bytes, created on demand. */
   #view: DataView | undefined;
@@ -71,10 +68,9 @@ export class RecordReader implements Origin {
     return ageMs(this.#clock, stampMs);
   }
 
-  /** The order stamp of the record last passed to `match`; 0 if it has none. */
+  /** The arrival stamp of the current record; 0 if it has none. */
   get stamp(): number {
-    if (this.#stamp < 0) this.#stamp = readStamp(this.#cursor);
-    return this.#stamp;
+    return this.#cursor.arrivalStamp;
   }
 
   /** The partition of the record last passed to `match`. */
@@ -152,7 +148,6 @@ export class RecordReader implements Origin {
     this.#lastAttributesStart = cursor.attributesStart;
     this.#lastAttributesEnd = cursor.attributesEnd;
     if (lastMatch !== undefined && this.#hasSameAttributes) return lastMatch;
-    this.#stamp = -1;
     this.#lastTopics = topics;
     const match = topics.match(cursor, source.name);
     this.#lastMatch = cursor.headerCount === 0 && topics.matchedByAttribute(cursor) ? match : undefined;
