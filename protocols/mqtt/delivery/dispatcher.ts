@@ -11,7 +11,7 @@ import type { OrderedPartition, PublishOrder } from '../order/publish-order.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
+import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { HeldReader } from './held-reader.ts';
@@ -46,6 +46,8 @@ export interface DispatcherOptions {
 export class Dispatcher implements LogSource {
   readonly partition: Partition;
   readonly name: KafkaTopicName;
+  firstLevel: string | undefined;
+  #lastTopic: string | undefined;
   readonly #kafkaTopic: string;
   readonly #hub: Hub;
   readonly #tree: SubscriptionTree<SessionSubscription>;
@@ -355,6 +357,8 @@ export class Dispatcher implements LogSource {
   #send(reader: LiveReader): undefined | Promise<void> {
     const initialSteps = this.#tree.steps;
     const match = reader.match(this);
+    if (match.topic !== this.#lastTopic) this.firstLevel = commonFirstLevel(this.firstLevel, match.topic);
+    this.#lastTopic = match.topic;
     const offset = reader.offset;
     const deliveries =
       offset < this.#lastBoundaryOffset ? this.#deliveriesAt(match, offset) : match.deliveries;
@@ -423,6 +427,8 @@ export class Dispatcher implements LogSource {
   }
 
   #onRewind(offset: number): void {
+    // The shared snapshot may now be ahead of this partition, so every session must store its own cursor.
+    this.firstLevel = ANY_LEVEL;
     // Other partitions must not wait for the lost records.
     this.#ordered.stampedEnd = Math.min(this.#ordered.stampedEnd, offset);
     this.#position = Math.min(this.#position, offset);

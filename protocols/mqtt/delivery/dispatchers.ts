@@ -80,6 +80,8 @@ export class Dispatchers {
       sourceOf: (position) => this.sourceOf(position),
     };
     options.mappings.onReplaced(() => {
+      // The records since the snapshot may now have other MQTT topics.
+      this.#snapshots.clear();
       for (const dispatcher of this.#dispatchers.values()) dispatcher.rulesReplaced();
     });
     this.#stopListening = options.hub.topics.onChange(({ kind, topic }) => {

@@ -52,7 +52,6 @@ export class DurableSession implements SessionPersistence {
   #heldBytes = 0;
   /** The next write must include all cursors; see cursor-changes.ts. */
   #writeAllCursors = false;
-  #isCheckpointDue = false;
   /** Start positions that stored subscriptions may have. A record that drops one must be stored with that cursor. */
   #storedStarts: readonly LogPosition[];
   #hasReceivedQos2 = false;
@@ -171,7 +170,7 @@ export class DurableSession implements SessionPersistence {
   refresh(ageMs: number): boolean {
     if (this.#isWriting || this.#session.subscriptions.size === 0) return false;
     if (!this.#cursors.isOlderThan(this.#host.hub.clock.monotonic(), ageMs)) return false;
-    this.#isCheckpointDue = true;
+    this.#writeAllCursors = true;
     this.#deliveryChanged = true;
     void this.flush(); // never rejects
     return true;
@@ -231,7 +230,7 @@ export class DurableSession implements SessionPersistence {
     // The base snapshot being written may fail, so the final write must not depend on it.
     if (this.#isWritingBase) this.#cursors.invalidateBase();
     const { sessionNumber, expirySeconds, will } = this;
-    this.#isCheckpointDue = true;
+    this.#writeAllCursors = true;
     const session = { sessionNumber, expirySeconds, disconnectedAtMs, will, owner: this.#owner };
     const changes = { session, ...this.#takeSubscriptions(), ...this.#takeDelivery() };
     assert(!this.#session.closed, "a session's final cursors are taken before it is unregistered");
@@ -291,22 +290,16 @@ export class DurableSession implements SessionPersistence {
       lostToRetention: this.#session.lostToRetention,
       checkpoint,
     };
-    if (sharedSnapshot !== undefined) return { sharedSnapshot, delivery };
-    return base === undefined ? { delivery } : { base, delivery };
+    return { delivery, ...(sharedSnapshot && { sharedSnapshot }), ...(base !== undefined && { base }) };
   }
 
   #takeCursors(): CursorChange {
     const cursors = this.#cursors;
     const { clock, cluster } = this.#host.hub;
-    const writeAll =
-      this.#writeAllCursors || (this.#isCheckpointDue && !allowsFeature(cluster, 'session-checkpoints'));
-    const usesCheckpoint = this.#isCheckpointDue && !writeAll;
+    const writeAll = this.#writeAllCursors;
     this.#writeAllCursors = false;
-    this.#isCheckpointDue = false;
     if (this.#session.subscriptions.size === 0) return cursors.takeUnsubscribed();
-    return usesCheckpoint
-      ? cursors.takeWithCheckpoint(clock.monotonic())
-      : cursors.take(writeAll, clock.monotonic());
+    return cursors.take(writeAll, clock.monotonic(), allowsFeature(cluster, 'session-checkpoints'));
   }
 
   #sendHeldPackets(count: number): void {

@@ -17,6 +17,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
 import type { PositionSnapshot } from '../state-records/position-snapshot.ts';
 import type { PresenceRecords } from '../state-records/presence-record.ts';
+import { RecordUnreadable } from '../state-records/record-bytes.ts';
 import type {
   RecordKind,
   StoredReceived,
@@ -275,11 +276,11 @@ export class SessionStore {
     const entry = this.index.get(clientId);
     if (entry === undefined) return undefined;
     const partition = this.#openTable.partitionOf(clientId);
-    const { cursorsOffset } = entry;
+    const { cursorsOffset, deliveryOffset } = entry;
     const [sessionValue, baseHead, deliveryValue, receivedValue, chunks] = await Promise.all([
       this.#readCached(partition, entry.sessionOffset, clientId, 'session'),
       this.#readCached(partition, cursorsOffset, clientId, 'baseHead'),
-      this.#readCached(partition, entry.deliveryOffset, clientId, 'delivery'),
+      this.#readCached(partition, deliveryOffset, clientId, 'delivery'),
       this.#readCached(partition, entry.receivedOffset, clientId, 'received'),
       this.#readChunks(partition, clientId, entry.chunks),
     ]);
@@ -290,6 +291,14 @@ export class SessionStore {
     const snapshot =
       (delivery.checkpoint && (await this.#readCheckpoint(partition, delivery.checkpoint.id))) ??
       (baseId === undefined ? undefined : await this.#readSnapshot(partition, cursorsOffset, baseId));
+    if (delivery.checkpoint !== undefined && snapshot === undefined) {
+      // A write during this read may have released the checkpoint.
+      if (this.index.get(clientId)?.deliveryOffset !== deliveryOffset) return this.read(clientId);
+      // Resuming without cursors would repeat every old command. Session Present = 0 tells the client of the loss.
+      const error = new RecordUnreadable('The checkpoint of its cursors is lost, so the session starts anew');
+      this.#log.error('mqtt-session-unreadable', { clientId, error });
+      return undefined;
+    }
     const chunked: StoredSubscription[] = [];
     const chunkByFilter = new Map<string, number>();
     for (const [chunkNumber, chunk] of chunks) {
@@ -309,10 +318,12 @@ export class SessionStore {
     };
   }
 
-  /** An unreadable checkpoint must not lock out all of its sessions, whose own records are correct without it. */
+  /** A damaged checkpoint counts as missing, so that it does not lock out all of its sessions. */
   #readCheckpoint(partition: number, id: string): Promise<CursorBase | undefined> {
     return this.#readSnapshot(partition, this.#sharedCheckpointsOf(partition).offsetOf(id), id).catch(
       (error: unknown) => {
+        if (!(error instanceof RecordUnreadable) && (error as { code?: string }).code !== 'corrupt')
+          throw error;
         this.#log.error('mqtt-session-unreadable', { checkpoint: id, error });
         return undefined;
       },

@@ -72,7 +72,11 @@ export class SharedCheckpoints {
       if (held.length >= DELETIONS_PER_WRITE) break;
       hold(checkpoint, { key: recordKey(RECORD_KIND.CHECKPOINT, checkpoint.id), value: null });
     }
-    return append(batch).finally(() => {
+    let written = append(batch);
+    // The session relies on another write for its checkpoint, and that write can fail.
+    if (offered !== undefined && held[0]!.pending !== undefined && !batch.includes(offered))
+      written = written.then((failure) => failure ?? (held[0]!.offset < 0 ? append([offered]) : undefined));
+    return written.finally(() => {
       for (const checkpoint of held) {
         if (checkpoint.pending && batch.includes(checkpoint.pending)) checkpoint.pending = undefined;
         this.#count(checkpoint, -1);

@@ -1,9 +1,10 @@
-// Decides which of a session's cursors to store; delivery-record.ts has the formats. There are three kinds of write:
+// Decides which of a session's cursors to store; delivery-record.ts has the formats. There are two kinds of write:
 //
 // - Most cover only the partitions with deliveries. A stale cursor elsewhere causes no duplicates, since no record
 //   there matched.
-// - New subscriptions or mapping rules can change that, so they bring the base and the overrides up to date.
-// - A disconnect and the periodic refresh advance the stale cursors by referring to a shared checkpoint.
+// - New subscriptions or mapping rules can change that, so they bring every cursor up to date, as do a disconnect and
+//   the periodic refresh. A session then refers to a shared checkpoint. A shared group stores a base of its own, and so
+//   does a session in a cluster whose feature level lacks checkpoints.
 import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
 import type { CheckpointReference } from './delivery-record.ts';
 import { fromEpochStart, isEpochStart } from './epoch-starts.ts';
@@ -32,13 +33,18 @@ export interface CursorChange {
   /** Cursors that differ from the base; undefined if there are no subscriptions. */
   readonly cursors: readonly LogPosition[] | undefined;
   readonly checkpoint?: CheckpointReference | undefined;
-  /** The contents of `checkpoint`, if the session did not refer to it before. */
+  /** The contents of `checkpoint`, in a write of every cursor. */
   readonly sharedSnapshot?: PositionSnapshot;
+}
+
+interface CursorOwner {
+  readonly lag: Lag | undefined;
+  readonly subscriptions: ReadonlyMap<string, unknown>;
 }
 
 export class CursorChanges {
   readonly #sources: CursorSources;
-  readonly #session: { readonly lag: Lag | undefined };
+  readonly #session: CursorOwner;
   #baseId: string | undefined;
   #checkpoint: CheckpointReference | undefined;
   /** Partitions with an override in the delivery record. */
@@ -51,7 +57,7 @@ export class CursorChanges {
 
   constructor(
     sources: CursorSources,
-    session: { readonly lag: Lag | undefined },
+    session: CursorOwner,
     baseId: string | undefined,
     overrides: readonly LogPosition[],
     checkpoint?: CheckpointReference,
@@ -104,58 +110,42 @@ export class CursorChanges {
   }
 
   /** @param writeAll whether to bring every cursor up to date, or only those marked by {@link markMoved}. */
-  take(writeAll: boolean, nowMs: number): CursorChange {
-    if (writeAll || this.#needsRebase()) return this.#rebase(nowMs);
+  take(writeAll: boolean, nowMs: number, usesCheckpoint = false): CursorChange {
+    if (writeAll || this.#needsRebase()) return this.#rebase(nowMs, usesCheckpoint);
     return { cursors: this.#cursorPositions(this.#overrides), checkpoint: this.#checkpoint };
   }
 
-  /** Brings every cursor up to date through a shared checkpoint. The session's filters must be unchanged. */
-  takeWithCheckpoint(nowMs: number): CursorChange {
-    if (this.#needsRebase()) return this.#rebase(nowMs);
-    const sharedSnapshot = this.#sources.snapshots.current();
-    if (sharedSnapshot.id === this.#baseId) return this.#rebase(nowMs);
-    this.#noteUpdated(nowMs);
-    const exceptions = this.#exceptions();
-    for (const source of this.#overrides) exceptions.delete(source);
-    this.#checkpoint = { id: sharedSnapshot.id, exceptions: this.#cursorPositions(exceptions) };
-    return { cursors: this.#cursorPositions(this.#overrides), checkpoint: this.#checkpoint, sharedSnapshot };
-  }
-
-  #rebase(nowMs: number): CursorChange {
+  #rebase(nowMs: number, usesCheckpoint: boolean): CursorChange {
     const { all, snapshots, mappings } = this.#sources;
-    this.#noteUpdated(nowMs);
+    const { lag, subscriptions } = this.#session;
+    const previousBaseId = this.#baseId;
+    this.#updatedAtMs = nowMs;
+    this.#updatedAtMove = snapshots.moveCount;
     this.#rulesVersion = mappings.version;
     this.#checkpoint = undefined;
-    if (this.#baseId === undefined && all.size <= OVERRIDES_MIN) {
+    if (previousBaseId === undefined && all.size <= OVERRIDES_MIN) {
       if (this.#overrides.size > 0) this.#overrides.clear();
       return { cursors: this.#cursorPositions(new Set(all.values())).filter(({ offset }) => offset > 0) };
     }
-    const base = snapshots.current();
-    const isStored = base.id === this.#baseId;
-    this.#baseId = base.id;
-    this.#overrides = this.#exceptions();
+    const { snapshot, moved } = snapshots.current(nowMs, usesCheckpoint ? subscriptions : undefined);
+    this.#overrides = new Set([...moved, ...(lag?.divergentSources() ?? [])]);
     this.#overridesAtRebase = this.#overrides.size;
     const cursors = this.#cursorPositions(this.#overrides);
-    return isStored ? { cursors } : { base, cursors };
+    this.#baseId = usesCheckpoint ? undefined : snapshot.id;
+    if (!usesCheckpoint) return snapshot.id === previousBaseId ? { cursors } : { base: snapshot, cursors };
+    this.#checkpoint = { id: snapshot.id, exceptions: [] };
+    const change = { cursors, checkpoint: this.#checkpoint, sharedSnapshot: snapshot };
+    return previousBaseId === undefined ? change : { ...change, base: null };
   }
 
   #needsRebase(): boolean {
-    if (this.#baseId === undefined || this.#baseId === UNKNOWN_BASE_ID || this.#rulesChanged) return true;
+    const hasSnapshot = this.#baseId !== undefined || this.#checkpoint !== undefined;
+    if (!hasSnapshot || this.#baseId === UNKNOWN_BASE_ID || this.#rulesChanged) return true;
     // The count must have doubled, or a session that lags in every partition would write a new base every time.
     return (
       this.#overrides.size >
       Math.max(OVERRIDES_MIN, this.#sources.all.size * OVERRIDES_FRACTION, this.#overridesAtRebase * 2)
     );
-  }
-
-  #noteUpdated(nowMs: number): void {
-    this.#updatedAtMs = nowMs;
-    this.#updatedAtMove = this.#sources.snapshots.moveCount;
-  }
-
-  /** The partitions whose cursor may differ from the latest snapshot. */
-  #exceptions(): Set<LogSource> {
-    return new Set([...this.#sources.snapshots.moved, ...(this.#session.lag?.divergentSources() ?? [])]);
   }
 
   #cursorPositions(sources: Set<LogSource>): LogPosition[] {

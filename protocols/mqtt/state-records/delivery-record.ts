@@ -1,14 +1,14 @@
-// A session's delivery state in `__mqtt_sessions`. The base record `b` has a cursor per partition and is written
-// rarely. The delivery record `c` has cursor overrides and in-flight messages. Changes to both are written in one
-// batch.
+// A session's delivery state in `__mqtt_sessions`. The delivery record `c` has in-flight messages, and the cursors that
+// differ from a snapshot of every partition: a shared checkpoint `k`, or the session's own base `b`. Changes are written
+// in one batch.
 //
 //   b: version = 1; snapshot ID (position-snapshot.ts); positions
 //   c: version = 2; has-subscriptions flag; positions if set; last packet ID; topic IDs; in-flight messages;
 //      optionally, the messages lost to retention; optionally after that, a checkpoint's ID and its exceptions
 //   k: a checkpoint, in the format of `b`. The sessions of one state partition share it.
 //
-// A checkpoint takes the place of the base, and only skips records that were not for the session. So `b` and `c` stay
-// correct without it, as for releases up to 0.4.0, which ignore it.
+// A checkpoint takes the place of the base. Release 0.5.0 wrote both, and such a session stays correct without its
+// checkpoint. Releases up to 0.4.0 ignore checkpoints.
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
 import {

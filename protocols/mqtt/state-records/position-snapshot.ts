@@ -1,11 +1,15 @@
 // A snapshot of all dispatcher positions. Live sessions have the same cursors, so they share it.
-import type { LogSource } from '../subscriptions/log-source.ts';
+import { ANY_LEVEL, firstLevelOf, type LogSource } from '../subscriptions/log-source.ts';
 import { encodeCursors } from './delivery-record.ts';
 import type { LogPosition } from './log-positions.ts';
 
 /** A snapshot is replaced once more partitions have moved than both of these, which spreads its cost over their moves. */
 const MOVED_MIN = 16;
 const MOVED_FRACTION = 1 / 64;
+/** For this long, moves that cannot concern a session do not make it replace the snapshot. */
+const SHARED_AGE_MS = 60_000;
+/** A session with more filters is taken to match every partition. */
+const FILTERS_MAX = 32;
 
 export interface PositionSnapshot {
   readonly id: string;
@@ -17,7 +21,9 @@ export class PositionSnapshots {
   readonly moved = new Set<LogSource>();
   /** Increases whenever a position changes. */
   moveCount = 0;
+  readonly #movedByLevel = new Map<string, Set<LogSource>>();
   #latest: PositionSnapshot | undefined;
+  #takenAtMs = 0;
   /** A dispatcher reports only the start and the end of a range, and sessions can be stored in between. */
   #lastMoved: LogSource | undefined;
   #lastPosition = 0;
@@ -34,26 +40,51 @@ export class PositionSnapshots {
     this.moveCount++;
     this.#lastMoved = source;
     this.#lastPosition = source.position;
-    if (this.#latest !== undefined) this.moved.add(source);
+    if (this.#latest === undefined) return;
+    this.moved.add(source);
+    const { firstLevel } = source;
+    if (firstLevel === undefined) return;
+    const sources = this.#movedByLevel.get(firstLevel);
+    if (sources === undefined) this.#movedByLevel.set(firstLevel, new Set([source]));
+    else sources.add(source);
   }
 
-  /** Returns the latest snapshot, replacing it first if it is outdated. */
-  current(): PositionSnapshot {
+  /**
+   * Returns the latest snapshot, replacing it first if it is outdated, and the partitions whose cursors must be stored
+   * beside it. With `filters`, these may omit a partition in which no record since the snapshot matches.
+   */
+  current(
+    nowMs: number,
+    filters?: ReadonlyMap<string, unknown>,
+  ): { readonly snapshot: PositionSnapshot; readonly moved: readonly LogSource[] } {
     if (this.#lastMoved && this.#lastMoved.position !== this.#lastPosition) this.noteMoved(this.#lastMoved);
-    if (this.moved.size > Math.max(MOVED_MIN, this.#sources.size * MOVED_FRACTION)) this.clear();
+    const mayOmit = filters !== undefined && this.moved.size > MOVED_MIN;
+    if (mayOmit && nowMs - this.#takenAtMs >= SHARED_AGE_MS) this.clear();
+    let moved = mayOmit ? this.#movedFor(filters) : [...this.moved];
+    if (moved.length > Math.max(MOVED_MIN, this.#sources.size * MOVED_FRACTION)) this.clear();
     if (this.#latest === undefined) {
+      moved = [];
+      this.#takenAtMs = nowMs;
       const id = this.#newId();
       const positions: LogPosition[] = [];
       for (const source of this.#sources.values())
         if (source.position > 0) positions.push(toLogPosition(source, source.position));
       this.#latest = { id, encoded: encodeCursors({ id, positions }) };
     }
-    return this.#latest;
+    return { snapshot: this.#latest, moved };
+  }
+
+  #movedFor(filters: ReadonlyMap<string, unknown>): LogSource[] {
+    if (filters.size > FILTERS_MAX) return [...this.moved];
+    const levels = new Set([...filters.keys()].map(firstLevelOf));
+    if (levels.has('+') || levels.has('#')) return [...this.moved];
+    return [...levels, ANY_LEVEL].flatMap((level) => [...(this.#movedByLevel.get(level) ?? [])]);
   }
 
   clear(): void {
     this.#latest = undefined;
     this.moved.clear();
+    this.#movedByLevel.clear();
   }
 }
 

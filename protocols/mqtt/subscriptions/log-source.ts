@@ -10,6 +10,22 @@ export interface LogSource {
   readonly position: number;
   /** The topic was deleted, or there are no subscriptions. */
   readonly closed: boolean;
+  /** The first level of all MQTT topics dispatched so far, or {@link ANY_LEVEL} if they differ. */
+  readonly firstLevel?: string | undefined;
+}
+
+export const ANY_LEVEL = '+';
+const SLASH = 0x2f;
+
+export function firstLevelOf(topicOrFilter: string): string {
+  return topicOrFilter.split('/', 1)[0]!;
+}
+
+/** Returns the {@link LogSource.firstLevel} that also covers `topic`. */
+export function commonFirstLevel(level: string | undefined, topic: string): string {
+  if (level === undefined) return firstLevelOf(topic);
+  const isLevelEnd = topic.length === level.length || topic.charCodeAt(level.length) === SLASH;
+  return isLevelEnd && topic.startsWith(level) ? level : ANY_LEVEL;
 }
 
 /** A session's position in the partitions where it lags behind live delivery; see delivery/catch-up.ts. */

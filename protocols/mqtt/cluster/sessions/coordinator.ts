@@ -220,7 +220,10 @@ export class Coordinator {
     const sessionNumber = resumed?.session.sessionNumber ?? random.below(SESSION_NUMBER_LIMIT);
     const session = connectedSession(request, resumed?.session, sessionNumber, access.enforced);
     const scanned = resumed && this.state.unscanned.has(clientId) && { received: resumed.received };
-    await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned })]);
+    // A session that has lost its cursors is replaced.
+    const { store } = this.state;
+    const removals = resumed === undefined && store.index.has(clientId) && store.removals(clientId);
+    await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned, ...removals })]);
     return toAttached(request, holder, { ...(resumed ?? EMPTY_RECORDS), session });
   }
 

@@ -1,12 +1,10 @@
-// Random histories of sessions among enough partitions to use base snapshots and shared checkpoints.
+// Random histories of sessions among enough partitions to use shared checkpoints.
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { decodeDelivery, encodeDelivery } from '../../../../protocols/mqtt/state-records/delivery-record.ts';
-import { RECORD_KIND } from '../../../../protocols/mqtt/state-records/session-records.ts';
 import { type Connected, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { settle } from '../delivery/delivery-fixture.ts';
-import { type Serving, serve } from '../front-end-fixture.ts';
-import { crash, leave, message, PERSISTENT, ping, stateLogOf } from './sessions-fixture.ts';
+import { serve } from '../front-end-fixture.ts';
+import { crash, leave, message, PERSISTENT, ping } from './sessions-fixture.ts';
 
 const TOPICS = 70;
 
@@ -22,7 +20,6 @@ const STEP = fc.record({
       'wait',
       'recreate',
       'crash',
-      'downgrade',
     ] as const),
   ),
   device: fc.nat(1),
@@ -35,14 +32,6 @@ interface Device {
   readonly topics: Set<string>;
   queued: string[];
   client?: Connected | undefined;
-}
-
-/** Leaves the fields that release 0.4.0 reads. */
-function dropCheckpoints(broker: Serving): void {
-  for (const records of stateLogOf(broker).partitions)
-    for (const [offset, { key, value }] of records.entries())
-      if (key[0] === RECORD_KIND.DELIVERY && value !== null)
-        records[offset] = { key, value: encodeDelivery({ ...decodeDelivery(value), checkpoint: undefined }) };
 }
 
 async function expectQueue({ client, queued }: Device): Promise<void> {
@@ -81,10 +70,9 @@ it.each(fc.sample(fc.array(STEP, { minLength: 80, maxLength: 80 }), 12).map((ste
       else if (action === 'recreate') {
         await hub.topics.delete(topic);
         for (const each of devices) each.queued = each.queued.filter((value) => !value.startsWith(topic));
-      } else if (action === 'crash' || action === 'downgrade') {
+      } else if (action === 'crash') {
         hub.clock.advance(1000);
         await settle();
-        if (action === 'downgrade') dropCheckpoints(broker);
         const reconnect = await crash(broker);
         broker = { ...broker, frontEnd: reconnect.frontEnd };
         connect = reconnect;

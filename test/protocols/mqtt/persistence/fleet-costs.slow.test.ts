@@ -190,7 +190,7 @@ it('resumes from the log after a memory shortage has emptied the caches', async 
   expect(stateReads).toBeGreaterThan(DEVICES);
 });
 
-it('resumes every session from its own base if the shared checkpoint is unreadable', async () => {
+it('starts a new session, and repeats no command, if the shared checkpoint is damaged', async () => {
   const fleet = await serveFleet(100);
   await fleet.vanish();
   await fleet.sendCommands();
@@ -200,8 +200,28 @@ it('resumes every session from its own base if the shared checkpoint is unreadab
   expect(checkpoints).not.toEqual([]);
   for (const { value } of checkpoints) value?.fill(0);
   await fleet.crash();
-  await fleet.arrive(true);
+  for (const { connack } of await fleet.arrive(false)) expect(connack.sessionPresent).toBe(false);
 });
+
+it.each([100, 1000])(
+  'stores a new subscription in few bytes beside %i busy partitions',
+  async (unrelated) => {
+    const { broker } = await serveFleet(unrelated);
+    const costs = await count(broker, async () => {
+      for (const name of NAMES) {
+        await broker.hub.produce(name, { key: `${name}/cmd`, value: 'too early' });
+        await subscribe(await broker.client(5, { clientId: `own-${name}`, ...PERSISTENT }), `${name}/cmd`);
+      }
+    });
+    expect(costs.bytes).toBeLessThan(100 * DEVICES);
+    expect(costs.checkpoints).toBeLessThanOrEqual(stateLogOf(broker).partitions.length);
+    const connect = await crash(broker);
+    for (const name of NAMES) {
+      await broker.hub.produce(name, { key: `${name}/cmd`, value: 'queued' });
+      expect(String((await message(await connect(`own-${name}`))).payload)).toBe('queued');
+    }
+  },
+);
 
 it('deletes the checkpoints that sessions have left behind', async () => {
   const fleet = await serveFleet(100);
@@ -209,7 +229,9 @@ it('deletes the checkpoints that sessions have left behind', async () => {
     await fleet.vanish();
     await fleet.arrive(false);
     await fleet.sendUnrelated();
+    fleet.broker.hub.clock.advance(60_000);
   }
+  await fleet.vanish();
   const { live } = stateLogOf(fleet.broker);
   expect([...live.keys()].filter((key) => key.startsWith('k'))).toHaveLength(1);
 });

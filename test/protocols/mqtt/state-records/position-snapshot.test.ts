@@ -8,9 +8,9 @@ it('notices that a dispatcher has passed a snapshot taken in the middle of its r
   const source = dispatcher as unknown as LogSource;
   const snapshots = new PositionSnapshots(new Map([[0, source]]), randomUUID);
   snapshots.noteMoved(source);
-  const snapshot = snapshots.current();
+  const { snapshot } = snapshots.current(0);
   expect([...snapshots.moved]).toEqual([]);
   dispatcher.position = 5;
-  expect(snapshots.current()).toBe(snapshot);
+  expect(snapshots.current(0).snapshot).toBe(snapshot);
   expect([...snapshots.moved]).toEqual([source]);
 });
