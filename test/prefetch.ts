@@ -7,6 +7,7 @@ import {
   LAST_RELEASE,
   LEVEL_2_RELEASE,
   LEVEL_3_RELEASE,
+  LEVEL_4_RELEASE,
   releasedProgram,
 } from './release/released-program.ts';
 
@@ -14,6 +15,7 @@ const results = await Promise.allSettled([
   missingPrograms(),
   installMinio(),
   releasedProgram(LAST_RELEASE)
+    .then(() => releasedProgram(LEVEL_4_RELEASE))
     .then(() => releasedProgram(LEVEL_3_RELEASE))
     .then(() => releasedProgram(LEVEL_2_RELEASE)),
   installFromConda('rclone'),

@@ -9,7 +9,12 @@ import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { checkFeatureData, checkStoredFeatures, writeFeatureData } from '../release/feature-data.ts';
 import { checkFleetData, checkStoredFleet, FLEET_CONFIG, writeFleetData } from '../release/fleet-data.ts';
-import { LAST_RELEASE, LEVEL_3_RELEASE, releasedProgram } from '../release/released-program.ts';
+import {
+  LAST_RELEASE,
+  LEVEL_3_RELEASE,
+  LEVEL_4_RELEASE,
+  releasedProgram,
+} from '../release/released-program.ts';
 import { checkSecuredData, writeSecuredData } from '../release/secured-data.ts';
 import {
   addressesOf,
@@ -40,7 +45,7 @@ test('release 20cf921e refuses a trial, whose bridges and sinks it would run', a
   cpSync(join(import.meta.dirname, '..', 'fixtures', 'trial-1'), join(path, 'data'), { recursive: true });
   const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
   writeFileSync(join(path, 'hub.toml'), `[server]\ndata_dir = "data"\n${listener}`);
-  const args = [await releasedProgram('20cf921e'), 'start', '--config', 'hub.toml'];
+  const args = [await releasedProgram(LEVEL_4_RELEASE), 'start', '--config', 'hub.toml'];
   const { code, stdout, stderr } = await new Child(process.execPath, args, { workingDirectory: path })
     .finished;
   expect(code).toBeGreaterThan(0);
@@ -49,6 +54,7 @@ test('release 20cf921e refuses a trial, whose bridges and sinks it would run', a
 
 const CASES = CLUSTER_MODES.flatMap((mode) => [
   [mode, LEVEL_3_RELEASE, false] as const,
+  [mode, LEVEL_4_RELEASE, true] as const,
   [mode, LAST_RELEASE, true] as const,
 ]);
 

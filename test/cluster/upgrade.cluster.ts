@@ -7,6 +7,7 @@ import {
   LAST_RELEASE,
   LEVEL_2_RELEASE,
   LEVEL_3_RELEASE,
+  LEVEL_4_RELEASE,
   releasedProgram,
 } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
@@ -19,7 +20,7 @@ import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
 const versionOf = async (hub: HubNode) =>
   (await hub.request<{ version: string }>('GET', '/api/v1/info')).version;
 
-/** The placed admin operations that the last release lacks. */
+/** The placed admin operations that versions 0.4.0 and 0.5.0 lack. */
 const NEW_OPERATIONS: string[] = [];
 /** The same for version 0.3.0. */
 const OPERATIONS_ABOVE_LEVEL_3 = [...NEW_OPERATIONS, 'getClock', 'getBackups'];
@@ -39,6 +40,7 @@ const OPERATIONS_ABOVE_LEVEL_2 = [
 const MISSING_OPERATIONS: Readonly<Record<string, string[]>> = {
   [LEVEL_2_RELEASE]: OPERATIONS_ABOVE_LEVEL_2,
   [LEVEL_3_RELEASE]: OPERATIONS_ABOVE_LEVEL_3,
+  [LEVEL_4_RELEASE]: NEW_OPERATIONS,
   [LAST_RELEASE]: NEW_OPERATIONS,
 };
 
@@ -59,6 +61,7 @@ const CASES = withVariants(
   [
     { release: LEVEL_2_RELEASE, mode: 'replicated' },
     { release: LEVEL_3_RELEASE, mode: 'replicated' },
+    { release: LEVEL_4_RELEASE, mode: 'replicated' },
     { release: LAST_RELEASE, mode: 'replicated' },
   ],
   [{ release: LEVEL_2_RELEASE, mode: 'shared-volume' }],

@@ -88,26 +88,29 @@ test.each(FIXTURES)(
   },
 );
 
-describe('release 20cf921e also keeps merged segments, last values, backlogs, messages in flight and wills', () => {
-  test('in a killed node, which goes on writing to its backup target', async () => {
-    const { path, token } = unpack('20cf921e', 'secured');
-    const target = backupTargetIn(path);
-    await checkNode(path, token, FLEET_CONFIG + target.toml, async (hub) => {
-      await checkFleetData(hub);
-      await awaitRestorePoint(hub);
+describe.each(['20cf921e', '94673f31'])(
+  'release %s also keeps merged segments, last values, backlogs, messages in flight and wills',
+  (release) => {
+    test('in a killed node, which goes on writing to its backup target', async () => {
+      const { path, token } = unpack(release, 'secured');
+      const target = backupTargetIn(path);
+      await checkNode(path, token, FLEET_CONFIG + target.toml, async (hub) => {
+        await checkFleetData(hub);
+        await awaitRestorePoint(hub);
+      });
+      await polylog('backups', 'verify', ...target.commandArguments);
     });
-    await polylog('backups', 'verify', ...target.commandArguments);
-  });
 
-  test('in a backup archive', async () => {
-    const { path, token } = unpack('20cf921e', 'backup');
-    await restore(path, join(path, 'hub.tar'));
-    await checkNode(path, token, FLEET_CONFIG, checkFleetData);
-  });
+    test('in a backup archive', async () => {
+      const { path, token } = unpack(release, 'backup');
+      await restore(path, join(path, 'hub.tar'));
+      await checkNode(path, token, FLEET_CONFIG, checkFleetData);
+    });
 
-  test('in an encrypted restore point', async () => {
-    const { path, token } = unpack('20cf921e', 'secured');
-    await restore(path, ...backupTargetIn(path).commandArguments);
-    await checkNode(path, token, FLEET_CONFIG, checkFleetData);
-  });
-});
+    test('in an encrypted restore point', async () => {
+      const { path, token } = unpack(release, 'secured');
+      await restore(path, ...backupTargetIn(path).commandArguments);
+      await checkNode(path, token, FLEET_CONFIG, checkFleetData);
+    });
+  },
+);

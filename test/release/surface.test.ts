@@ -18,7 +18,7 @@ describe('the public surface', () => {
     current = await collectSurface({ polylog, aedes });
   }, 120_000);
 
-  describe.each(['6687b7e', 'a0536218', '9767107f', '20cf921e'])('of release %s', (release) => {
+  describe.each(['6687b7e', 'a0536218', '9767107f', '20cf921e', '94673f31'])('of release %s', (release) => {
     const released: Surface = JSON.parse(readFileSync(snapshotPath(release), 'utf8'));
 
     it.each(Object.entries(released))('keeps its %s', (section, graph) => {
