@@ -21,6 +21,8 @@ export const FEATURE_LEVELS = {
   'login-service': 3,
   /** Mapping rules with `escape = "minimal"`, and downlink rules. */
   'mapping-layouts': 5,
+  /** `{user}` in a rule's key, which an older node would leave empty. */
+  'mapping-user-keys': 6,
   /** Segments that hold several leader epochs, in a node's data directory or on a shared volume. */
   'merged-epochs': 4,
   queues: 3,

@@ -2,8 +2,9 @@
 import type { Pattern } from './pattern.ts';
 import { covers } from './pattern.ts';
 import type { MappingRule, RuleProblem } from './rule.ts';
-import { CompiledRule, ruleProblems } from './rule.ts';
+import { CompiledRule, compileRules, ruleProblems } from './rule.ts';
 import type { Template } from './template.ts';
+import { keyAdvice } from './unmatched-keys.ts';
 
 interface MappingConflict extends RuleProblem {
   /** The rule's index in the list. */
@@ -35,6 +36,27 @@ export function mappingConflicts(
     validRules.push({ index, compiled });
   }
   return conflicts;
+}
+
+/** Finds valid rules that probably do not do what their author meant. */
+export function* doubtfulRules(rules: readonly MappingRule[]): Generator<MappingConflict> {
+  for (const [index, compiled] of compileRules(rules).entries()) {
+    const { rule, isReversible, namesTopic, defaultTopic } = compiled;
+    if (rule.match.includes('*'))
+      yield {
+        index,
+        key: 'match',
+        message: `* is not a wildcard in MQTT, so "${rule.match}" matches only topics that contain it`,
+        hint: 'use + or {name} for one level, or # for all remaining levels',
+      };
+    if (rule.direction === 'out' && !isReversible && namesTopic && rule.topic !== defaultTopic)
+      yield {
+        index,
+        key: 'key',
+        message: `"${rule.key}" does not give every level of "${rule.match}", so no record key reaches those MQTT topics`,
+        hint: keyAdvice(compiled),
+      };
+  }
 }
 
 function unreachableRule({ match }: MappingRule, shadowingRule: string): RuleProblem {
@@ -88,18 +110,18 @@ const ANY_TEXT = 'anything';
 function topicGlob({ pattern, topicTemplate, rule, defaultTopic }: CompiledRule): Glob {
   if (rule.preset === 'dotted') return patternGlob(pattern, '.');
   if (topicTemplate === undefined) return defaultTopic === undefined ? [ANY_TEXT] : [...defaultTopic];
-  return templateGlob(topicTemplate, [ANY_TEXT]);
+  return templateGlob(topicTemplate, pattern, [ANY_TEXT]);
 }
 
 function keyGlob({ pattern, keyTemplate }: CompiledRule): Glob {
-  return templateGlob(keyTemplate, patternGlob(pattern, '/'));
+  return templateGlob(keyTemplate, pattern, patternGlob(pattern, '/'));
 }
 
-function templateGlob(template: Template, mqttTopicGlob: Glob): Glob {
+function templateGlob(template: Template, { names }: Pattern, mqttTopicGlob: Glob): Glob {
   return template.flatMap((part) => {
     if (part.kind === 'text') return [...part.text];
     if (part.name === 'mqttTopic') return mqttTopicGlob;
-    return part.name === 'clientId' ? [ANY_TEXT] : [ANY_LEVEL];
+    return names.has(part.name) ? [ANY_LEVEL] : [ANY_TEXT];
   });
 }
 

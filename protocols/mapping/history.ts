@@ -12,7 +12,7 @@ const CHANGES_MAX = 32;
 /** Together with a cluster's settings, the history must fit into one etcd request. */
 const HISTORY_BYTES_MAX = 256 * 1024;
 /** Makes readers search a partition until its topic is deleted. */
-const UNKNOWN_END = Number.MAX_SAFE_INTEGER;
+export const UNKNOWN_END = Number.MAX_SAFE_INTEGER;
 
 export interface EarlierRules {
   readonly rules: readonly MappingRule[];
@@ -20,6 +20,8 @@ export interface EarlierRules {
   readonly endOffsets: Readonly<Record<string, readonly number[]>>;
   /** The partitions' leader epochs at that time. A record that reuses an offset of a lost tail has a later one. */
   readonly leaderEpochs?: Readonly<Record<string, readonly number[]>>;
+  /** Absent if release 0.5.0 replaced the rules. That release applied them to all earlier records too. */
+  readonly hasStart?: true;
 }
 
 /** The topics whose records a change of the rules can affect. */
@@ -76,6 +78,7 @@ export function extendHistory(
     return logEndOffset;
   };
   const newest: EarlierRules = {
+    hasStart: true,
     rules: replaced.map(({ declaredAt: _, ...rule }) => rule),
     endOffsets: Object.fromEntries(
       affected.map(({ topicId, partitions }) => [topicId, partitions.map(endOf)]),
@@ -86,11 +89,11 @@ export function extendHistory(
         .map(({ topicId, partitions }) => [topicId, partitions.map(({ leaderEpoch }) => leaderEpoch)]),
     ),
   };
-  const needed = [newest, ...history].flatMap(({ rules, endOffsets, leaderEpochs = {} }) => {
+  const needed = [newest, ...history].flatMap(({ endOffsets, leaderEpochs = {}, ...others }) => {
     const live = Object.entries(endOffsets).filter(([id, ends]) => hasRecordsBelow(topics.getById(id), ends));
     if (live.length === 0) return [];
     const epochs = live.flatMap(([id]) => (leaderEpochs[id] ? [[id, leaderEpochs[id]] as const] : []));
-    return { rules, endOffsets: Object.fromEntries(live), leaderEpochs: Object.fromEntries(epochs) };
+    return { ...others, endOffsets: Object.fromEntries(live), leaderEpochs: Object.fromEntries(epochs) };
   });
   const kept: EarlierRules[] = [];
   let bytesLeft = HISTORY_BYTES_MAX;

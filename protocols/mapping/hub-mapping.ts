@@ -21,6 +21,7 @@ import type { KafkaTopicName } from './reverse-mapping.ts';
 import { looksCopied, routingOf } from './routing-headers.ts';
 import { isShared, isTopicFilter, isValidSharedFilter, stripSharePrefix } from './topic-filter.ts';
 import { searchTopics } from './topic-search.ts';
+import { UnmatchedKeys } from './unmatched-keys.ts';
 
 interface WrittenRecord {
   readonly key: Buffer | null;
@@ -33,6 +34,8 @@ type KeyRedirects = boolean | Buffer;
 export class HubMapping implements Mapping {
   readonly mappings: Mappings;
   readonly redirects: Redirects;
+  /** @internal */
+  readonly unmatchedKeys: UnmatchedKeys;
   readonly #topics: Hub['topics'];
   readonly #record: RecordTopic;
   readonly #listeners = new Set<() => void>();
@@ -46,6 +49,7 @@ export class HubMapping implements Mapping {
     };
     this.mappings = mappings;
     this.redirects = new Redirects(host, store, notify);
+    this.unmatchedKeys = new UnmatchedKeys(mappings, host.clock);
     this.#topics = host.topics;
     this.#record = new RecordTopic(mappings);
     mappings.onReplaced(() => {
@@ -128,6 +132,7 @@ export class HubMapping implements Mapping {
     partition: Partition,
     { key, headers }: WrittenRecord,
   ): Promise<void> | undefined {
+    this.unmatchedKeys.check(topic, key, headers);
     const at = { partition, offset: partition.highWatermark };
     const byKey = this.indexKeys(topic, at, key);
     const byHeader = headers.length === 0 ? undefined : this.indexHeaders(topic, at, headers);

@@ -5,11 +5,11 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Partition } from '../port/index.ts';
 import { ByteKeyedCache } from './byte-keyed-cache.ts';
 import { kafkaTopicOf, NAME_BYTES_MAX } from './default-mapping.ts';
-import type { EarlierRules } from './history.ts';
+import { type EarlierRules, UNKNOWN_END } from './history.ts';
 import { OVERFLOW_TOPIC } from './overflow-topic.ts';
 import type { Captures } from './pattern.ts';
 import { intersects, parsePattern } from './pattern.ts';
-import type { KafkaTopicName, ReverseMapping } from './reverse-mapping.ts';
+import type { EarlierMapping, KafkaTopicName, ReverseMapping, RulesEnd } from './reverse-mapping.ts';
 import type { MappingRule } from './rule.ts';
 import { type CompiledRule, compileRules } from './rule.ts';
 import { unescapeTopicPart } from './topic-escape.ts';
@@ -23,7 +23,7 @@ export interface MappedTopic {
   /** The overflow topic if there is no valid name. A `Route` also overflows if this topic cannot be created. */
   readonly kafkaTopic: string;
   /** Returns the record key for a publisher. */
-  keyOf(clientId: string): string;
+  keyOf(clientId: string, user?: string): string;
 }
 
 interface CachedKey {
@@ -33,6 +33,8 @@ interface CachedKey {
   readonly topic: Buffer | undefined;
 }
 
+/** Raise it when the same rules give a stored record another MQTT topic, so that caches on disk are rebuilt. */
+const REVERSE_MAPPING_REVISION = 2;
 const CACHE_SLOTS = 16_384;
 const KEY_BYTES_MAX = 512;
 const SLASH = 0x2f;
@@ -86,12 +88,12 @@ export class Mappings {
     return this.#settings;
   }
 
-  /** The settings without the earlier rules that give no record its MQTT topic. */
-  get routing(): MappingSettings {
-    const history = this.#settings.history.filter((_, index) =>
-      this.#history[index]!.rules.some((rule) => rule.isReversible),
-    );
-    return { ...this.#settings, history };
+  /** The settings without the earlier rules that affect no record's MQTT topic. Older rules mark where newer ones start. */
+  get routing(): MappingSettings & { readonly revision?: number } {
+    const first = this.#history.findIndex(({ rules }) => rules.some((rule) => rule.isReversible));
+    const history = first < 0 ? [] : this.#settings.history.slice(first);
+    const usesRules = history.length > 0 || this.#rules.some((rule) => rule.namesTopic);
+    return { ...this.#settings, history, ...(usesRules && { revision: REVERSE_MAPPING_REVISION }) };
   }
 
   get rules(): readonly CompiledRule[] {
@@ -166,7 +168,7 @@ export class Mappings {
     const { rule, captures } = ruleMatch;
     const kafkaTopic = rule.kafkaTopicOf(mqttTopic, captures) ?? OVERFLOW_TOPIC;
     if (kafkaTopic === OVERFLOW_TOPIC) return { rule, kafkaTopic, keyOf: () => mqttTopic };
-    return { rule, kafkaTopic, keyOf: (clientId) => rule.keyOf(mqttTopic, captures, clientId) };
+    return { rule, kafkaTopic, keyOf: (clientId, user) => rule.keyOf(mqttTopic, captures, clientId, user) };
   }
 
   /** Whether the mapping assigns the MQTT topic to the Kafka topic. Any name can overflow. */
@@ -250,18 +252,35 @@ function firstMatch(
   return undefined;
 }
 
-/** Accepts a candidate only if it round-trips: the same rule must map it to the same Kafka topic. */
+/**
+ * Accepts a candidate only if it round-trips: the same rule must map it to the same Kafka topic. A rule that has to ignore
+ * the key comes after those that can use it.
+ */
 function readTopic(
-  { rules, candidates, kafkaTopic }: ReverseMapping,
+  { rules, candidates, kafkaTopic, isLegacy }: ReverseMapping,
   key: Buffer | undefined,
 ): Buffer | undefined {
   const text = key?.toString('utf8');
+  let fallback: Buffer | undefined;
   for (const { rule, topicCaptures } of candidates) {
     const mqttTopic = rule.readMqttTopic(kafkaTopic, topicCaptures, text);
     if (mqttTopic === undefined || !rule.assigns(mqttTopic, kafkaTopic)) continue;
-    if (rule.isDownlink || firstMatch(rules, mqttTopic)?.rule === rule) return Buffer.from(mqttTopic);
+    if (!rule.isDownlink && firstMatch(rules, mqttTopic)?.rule !== rule) continue;
+    if (topicCaptures.has('mqttTopic') || !rule.ignoresKey(text, mqttTopic)) return Buffer.from(mqttTopic);
+    const isMinimal = rule.rule.escape === 'minimal';
+    if (isLegacy && isMinimal) return Buffer.from(mqttTopic);
+    // Producers address devices with such keys, which the default mapping reads.
+    const isTopicKey = text!.includes('/') && kafkaTopicOf(text!) === kafkaTopic;
+    if (!isLegacy && (isMinimal || !isTopicKey)) fallback ??= Buffer.from(mqttTopic);
   }
-  return undefined;
+  return fallback;
+}
+
+/** Whether a rule can take the MQTT topic from the Kafka topic's name alone. */
+function mayIgnoreKeys({ candidates, kafkaTopic }: ReverseMapping): boolean {
+  return candidates.some(
+    ({ rule, topicCaptures }) => rule.readMqttTopic(kafkaTopic, topicCaptures, undefined) !== undefined,
+  );
 }
 
 /** A long-lived handle that refreshes its reverse mapping when the rules change. */
@@ -272,12 +291,15 @@ class MappedTopicName implements KafkaTopicName {
   readonly #isDerivedName: boolean;
   readonly #mappings: Mappings;
   readonly #partition: PartitionId | undefined;
+  readonly #isLegacy: boolean;
+  #legacy: KafkaTopicName | undefined;
   #version = -1;
   #isDownlink = false;
   #earlierMappings: KafkaTopicName['earlierMappings'] = [];
   #reverseMapping: ReverseMapping | undefined;
 
-  constructor(kafkaTopic: string, partition: PartitionId | undefined, mappings: Mappings) {
+  constructor(kafkaTopic: string, partition: PartitionId | undefined, mappings: Mappings, isLegacy = false) {
+    this.#isLegacy = isLegacy;
     this.bytes = Buffer.from(kafkaTopic);
     this.text = kafkaTopic;
     this.#isDerivedName = kafkaTopic === OVERFLOW_TOPIC || isEscapedName(kafkaTopic);
@@ -310,6 +332,11 @@ class MappedTopicName implements KafkaTopicName {
     return this.#earlierMappings;
   }
 
+  get legacy(): KafkaTopicName | undefined {
+    if (this.#version !== this.#mappings.version) this.#refresh();
+    return this.#legacy;
+  }
+
   get isDownlink(): boolean {
     if (this.#version !== this.#mappings.version) this.#refresh();
     return this.#isDownlink;
@@ -319,16 +346,34 @@ class MappedTopicName implements KafkaTopicName {
     const mappings = this.#mappings;
     const id = this.#partition;
     this.#version = mappings.version;
-    this.#reverseMapping = mappings.createReverseMapping(this.text, mappings.rules);
+    this.#reverseMapping = this.#createReverse(mappings.rules);
     this.#isDownlink = mappings.rules.some(
       (rule) => rule.isDownlink && rule.readKafkaTopic(this.text) !== undefined,
     );
-    this.#earlierMappings = mappings.history.flatMap(({ rules, endOffsets, leaderEpochs }) => {
+    const earlierMappings: EarlierMapping[] = [];
+    let differs = false;
+    let previousEnd: RulesEnd | undefined;
+    for (const { rules, endOffsets, leaderEpochs, hasStart } of mappings.history.toReversed()) {
       const endOffset = (id && endOffsets[id.topicId]?.[id.partition]) ?? 0;
-      const reverse = endOffset > 0 ? mappings.createReverseMapping(this.text, rules) : undefined;
+      if (endOffset === 0) continue;
       const lastEpoch = (id && leaderEpochs?.[id.topicId]?.[id.partition]) ?? Number.POSITIVE_INFINITY;
-      return reverse === undefined ? [] : { ...reverse, endOffset, lastEpoch };
-    });
+      const reverse = this.#createReverse(rules);
+      if (reverse !== undefined) {
+        const start = hasStart || !this.#isLegacy ? previousEnd : undefined;
+        earlierMappings.unshift({ ...reverse, endOffset, lastEpoch, start });
+        differs ||= (!hasStart && start !== undefined) || mayIgnoreKeys(reverse);
+      }
+      if (endOffset !== UNKNOWN_END) previousEnd = { endOffset, lastEpoch };
+    }
+    this.#earlierMappings = earlierMappings;
+    differs ||= this.#reverseMapping !== undefined && mayIgnoreKeys(this.#reverseMapping);
+    this.#legacy =
+      differs && !this.#isLegacy ? new MappedTopicName(this.text, id, mappings, true) : undefined;
+  }
+
+  #createReverse(rules: readonly CompiledRule[]): ReverseMapping | undefined {
+    const reverse = this.#mappings.createReverseMapping(this.text, rules);
+    return reverse && { ...reverse, isLegacy: this.#isLegacy };
   }
 }
 

@@ -10,13 +10,26 @@ export interface KafkaTopicName {
   isTopicKey(bytes: Buffer, start: number, end: number): boolean;
   /** Undefined if no rule applies to the topic. Changes when the rules are replaced. */
   readonly reverseMapping: ReverseMapping | undefined;
-  /** The replaced rules that still apply to the partition's records below `endOffset` and up to `lastEpoch`, newest first. */
-  readonly earlierMappings: readonly (ReverseMapping & {
-    readonly endOffset: number;
-    readonly lastEpoch: number;
-  })[];
+  /** The replaced rules that still apply to some of the partition's records, newest first. */
+  readonly earlierMappings: readonly EarlierMapping[];
+  /**
+   * Reads the records as release 0.5.0 did; undefined if that gives the same MQTT topics. A stored session's cursor can
+   * lie before records that it has passed as not matching, so its backlog from that release must keep its MQTT topics.
+   */
+  readonly legacy: KafkaTopicName | undefined;
   /** Whether a downlink rule can produce this name. */
   readonly isDownlink: boolean;
+}
+
+/** The point at which rules were replaced. Earlier records lie below `endOffset`, and have at most `lastEpoch`. */
+export interface RulesEnd {
+  readonly endOffset: number;
+  readonly lastEpoch: number;
+}
+
+export interface EarlierMapping extends ReverseMapping, RulesEnd {
+  /** The end of the preceding rules, if that is known. */
+  readonly start: RulesEnd | undefined;
 }
 
 /** The candidate rules for records that do not carry their MQTT topic. */
@@ -24,6 +37,8 @@ export interface ReverseMapping {
   /** Distinguishes this topic's entries in the key cache. */
   readonly seed: number;
   readonly kafkaTopic: string;
+  /** See {@link KafkaTopicName.legacy}. */
+  readonly isLegacy?: boolean;
   /** The list that the candidates belong to. */
   readonly rules: readonly CompiledRule[];
   readonly candidates: readonly { readonly rule: CompiledRule; readonly topicCaptures: Captures }[];

@@ -47,8 +47,8 @@ export interface RuleProblem {
   readonly hint?: string;
 }
 
-/** Variables available in every key template. */
-const BUILT_IN = { TOPIC: 'mqttTopic', CLIENT_ID: 'clientId' } as const;
+/** Variables available in every key template. A capture that is named `user` takes precedence. */
+const BUILT_IN = { TOPIC: 'mqttTopic', CLIENT_ID: 'clientId', USER: 'user' } as const;
 
 export class CompiledRule {
   readonly rule: MappingRule;
@@ -56,8 +56,9 @@ export class CompiledRule {
   /** Undefined for a preset or the default mapping. */
   readonly topicTemplate: Template | undefined;
   readonly keyTemplate: Template;
-  /** Whether the key includes the client ID. */
+  /** Whether the key depends on the publisher, by its client ID or its user. */
   readonly keyUsesClientId: boolean;
+  readonly keyUsesUser: boolean;
   /** Whether the rule sets the Kafka topic, instead of leaving it to the default mapping. */
   readonly namesTopic: boolean;
   /**
@@ -73,7 +74,9 @@ export class CompiledRule {
     this.pattern = expectValid(parsePattern(rule.match));
     this.topicTemplate = rule.topic === undefined ? undefined : expectValid(parseTemplate(rule.topic));
     this.keyTemplate = expectValid(parseTemplate(rule.key));
-    this.keyUsesClientId = templateVariables(this.keyTemplate).includes(BUILT_IN.CLIENT_ID);
+    const keyVariables = templateVariables(this.keyTemplate);
+    this.keyUsesUser = keyVariables.includes(BUILT_IN.USER) && !this.pattern.names.has(BUILT_IN.USER);
+    this.keyUsesClientId = this.keyUsesUser || keyVariables.includes(BUILT_IN.CLIENT_ID);
     this.namesTopic = rule.topic !== undefined || rule.preset !== undefined;
     if (rule.escape === 'minimal' && this.namesTopic)
       this.#minimalNames = new MinimalNames(this.pattern, this.topicTemplate);
@@ -124,9 +127,10 @@ export class CompiledRule {
     });
   }
 
-  keyOf(mqttTopic: string, captures: Captures, clientId: string): string {
+  keyOf(mqttTopic: string, captures: Captures, clientId: string, user = ''): string {
     return fillTemplate(this.keyTemplate, (name) => {
       if (name === BUILT_IN.TOPIC) return mqttTopic;
+      if (name === BUILT_IN.USER && this.keyUsesUser) return user;
       return name === BUILT_IN.CLIENT_ID ? clientId : (captures.get(name) ?? '');
     });
   }
@@ -169,21 +173,21 @@ export class CompiledRule {
   /** Rebuilds the MQTT topic from the Kafka topic, its captures and the key. The caller must check that it round-trips. */
   readMqttTopic(kafkaTopic: string, topicCaptures: Captures, key: string | undefined): string | undefined {
     const keyCaptures = key === undefined ? undefined : readTemplate(this.keyTemplate, key);
-    if (this.#minimalNames === undefined) return this.#combine(topicCaptures, keyCaptures);
     const keyTopic = keyCaptures?.get(BUILT_IN.TOPIC);
     if (keyTopic !== undefined && this.assigns(keyTopic, kafkaTopic)) return keyTopic;
-    const known = keyTopic === undefined ? keyCaptures : undefined;
-    const captures = this.#minimalNames.read(kafkaTopic, known ?? NO_CAPTURES);
-    return captures && this.#combine(captures, undefined);
+    // Under the default mapping, the Kafka topic also holds the MQTT topics that this rule does not match.
+    if (keyTopic !== undefined && !this.namesTopic) return undefined;
+    const known = (keyTopic === undefined && keyCaptures) || NO_CAPTURES;
+    const named = this.#minimalNames ? this.#minimalNames.read(kafkaTopic, known) : topicCaptures;
+    if (named === undefined || named.has(BUILT_IN.TOPIC)) return named?.get(BUILT_IN.TOPIC);
+    for (const [name, value] of known) if ((named.get(name) ?? value) !== value) return undefined;
+    return topicOfCaptures(this.pattern, new Map([...named, ...known]));
   }
 
-  #combine(topicCaptures: Captures, keyCaptures: Captures | undefined): string | undefined {
-    const mqttTopic = topicCaptures.get(BUILT_IN.TOPIC) ?? keyCaptures?.get(BUILT_IN.TOPIC);
-    if (mqttTopic !== undefined) return mqttTopic;
-    for (const [name, value] of keyCaptures ?? []) {
-      if (topicCaptures.has(name) && topicCaptures.get(name) !== value) return undefined;
-    }
-    return topicOfCaptures(this.pattern, new Map([...topicCaptures, ...(keyCaptures ?? [])]));
+  /** Whether the key stands where the rule expects the MQTT topic, but is another text. */
+  ignoresKey(key: string | undefined, mqttTopic: string): boolean {
+    const keyTopic = key === undefined ? undefined : readTemplate(this.keyTemplate, key)?.get(BUILT_IN.TOPIC);
+    return keyTopic !== undefined && keyTopic !== mqttTopic;
   }
 
   /** Whether the Kafka topic and key together determine the MQTT topic. */
@@ -295,7 +299,7 @@ function* delimiterProblems(template: Template): Generator<RuleProblem> {
 function* keyProblems(rule: MappingRule, pattern: Pattern): Generator<RuleProblem> {
   const template = parseTemplate(rule.key);
   if (typeof template === 'string') yield { key: 'key', message: template };
-  else yield* unknownNames('key', template, pattern, [BUILT_IN.TOPIC, BUILT_IN.CLIENT_ID]);
+  else yield* unknownNames('key', template, pattern, Object.values(BUILT_IN));
 }
 
 function* unknownNames(
@@ -307,11 +311,11 @@ function* unknownNames(
   const availableNames = [...pattern.names, ...builtInNames];
   for (const name of templateVariables(template)) {
     if (availableNames.includes(name)) continue;
-    const isClientId = name === BUILT_IN.CLIENT_ID;
+    const isPublisher = name === BUILT_IN.CLIENT_ID || name === BUILT_IN.USER;
     yield {
       key,
-      message: isClientId ? '{clientId} is allowed only in key' : `{${name}} is not captured by match`,
-      hint: isClientId
+      message: isPublisher ? `{${name}} is allowed only in key` : `{${name}} is not captured by match`,
+      hint: isPublisher
         ? 'an MQTT topic must map to the same Kafka topic for every publisher'
         : `available: ${availableNames.map((variable) => `{${variable}}`).join(', ')}`,
     };

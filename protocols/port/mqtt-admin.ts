@@ -284,7 +284,7 @@ export interface MqttMappingAdmin {
   /** The settings that determine a record's MQTT topic, as text that a worker thread can compile. */
   routing(): string;
   /** Returns an error message if the topic is invalid. */
-  ofTopic(topic: string, clientId: string): TopicMapping | string;
+  ofTopic(topic: string, clientId: string, user?: string): TopicMapping | string;
   /** @param onlyTopic limits the result to one Kafka topic */
   ofFilter(filter: string, onlyTopic?: string): FilterMapping | string;
   /**

@@ -107,9 +107,10 @@ export class NodeSettings {
       const allows = (feature: Feature) => metadataAllows(metadata, feature);
       if (next.topics.schemaBindings !== undefined && !allows('schema-bindings'))
         throw new ClusterError(`[[schema_binding]] ${AFTER_UPGRADE}`);
-      const hasNewLayout = compileRules(next.mappings).some(
-        ({ rule, isDownlink }) => isDownlink || rule.escape !== undefined,
-      );
+      const rules = compileRules(next.mappings);
+      if (rules.some((rule) => rule.keyUsesUser) && !allows('mapping-user-keys'))
+        throw new ClusterError(`{user} in the key of a [[mapping]] ${AFTER_UPGRADE}`);
+      const hasNewLayout = rules.some(({ rule, isDownlink }) => isDownlink || rule.escape !== undefined);
       if (hasNewLayout && !allows('mapping-layouts'))
         throw new ClusterError(`a [[mapping]] with escape = "minimal", or a downlink rule, ${AFTER_UPGRADE}`);
       const needsUpgrade = checkFeatureConfigs(next.topics.config, allows);

@@ -8,6 +8,7 @@ import { accessWarnings } from './access.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory.ts';
 import { type Environment, interpolate } from './interpolation.ts';
+import { mappingWarnings } from './mappings.ts';
 import { overrideFromEnvironment, overrideFromFlags } from './overrides.ts';
 import { type LogConfig, resolveBroker } from './resolve.ts';
 import { findRuleViolations } from './rules.ts';
@@ -104,7 +105,8 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   }
   if (!parsed.success || issues.length > 0)
     return { issues: sortIssues(firstIssuePerKey(issues)).map(redactSecret).map(hintAtNoBreakSpace) };
-  for (const { path: keyPath, ...warning } of accessWarnings(parsed.data.access)) {
+  const doubtful = [...accessWarnings(parsed.data.access), ...mappingWarnings(parsed.data.mapping)];
+  for (const { path: keyPath, ...warning } of doubtful) {
     warnings.push({ source: sourceOf(tree, keyPath), key: dottedKey(tree.values, keyPath), ...warning });
   }
   const config = resolve(parsed.data, tree, warnings, options);

@@ -1,6 +1,6 @@
 // The schema, validation and resolution of `[[mapping]]` rules.
 import * as z from 'zod';
-import { mappingConflicts } from '../../protocols/mapping/conflicts.ts';
+import { doubtfulRules, mappingConflicts } from '../../protocols/mapping/conflicts.ts';
 import type { MappingRule } from '../../protocols/mapping/rule.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
 
@@ -21,7 +21,7 @@ export const mappingSchema = z.strictObject({
       'How values are [escaped](../reference/mapping-reference.md#escaping-and-collisions) in the Kafka topic name. `minimal` keeps every legal character. Unset: `reversible`.',
   }),
   key: z.string().max(1024).prefault('{mqttTopic}').meta({
-    description: 'Record key template. May use `{name}`, `{mqttTopic}` and `{clientId}`.',
+    description: 'Record key template. May use `{name}`, `{mqttTopic}`, `{clientId}` and `{user}`.',
   }),
   qos: z
     .union([z.literal(0), z.literal(1), z.literal(2)])
@@ -65,6 +65,12 @@ export function resolveMapping({
     ...(escaping === 'minimal' && { escape: escaping }),
     ...settings,
   };
+}
+
+/** @param mappings must have passed {@link mappingRules} */
+export function* mappingWarnings(mappings: readonly ValidatedMapping[]): Generator<RuleViolation> {
+  for (const { index, key, ...warning } of doubtfulRules(mappings.map(resolveMapping)))
+    yield { path: ['mapping', index, key], ...warning };
 }
 
 export function* mappingRules(mappings: readonly Indexed<ValidatedMapping>[]): Generator<RuleViolation> {

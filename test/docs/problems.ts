@@ -22,6 +22,8 @@ const CONDITIONS: Record<string, string> = {
     "A listener's TLS files are unreadable or invalid. Any previous certificate stays in use",
   'crl-expired': "A listener's revocation list has expired, so its authority's clients are rejected",
   'jwks-failing': 'The last attempt to load the JWT keys failed. The previous keys stay in use',
+  'mapping-key-unmatched':
+    'In the last hour, the key of a record did not fit the `out` rule of its topic, so the record missed its device',
   'reload-refused': 'The last reload failed. Correct the file and reload again',
   'client-events-delayed': '[Client events](../operations/devices.md#client-events) cannot be written now',
   'clock-not-trusted':

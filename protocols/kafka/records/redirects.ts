@@ -39,11 +39,15 @@ export function indexRedirects(
 ): Promise<unknown> | undefined {
   const mapping = mappingOf(hub);
   const byKey = mapping.indexKeys(topic, at, section);
-  if (!mayHaveHeaders || !mayHaveTopicHeader(section)) return byKey;
+  const checksKeys = mapping.unmatchedKeys.watches(topic);
+  if (!checksKeys && !(mayHaveHeaders && mayHaveTopicHeader(section))) return byKey;
   const writes = new Set([byKey]);
   for (const reader = resetRecordReader(batch, section); reader.next(); ) {
     const headers = readRoutingHeaders(reader, section);
     if (headers !== undefined) writes.add(mapping.indexHeaders(topic, at, headers));
+    if (!checksKeys) continue;
+    const key = reader.keyEnd < 0 ? null : section.subarray(reader.keyStart, reader.keyEnd);
+    mapping.unmatchedKeys.check(topic, key, headers ?? []);
   }
   writes.delete(undefined);
   return writes.size === 0 ? undefined : Promise.all(writes);

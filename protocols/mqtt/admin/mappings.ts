@@ -13,11 +13,11 @@ export function createMappingAdmin(context: Context): MqttMappingAdmin {
   const ruleIndex = (rule: CompiledRule | undefined): number =>
     rule === undefined ? -1 : mappings.rules.indexOf(rule);
 
-  function resolveTopic(topic: string, clientId: string): TopicMapping | string {
+  function resolveTopic(topic: string, clientId: string, user = ''): TopicMapping | string {
     const bytes = Buffer.from(topic);
     try {
       const topicRoute = routes.find(bytes, 0, bytes.length).target;
-      const route = topicRoute.forClient(clientId);
+      const route = topicRoute.forClient({ clientId, principal: { name: user } });
       const { rule } = mappings.map(route.mqttTopic);
       const storageTopic = route.storageTopic();
       return {

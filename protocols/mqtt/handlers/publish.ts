@@ -290,11 +290,7 @@ function resolveRoute(client: ConnectedClient, bytes: Buffer): Route {
   const { context, session, clientRoutes } = client;
   const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
   if (!route.usesClientId) return route;
-  return route.forClient(
-    session.clientId,
-    clientRoutes,
-    cacheEntriesPerClient(context.options, context.clients.size),
-  );
+  return route.forClient(session, clientRoutes, cacheEntriesPerClient(context.options, context.clients.size));
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */

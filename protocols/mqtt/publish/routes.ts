@@ -43,6 +43,11 @@ export interface PublishRejection {
   readonly kept?: Promise<Published> | undefined;
 }
 
+interface Publisher {
+  readonly clientId: string;
+  readonly principal: Pick<Principal, 'name'>;
+}
+
 export class Route {
   /** The MQTT topic name. */
   readonly key: Buffer;
@@ -56,7 +61,7 @@ export class Route {
   readonly rejectionCode: number;
   /** Valid after {@link partition}, because the overflow topic is always keyed by the MQTT topic. */
   recordKey: Buffer;
-  /** The record key depends on the client ID, so callers must use {@link forClient}. */
+  /** The record key depends on the publisher, so callers must use {@link forClient}. */
   readonly usesClientId: boolean;
   /** The mapping rule has `retain = "ignore"`. */
   readonly ignoresRetain: boolean;
@@ -73,16 +78,16 @@ export class Route {
   #topic: TopicView | undefined;
   #partition: Partition | undefined;
 
-  constructor(hub: Hub, key: Buffer, mapping: MappedTopic, rejection: number, clientId?: string) {
+  constructor(hub: Hub, key: Buffer, mapping: MappedTopic, rejection: number, publisher?: Publisher) {
     this.#hub = hub;
     this.key = key;
     this.mqttTopic = key.toString('utf8');
     this.kafkaTopic = mapping.kafkaTopic;
     this.rejectionCode = rejection;
-    this.usesClientId = clientId === undefined && mapping.rule?.keyUsesClientId === true;
+    this.usesClientId = publisher === undefined && mapping.rule?.keyUsesClientId === true;
     this.#mapping = this.usesClientId ? mapping : undefined;
     this.ignoresRetain = mapping.rule?.rule.retain === 'ignore';
-    const recordKey = mapping.keyOf(clientId ?? '');
+    const recordKey = mapping.keyOf(publisher?.clientId ?? '', publisher?.principal.name);
     this.#mappedKey = recordKey === this.mqttTopic ? key : keySlabs.keep(Buffer.from(recordKey));
     this.recordKey = this.#mappedKey;
   }
@@ -93,12 +98,12 @@ export class Route {
   }
 
   /** Returns this route with the record key for one client. */
-  forClient(clientId: string, cache?: ClientRoutes, cachedMax = 1): Route {
+  forClient(publisher: Publisher, cache?: ClientRoutes, cachedMax = 1): Route {
     if (this.#mapping === undefined) return this;
     const cached = cache?.get(this);
     if (cached !== undefined) return cached;
     if (cache !== undefined && cache.size >= cachedMax) cache.clear();
-    const route = new Route(this.#hub, this.key, this.#mapping, this.rejectionCode, clientId);
+    const route = new Route(this.#hub, this.key, this.#mapping, this.rejectionCode, publisher);
     if (this.key.length <= CLIENT_TOPIC_BYTES_MAX) cache?.set(this, route);
     return route;
   }
@@ -274,7 +279,7 @@ export class Routes {
 
 /** A connection's route caches. */
 interface CachedRoutes {
-  readonly session: { readonly clientId: string } | undefined;
+  readonly session: Publisher | undefined;
   readonly attributes: LazyMap<Route, unknown>;
   lastRoute: Route | undefined;
   readonly clientRoutes: ClientRoutes;
@@ -290,6 +295,6 @@ export function reroute(connection: CachedRoutes, routes: Routes): void {
   if (session === undefined) return;
   for (const [alias, { key }] of aliases) {
     const route = routes.find(key, 0, key.length);
-    aliases.set(alias, route.forClient(session.clientId, clientRoutes));
+    aliases.set(alias, route.forClient(session, clientRoutes));
   }
 }

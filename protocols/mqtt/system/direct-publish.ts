@@ -206,10 +206,10 @@ function publishTo(
   return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
 }
 
-function resolveRoute({ routes }: DirectPublishContext, { clientId }: Author, name: string): Route {
+function resolveRoute({ routes }: DirectPublishContext, author: Author, name: string): Route {
   const topic = Buffer.from(name);
   const route = routes.find(topic, 0, topic.length);
-  return route.forClient(clientId);
+  return route.forClient(author);
 }
 
 function buildRecord(

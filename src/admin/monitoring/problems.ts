@@ -1,6 +1,8 @@
 // Finds the problems that the dashboard's Overview and `polylog status` list. Each check reads this node's state.
 
 import * as z from 'zod';
+import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
+import { keyAdvice } from '../../../protocols/mapping/unmatched-keys.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
 import { ageMs, systemTimeMs } from '../../../storage/base/wall-time.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';
@@ -21,6 +23,8 @@ export const IDLE_GROUP_MS = 15_000;
 const FAILED_LOGINS_MIN = 3;
 /** How long a record that a sink or the delay queue has dropped is reported. */
 const RECENT_DROP_MS = 15 * 60_000;
+/** A missing command is often noticed late. A change of the rules ends the problem at once. */
+const UNMATCHED_KEY_MS = 60 * 60_000;
 /** Indexing fewer records ends too soon to be worth a warning. */
 const BACKFILL_RECORDS_MIN = 1_000_000;
 /** Further problems of a check are only counted. */
@@ -68,6 +72,7 @@ const NODE_CHECKS: readonly Check[] = [
   queues,
   schemaRegistry,
   invalidValues,
+  unmatchedKeys,
   idleGroups,
   failedLogins,
   loginService,
@@ -372,6 +377,22 @@ function* invalidValues({ target: { hub }, principal }: CheckContext): Generator
     if (lastFailure === null || lastFailure.atMs < hub.clock.now() - RECENT_DROP_MS) continue;
     const message = `topic "${topic.name}" has refused values that do not match its schema: ${invalid}`;
     yield warning('schema-mismatch', message, pageLink('topics', { topic: topic.name }));
+  }
+}
+
+function* unmatchedKeys({ target: { hub }, principal }: CheckContext): Generator<Problem> {
+  for (const topic of hub.topics.list()) {
+    const { name } = topic;
+    const last = mappingOf(hub).unmatchedKeys.last(topic);
+    if (last === undefined || last.atMs < hub.clock.now() - UNMATCHED_KEY_MS) continue;
+    if (!hub.access.allows(principal, 'describe', 'topic', name)) continue;
+    const shown = hub.access.allows(principal, 'read', 'topic', name)
+      ? ` with the key ${JSON.stringify(last.key)}`
+      : '';
+    const message =
+      `a record${last.key === undefined ? ' without a key' : shown} in topic "${name}" does not fit the rule "${last.rule.rule.match}", ` +
+      `so its MQTT topic is "${name}"; ${keyAdvice(last.rule)}`;
+    yield warning('mapping-key-unmatched', message, pageLink('mapping'));
   }
 }
 

@@ -43,6 +43,11 @@ const querySchema = z
       .max(MQTT_STRING_LENGTH_MAX)
       .optional()
       .meta({ description: 'With `topic`: the publishing client.' }),
+    user: z
+      .string()
+      .max(MQTT_STRING_LENGTH_MAX)
+      .optional()
+      .meta({ description: 'With `topic`: the publishing user.' }),
     filter: z
       .string()
       .min(1)
@@ -171,12 +176,16 @@ function resolveQuery(query: MappingQuery, target: AdminTarget): ResolvedMapping
   }
   if (filter !== undefined) return resolveFilter(filter, target.hub.mapping);
   const { mappings } = requireMessaging(target);
-  if (topic !== undefined) return resolveTopic(topic, query.clientId ?? '', mappings);
+  if (topic !== undefined) return resolveTopic(topic, query, mappings);
   return resolveRecord(kafkaTopic!, query, mappings);
 }
 
-function resolveTopic(mqttTopic: string, clientId: string, mappings: MqttMappingAdmin): ResolvedMapping {
-  const mapping = mappings.ofTopic(mqttTopic, clientId);
+function resolveTopic(
+  mqttTopic: string,
+  { clientId = '', user }: z.output<typeof querySchema>,
+  mappings: MqttMappingAdmin,
+): ResolvedMapping {
+  const mapping = mappings.ofTopic(mqttTopic, clientId, user);
   if (typeof mapping === 'string') {
     throw new AdminError('invalid_request', `topic: ${mapping}`, { field: 'topic' });
   }

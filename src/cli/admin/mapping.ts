@@ -14,7 +14,7 @@ Examples:
   polylog mapping list
   polylog mapping resolve plant/7/temp               where a publish is stored: topic, partition, key
   polylog mapping resolve 'plant/+/#'                which topics a subscription reads
-  polylog mapping resolve plant --record --key a/b   the MQTT topic of a Kafka record
+  polylog mapping resolve plant --key a/b            the MQTT topic of a Kafka record
 `;
 
 interface ResolveOptions extends AdminOptions {
@@ -68,15 +68,15 @@ export function addMappingCommands(cli: CommandLine): void {
   addAdminCommand(mapping, 'resolve', 'show how an MQTT topic, a topic filter or a Kafka record is mapped', [
     'mapping resolve plant/7/temp',
     "mapping resolve 'plant/+/#'",
-    'mapping resolve plant --record --key a/b',
+    'mapping resolve plant --key a/b',
   ])
     .argument('<name>', 'MQTT topic or topic filter, or a Kafka topic with --record')
     .option('--record', 'map a Kafka record to its MQTT topic')
-    .option('--key <key>', 'record key (with --record)')
+    .option('--key <key>', 'record key (implies --record)')
     .action(
       adminAction(cli, async (admin, { record, key, ...options }: ResolveOptions, name: string) => {
         const body =
-          record === true
+          record === true || key !== undefined
             ? { kafkaTopic: name, ...(key === undefined ? {} : { key }) }
             : /[+#]/.test(name)
               ? { filter: name }
