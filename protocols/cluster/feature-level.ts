@@ -27,6 +27,8 @@ export const FEATURE_LEVELS = {
   'merged-epochs': 4,
   queues: 3,
   'queue-dismissal': 4,
+  /** An older node would write no receipts, and let clients write to their topic. */
+  receipts: 6,
   /** Every node indexes the redirects that it writes. */
   'redirect-index': 5,
   /** Schemas that an older node cannot parse, so that it would refuse the records of their topics. */

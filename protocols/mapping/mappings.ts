@@ -51,6 +51,7 @@ export interface MappingSettings {
   readonly topicLevelsMax: number;
   readonly topicBytesMax: number;
   readonly clientEventsTopic: string | undefined;
+  readonly receiptsTopic?: string | undefined;
 }
 
 const DEFAULT_SETTINGS: MappingSettings = {
@@ -61,12 +62,18 @@ const DEFAULT_SETTINGS: MappingSettings = {
   topicLevelsMax: 128,
   topicBytesMax: 65_535,
   clientEventsTopic: undefined,
+  receiptsTopic: undefined,
 };
 
 export type PartitionId = Pick<Partition, 'topicId' | 'partition'>;
 
 interface CompiledHistory extends Omit<EarlierRules, 'rules'> {
   readonly rules: readonly CompiledRule[];
+}
+
+function isInTree(mqttTopic: string, root: string | undefined): boolean {
+  if (root === undefined || !mqttTopic.startsWith(root)) return false;
+  return mqttTopic.length === root.length || mqttTopic.charCodeAt(root.length) === SLASH;
 }
 
 export class Mappings {
@@ -133,11 +140,10 @@ export class Mappings {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Whether the MQTT topic is in the tree that carries only the hub's client events. */
+  /** Whether the MQTT topic is in a tree that carries only the hub's client events or receipts. */
   isClientEvent(mqttTopic: string): boolean {
-    const name = this.#settings.clientEventsTopic;
-    if (name === undefined || !mqttTopic.startsWith(name)) return false;
-    return mqttTopic.length === name.length || mqttTopic.charCodeAt(name.length) === SLASH;
+    const { clientEventsTopic, receiptsTopic } = this.#settings;
+    return isInTree(mqttTopic, clientEventsTopic) || isInTree(mqttTopic, receiptsTopic);
   }
 
   /** The rule that governs delivery. @param kafkaTopic holds the record, unless that was published over MQTT */

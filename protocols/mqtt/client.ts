@@ -18,6 +18,7 @@ import type { WillLimits } from './limits/will-limits.ts';
 import type { WorkTurns } from './limits/work-turns.ts';
 import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
+import type { Outcomes } from './outcomes/outcomes.ts';
 import type { Output } from './output/output.ts';
 import type { QueueLimits } from './persistence/queue-limits.ts';
 import type { Attachment, SessionClient, Sessions } from './persistence/sessions.ts';
@@ -48,6 +49,7 @@ export interface Context {
   readonly dispatchers: Dispatchers;
   readonly indexer: BacklogIndexer;
   readonly devices: Devices;
+  readonly outcomes: Outcomes;
   readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;
   readonly lastValues: LastValues;

@@ -582,6 +582,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     // Another connection may have taken the identifier already.
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
     const { reason, detail } = this.#cause;
+    session.dropInFlight();
     const departure = { reason, detail, activity: activityOf(session, this.receivedAtMs) };
     this.#accepted?.attachment.release(this.#will !== undefined, this.publishes, departure);
     session.close();

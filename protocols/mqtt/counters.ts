@@ -41,6 +41,8 @@ export function newCounters() {
     droppedOffline: 0,
     /** Records skipped after an internal or disk error. */
     droppedFault: 0,
+    /** Messages that were queued or unacknowledged when their session ended. */
+    droppedSessionEnded: 0,
     sessionsExpired: 0,
     /** Transport connections, whether or not CONNECT succeeded. */
     socketsOpened: 0,
@@ -103,6 +105,7 @@ export function droppedByReason(counters: MqttCounters): Readonly<Record<string,
     queue_limit: counters.droppedQueueLimit,
     offline: counters.droppedOffline,
     fault: counters.droppedFault,
+    session_ended: counters.droppedSessionEnded,
   };
 }
 

@@ -42,6 +42,7 @@ import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
+import { Outcomes } from './outcomes/outcomes.ts';
 import { QueueLimits } from './persistence/queue-limits.ts';
 import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
@@ -282,7 +283,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     context?.sys.close();
     context?.directory.close();
     await context?.shared.close();
-    await context?.sessions.close();
+    await Promise.all([context?.outcomes.close(), context?.sessions.close()]);
     onProgress?.();
     await this.#wills?.close();
     context?.dispatchers.close();
@@ -378,6 +379,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
     });
     const devices = new Devices(hub, order, options);
+    const outcomes = new Outcomes(hub, order, counters, options);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -401,6 +403,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       counters,
       reader: catchUpReader,
       queueLimits,
+      outcomes,
       groupsMax: () => options.sharedGroupsMax,
       groupsByOwner: new FairShare(Number.POSITIVE_INFINITY),
     });
@@ -453,6 +456,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       indexer,
       devices,
       directory,
+      outcomes,
       order,
       queueLimits,
       budgets: {

@@ -36,7 +36,7 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
 }
 
 export function collectGauges(
-  { arrivals, clients, sessions, retained, tree, budgets, devices, lastValues }: Context,
+  { arrivals, clients, sessions, retained, tree, budgets, devices, outcomes, lastValues }: Context,
   sink: MetricSink,
 ): void {
   let inflight = 0;
@@ -56,6 +56,7 @@ export function collectGauges(
   };
   for (const [use, bytes] of Object.entries(memory)) sink.add('mqtt_memory_bytes', bytes, { use });
   devices.collect(sink);
+  outcomes.collect(sink);
   lastValues.collect(sink);
   sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);

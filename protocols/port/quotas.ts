@@ -47,7 +47,7 @@ export interface Quotas {
   /** Whether a quota exists and `consumer_byte_rate` also covers MQTT deliveries and HTTP reads. */
   readonly metersAllReads: boolean;
   /** @param account names a kind of usage that has the same rates, but separate budgets */
-  meter(principal: Principal, clientId: string, account?: 'client-events'): QuotaMeter;
+  meter(principal: Principal, clientId: string, account?: 'client-events' | 'receipts'): QuotaMeter;
   /** Infinity if the user has no such cap. */
   cap(principal: Principal, key: CapKey): number;
   /** This node's connections by user name, over all listeners. */

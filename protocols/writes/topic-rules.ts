@@ -10,7 +10,7 @@ export const HEADERS_MAX = 65_535;
  * - `client`: any write on behalf of a client, a bridge or the embedding process.
  * - `produce`: a client's Kafka batch, which may also go to the delay topic.
  * - `side-copy`: a dead letter or a rejected message. Its value is not validated, so a validated topic is closed to it.
- * - `client-event`: the hub's own record of a connection. No topic config may make the hub lose one.
+ * - `client-event`: the hub's own record of a connection, or a receipt. No topic config may make the hub lose one.
  */
 export type WriterKind = 'client' | 'produce' | 'side-copy' | 'client-event';
 
@@ -38,7 +38,7 @@ export interface WriteRules {
   readonly validatesRedirects: boolean;
 }
 
-type Settings = Pick<HubSettings, 'clientEventsTopic' | 'schemaBindings'>;
+type Settings = Pick<HubSettings, 'clientEventsTopic' | 'receiptsTopic' | 'schemaBindings'>;
 
 /** The result stays valid as long as the view and the settings do. */
 export function topicRules(settings: Settings, topic: TopicView, writer: WriterKind): WriteRules {
@@ -56,15 +56,16 @@ export function topicRules(settings: Settings, topic: TopicView, writer: WriterK
 
 /** Like {@link WriteRules.closed}, for a topic that may not exist yet. */
 export function closedTopic(
-  { clientEventsTopic }: Settings,
+  { clientEventsTopic, receiptsTopic }: Settings,
   name: string,
   topic: TopicView | undefined,
   writer: WriterKind,
 ): WriteRefusal | undefined {
   if (topic?.internal === true && !(writer === 'produce' && name === DELAY_TOPIC))
     return { refused: 'closed', message: `only the hub writes to topic "${name}", which is internal` };
-  if (name === clientEventsTopic && writer !== 'client-event') {
-    const message = `only the hub writes to topic "${name}", which is the mqtt.client_events_topic`;
+  if ((name === clientEventsTopic || name === receiptsTopic) && writer !== 'client-event') {
+    const key = name === receiptsTopic ? 'receipts_topic' : 'client_events_topic';
+    const message = `only the hub writes to topic "${name}", which is the mqtt.${key}`;
     return { refused: 'closed', message };
   }
   if (writer === 'side-copy' && topic?.config.validation !== undefined)

@@ -113,6 +113,8 @@ export class NodeSettings {
       const hasNewLayout = rules.some(({ rule, isDownlink }) => isDownlink || rule.escape !== undefined);
       if (hasNewLayout && !allows('mapping-layouts'))
         throw new ClusterError(`a [[mapping]] with escape = "minimal", or a downlink rule, ${AFTER_UPGRADE}`);
+      if (next.topics.receiptsTopic !== undefined && !allows('receipts'))
+        throw new ClusterError(`mqtt.receipts_topic ${AFTER_UPGRADE}`);
       const needsUpgrade = checkFeatureConfigs(next.topics.config, allows);
       if (needsUpgrade) throw new ClusterError(needsUpgrade);
       checkDefaults(next.topics);

@@ -85,6 +85,8 @@ export interface TopicDefaults {
   readonly autoCreate: boolean;
   /** `mqtt.client_events_topic`. It is here because it is cluster-wide and concerns the writers of every protocol. */
   readonly clientEventsTopic?: string;
+  /** `mqtt.receipts_topic`, for the same reason. */
+  readonly receiptsTopic?: string;
   /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;
   /** Kafka topic configs, without units: `{ 'segment.bytes': '1073741824' }`. */

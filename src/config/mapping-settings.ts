@@ -4,6 +4,14 @@ import type { BrokerConfig } from './broker-config.ts';
 
 export function mappingSettingsOf({ mqtt, topics }: BrokerConfig): Omit<MappingSettings, 'history'> {
   const { mappings: rules, copiedHeaders, portableMessages, topicLevelsMax, topicBytesMax } = mqtt;
-  const { clientEventsTopic } = topics;
-  return { rules, copiedHeaders, portableMessages, topicLevelsMax, topicBytesMax, clientEventsTopic };
+  const { clientEventsTopic, receiptsTopic } = topics;
+  return {
+    rules,
+    copiedHeaders,
+    portableMessages,
+    topicLevelsMax,
+    topicBytesMax,
+    clientEventsTopic,
+    receiptsTopic,
+  };
 }

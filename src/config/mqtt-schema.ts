@@ -17,6 +17,14 @@ export function retainedSizeMax(mqtt: {
   return mqtt.retained_size_max ?? Math.max(mqtt.max_packet_size, MIB);
 }
 
+const hubTopic = z
+  .string()
+  .superRefine((name, context) => {
+    const message = name.startsWith('__') ? 'must not start with "__"' : illegalTopicName(name);
+    if (message !== undefined) context.addIssue({ code: 'custom', message });
+  })
+  .optional();
+
 export const mqttSchema = z
   .strictObject({
     max_packet_size: size(1024, 256 * MIB)
@@ -139,17 +147,14 @@ export const mqttSchema = z
     publish_rate_max: z.int().min(0).max(1_000_000).prefault(0).meta({
       description: 'Maximum messages per second from one client. Faster clients are throttled. 0: unlimited.',
     }),
-    client_events_topic: z
-      .string()
-      .superRefine((name, context) => {
-        const message = name.startsWith('__') ? 'must not start with "__"' : illegalTopicName(name);
-        if (message !== undefined) context.addIssue({ code: 'custom', message });
-      })
-      .optional()
-      .meta({
-        description:
-          'Topic that receives a JSON record, keyed by client ID, whenever an MQTT client connects or disconnects. Only the hub can write to it. Default: no events.',
-      }),
+    client_events_topic: hubTopic.meta({
+      description:
+        'Topic that receives a JSON record, keyed by client ID, whenever an MQTT client connects or disconnects. Only the hub can write to it. Default: no events.',
+    }),
+    receipts_topic: hubTopic.meta({
+      description:
+        'Topic that receives the outcome of each message that has the header `polylog.receipt`, as a JSON record for each subscriber. Only the hub can write to it. Default: no receipts.',
+    }),
     sys_interval: duration(0, DAY_MS).prefault('10s').meta({
       description: 'Update interval of the $SYS/broker/ topics. "0s" disables them.',
     }),

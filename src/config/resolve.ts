@@ -63,6 +63,7 @@ export function resolveBroker(
       partitionsMax: topics.partitions_max,
       ...(topics.replication_factor && { replicationFactor: topics.replication_factor }),
       autoCreate: topics.auto_create,
+      ...(mqtt.receipts_topic && { receiptsTopic: mqtt.receipts_topic }),
       ...(mqtt.client_events_topic && { clientEventsTopic: mqtt.client_events_topic }),
       autoCreateLimit: topics.auto_create_limit,
       config: {

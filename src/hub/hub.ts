@@ -447,6 +447,9 @@ function createSettingsView(
         Math.min(DEFAULT_REPLICATION_FACTOR, cluster.multiNode?.members().length ?? 1)
       );
     },
+    get receiptsTopic() {
+      return live.defaults.receiptsTopic;
+    },
     get clientEventsTopic() {
       return live.defaults.clientEventsTopic;
     },

@@ -54,6 +54,11 @@ export class LogLevels {
     return severityRank(level) >= this.#lowestRank;
   }
 
+  /** @internal */
+  get hasDebug(): boolean {
+    return this.#lowestRank === 0;
+  }
+
   isEnabled(logger: LoggerName, level: Level): boolean {
     return severityRank(level) >= (this.#ranks.get(logger) ?? 0);
   }

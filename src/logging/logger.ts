@@ -91,6 +91,10 @@ class RateLimitedLogger implements HubLogger {
     });
   }
 
+  get debugEnabled(): boolean {
+    return this.levels.hasDebug;
+  }
+
   debug(event: string, fields?: object): void {
     if (this.#isEnabled('debug', event)) this.#logger.debug(fields ?? {}, event);
   }

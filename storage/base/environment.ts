@@ -73,6 +73,8 @@ export interface Random {
 }
 
 export interface Logger {
+  /** Set it to also receive the debug events that occur for every message. */
+  readonly debugEnabled?: boolean;
   debug(event: string, fields?: object): void;
   info(event: string, fields?: object): void;
   warn(event: string, fields?: object): void;

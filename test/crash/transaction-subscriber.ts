@@ -4,7 +4,9 @@ import { NO_MAPPINGS } from '../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../protocols/mqtt/counters.ts';
 import { Dispatchers } from '../../protocols/mqtt/delivery/dispatchers.ts';
 import { RecordReader } from '../../protocols/mqtt/delivery/record-reader.ts';
+import { DEFAULT_OPTIONS } from '../../protocols/mqtt/options.ts';
 import { PublishOrder } from '../../protocols/mqtt/order/publish-order.ts';
+import { Outcomes } from '../../protocols/mqtt/outcomes/outcomes.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output/output.ts';
 import { Session, type SessionSubscription } from '../../protocols/mqtt/session/session.ts';
 import { MatchCache } from '../../protocols/mqtt/subscriptions/deliveries.ts';
@@ -43,6 +45,7 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
         access: hub.access,
         log: hub.log,
         principal: { name: 'subscriber', listener: 'mqtt', remoteAddress: '127.0.0.1' },
+        outcomes: new Outcomes(hub, new PublishOrder(hub.clock, true), counters, DEFAULT_OPTIONS),
         output: new Output(sink, new OutputBuffers(), queue),
         inflightMax: 100,
         packetBytesMax: BYTES_MAX,

@@ -195,8 +195,7 @@ export class BacklogSender {
       }
       if (!session.hasCapacity) return false;
       if (this.#sheds(cursor, reader, match.topic)) {
-        session.dropForSlowClient();
-        return true;
+        return session.drop('slow', reader.message, reader);
       }
     }
     return reader.deliver(session, delivery, this.isQueueFirst && reader.offset < cursor.offlineEnd);

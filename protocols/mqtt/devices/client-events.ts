@@ -6,7 +6,7 @@
 import type { DisconnectReason, Hub, Timer } from '../../port/index.ts';
 import { decodePresence, encodePresence, type PresenceRecords } from '../state-records/presence-record.ts';
 import { toConnection } from './device-record.ts';
-import { type ClientEvent, isConnectedEvent, isSameConnection } from './event-record.ts';
+import { type ClientEvent, isConnectedEvent, isSameConnection, toJson } from './event-record.ts';
 import type { EventTopic } from './event-topic.ts';
 
 const WRITERS_MAX = 1024;
@@ -165,7 +165,8 @@ export class ClientEvents {
       queue.step = 'publish';
     }
     if (queue.step === 'publish') {
-      const failure = await this.#topic.publish(clientId, event, () => this.#state === 'closed');
+      const record = { clientId, key: clientId, json: toJson(clientId, event, this.#hub.clock.now()) };
+      const failure = await this.#topic.publish(record, () => this.#state === 'closed');
       queue.mayBePublished ||= failure === undefined || failure.isUncertain === true;
       if (failure !== undefined) return failure.message;
       queue.step = 'finish';

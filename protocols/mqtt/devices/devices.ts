@@ -37,7 +37,7 @@ export class Devices {
     this.history.keepsStates = options.lastValues;
     this.history.retentionMs = options.deviceRetentionMs;
     this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
-    this.#topic = new EventTopic(hub, order);
+    this.#topic = new EventTopic(hub, order, 'clientEventsTopic');
     this.#topicName = this.#topic.name;
   }
 

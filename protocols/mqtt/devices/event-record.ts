@@ -1,4 +1,4 @@
-// A client event, and its record in the topic that `mqtt.client_events_topic` names.
+// The hub's own records about clients: client events and receipts.
 
 import type { AppendRejected, DeviceConnection, Hub, Published } from '../../port/index.ts';
 import type { WriteRules } from '../../writes/topic-rules.ts';
@@ -19,18 +19,25 @@ export function isSameConnection(left: ClientEvent, right: ClientEvent): boolean
   return left.connectedAtMs === right.connectedAtMs && left.nodeId === right.nodeId;
 }
 
+export interface EventRecord {
+  readonly clientId: string;
+  readonly key: string;
+  readonly json: string;
+  /** See `RecordWriter.needsFlush`. */
+  readonly needsFlush?: boolean;
+}
+
 /** MQTT subscribers receive the record on `TOPIC/CLIENT`, with the client ID escaped to form one level. */
 export function appendEvent(
   hub: Hub,
   order: PublishOrder,
   { topic }: WriteRules,
-  clientId: string,
-  event: ClientEvent,
+  { clientId, key, json, needsFlush }: EventRecord,
 ): Promise<Published | AppendRejected> {
   const record = new PublishRecordWriter();
-  record.key = Buffer.from(clientId);
+  record.key = Buffer.from(key);
   record.timestampMs = hub.clock.now();
-  record.payload = Buffer.from(toJson(clientId, event, record.timestampMs));
+  record.payload = Buffer.from(json);
   record.payloadEnd = record.payload.length;
   const mqttTopic = Buffer.from(`${topic.name}/${clientId.replaceAll(/[%/+#]/g, encodeURIComponent)}`);
   record.attributes = order.withAttribute(
@@ -38,12 +45,15 @@ export function appendEvent(
   );
   const partition = topic.partitions[hub.partitionFor(record.key, topic.partitions.length)]!;
   order.stamp(record.attributes, partition, undefined);
-  const stored = hub.publish(partition, record.fill);
+  const stored = hub.publish(partition, (writer) => {
+    record.fill(writer);
+    if (needsFlush) writer.needsFlush = true;
+  });
   order.noteAppended(partition, stored);
   return stored;
 }
 
-function toJson(clientId: string, event: ClientEvent, nowMs: number): string {
+export function toJson(clientId: string, event: ClientEvent, nowMs: number): string {
   const timestampMs = event.disconnectedAtMs ?? event.connectedAtMs ?? nowMs;
   return JSON.stringify({
     event: isConnectedEvent(event) ? 'connected' : 'disconnected',

@@ -1,40 +1,43 @@
-// The topic of the client events. It is created on first use, even if `topics.auto_create` is off.
+// The topic of the client events, or of the receipts. It is created on first use, even if `topics.auto_create` is off.
 
 import type { AppendRejected, Hub, TopicError, TopicView } from '../../port/index.ts';
 import { topicRules } from '../../writes/topic-rules.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
-import { appendEvent, type ClientEvent } from './event-record.ts';
+import { appendEvent, type EventRecord } from './event-record.ts';
+
+type Setting = 'clientEventsTopic' | 'receiptsTopic';
 
 export class EventTopic {
   readonly counts = { pending: 0, written: 0, dropped: 0, failures: 0 };
   readonly #hub: Hub;
   readonly #order: PublishOrder;
+  readonly #setting: Setting;
   #creation: Promise<TopicView | TopicError> | undefined;
 
-  constructor(hub: Hub, order: PublishOrder) {
+  constructor(hub: Hub, order: PublishOrder, setting: Setting) {
     this.#hub = hub;
+    this.#setting = setting;
     this.#order = order;
   }
 
-  /** Undefined if client events are off. */
+  /** Undefined if the feature is off. */
   get name(): string | undefined {
-    return this.#hub.settings.clientEventsTopic;
+    return this.#hub.settings[this.#setting];
   }
 
   /** Resolves with the failure, if any. @param isCancelled is checked directly before the append */
   async publish(
-    clientId: string,
-    event: ClientEvent,
-    isCancelled: () => boolean,
+    record: EventRecord,
+    isCancelled?: () => boolean,
   ): Promise<Pick<AppendRejected, 'message' | 'isUncertain'> | undefined> {
     const { name } = this;
     if (name === undefined) return undefined;
     const topic = this.#hub.topics.get(name) ?? (await this.#create(name));
     if ('error' in topic) return topic;
-    if (isCancelled()) return { message: 'The writer has stopped' };
+    if (isCancelled?.()) return { message: 'The writer has stopped' };
     const rules = topicRules(this.#hub.settings, topic, 'client-event');
     if (rules.closed !== undefined) return rules.closed;
-    const result = await appendEvent(this.#hub, this.#order, rules, clientId, event);
+    const result = await appendEvent(this.#hub, this.#order, rules, record);
     if (result.refused !== undefined) return result;
     this.counts.written++;
     return undefined;

@@ -432,6 +432,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     mappings: principal.inProcess === true ? undefined : context.mappings,
     output: client.output,
     allowance: client.buffers,
+    outcomes: context.outcomes,
     counters,
     inflightMax: Math.min(packet.receiveMaximum, options.inflightMax),
     packetBytesMax: packet.packetBytesMax,

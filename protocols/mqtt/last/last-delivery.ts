@@ -165,7 +165,7 @@ export class LastDelivery {
     if (this.#hasRetained === undefined) message.retain = true;
     else if (message.retain) return true;
     if (session.version === 5) message.buildProperties(record);
-    return session.deliver(message, delivery, { source: partition, sourceOffset: offset });
+    return session.deliver(message, delivery, { source: partition, sourceOffset: offset, isReplay: true });
   }
 
   /** Waits before a retry. Returns false, and reports the omission, once the time for that is used up. */

@@ -69,12 +69,14 @@ export class LastValues implements MqttLastValues {
   /** Starts or stops the index, or replaces it if records now have other MQTT topics. */
   reconfigure(): void {
     const { hub, options, mappings } = this.#options;
-    const { rules, copiedHeaders, topicLevelsMax, clientEventsTopic, portableMessages } = mappings.settings;
+    const { rules, copiedHeaders, topicLevelsMax, clientEventsTopic, receiptsTopic, portableMessages } =
+      mappings.settings;
     const settings = [
       rules.map((rule) => ({ ...rule, declaredAt: undefined })),
       copiedHeaders,
       topicLevelsMax,
       clientEventsTopic,
+      ...(receiptsTopic === undefined ? [] : [{ receiptsTopic }]),
       ...(portableMessages ? [] : ['verbatim']),
     ];
     const routing = options.lastValues ? JSON.stringify(settings) : undefined;

@@ -17,6 +17,10 @@ export interface MemoryLimits {
   readonly sessionCacheBytesMax: number;
   /** Limit on the estimated memory of the history of offline devices. */
   readonly deviceHistoryBytesMax: number;
+  /** Limit on the table of recent outcomes, which is outside the heap. */
+  readonly outcomeBytesMax: number;
+  /** Limit on the receipts that are unwritten or await an acknowledgement. */
+  readonly receiptBytesMax: number;
   /** Limit on the wills of connected clients. */
   readonly willBytesTotalMax: number;
   /** Limit on the rules that the login service has given to connected clients. */
@@ -47,6 +51,8 @@ export function memoryLimits(memory: {
     sessionBytesTotalMax: ofHeap(4),
     sessionCacheBytesMax: Math.min(ofHeap(32), 32 * MIB),
     deviceHistoryBytesMax: Math.min(ofHeap(32), 64 * MIB),
+    outcomeBytesMax: Math.min(ofTotal(128), 64 * MIB),
+    receiptBytesMax: Math.min(ofHeap(64), 32 * MIB),
     willBytesTotalMax: ofTotal(32),
     loginRuleBytesTotalMax: ofHeap(8),
     inputBytesTotalMax: ofTotal(8),

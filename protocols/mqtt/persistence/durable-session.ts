@@ -5,7 +5,7 @@ import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import type { Session, SessionPersistence } from '../session/session.ts';
+import type { SentPosition, Session, SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
 import { type LogPosition, mergePositions } from '../state-records/log-positions.ts';
@@ -15,8 +15,6 @@ import type { LogSource } from '../subscriptions/log-source.ts';
 import type { ReceivedState } from './received-state.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
-
-type SentPosition = LogPosition & Pick<StoredInFlight, 'retain'>;
 
 /** The parts that all sessions share. */
 interface SessionHost {
@@ -61,6 +59,8 @@ export class DurableSession implements SessionPersistence {
   #isWriting = false;
   #pendingWrite: Promise<unknown> = Promise.resolve();
   #isWritingBase = false;
+  /** Changes that have been taken, and wait for the receipts of the messages that they pass. */
+  #gatedChanges: SessionChanges | undefined;
   #closed = false;
 
   constructor(
@@ -81,8 +81,8 @@ export class DurableSession implements SessionPersistence {
     this.will = stored.session.will;
     this.received = storage.received;
     this.#storedStarts = stored.subscriptions.flatMap(({ starts }) => starts);
-    for (const { packetId, topicId, partition, offset, retain } of stored.delivery.inFlight) {
-      this.#positions.set(packetId, { topicId, partition, offset, retain });
+    for (const { packetId, topicId, partition, offset, retain, wantsReceipt } of stored.delivery.inFlight) {
+      this.#positions.set(packetId, { topicId, partition, offset, retain, wantsReceipt });
     }
   }
 
@@ -102,7 +102,7 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Log positions of in-flight messages, by packet ID. */
-  get sentPositions(): ReadonlyMap<number, LogPosition> {
+  get sentPositions(): ReadonlyMap<number, SentPosition> {
     return this.#positions.view;
   }
 
@@ -125,7 +125,8 @@ export class DurableSession implements SessionPersistence {
     retain: boolean,
     source: LogSource | undefined,
   ): void {
-    this.#positions.set(packetId, { topicId, partition, offset, retain });
+    const wantsReceipt = this.#session.receipts?.expects(packetId);
+    this.#positions.set(packetId, { topicId, partition, offset, retain, wantsReceipt });
     if (source !== undefined) this.#cursors.markMoved(source);
     this.#markDirty();
   }
@@ -194,7 +195,18 @@ export class DurableSession implements SessionPersistence {
     if (this.#isWriting || this.#closed || !hasWork) return;
     this.#isWriting = true;
     const heldCount = this.#heldPackets.length;
-    const written = this.#storage.write(this.#takeChanges());
+    const changes = this.#takeChanges();
+    const receipts = this.#session.receipts?.written();
+    if (receipts !== undefined) {
+      this.#gatedChanges = changes;
+      // Receipts are given up only when the connection has ended.
+      if (!(await receipts) || this.#closed) return;
+      this.#gatedChanges = undefined;
+    }
+    // Taken last, because `writeReceived` does not wait for receipts.
+    if (this.#receivedChanged) Object.assign(changes, { received: this.received.snapshot() });
+    this.#receivedChanged = false;
+    const written = this.#storage.write(changes);
     this.#pendingWrite = written;
     const failure = await written;
     this.#isWriting = false;
@@ -239,6 +251,18 @@ export class DurableSession implements SessionPersistence {
     return changes;
   }
 
+  /**
+   * Returns the part of the final changes that may be written. If receipts are missing, the stored progress stays as
+   * after a crash, so the next connection repeats their messages.
+   */
+  async afterReceipts(changes: SessionChanges): Promise<SessionChanges> {
+    if ((await this.#session.receipts?.settle()) === false)
+      return changes.session ? { session: changes.session } : {};
+    const gated = this.#gatedChanges?.subscriptions;
+    if (gated === undefined) return changes;
+    return { ...changes, subscriptions: new Map([...gated, ...(changes.subscriptions ?? [])]) };
+  }
+
   #markDirty(): void {
     this.#deliveryChanged = true;
     this.#storage.connectedSessions.markDirty(this);
@@ -256,8 +280,6 @@ export class DurableSession implements SessionPersistence {
   #takeChanges(): SessionChanges {
     const changes: SessionChanges = this.#takeSubscriptions();
     if (this.#deliveryChanged) Object.assign(changes, this.#takeDelivery());
-    if (this.#receivedChanged) Object.assign(changes, { received: this.received.snapshot() });
-    this.#receivedChanged = false;
     this.#isWritingBase = changes.base !== undefined;
     return changes;
   }

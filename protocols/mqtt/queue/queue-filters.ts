@@ -28,8 +28,9 @@ export function createQueueFilters<Subscriber>(
     },
     fingerprint(filter, kafkaTopic) {
       const rules = rulesAffecting(filterPattern(filter), kafkaTopic, mappings.rules).map(layoutOf);
-      const { clientEventsTopic, topicLevelsMax } = mappings.settings;
+      const { clientEventsTopic, receiptsTopic, topicLevelsMax } = mappings.settings;
       const inputs = [filter, rules, mappings.ignoresCopiedHeaders, clientEventsTopic, topicLevelsMax];
+      if (receiptsTopic !== undefined) inputs.push(receiptsTopic);
       return createHash('sha256').update(JSON.stringify(inputs)).digest('base64url').slice(0, 16);
     },
     recordTest(filter, kafkaTopic, partition): RecordTest {

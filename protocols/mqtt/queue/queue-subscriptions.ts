@@ -33,9 +33,9 @@ class Memberships implements QueueListener, ConnectionJobs {
   answeredSequence = 0;
   answeredAtMs = 0;
 
-  onPuback(packetId: number, reasonCode: number): boolean {
+  onPuback(packetId: number, reasonCode: number): void {
     for (const member of this.members.values()) member.onPuback(packetId, reasonCode);
-    return this.packetIds.delete(packetId);
+    this.packetIds.delete(packetId);
   }
 
   onCapacity(): void {

@@ -9,6 +9,7 @@ import { isMqttUtf8 } from '../../mapping/utf8.ts';
 import type { RecordCursor } from '../../port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../records/decoded-headers.ts';
 import { copyBytes } from '../copy-bytes.ts';
+import { readReceiptId } from '../outcomes/receipt-request.ts';
 import { hasWildcard } from '../packets/message-properties.ts';
 import { NO_CLIENT_PROPERTIES } from '../packets/per-client-properties.ts';
 import { PROPERTY } from '../packets/properties.ts';
@@ -48,6 +49,11 @@ export class MessageView implements PublishParts {
   expiryAt = -1;
   /** Position of the publisher's two-byte packet ID within the record's attributes; −1 if absent. */
   packetIdAt = -1;
+  /** Whether the message was read from a record that has headers. */
+  hasHeaders = false;
+  /** That record, until {@link receiptId} has read it. */
+  #receiptSource: RecordCursor | undefined;
+  #receiptId: string | undefined;
   #sharedPacket3: Buffer | undefined;
   #sharedPacket5: Buffer | undefined;
 
@@ -86,7 +92,8 @@ export class MessageView implements PublishParts {
     this.payloadStart = cursor.valueEnd < 0 ? 0 : cursor.valueStart;
     this.payloadEnd = Math.max(cursor.valueEnd, 0);
     this.#reset();
-    this.#hasProperties = cursor.headerCount > 0;
+    this.#hasProperties = this.hasHeaders = cursor.headerCount > 0;
+    if (this.hasHeaders) this.#receiptSource = cursor;
     if (cursor.attributeCount > 0 || cursor.headerCount > 0) this.#readFields(cursor);
     if (this.#expirySeconds >= 0) {
       this.remainingMs =
@@ -164,6 +171,7 @@ export class MessageView implements PublishParts {
   }
 
   #reset(): void {
+    this.hasHeaders = false;
     this.#propertyBlock.length = 0;
     this.#portable = null;
     this.#selected = undefined;
@@ -178,6 +186,19 @@ export class MessageView implements PublishParts {
     this.#clientIdEnd = -1;
     this.#expirySeconds = -1;
     this.#propertiesBuilt = false;
+  }
+
+  /** Decodes {@link topic}, which has a two-byte length prefix. */
+  get topicName(): string {
+    return this.topic.toString('utf8', 2);
+  }
+
+  /** See {@link readReceiptId}. The cursor must still be on the record passed to {@link read}. */
+  get receiptId(): string | undefined {
+    if (!this.hasHeaders) return undefined;
+    if (this.#receiptSource !== undefined) this.#receiptId = readReceiptId(this.#receiptSource);
+    this.#receiptSource = undefined;
+    return this.#receiptId;
   }
 
   /** Message Expiry Interval, counted from {@link receivedAtMs}; −1 if absent. */

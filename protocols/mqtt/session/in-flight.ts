@@ -96,6 +96,10 @@ export class InFlightMessages {
     this.#lastPacketId = lastPacketId;
   }
 
+  awaitsResend(packetId: number): boolean {
+    return this.#idsAwaitingResend?.has(packetId) === true;
+  }
+
   /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */
   reactivate(packetId: number): ExpectedAck | undefined {
     this.#idsAwaitingResend?.delete(packetId);

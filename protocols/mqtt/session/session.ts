@@ -10,6 +10,9 @@ import type { Access, Clock, Hub, Logger, Partition, Principal, Timer } from '..
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
 import { protocolError } from '../errors.ts';
+import type { DropReason, LossReason, Outcome } from '../outcomes/outcome.ts';
+import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
+import type { ReceiptWriter } from '../outcomes/receipt-writer.ts';
 import { PerClientState, writeMessage } from '../output/message-output.ts';
 import type { Output } from '../output/output.ts';
 import { ACKNOWLEDGEMENT, acknowledgementLength, writeAcknowledgement } from '../packets/acknowledgement.ts';
@@ -25,6 +28,7 @@ import {
 } from '../packets/publish-writer.ts';
 import { describeReason, isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
+import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
@@ -61,6 +65,7 @@ export interface SessionOptions {
   /** The connection's part of the memory for output. Absent for a shared group. */
   readonly allowance?: OutputAllowance;
   readonly counters: MqttCounters;
+  readonly outcomes: Outcomes;
   /** The smaller of the client's Receive Maximum and the broker's in-flight limit. */
   readonly inflightMax: number;
   /** The client's Maximum Packet Size. */
@@ -81,6 +86,8 @@ export interface SessionOptions {
 /** Notifies a session's shared subscriptions; see share/share-membership.ts. */
 export interface SharedListener {
   readonly groups: Map<string, unknown>;
+  /** The in-flight messages that return to their groups if the client leaves, by packet ID. */
+  readonly leases: { has(packetId: number): boolean };
   /** An in-flight message has completed. */
   onDeliveryCompleted(packetId: number): void;
   onCapacity(): void;
@@ -92,8 +99,9 @@ export type QueueDeparture = 'orderly' | 'abrupt' | 'shutdown';
 
 /** Notifies a session's queue members; see queue/queue-subscriptions.ts. */
 export interface QueueListener {
-  /** Returns whether the packet carried a job. */
-  onPuback(packetId: number, reasonCode: number): boolean;
+  /** The in-flight packets that carry jobs. */
+  readonly packetIds: ReadonlySet<number>;
+  onPuback(packetId: number, reasonCode: number): void;
   onCapacity(): void;
   onDisconnect(departure: QueueDeparture): void;
 }
@@ -131,6 +139,8 @@ export interface ReceivedTracker {
   positionOf?(packetId: number): Pick<Partition, 'topicId' | 'partition'> | undefined;
 }
 
+export type SentPosition = Omit<StoredInFlight, 'packetId' | 'awaited'>;
+
 /** Persists the changes of a session. Implemented and documented by `DurableSession`. */
 export interface SessionPersistence {
   readonly sessionNumber: number;
@@ -141,7 +151,7 @@ export interface SessionPersistence {
   readonly heldBytes: number;
   hold(packet: Buffer): void;
   recordSent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void;
-  readonly sentPositions: ReadonlyMap<number, LogPosition>;
+  readonly sentPositions: ReadonlyMap<number, SentPosition>;
   pubrecReceived(): void;
   recordCompleted(packetId: number): void;
   markCursorMoved(source: LogSource): void;
@@ -162,7 +172,7 @@ const RESUME_DELAY_MS = 2; // gives half of the in-flight window time to become 
 
 const clientIdSlabs = new Slabs();
 
-export class Session {
+export class Session implements Recipient {
   readonly clientId: string;
   readonly clientIdBytes: Buffer;
   readonly version: Version;
@@ -176,9 +186,14 @@ export class Session {
   lag: Lag | undefined;
   /** Messages lost on this connection, for the admin API. */
   dropped = 0;
-  /** Messages from and to the client on this connection. */
+  /** Messages from and to the client on this connection. At QoS 1 and 2, only an acknowledged one is delivered. */
   published = 0;
   delivered = 0;
+  // Only outcomes/ changes these four.
+  blockAt = 0;
+  blockSerial = 0;
+  lastWarning: LossReason | undefined;
+  receipts: ReceiptWriter | undefined;
   /** QoS 1 and 2 messages that retention deleted before delivery, over the life of the session. */
   lostToRetention = 0;
   /** The partition of the client's last publish; see order/publish-order.ts. */
@@ -205,12 +220,11 @@ export class Session {
   #isStarved = false;
   readonly #mayForward: ((topic: string) => boolean) | undefined;
   readonly #counters: MqttCounters;
+  readonly #outcomes: Outcomes;
   #inflightMax: number;
   readonly #outputBytesMax: number;
   readonly inFlight = new InFlightMessages();
   #capacityWaiters: (() => void)[] | undefined;
-  /** Set after the slow-client warning is logged, to suppress repeats until the socket drains. */
-  #isDropping = false;
   #capacityFreed = false; // since delivery last resumed
   #resumeTimer: Timer | undefined;
   readonly #metering: SessionOptions['metering'];
@@ -236,6 +250,7 @@ export class Session {
     this.#allowance = options.allowance;
     this.#mayForward = options.mayForward;
     this.#counters = options.counters;
+    this.#outcomes = options.outcomes;
     this.#inflightMax = options.inflightMax;
     this.packetBytesMax = options.packetBytesMax;
     this.#outputBytesMax = options.outputBytesMax;
@@ -283,6 +298,7 @@ export class Session {
     return (
       !this.#isStarved &&
       this.#accessHold?.isActive !== true &&
+      this.receipts?.isBlocked !== true &&
       this.inFlight.size < this.#inflightMax &&
       this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax >> 1
@@ -309,10 +325,7 @@ export class Session {
    */
   holdsDenied(): boolean {
     if (this.durable === undefined || this.#closed) return false;
-    this.#accessHold ??= new AccessHold(this, this.#access, () => {
-      this.#onCapacity();
-      this.#resumeDelivery();
-    });
+    this.#accessHold ??= new AccessHold(this, this.#access, () => this.onUnblocked());
     return this.#accessHold.begin(this.#log);
   }
 
@@ -326,8 +339,21 @@ export class Session {
     this.durable?.markCursorMoved(source);
   }
 
+  /** Drops the unacknowledged messages of a session that ends with its connection. Call before {@link close}. */
+  dropInFlight(): void {
+    if (this.durable !== undefined || this.inFlight.size === 0) return;
+    for (const [packetId, awaited] of this.inFlight.awaited()) {
+      // A group or a queue gives its message to another client.
+      const mayBeJob = this.queues !== undefined && !this.receipts?.expects(packetId);
+      if (awaited !== 'pubcomp' && !mayBeJob && !this.shared?.leases.has(packetId))
+        this.#outcomes.record(this, 'disconnected', undefined, undefined, packetId);
+    }
+  }
+
   close(): void {
     this.#closed = true;
+    this.#outcomes.recent.forgetPacketIds(this);
+    this.receipts?.close();
     this.#resumeTimer?.cancel();
     this.#readQuota?.close();
     this.#accessHold?.close();
@@ -340,31 +366,33 @@ export class Session {
   /**
    * Sends a message, or drops it where the protocol allows.
    * @param origin the message's log position. Without it, the message is not resent after a reconnect.
+   * @param isLent set if a shared group, instead of this session, keeps the message until it is acknowledged
    * @returns false if the client is blocked and the message must be retried.
    */
-  deliver(message: MessageView, delivery: Delivery<Session>, origin?: Origin): boolean {
+  deliver(message: MessageView, delivery: Delivery<Session>, origin?: Origin, isLent = false): boolean {
     if (this.#closed) return true;
-    // Skip the topic's two-byte length prefix.
-    if (this.#mayForward !== undefined && !this.#mayForward(message.topic.toString('utf8', 2))) {
+    if (this.#mayForward !== undefined && !this.#mayForward(message.topicName)) {
       this.#counters.hookRefusals++;
-      return true;
+      return this.drop('not-authorized', message, origin);
     }
     const qos = this.qosOf(message, delivery);
     if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
     if (this.#readQuota?.isExhausted === true) return this.#dropUnlessStored(qos, origin);
     const pendingBytes = this.#pendingBytes();
     if (pendingBytes > this.#outputBytesMax) return this.#dropUnlessStored(qos, origin);
+    if (message.hasHeaders && !this.#outcomes.admits(this, message, origin)) return false;
     const retain = message.retain && delivery.retainAsPublished;
     const omittedCount = this.#selectProperties(message);
     const perClient = this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
-    if (this.#isTooLarge(length)) return true;
+    if (this.#dropsOversized(length, message, origin, 0)) return true;
     if (!this.#mayHold(pendingBytes + length)) return this.#dropUnlessStored(qos, origin);
     if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
     this.#counters.propertiesOmitted += omittedCount;
     this.#counters.publishBytesSent += message.payloadEnd - message.payloadStart;
-    this.delivered++;
+    const packetId = qos === 0 ? 0 : this.inFlight.allocate(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
+    this.#outcomes.record(this, 'sent', message, origin, packetId);
     const { durable } = this;
     if (perClient.length > 0) {
       this.perClient.noteSent(message, perClient);
@@ -374,8 +402,7 @@ export class Session {
       else this.#output.writeShared(packet);
       return true;
     }
-    const packetId = qos === 0 ? 0 : this.inFlight.allocate(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
-    if (qos > 0 && origin !== undefined)
+    if (qos > 0 && origin !== undefined && !isLent)
       durable?.recordSent(packetId, positionOfOrigin(origin), retain, origin.logSource);
     // A QoS 2 packet ID is stored before it is sent, so that it is not reused for another message after a crash.
     if (durable === undefined || (qos < 2 && !durable.isHolding)) {
@@ -430,9 +457,7 @@ export class Session {
 
   /** A message that is in the log can wait there. Returns whether it was dropped instead. */
   #dropUnlessStored(qos: QoS, origin: Origin | undefined): boolean {
-    if (qos > 0 || origin !== undefined) return false;
-    this.dropForSlowClient();
-    return true;
+    return qos === 0 && origin === undefined && this.drop('slow', undefined, undefined);
   }
 
   #mayHold(pendingBytes: number): boolean {
@@ -452,20 +477,21 @@ export class Session {
 
   #chargeQuota(hub: Pick<Hub, 'quotas' | 'clock'>, bytes: number): void {
     this.#readQuota ??= new ReadQuota(hub, this.principal, this.clientId);
-    this.#readQuota.charge(bytes, () => {
-      this.#onCapacity();
-      this.#resumeDelivery();
-    });
+    this.#readQuota.charge(bytes, () => this.onUnblocked());
   }
 
   /** An oversized message is dropped and treated as delivered [MQTT-3.1.2-25]. */
-  #isTooLarge(remainingLength: number): boolean {
+  #dropsOversized(
+    remainingLength: number,
+    message: MessageView,
+    origin: Origin | undefined,
+    packetId: number,
+  ): boolean {
     if (remainingLength <= REMAINING_LENGTH_MAX && packetLength(remainingLength) <= this.packetBytesMax) {
       return false;
     }
-    this.#counters.droppedTooLarge++;
-    this.dropped++;
-    this.#logDropped(`exceeds the client's Maximum Packet Size of ${this.packetBytesMax} bytes`);
+    const details = { detail: `${this.packetBytesMax} bytes` };
+    this.#outcomes.record(this, 'too-large', message, origin, packetId, details);
     return true;
   }
 
@@ -492,6 +518,7 @@ export class Session {
     return (
       !this.#isStarved &&
       this.#accessHold?.isActive !== true &&
+      this.receipts?.isBlocked !== true &&
       this.inFlight.activeCount < this.#inflightMax &&
       this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax
@@ -512,10 +539,14 @@ export class Session {
     const omittedCount = this.#selectProperties(message);
     const perClient = this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);
-    if (this.#isTooLarge(length)) {
+    const origin = this.#storedOrigin(packetId);
+    if (this.#dropsOversized(length, message, origin, packetId)) {
       this.#freePacketId(packetId);
       return;
     }
+    this.#outcomes.record(this, 'sent', message, origin, packetId);
+    // The next message waits if this one has reached a limit on receipts.
+    this.receipts?.admits();
     if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);
     this.#counters.messagesDelivered++;
     this.#counters.propertiesOmitted += omittedCount;
@@ -539,49 +570,68 @@ export class Session {
     this.acknowledge(ACKNOWLEDGEMENT.PUBREL, packetId, REASON.SUCCESS);
   }
 
-  /** Frees the packet ID of a message that cannot be resent. */
-  abandon(packetId: number): void {
+  /** Frees the packet ID of a message that cannot be resent. With a reason, the message counts as dropped. */
+  abandon(packetId: number, reason?: DropReason, message?: MessageView): void {
+    if (reason !== undefined)
+      this.#outcomes.record(this, reason, message, this.#storedOrigin(packetId), packetId);
     this.#freePacketId(packetId);
   }
 
-  dropForSlowClient(): void {
-    this.#counters.droppedSlow++;
-    this.forwarder?.onDropped('congested', 1);
-    this.dropped++;
-    if (this.#isDropping) return;
-    this.#isDropping = true;
-    this.#logDropped('the client does not read fast enough');
+  /** If set, a record that can be read must not be passed to {@link dropRange}, because it may ask for a receipt. */
+  get writesReceipts(): boolean {
+    return this.#outcomes.writesReceipts(this);
   }
 
-  /** A refused message must not be sent again [MQTT-4.4.0-2]. */
-  #dropRefused(reasonCode: number): void {
-    this.#counters.droppedRefused++;
-    this.dropped++;
-    this.#logDropped(`the client refused it: ${describeReason(reasonCode)}`);
+  /** Gives up a message. Returns false if the session is blocked and the message must be retried, like {@link deliver}. */
+  drop(reason: DropReason, message: MessageView | undefined, origin: Origin | undefined): boolean {
+    if (this.#closed) return true;
+    if (message?.hasHeaders && reason !== 'not-authorized' && !this.#outcomes.admits(this, message, origin))
+      return false;
+    this.#outcomes.record(this, reason, message, origin, 0);
+    return true;
   }
 
-  #logDropped(reason: string): void {
-    this.#log.warn('mqtt-message-dropped', { clientId: this.clientId, reason });
+  /** Gives up messages whose records were not read. */
+  dropRange(reason: DropReason, first: Origin, count: number): void {
+    if (count > 0) this.#outcomes.record(this, reason, undefined, first, 0, { count });
   }
 
-  /** Completes a QoS 1 delivery. An unknown packet ID is ignored. */
+  #storedOrigin(packetId: number): Origin | undefined {
+    const sent = this.durable?.sentPositions.get(packetId);
+    return sent && { source: sent, sourceOffset: sent.offset, isReplay: sent.wantsReceipt !== true };
+  }
+
+  /**
+   * Records the client's answer to a PUBLISH. Returns false if the answer must be ignored: a receipt's ID is known only
+   * when the record has been read for resending, and the client then answers again.
+   */
+  #recordAnswer(packetId: number, reasonCode: number): boolean {
+    const origin = this.inFlight.awaitsResend(packetId) ? this.#storedOrigin(packetId) : undefined;
+    if (origin?.isReplay === false && this.writesReceipts) return false;
+    const outcome: Outcome = isFailure(reasonCode) ? 'refused' : 'acknowledged';
+    const details = outcome === 'refused' ? { detail: describeReason(reasonCode) } : undefined;
+    this.#outcomes.record(this, outcome, undefined, origin, packetId, details);
+    return true;
+  }
+
+  /** Completes a QoS 1 delivery. An unknown packet ID is ignored. A refused message is not sent again [MQTT-4.4.0-2]. */
   puback(packetId: number, reasonCode = 0): void {
     const expectedAck = this.inFlight.get(packetId);
     if (expectedAck === undefined) return;
     if (expectedAck !== AWAIT.PUBACK) throw protocolError(`Unexpected PUBACK for QoS 2 packet ${packetId}`);
+    const isRetriedJob = isFailure(reasonCode) && this.queues?.packetIds.has(packetId) === true;
+    if (!isRetriedJob && !this.#recordAnswer(packetId, reasonCode)) return;
     this.#freePacketId(packetId);
-    const isJob = this.queues?.onPuback(packetId, reasonCode);
-    if (isFailure(reasonCode) && !isJob) this.#dropRefused(reasonCode);
+    this.queues?.onPuback(packetId, reasonCode);
   }
 
   /** Responds with PUBREL, unless an error reason code ends the delivery (section 4.3.3). */
   pubrec(packetId: number, reasonCode: number): void {
     const expectedAck = this.inFlight.get(packetId);
     if (expectedAck === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
+    if (expectedAck === AWAIT.PUBREC && !this.#recordAnswer(packetId, reasonCode)) return;
     if (isFailure(reasonCode)) {
-      if (expectedAck !== AWAIT.PUBREC) return;
-      this.#freePacketId(packetId);
-      this.#dropRefused(reasonCode);
+      if (expectedAck === AWAIT.PUBREC) this.#freePacketId(packetId);
       return;
     }
     if (expectedAck === AWAIT.PUBREC) {
@@ -657,9 +707,15 @@ export class Session {
 
   /** Called when the socket has drained or held packets have been released. */
   onDrain(): void {
-    this.#isDropping = false;
+    this.lastWarning = undefined;
     this.#isStarved = false;
     this.#onCapacity();
+  }
+
+  /** Called when a wait for a quota, an access rule or receipts has ended. */
+  onUnblocked(): void {
+    this.#onCapacity();
+    this.#resumeDelivery();
   }
 
   #freePacketId(packetId: number): void {

@@ -124,7 +124,12 @@ export class SharedGroup extends Session implements LeaseOwner {
   }
 
   override get hasCapacity(): boolean {
-    return this.#members.some((member) => member.hasCapacity);
+    return this.receipts?.isBlocked !== true && this.#members.some((member) => member.hasCapacity);
+  }
+
+  override onUnblocked(): void {
+    super.onUnblocked();
+    this.onMemberCapacity();
   }
 
   override noteSkipped(source: LogSource): void {

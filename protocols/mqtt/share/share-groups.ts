@@ -11,6 +11,7 @@ import type { MqttCounters } from '../counters.ts';
 import type { LagLimits } from '../delivery/catch-up.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { RecordReader } from '../delivery/record-reader.ts';
+import type { Outcomes } from '../outcomes/outcomes.ts';
 import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
@@ -39,6 +40,7 @@ export interface SharedGroupsOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
   readonly counters: MqttCounters;
+  readonly outcomes: Outcomes;
   readonly reader: RecordReader;
   readonly records: GroupRecords;
   groupsMax(): number;
@@ -277,6 +279,7 @@ export class SharedGroups {
         log: hub.log,
         output: new Output(NULL_SINK, NO_BUFFERS, NO_QUEUE),
         counters,
+        outcomes: this.#options.outcomes,
         inflightMax: 0,
         packetBytesMax: Number.MAX_SAFE_INTEGER,
         outputBytesMax: 0,

@@ -64,6 +64,6 @@ export function sendToMember(
   if (session.closed || (qos === 0 && !session.hasCapacity)) return BLOCKED;
   const previousCount = session.inFlight.size;
   // The group keeps a QoS 1 delivery. One at QoS 2 stays with this client for the life of its session [MQTT-4.8.2-5].
-  if (!session.deliver(message, delivery, qos === 1 ? undefined : origin)) return BLOCKED;
+  if (!session.deliver(message, delivery, origin, qos === 1)) return BLOCKED;
   return session.inFlight.size === previousCount ? 0 : session.inFlight.lastPacketId;
 }

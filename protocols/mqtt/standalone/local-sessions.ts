@@ -337,10 +337,10 @@ export class LocalSessions implements Sessions {
     const { clientId } = session;
     assert(!this.#finalWrites.has(clientId), 'a session resumes only after its previous final write');
     const atMs = this.#hub.clock.now();
-    const changes = durable.close(atMs);
+    const storable = durable.afterReceipts(durable.close(atMs));
     const write = async (): Promise<void> => {
       // The outcome of the last publishes must be known before the client can resend them.
-      await Promise.all([publishes?.settled(), durable.pendingWrite]);
+      const [changes] = await Promise.all([storable, publishes?.settled(), durable.pendingWrite]);
       // The stored record still contains the will, so after a crash here the next start publishes it.
       await willWrite;
       const failure =

@@ -56,6 +56,8 @@ export interface StoredInFlight extends LogPosition {
   readonly awaited: ExpectedAck;
   /** The RETAIN flag as sent, which cannot be derived from the record. */
   readonly retain: boolean;
+  /** Whether the message's outcome causes a receipt. Releases up to 0.5.0 ignore it. */
+  readonly wantsReceipt?: boolean | undefined;
 }
 
 export function encodeCursors({ id, positions }: StoredCursors): Buffer {
@@ -92,9 +94,9 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   writer.integer(topicIds.length);
   for (const topicId of topicIds) writer.topicId(topicId);
   writer.integer(delivery.inFlight.length);
-  for (const { packetId, awaited, retain, topicId, partition, offset } of delivery.inFlight) {
+  for (const { packetId, awaited, retain, wantsReceipt, topicId, partition, offset } of delivery.inFlight) {
     writer.integer(packetId);
-    writer.byte(EXPECTED_ACKS.indexOf(awaited) | (retain ? 4 : 0));
+    writer.byte(EXPECTED_ACKS.indexOf(awaited) | (retain ? 4 : 0) | (wantsReceipt ? 8 : 0));
     writer.integer(indexByTopicId.get(topicId) as number);
     writer.integer(partition);
     writer.integer(offset);
@@ -136,7 +138,15 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
     const topicId = topicIds[parser.integer()];
     if (awaited === undefined || topicId === undefined)
       throw new RecordUnreadable('State record has an invalid in-flight message');
-    return { packetId, awaited, retain, topicId, partition: parser.integer(), offset: parser.integer() };
+    const sent = {
+      packetId,
+      awaited,
+      retain,
+      topicId,
+      partition: parser.integer(),
+      offset: parser.integer(),
+    };
+    return (bits & 8) === 0 ? sent : { ...sent, wantsReceipt: true };
   });
   return {
     cursors,

@@ -74,6 +74,10 @@ export interface Origin {
   readonly sourceOffset: number;
   /** Set for messages delivered in log order; absent for retained messages. */
   readonly logSource?: LogSource | undefined;
+  /** Set if the session gets the record only because it asked for history. Such a delivery causes no receipt. */
+  readonly isReplay?: boolean;
+  /** A recent reading of the clock, which saves one for each recipient. */
+  readonly nowMs?: number;
 }
 
 export function positionOfOrigin({ source, sourceOffset }: Origin) {

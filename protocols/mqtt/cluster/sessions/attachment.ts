@@ -193,8 +193,9 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
     const received = this.#persistent?.received;
     await Promise.all([publishes?.settled(), received && this.#lastWrite]);
     await Promise.all([...(received?.close() ?? [])].map((partition) => this.#fencePublishes(partition)));
+    const storable = await this.#persistent?.durable.afterReceipts(changes);
     const records = received
-      ? encodeChanges(this.ref.clientId, { ...changes, received: received.snapshot() })
+      ? encodeChanges(this.ref.clientId, { ...storable, received: received.snapshot() })
       : [];
     const request = { ...this.ref, ...ending, records };
     // The release of a failed CONNECT waits for whatever blocked that CONNECT, so it must not occupy the window.

@@ -1,13 +1,16 @@
 // The delivery path without sockets: an in-memory hub and fake clients whose reads and acknowledgements the test
 // controls.
+
 import type { IPublishPacket, Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { NO_MAPPINGS } from '../../../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts';
 import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
+import { DEFAULT_OPTIONS } from '../../../../protocols/mqtt/options.ts';
 import { PublishOrder } from '../../../../protocols/mqtt/order/publish-order.ts';
 import { withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
+import { Outcomes } from '../../../../protocols/mqtt/outcomes/outcomes.ts';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
@@ -197,6 +200,7 @@ export class DeliveryFixture {
           principal: { name: clientId, listener: 'test', remoteAddress: '' },
           access: hub.access,
           log: hub.log,
+          outcomes: new Outcomes(hub, this.#order, counters, DEFAULT_OPTIONS),
           output: new Output(sink, this.#buffers, this.#queue),
           counters,
           inflightMax: options.inflightMax ?? 1000,

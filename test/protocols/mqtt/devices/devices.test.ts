@@ -73,9 +73,10 @@ function eventSite() {
   const site = { clock, stored, log: [] as string[], writesLeft: Number.POSITIVE_INFINITY, blocked: '' };
   const failure = { refused: 'storage', message: 'failed' } as const;
   const counts = { pending: 0, written: 0, dropped: 0, failures: 0 };
-  const publish = async (clientId: string, { connectedAtMs, disconnectReason = 'up' }: DeviceConnection) => {
+  const publish = async ({ json }: { json: string }) => {
+    const { clientId, connectedAtMs, reason = 'up' } = JSON.parse(json);
     if (clientId === site.blocked || site.writesLeft-- <= 0) return failure;
-    return void site.log.push(`${clientId} ${connectedAtMs} ${disconnectReason}`);
+    return void site.log.push(`${clientId} ${connectedAtMs} ${reason}`);
   };
   const write = async (clientId: string, value: Buffer | null) => {
     if (site.writesLeft-- <= 0) return failure;

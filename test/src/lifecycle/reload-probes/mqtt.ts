@@ -86,6 +86,10 @@ export const MQTT_PROBES: Probes = {
     file: 'src/admin/mqtt/devices.slow.test.ts',
     title: 'announces the connected devices when a reload names another topic',
   },
+  'mqtt.receipts_topic': {
+    file: 'end-to-end/receipts.slow.test.ts',
+    title: 'starts when a reload names the topic',
+  },
   'mqtt.max_packet_size': probe(
     ['1MiB', '1KiB'],
     [0, 'closed'],

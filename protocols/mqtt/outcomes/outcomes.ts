@@ -1,0 +1,184 @@
+// Records every outcome of a message for a client: in the counters, the log, the recent outcomes and as a receipt.
+import { FairShare } from '../../../storage/base/fair-share.ts';
+import type { Hub, MetricSink } from '../../port/index.ts';
+import type { MqttCounters } from '../counters.ts';
+import { EventTopic } from '../devices/event-topic.ts';
+import type { MqttOptions } from '../options.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import type { MessageView } from '../records/message-view.ts';
+import type { Forwarder } from '../session/forwarder.ts';
+import type { Origin } from '../subscriptions/log-source.ts';
+import { LOSSES, type LossReason, type Outcome } from './outcome.ts';
+import { INVALID_RECEIPT_ID, RECEIPT_ID_BYTES_MAX } from './receipt-request.ts';
+import { type ReceiptClient, type ReceiptHost, ReceiptWriter } from './receipt-writer.ts';
+import { type BlockHolder, RecentOutcomes } from './recent-outcomes.ts';
+
+/** A connected session, or a stored one that is ending. */
+export interface Recipient extends BlockHolder, ReceiptClient {
+  readonly forwarder?: Forwarder | undefined;
+  delivered: number;
+  dropped: number;
+  /** A run of losses with one reason is logged as one warning. */
+  lastWarning: LossReason | undefined;
+  receipts: ReceiptWriter | undefined;
+}
+
+interface Details {
+  /** The number of messages, of which the origin is the first. */
+  readonly count?: number;
+  readonly detail?: string;
+}
+
+export class Outcomes {
+  readonly recent: RecentOutcomes;
+  readonly #hub: Hub;
+  readonly #counters: MqttCounters;
+  readonly #receipts: ReceiptHost;
+
+  constructor(
+    hub: Hub,
+    order: PublishOrder,
+    counters: MqttCounters,
+    limits: Pick<MqttOptions, 'outcomeBytesMax' | 'receiptBytesMax'>,
+  ) {
+    this.#hub = hub;
+    this.#counters = counters;
+    this.recent = new RecentOutcomes(limits.outcomeBytesMax);
+    const topic = new EventTopic(hub, order, 'receiptsTopic');
+    this.#receipts = { hub, topic, memory: new FairShare(limits.receiptBytesMax), active: new Set() };
+  }
+
+  /**
+   * @param message undefined if its record was not read
+   * @param origin undefined if the message is not in a log, or `packetId` identifies it
+   * @param packetId 0 unless the message is, or until now was, in flight
+   */
+  record(
+    client: Recipient,
+    outcome: Outcome,
+    message: MessageView | undefined,
+    origin: Origin | undefined,
+    packetId: number,
+    details?: Details,
+  ): void {
+    const { clock, log } = this.#hub;
+    const completes = packetId !== 0 && outcome !== 'sent';
+    if (outcome === 'sent') {
+      if (packetId === 0) client.delivered++;
+    } else if (outcome === 'acknowledged') client.delivered++;
+    else if (outcome !== 'not-authorized') this.#countLoss(client, outcome, message, origin, details);
+    if (log.debugEnabled === true) this.#logDebug(client, outcome, message, origin, packetId, details);
+
+    const hasEntry = completes && this.recent.complete(client, packetId, outcome, clock);
+    if (!hasEntry && origin !== undefined)
+      this.recent.add(client, outcome, origin, completes ? 0 : packetId, origin.nowMs ?? clock.now());
+
+    if (completes && client.receipts?.expects(packetId))
+      client.receipts.complete(packetId, outcome, details?.detail);
+    else if (message?.hasHeaders && origin !== undefined && (completes || outcome !== 'not-authorized'))
+      this.#requestReceipt(client, outcome, message, origin, packetId);
+  }
+
+  /** A bridge also acknowledges the messages that it drops, so clients in this process cause no receipts. */
+  writesReceipts({ principal }: Pick<Recipient, 'principal'>): boolean {
+    return this.#receipts.topic.name !== undefined && principal.inProcess !== true;
+  }
+
+  /** Returns false if the message must wait for earlier receipts or for a quota. `onUnblocked` then follows. */
+  admits(client: Recipient, message: MessageView, origin: Origin | undefined): boolean {
+    return !this.#receiptId(client, message, origin) || this.#writerOf(client).admits();
+  }
+
+  /** Why some receipts cannot be written now. */
+  get receiptProblem(): string | undefined {
+    for (const { problem } of this.#receipts.active) if (problem !== undefined) return problem;
+    return undefined;
+  }
+
+  collect(sink: MetricSink): void {
+    sink.add('mqtt_memory_bytes', this.recent.bytes, { use: 'outcomes' });
+    sink.add('mqtt_memory_bytes', this.#receipts.memory.total, { use: 'receipts' });
+    sink.add('mqtt_outcome_evictions_total', this.recent.evictions);
+    const { pending, written, dropped, failures } = this.#receipts.topic.counts;
+    sink.add('mqtt_receipts_pending', pending);
+    sink.add('mqtt_receipts_total', written, { result: 'written' });
+    sink.add('mqtt_receipts_total', dropped, { result: 'dropped' });
+    sink.add('mqtt_receipts_total', failures, { result: 'retried' });
+  }
+
+  /** Waits for the receipts that are being written, without further retries. Call after all clients have left. */
+  async close(): Promise<void> {
+    const writers = [...this.#receipts.active];
+    for (const writer of writers) writer.close(0);
+    await Promise.all(writers.map((writer) => writer.settle()));
+  }
+
+  #receiptId(client: Recipient, message: MessageView, origin: Origin | undefined): string | undefined {
+    const mayAsk = origin !== undefined && origin.isReplay !== true && this.writesReceipts(client);
+    return mayAsk ? message.receiptId : undefined;
+  }
+
+  #writerOf(client: Recipient): ReceiptWriter {
+    client.receipts ??= new ReceiptWriter(this.#receipts, client);
+    return client.receipts;
+  }
+
+  #requestReceipt(
+    client: Recipient,
+    outcome: Outcome,
+    message: MessageView,
+    origin: Origin,
+    packetId: number,
+  ) {
+    const id = this.#receiptId(client, message, origin);
+    if (id === undefined) return;
+    const address = { mqttTopic: message.topicName, ...this.#positionOf(origin) };
+    if (id === INVALID_RECEIPT_ID) {
+      const reason = `polylog.receipt must be 1 to ${RECEIPT_ID_BYTES_MAX} bytes of UTF-8 text`;
+      this.#hub.log.warn('mqtt-receipt-id-invalid', { ...address, reason });
+    } else if (outcome === 'sent' && packetId !== 0)
+      this.#writerOf(client).expect(packetId, { id, ...address });
+    else this.#writerOf(client).add({ id, ...address }, outcome);
+  }
+
+  #countLoss(
+    client: Recipient,
+    loss: LossReason,
+    message: MessageView | undefined,
+    origin: Origin | undefined,
+    { count = 1, detail }: Details = {},
+  ): void {
+    const { counter, bridgeReason, warning } = LOSSES[loss];
+    this.#counters[counter] += count;
+    client.dropped += count;
+    if (bridgeReason !== undefined) client.forwarder?.onDropped(bridgeReason, count);
+    if (warning === undefined || client.lastWarning === loss) return;
+    // A refusal has its own reason code, and an oversized message its own topic.
+    if (detail === undefined) client.lastWarning = loss;
+    const reason = detail === undefined ? warning : `${warning}: ${detail}`;
+    this.#hub.log.warn('mqtt-message-dropped', { ...this.#logFields(client, message, origin), reason });
+  }
+
+  #logDebug(
+    client: Recipient,
+    outcome: Outcome,
+    message: MessageView | undefined,
+    origin: Origin | undefined,
+    packetId: number,
+    details: Details | undefined,
+  ): void {
+    const { log } = this.#hub;
+    const fields = { ...this.#logFields(client, message, origin), ...(packetId !== 0 && { packetId }) };
+    if (outcome === 'sent') log.debug('mqtt-message-sent', fields);
+    else if (outcome === 'acknowledged') log.debug('mqtt-message-acknowledged', fields);
+    else log.debug('mqtt-message-not-delivered', { ...fields, reason: outcome, ...details });
+  }
+
+  #logFields({ clientId }: Recipient, message: MessageView | undefined, origin: Origin | undefined): object {
+    return { clientId, mqttTopic: message?.topicName, ...(origin && this.#positionOf(origin)) };
+  }
+
+  #positionOf({ source: { topicId, partition }, sourceOffset: offset }: Origin) {
+    return { topic: this.#hub.topics.getById(topicId)?.name, partition, offset };
+  }
+}

@@ -1,0 +1,237 @@
+// Writes the receipts of one session, one batch at a time. Receipts wait only in memory: the session stores no progress
+// past a message until its receipt is in the log, so a crash repeats the message, and with it the receipt.
+import type { FairShare } from '../../../storage/base/fair-share.ts';
+import { delay, withDeadline } from '../../../storage/base/timeout.ts';
+import type { Owner } from '../../access/owners.ts';
+import { chargeProducer, PRODUCER_QUOTAS, waitForQuota } from '../../access/quota-wait.ts';
+import type { Hub, Principal, QuotaMeter, Timer } from '../../port/index.ts';
+import type { EventTopic } from '../devices/event-topic.ts';
+import { isDrop, type Outcome } from './outcome.ts';
+
+/** With this many unwritten receipts, the next message that asks for one waits in the log. */
+export const UNWRITTEN_MAX = 256;
+/** The approximate size of a receipt, apart from its IDs and its MQTT topic. */
+const RECEIPT_BYTES = 400;
+const RETRY_DELAY_MS = 500;
+/** The longest wait for receipts when a connection or a session ends. */
+const SETTLE_MS = 3000;
+/** The receipts of a closed connection are retried for this long, which covers a failover. */
+const LINGER_MS = 60_000;
+
+export interface ReceiptRequest {
+  readonly id: string;
+  readonly mqttTopic: string;
+  readonly topic: string | undefined;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+interface Receipt {
+  readonly request: ReceiptRequest;
+  readonly outcome: Outcome;
+  readonly detail: string | undefined;
+  readonly atMs: number;
+}
+
+/** The parts that the writers of a node share. */
+export interface ReceiptHost {
+  readonly hub: Hub;
+  readonly topic: EventTopic;
+  /** Bytes of the receipts that are unwritten or await an acknowledgement. */
+  readonly memory: FairShare;
+  /** The writers that have unwritten receipts. */
+  readonly active: Set<ReceiptWriter>;
+}
+
+export interface ReceiptClient {
+  readonly clientId: string;
+  readonly principal: Principal;
+  readonly owner: Owner;
+  /** Called when {@link ReceiptWriter.isBlocked} may have become false. */
+  onUnblocked(): void;
+}
+
+export class ReceiptWriter {
+  /** Why the current batch has failed. */
+  problem: string | undefined;
+  readonly #host: ReceiptHost;
+  readonly #client: ReceiptClient;
+  /** By packet ID. */
+  readonly #inFlight = new Map<number, ReceiptRequest>();
+  #nextBatch: Receipt[] | undefined;
+  /** Resolves with whether every receipt so far was written. */
+  #lastWrite = Promise.resolve(true);
+  #unwrittenCount = 0;
+  #hasLost = false;
+  #isFull = false;
+  #meter: QuotaMeter | undefined;
+  #quotaTimer: Timer | undefined;
+  #giveUpAtMs = Number.POSITIVE_INFINITY;
+
+  constructor(host: ReceiptHost, client: ReceiptClient) {
+    this.#host = host;
+    this.#client = client;
+  }
+
+  /** Whether {@link admits} has refused a message, which still has to wait. */
+  get isBlocked(): boolean {
+    return this.#isFull || this.#quotaTimer !== undefined;
+  }
+
+  /** One receipt always fits, so that no other client can stop this one. */
+  get hasRoom(): boolean {
+    if (this.#unwrittenCount + this.#inFlight.size === 0) return true;
+    const refusal = this.#host.memory.refusal(this.#client.owner, RECEIPT_BYTES);
+    return this.#unwrittenCount < UNWRITTEN_MAX && refusal === undefined;
+  }
+
+  /** Whether another message may ask for a receipt now. If not, `onUnblocked` follows. */
+  admits(): boolean {
+    if (this.isBlocked) return false;
+    this.#isFull = !this.hasRoom;
+    const meter = this.#activeMeter();
+    const delayMs = meter?.throttle(PRODUCER_QUOTAS) ?? 0;
+    if (meter !== undefined && delayMs > 0) {
+      const onEnd = () => {
+        this.#quotaTimer = undefined;
+        this.#client.onUnblocked();
+      };
+      this.#quotaTimer = waitForQuota({
+        clock: this.#host.hub.clock,
+        meter,
+        keys: PRODUCER_QUOTAS,
+        delayMs,
+        onEnd,
+      });
+    }
+    return !this.isBlocked;
+  }
+
+  /** Keeps the request of an in-flight message until {@link complete}. */
+  expect(packetId: number, request: ReceiptRequest): void {
+    this.#charge(request);
+    this.#inFlight.set(packetId, request);
+  }
+
+  expects(packetId: number): boolean {
+    return this.#inFlight.has(packetId);
+  }
+
+  complete(packetId: number, outcome: Outcome, detail: string | undefined): void {
+    const request = this.#inFlight.get(packetId);
+    if (request === undefined) return;
+    this.#inFlight.delete(packetId);
+    this.#enqueue(request, outcome, detail);
+  }
+
+  add(request: ReceiptRequest, outcome: Outcome): void {
+    this.#charge(request);
+    this.#enqueue(request, outcome, undefined);
+  }
+
+  /** Resolves with whether the receipts so far reached the log. Undefined if they all have already. */
+  written(): Promise<boolean> | undefined {
+    return this.#unwrittenCount > 0 || this.#hasLost ? this.#lastWrite : undefined;
+  }
+
+  /** Like {@link written}, within a time limit. */
+  async settle(): Promise<boolean> {
+    const written = this.written();
+    return written === undefined || (await withDeadline(this.#host.hub.clock, SETTLE_MS, written)) === true;
+  }
+
+  close(lingerMs = LINGER_MS): void {
+    this.#giveUpAtMs = this.#host.hub.clock.monotonic() + lingerMs;
+    this.#quotaTimer?.cancel();
+    for (const request of this.#inFlight.values()) this.#release(request);
+    this.#inFlight.clear();
+  }
+
+  #activeMeter(): QuotaMeter | undefined {
+    const { quotas } = this.#host.hub;
+    if (!quotas.active) return undefined;
+    this.#meter ??= quotas.meter(this.#client.principal, this.#client.clientId, 'receipts');
+    return this.#meter;
+  }
+
+  #bytesOf({ id, mqttTopic }: ReceiptRequest): number {
+    return RECEIPT_BYTES + 2 * (id.length + this.#client.clientId.length) + mqttTopic.length;
+  }
+
+  #charge(request: ReceiptRequest): void {
+    const bytes = this.#bytesOf(request);
+    this.#host.memory.take(this.#client.owner, bytes);
+    const meter = this.#activeMeter();
+    if (meter !== undefined) chargeProducer(meter, bytes, 1);
+  }
+
+  #release(request: ReceiptRequest): void {
+    this.#host.memory.release(this.#client.owner, this.#bytesOf(request));
+  }
+
+  #enqueue(request: ReceiptRequest, outcome: Outcome, detail: string | undefined): void {
+    const { hub, topic, active } = this.#host;
+    if (this.#nextBatch === undefined) {
+      const batch: Receipt[] = [];
+      this.#nextBatch = batch;
+      this.#lastWrite = this.#lastWrite.then(() => this.#writeBatch(batch));
+      active.add(this);
+    }
+    this.#nextBatch.push({ request, outcome, detail, atMs: hub.clock.now() });
+    this.#unwrittenCount++;
+    topic.counts.pending++;
+  }
+
+  /** Never rejects. */
+  async #writeBatch(batch: readonly Receipt[]): Promise<boolean> {
+    const { hub, topic, active } = this.#host;
+    this.#nextBatch = undefined;
+    let remaining = await this.#attempt(batch);
+    while (remaining.length > 0 && this.#retries()) {
+      topic.counts.failures += remaining.length;
+      await delay(hub.clock, RETRY_DELAY_MS);
+      if (this.#retries()) remaining = await this.#attempt(remaining);
+    }
+    this.#hasLost ||= remaining.length > 0;
+    topic.counts.dropped += remaining.length;
+    topic.counts.pending -= batch.length;
+    this.#unwrittenCount -= batch.length;
+    for (const { request } of batch) this.#release(request);
+    if (this.#unwrittenCount === 0) active.delete(this);
+    if (this.#isFull) {
+      this.#isFull = false;
+      this.#client.onUnblocked();
+    }
+    return !this.#hasLost;
+  }
+
+  /** Nothing limits the number of closed connections, so their receipts yield when the memory is full. */
+  #retries(): boolean {
+    if (this.#giveUpAtMs === Number.POSITIVE_INFINITY) return true;
+    const { hub, memory } = this.#host;
+    return hub.clock.monotonic() < this.#giveUpAtMs && memory.refusal(this.#client.owner) === undefined;
+  }
+
+  /** Returns the receipts that failed. */
+  async #attempt(receipts: readonly Receipt[]): Promise<Receipt[]> {
+    const { hub, topic } = this.#host;
+    const { clientId } = this.#client;
+    const failures = await Promise.all(
+      receipts.map((receipt) =>
+        topic
+          .publish({ clientId, key: receipt.request.id, json: toJson(clientId, receipt), needsFlush: true })
+          .then((failure) => failure?.message, String),
+      ),
+    );
+    const message = failures.find((failure) => failure !== undefined);
+    if (message !== undefined && this.problem === undefined)
+      hub.log.warn('mqtt-receipts-delayed', { clientId, message });
+    this.problem = message;
+    return receipts.filter((_, index) => failures[index] !== undefined);
+  }
+}
+
+function toJson(clientId: string, { request: { id, ...address }, outcome, detail, atMs }: Receipt): string {
+  const result = isDrop(outcome) ? { outcome: 'dropped', reason: outcome } : { outcome, reason: detail };
+  return JSON.stringify({ id, clientId, ...result, ...address, time: new Date(atMs).toISOString() });
+}
