@@ -66,3 +66,11 @@ export function errorCodeOf(error: unknown): string | undefined {
   if (typeof error !== 'object' || error === null || !('code' in error)) return undefined;
   return typeof error.code === 'string' ? error.code : undefined;
 }
+
+/** Whether the error or its cause is EMFILE or ENFILE, which says nothing about the disk. LevelDB gives only the text. */
+export function isOutOfDescriptors(error: unknown): boolean {
+  if (!(error instanceof Error)) return false;
+  const code = errorCodeOf(error);
+  if (code === 'EMFILE' || code === 'ENFILE') return true;
+  return /: Too many open files( in system)?$/.test(error.message) || isOutOfDescriptors(error.cause);
+}

@@ -1,6 +1,8 @@
 // Opens the data directory and builds the resources that its logs share.
+
 import { join } from 'node:path';
 import { BufferPool } from './base/buffer-pool.ts';
+import { processDescriptors } from './base/descriptors.ts';
 import { KeyedMutex } from './base/keyed-mutex.ts';
 import { LruList } from './base/lru-list.ts';
 import { Semaphore } from './base/semaphore.ts';
@@ -73,7 +75,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     diskProgress.watch(logDirs.guard(volume?.mountIn(localFileSystem) ?? localFileSystem)),
     counters,
   );
-  const fileSystem = withDescriptorLimit(rawFileSystem, METADATA_FILES_OPEN_MAX);
+  const metadataFilesMax = Math.min(METADATA_FILES_OPEN_MAX, processDescriptors().metadataFilesMax);
+  const fileSystem = withDescriptorLimit(rawFileSystem, metadataFilesMax);
   await prepareDirectory(fileSystem, directory);
   const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;
   let { index } = options;

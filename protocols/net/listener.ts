@@ -3,6 +3,7 @@
 // to the protocol.
 
 import type { ServerOpts } from 'node:net';
+import { processDescriptors } from '../../storage/base/descriptors.ts';
 import type { MemoryPressure } from '../../storage/base/memory-budget.ts';
 import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import { systemTimeMs } from '../../storage/base/wall-time.ts';
@@ -253,6 +254,7 @@ export class Listener {
   }
 
   #onClosed(tcp: ClientSocket, slot: ConnectionSlot): void {
+    processDescriptors().removeSocket();
     // A WebSocket stream outlives its socket until the protocol has read its input, and counts in the limits meanwhile.
     const stream = this.#sockets.get(tcp);
     if (stream instanceof AcceptedWebSocket && !stream.destroyed)
@@ -283,10 +285,11 @@ export class Listener {
         overdue ?? socket,
         'connection-limit',
         plainAddress(overdue?.remoteAddress ?? address),
-        refusal === SHORT_MEMORY ? refusal : undefined,
+        refusal === SHORT_MEMORY || this.#sockets.size < this.#connectionsMax ? refusal : undefined,
       );
       if (overdue === undefined) return;
     }
+    processDescriptors().addSocket();
     const slot = this.#slots.open(socket);
     this.#sockets.set(socket, socket);
     this.#pendingSockets.add(socket);
@@ -301,9 +304,10 @@ export class Listener {
     const { size } = this.#sockets;
     const held = this.#security.auth?.length ? 0 : undefined;
     if (this.#reserve.refuses(size, held) && size >= SHORT_MEMORY_CONNECTIONS) return SHORT_MEMORY;
-    return size < this.#connectionsMax
-      ? undefined
-      : `limits.connections (${this.#connectionsMax}) is reached`;
+    if (size >= this.#connectionsMax) return `limits.connections (${this.#connectionsMax}) is reached`;
+    const descriptors = processDescriptors();
+    if (descriptors.hasRoomForSocket(this.#handler.protocol === 'http')) return undefined;
+    return `the clients of all listeners have their full share of the open-file limit (${descriptors.limit})`;
   }
 
   #readProxyHeader(socket: ClientSocket, proxyAddress: string, slot: ConnectionSlot): void {

@@ -113,14 +113,15 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   const live: LiveSettings = { defaults: options.topics, advertised: options.advertised };
   const declared = new DeclaredTopics(options.declaredTopics);
   checkDefaults(live.defaults);
-  const onLogFailed = (partition: HubPartition): void => reopener.onLogFailed(partition);
+  const failedAtStart: HubPartition[] = [];
+  let onLogFailed = (partition: HubPartition): void => void failedAtStart.push(partition);
   const topicStore = new TopicStore({
     metaStore,
     store,
     nodeId,
     clock,
     log,
-    onLogFailed,
+    onLogFailed: (partition) => onLogFailed(partition),
     get defaultConfig() {
       return live.defaults.config;
     },
@@ -132,6 +133,8 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   const backend = new LocalTopicBackend(topicStore, new TopicRegistry(await topicStore.load(), log));
   const topics = createTopics(backend, declared, live, options);
   const reopener = new PartitionReopener({ topics, store, clock, log });
+  onLogFailed = (partition) => reopener.onLogFailed(partition);
+  for (const partition of failedAtStart) onLogFailed(partition);
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
   const cluster = createSingleNodeCluster({
     clusterId: store.identity.clusterId,

@@ -31,6 +31,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
+import { isOutOfDescriptors } from '../../storage/errors.ts';
 import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
@@ -224,6 +225,12 @@ export class HubPartition implements Partition {
       this.#writableLog === undefined
       ? this.#unavailableRejection.message
       : undefined;
+  }
+
+  /** @internal Whether the log could not be opened because the process had no free descriptor, or the disk was full. */
+  get isOpenErrorTransient(): boolean {
+    const failure = this.#openFailure;
+    return this.openError !== undefined && (isOutOfDescriptors(failure) || failure?.code === 'disk-full');
   }
 
   /** Whether the log could not be opened because of a pool volume. */

@@ -1,5 +1,7 @@
 // A bounded LRU cache of file descriptors, each leased for one operation. When all are in use, further opens wait.
-import { errorCodeOf } from '../errors.ts';
+import { processDescriptors } from '../base/descriptors.ts';
+import { timers } from '../base/timers.ts';
+import { errorCodeOf, isOutOfDescriptors } from '../errors.ts';
 import type { FileSystem, OpenFile, OpenMode } from './file-system.ts';
 
 /**
@@ -15,6 +17,8 @@ const KEY_SUFFIXES = {
   readOnly: '\0r',
 } as const satisfies Record<DescriptorRole, string>;
 
+const OPEN_RETRY_MS = 100;
+
 export class OpenFiles {
   /** Called when a descriptor has no users left and is about to be closed. */
   onClosing: ((file: OpenFile) => void) | undefined = undefined;
@@ -28,6 +32,7 @@ export class OpenFiles {
   /** Number of descriptors held, including those of files being opened or closed. */
   #descriptorCount = 0;
   readonly #waiters: (() => void)[] = [];
+  #isClosed = false;
 
   constructor(fileSystem: FileSystem, max: number) {
     this.#fileSystem = fileSystem;
@@ -77,7 +82,7 @@ export class OpenFiles {
     entry.leaseCount--;
     if (entry.leaseCount > 0) return;
     if (entry.closing) this.#closeFile(entry);
-    else if (this.#waiters.length > 0) this.#drop(entry.key, entry);
+    else if (this.#waiters.length > 0 || this.#entries.size > this.#limit()) this.#drop(entry.key, entry);
   }
 
   /** Creates a file, which must not exist, and caches its descriptor. */
@@ -107,6 +112,7 @@ export class OpenFiles {
 
   /** Resolves when idle files are closed. The others close when their last lease ends. */
   async close(): Promise<void> {
+    this.#isClosed = true;
     for (const [key, entry] of [...this.#entries]) this.#drop(key, entry);
     await Promise.all(this.#pendingCloses);
   }
@@ -152,18 +158,43 @@ export class OpenFiles {
   }
 
   async #open(path: string, mode: OpenMode, synchronous: boolean): Promise<OpenFile> {
-    while (this.#descriptorCount >= this.#descriptorsMax) {
+    while (this.#descriptorCount >= this.#limit()) {
       this.#dropIdle();
       await new Promise<void>((resolve) => this.#waiters.push(resolve));
     }
-    this.#descriptorCount++;
+    if (this.#descriptorCount++ === 0) processDescriptors().caches.add(this.#shrink);
     try {
-      return await this.#fileSystem.open(path, mode, synchronous);
+      return await this.#openWhenPossible(path, mode, synchronous);
     } catch (error) {
       this.#onDescriptorReleased();
       throw error;
     }
   }
+
+  /**
+   * Waits while the process has no free descriptor, which the log treats like a slow disk. A failure would prevent the flush
+   * of acknowledged records, and the reopened log would have to truncate them.
+   */
+  async #openWhenPossible(path: string, mode: OpenMode, synchronous: boolean): Promise<OpenFile> {
+    for (let attempt = 0; ; attempt++) {
+      try {
+        return await this.#fileSystem.open(path, mode, synchronous);
+      } catch (error) {
+        if (this.#isClosed || !isOutOfDescriptors(error)) throw error;
+      }
+      if (attempt === 0) continue;
+      this.#dropIdle();
+      await new Promise((resolve) => timers.setTimeout(resolve, OPEN_RETRY_MS));
+    }
+  }
+
+  #limit(): number {
+    return Math.min(this.#descriptorsMax, processDescriptors().cachedFilesMax);
+  }
+
+  readonly #shrink = (): void => {
+    if (this.#entries.size > this.#limit()) this.#dropIdle();
+  };
 
   #drop(key: string, entry: Entry): void {
     if (this.#entries.get(key) === entry) this.#entries.delete(key);
@@ -196,7 +227,7 @@ export class OpenFiles {
   }
 
   #onDescriptorReleased(): void {
-    this.#descriptorCount--;
+    if (--this.#descriptorCount === 0) processDescriptors().caches.delete(this.#shrink);
     this.#waiters.shift()?.();
   }
 }

@@ -11,7 +11,7 @@
 import type { Clock } from '../base/environment.ts';
 import type { LruList } from '../base/lru-list.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
-import { StorageError, toStorageError } from '../errors.ts';
+import { isOutOfDescriptors, StorageError, toStorageError } from '../errors.ts';
 import type { DiskProgress } from '../files/disk-progress.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { JournalTarget } from '../journal/journal-format.ts';
@@ -380,7 +380,7 @@ export class Flusher implements JournalClient {
     return this.#unsettledWriteCount === 0 && this.#trimStartedAtMs === undefined && !this.#file.isFilling;
   }
 
-  /** Whether the log has failed only on a timeout or a full disk. Final once {@link isSettled} is true. */
+  /** Whether the log has failed only on a timeout, a full disk or a lack of descriptors. Final once {@link isSettled} is true. */
   get isFailureTransient(): boolean {
     return this.#failure !== undefined && !this.#hasDiskError;
   }
@@ -593,7 +593,7 @@ export class Flusher implements JournalClient {
   }
 
   #fail(error: StorageError, isTimeout = false): void {
-    this.#hasDiskError ||= !isTimeout && error.code !== 'disk-full';
+    this.#hasDiskError ||= !isTimeout && error.code !== 'disk-full' && !isOutOfDescriptors(error);
     if (this.#failure !== undefined) return;
     this.#failure = error;
     this.#watchdog?.cancel();

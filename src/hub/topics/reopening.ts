@@ -27,9 +27,9 @@ export class PartitionReopener {
     this.#options = options;
   }
 
-  /** Schedules a reopen if the partition failed on a full or slow disk. */
+  /** Schedules a reopen if the partition failed on a full or slow disk, or for lack of descriptors. */
   onLogFailed(partition: HubPartition): void {
-    if (!partition.log?.failure?.isTransient()) return;
+    if (!partition.log?.failure?.isTransient() && !partition.isOpenErrorTransient) return;
     this.#waitingPartitions.add(partition);
     this.#schedule();
   }
@@ -88,7 +88,8 @@ export class PartitionReopener {
   async #reopenWaiting(partitions: readonly HubPartition[]): Promise<void> {
     await this.#reopenAll(partitions);
     for (const partition of this.#waitingPartitions) {
-      if (partition.deleted || partition.log?.failed === undefined) this.#waitingPartitions.delete(partition);
+      const isFailed = partition.log?.failed !== undefined || partition.isOpenErrorTransient;
+      if (partition.deleted || !isFailed) this.#waitingPartitions.delete(partition);
     }
     // Back off, because every attempt increments the leader epoch and the failure may be permanent.
     const isDone = !partitions.some((partition) => this.#waitingPartitions.has(partition));

@@ -251,6 +251,55 @@ describe('without a reserve', () => {
   });
 });
 
+describe.each(['EMFILE', 'ENFILE'])('%s', (code) => {
+  test('delays a write until its segment can be opened', async () => {
+    const { hub, files } = await openMachine();
+    const partition = await createPartition(hub, 't');
+    const fault = { kind: 'open-fails', code, files: /\.log$/ } as const;
+    files.arm(fault, fault);
+    expect(await append(partition, 'kept')).toMatchObject({ baseOffset: 0 });
+    expect([files.isArmed, partition.leaderEpoch]).toEqual([false, 0]);
+  });
+
+  test.each(['recovery', 'first write'])(
+    "does not last beyond the fault at a partition's %s",
+    async (step) => {
+      const directory = temporaryDirectory();
+      const files = new FaultyFileSystem([directory]);
+      const fileSystem = files.process();
+      let failuresLeft = 0;
+      const failing =
+        <Result>(call: (path: string) => Promise<Result>) =>
+        (path: string) =>
+          /\/topics\/.+\/\w*0$/.test(path) && failuresLeft-- > 0
+            ? Promise.reject(Object.assign(new Error(code), { code }))
+            : call(path);
+      const clock = new TestClock();
+      const open = () =>
+        openTestHub(directory, {
+          fileSystem: {
+            ...fileSystem,
+            readdir: failing(fileSystem.readdir),
+            syncDirectory: failing(fileSystem.syncDirectory),
+          },
+          clock,
+        });
+      let opened = await open();
+      await createPartition(opened.hub, 't');
+      if (step === 'recovery') await opened.close();
+      failuresLeft = Infinity;
+      if (step === 'recovery') opened = await open();
+      const { hub } = opened;
+      const partition = hub.topics.get('t')!.partitions[0]!;
+      expect(await append(partition, 'refused')).toHaveProperty('refused');
+      failuresLeft = 3;
+      await until({ ...opened, files, clock }, () => hub.faults().length === 0);
+      await append(partition, 'kept');
+      expect(await readTexts(hub, partition)).toEqual(['kept']);
+    },
+  );
+});
+
 describe('a flush that times out', () => {
   async function passMinutes({ clock }: Machine): Promise<void> {
     for (let step = 0; step < 300; step++) {
