@@ -102,11 +102,10 @@ export interface Client extends SessionClient, Arrival, PublishCallbacks {
 }
 
 /** The limits in a client's CONNACK. A reload that lowers them cannot tell the client, which may keep using these. */
-export type AnnouncedLimits = Pick<MqttOptions, 'packetBytesMax' | 'receiveMaximum' | 'topicAliasMaximum'>;
+export type AnnouncedLimits = Pick<MqttOptions, 'packetBytesMax' | 'topicAliasMaximum'>;
 
 export const NOTHING_ANNOUNCED: AnnouncedLimits = {
   packetBytesMax: 0,
-  receiveMaximum: 0,
   topicAliasMaximum: 0,
 };
 

@@ -1,9 +1,13 @@
 // Bridges to and from a real Mosquitto.
+
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
+import { createConnection, createServer, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
 import { connect } from 'mqtt';
 import { run } from '../helpers/child.ts';
 import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
+import { freePort } from '../helpers/ports.ts';
 import type { InteropCase } from './case.ts';
 import { withDedicatedHub } from './dedicated-hub.ts';
 import { withMosquitto } from './mosquitto-broker.ts';
@@ -79,6 +83,37 @@ const fromMosquitto = (setting: string): InteropCase => ({
     }),
 });
 
+const beyondReceiveMaximum: InteropCase = {
+  name: 'mosquitto bridge to the hub: 1,500 queued QoS 2 messages arrive once, despite Receive Maximum',
+  needs: ['mosquitto'],
+  run: () =>
+    withDedicatedHub('', async ({ mqttPort }) => {
+      const atHub = await observe(mqttPort, 'up');
+      const state = await observe(mqttPort, '$SYS/broker/connection/+/state');
+      const sockets: Socket[] = [];
+      const link = createServer((edge) => {
+        sockets.push(edge);
+        pipeline(edge, createConnection(mqttPort, '127.0.0.1'), edge, () => undefined);
+      });
+      const linkPort = await freePort();
+      link.listen(linkPort, '127.0.0.1');
+      const settings = `${DURABLE}\nconnection hub\naddress 127.0.0.1:${linkPort}
+topic up out 2\nbridge_protocol_version mqttv50\nrestart_timeout 1`;
+      await withMosquitto(settings, async ({ port }) => {
+        equal(await state.next(), '1 retained');
+        link.close();
+        sockets.pop()!.destroy();
+        const payloads = Array.from({ length: 1500 }, (_, index) => `${index}`);
+        const device = await mqttJsOn(port, 4);
+        for (const payload of payloads) await device.publishAsync('up', payload, { qos: 2 });
+        await device.endAsync();
+        link.listen(linkPort, '127.0.0.1');
+        for (const payload of payloads) equal(await atHub.next(), payload);
+        equal(sockets.length, 1);
+      }).finally(() => Promise.all([link.close(), atHub.client.endAsync(), state.client.endAsync()]));
+    }),
+};
+
 const unusualAcknowledgements: InteropCase = {
   name: 'mosquitto bridge to the hub: stays connected after a message that is too large or has no subscriber',
   needs: ['mosquitto'],
@@ -149,5 +184,6 @@ out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "200m
 export const bridges: readonly InteropCase[] = [
   ...['', 'bridge_protocol_version mqttv31', 'bridge_protocol_version mqttv50'].map(fromMosquitto),
   unusualAcknowledgements,
+  beyondReceiveMaximum,
   ...['5', '3.1.1'].map(toMosquitto),
 ];

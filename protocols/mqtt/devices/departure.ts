@@ -59,7 +59,6 @@ const REASON_BY_CODE: ReadonlyMap<number, DisconnectReason> = new Map([
   [REASON.TOPIC_NAME_INVALID, 'protocol-error'],
   [REASON.TOPIC_FILTER_INVALID, 'protocol-error'],
   [REASON.TOPIC_ALIAS_INVALID, 'protocol-error'],
-  [REASON.RECEIVE_MAXIMUM_EXCEEDED, 'limit-exceeded'],
   [REASON.PACKET_TOO_LARGE, 'limit-exceeded'],
   [REASON.QUOTA_EXCEEDED, 'limit-exceeded'],
 ]);

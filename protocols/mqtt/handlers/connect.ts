@@ -455,10 +455,9 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     bytesMax: options.unstoredBytesMax,
     callbacks: client,
   });
-  const { packetBytesMax, receiveMaximum, topicAliasMaximum } = options;
+  const { packetBytesMax, topicAliasMaximum } = options;
   return {
-    announced:
-      packet.version === 5 ? { packetBytesMax, receiveMaximum, topicAliasMaximum } : NOTHING_ANNOUNCED,
+    announced: packet.version === 5 ? { packetBytesMax, topicAliasMaximum } : NOTHING_ANNOUNCED,
     receiveMaximum: packet.receiveMaximum,
     session,
     publishes,

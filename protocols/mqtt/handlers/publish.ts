@@ -316,8 +316,11 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
   return route;
 }
 
-/** Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. */
-function isDuplicate({ session, publishes, context, announced }: ConnectedClient): boolean {
+/**
+ * Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. The input budget bounds
+ * these IDs. Receive Maximum does not, because a Mosquitto bridge exceeds it, and loses messages if it is disconnected.
+ */
+function isDuplicate({ session, publishes, context }: ConnectedClient): boolean {
   if (session.received.has(bounds.packetId)) {
     // The original is in the log, but may not have reached the retained table yet.
     const original = bounds.retain ? session.durable?.received.positionOf?.(bounds.packetId) : undefined;
@@ -330,14 +333,6 @@ function isDuplicate({ session, publishes, context, announced }: ConnectedClient
         : undefined,
     );
     return true;
-  }
-  const receiveMaximum = Math.max(announced.receiveMaximum, context.options.receiveMaximum);
-  if (session.version === 5 && session.received.size >= receiveMaximum) {
-    throw new MqttError(
-      'receive-maximum',
-      REASON.RECEIVE_MAXIMUM_EXCEEDED,
-      'Unreleased QoS 2 publishes exceed Receive Maximum [MQTT-3.3.4-9]',
-    );
   }
   return false;
 }

@@ -518,16 +518,6 @@ describe('an MQTT 5 client', () => {
     ]);
   });
 
-  it('that has more messages in flight than the server’s Receive Maximum is disconnected with 0x93 [MQTT-3.3.4-8]', async () => {
-    const { one: device } = await connectPair({}, { receiveMaximum: 2 });
-    expect(device.connack.properties?.receiveMaximum).toBe(2);
-    for (const messageId of [1, 2, 3])
-      device.send({ cmd: 'publish', topic: 't', payload: 'x', qos: 2, dup: false, retain: false, messageId });
-    await device.expect('pubrec');
-    await device.expect('pubrec');
-    expect(await device.expect('disconnect')).toMatchObject({ reasonCode: 0x93 });
-  });
-
   it('has its will published after the delay, or at the end of its session if that is sooner [MQTT-3.1.2-8] (3.1.3.2.2)', async () => {
     const broker = await serve();
     const subscriber = await broker.client(5);

@@ -163,8 +163,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   PACKET_IDENTIFIER_NOT_FOUND: { sentIn: 'PUBREL, PUBCOMP', notes: 'No such message is in flight' },
   RECEIVE_MAXIMUM_EXCEEDED: {
-    sentIn: 'DISCONNECT',
-    notes: 'More than `mqtt.receive_maximum` QoS 2 publishes await PUBREL',
+    notes: HOOK_ONLY,
   },
   TOPIC_ALIAS_INVALID: { sentIn: 'DISCONNECT', notes: '0, or above `mqtt.topic_alias_maximum`' },
   PACKET_TOO_LARGE: {

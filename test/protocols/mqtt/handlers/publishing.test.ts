@@ -378,16 +378,27 @@ describe('QoS 2', () => {
     expect(await device.expect('pubcomp')).toMatchObject({ messageId: 9, reasonCode: 0x92 });
   });
 
-  it('beyond Receive Maximum ends a v5 connection with 0x93', async () => {
-    const { client } = await serve({ receiveMaximum: 2 });
-    const device = await client(5);
-    for (const messageId of [1, 2]) {
-      device.send(publishPacket('t', { qos: 2, messageId }));
-      await device.expect('pubrec');
-    }
-    device.send(publishPacket('t', { qos: 2, messageId: 3 }));
-    expect(await device.expect('disconnect')).toMatchObject({ reasonCode: 0x93 });
-  });
+  it.each([4, 5] as const)(
+    'beyond Receive Maximum gets backpressure at protocol level %i',
+    async (version) => {
+      const { client, hub, expectAlive } = await serve({ receiveMaximum: 2 });
+      hub.flushMode = 'manual';
+      hub.topics.getOrCreate('t');
+      const partition = partitionOf(hub, 't');
+      const device = await client(version);
+      const ids = [1, 2, 3, 4, 5, 6];
+      device.send(...ids.map((messageId) => publishPacket('t', { qos: 2, messageId })));
+      for (const end of [2, 4, 6]) {
+        await untilTrue(() => partition.logEndOffset >= end);
+        await expectAlive();
+        expect(partition.logEndOffset).toBe(end);
+        partition.flush();
+      }
+      for (const messageId of ids) expect(await device.expect('pubrec')).toMatchObject({ messageId });
+      device.send(...ids.map((messageId) => ({ cmd: 'pubrel' as const, messageId })));
+      for (const _ of ids) expect((await device.expect('pubcomp')).reasonCode ?? 0).toBe(0);
+    },
+  );
 });
 
 describe('publish backpressure', () => {
