@@ -5,6 +5,7 @@ import { Semaphore } from '../../storage/base/semaphore.ts';
 import { type Deadline, withDeadline } from '../../storage/base/timeout.ts';
 import { ownerOf } from '../access/owners.ts';
 import type { Hub, Principal, TopicError, TopicView } from '../port/index.ts';
+import { isRetriableCreation } from '../writes/error-classes.ts';
 import { ERROR_CODES, type ErrorCode, TOPIC_ERROR_CODES } from './error-codes.ts';
 import { reportInternalError } from './internal-errors.ts';
 
@@ -85,10 +86,12 @@ export class AutoCreation {
         if (!('error' in result)) return ERROR_CODES.NONE;
         const { error, message: reason } = result;
         if (error === 'conflict' || error === 'unknown-outcome') return ERROR_CODES.LEADER_NOT_AVAILABLE;
+        // As in Kafka, a wrong replication factor is reported.
+        const isRetriable = isRetriableCreation(error) && error !== 'invalid-replication-factor';
         // A slow failure may never reach the client.
-        if (clock.monotonic() - startedAtMs >= BULK_WAIT_MS)
+        if (isRetriable || clock.monotonic() - startedAtMs >= BULK_WAIT_MS)
           log.warn('kafka-topic-refused', { clientId, topic: name, reason });
-        return TOPIC_ERROR_CODES[error];
+        return isRetriable ? ERROR_CODES.LEADER_NOT_AVAILABLE : TOPIC_ERROR_CODES[error];
       })
       .catch((error: unknown) => reportInternalError(this.#hub, `creating ${name}`, error))
       .finally(() => this.#running.delete(ensuring));

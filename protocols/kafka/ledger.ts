@@ -1,7 +1,9 @@
 // Charges groups or transactional ids to their owners, against a limit that no single owner can use up.
+
 import { FairShare } from '../../storage/base/fair-share.ts';
 import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import type { Hub } from '../port/index.ts';
+import { ERROR_CODES, type ErrorCode } from './error-codes.ts';
 
 export interface Owned {
   /** The user or address that created the entry or, after a restart, first used it. */
@@ -63,5 +65,11 @@ export class CountLedger<Entry extends Owned> extends Ledger<Entry> {
   override fits(owner: string | undefined, amount: number): boolean {
     const held = this.#hub.access.enforced ? this.heldBy(owner) : undefined;
     return !this.#reserve.refuses(this.total, held) && super.fits(owner, amount);
+  }
+
+  /** The code for an entry that was refused. A memory shortage passes, so it gets one that clients retry. */
+  refusalCode(owner: string | undefined): ErrorCode {
+    const isShortage = super.fits(owner, 1) && !this.fits(owner, 1);
+    return isShortage ? ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS : ERROR_CODES.POLICY_VIOLATION;
   }
 }

@@ -1,5 +1,6 @@
 // The packet handlers' view of a connection, and the context that all connections share.
 
+import type { FairShare } from '../../storage/base/fair-share.ts';
 import type { LazyMap } from '../../storage/base/lazy-map.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
@@ -56,6 +57,8 @@ export interface Context {
   readonly order: PublishOrder;
   readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
+  /** The memory of the publishes that wait for the end of a fault. */
+  readonly waitingMemory: FairShare;
   readonly budgets: BufferBudgets;
   /** Connected clients by client identifier. */
   readonly clients: Map<string, Client>;
@@ -97,6 +100,8 @@ export interface Client extends SessionClient, Arrival, PublishCallbacks {
   accept(accepted: AcceptedConnection): void;
   /** Rejects CONNECT: sends `connack`, if given, and closes. */
   reject(connack: Buffer | undefined, reason: string): void;
+  /** Keeps serving the client, and closes after `delayMs`. Only the first call has an effect. */
+  failAfter(delayMs: number, error: Error): void;
   /** Handles the client's DISCONNECT. The will is discarded unless `withWill` is set. */
   handleDisconnect(withWill: boolean): void;
 }

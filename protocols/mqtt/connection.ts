@@ -21,6 +21,7 @@ import { activityOf, type Cause, causeOf } from './devices/departure.ts';
 import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
+import { retryPublish } from './handlers/publish.ts';
 import { Handshake, type HandshakeHost } from './handshake.ts';
 import { KeepAlive, type KeepAliveHost } from './keep-alive.ts';
 import { ConnectionBuffers } from './limits/connection-buffers.ts';
@@ -32,6 +33,7 @@ import { InputBuffer } from './packets/input-buffer.ts';
 import type { PublishFlow } from './publish/publish-flow.ts';
 import type { ClientRoutes, PublishRejection, Route } from './publish/routes.ts';
 import { PublishThrottle } from './publish/throttle.ts';
+import type { InboundPublish } from './publish/waiting-publishes.ts';
 import { REASON } from './reason-codes.ts';
 import { type AuthChannel, Authentication } from './security/authentication.ts';
 import type { Session } from './session/session.ts';
@@ -498,6 +500,10 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     else if (this.#state === 'connected' && this.#isThrottled) this.#read();
   }
 
+  retryPublish(publish: InboundPublish): HandlerResult {
+    return retryPublish(this as ConnectedClient, publish);
+  }
+
   onFatalRejection(reasonCode: number, message: string): void {
     this.fail(new MqttError('refused', reasonCode, message));
   }
@@ -511,6 +517,10 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.finishDeparture();
     if (this.#state === 'ending' || this.#state === 'closed') return;
     this.#end(this.#noteFailure(error));
+  }
+
+  failAfter(delayMs: number, error: Error): void {
+    this.#closeTimer ??= this.context.hub.clock.setTimer(delayMs, () => this.fail(error));
   }
 
   /** Logs the error as the cause of the connection's end, and returns the last packet. */
@@ -562,6 +572,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.output.flush();
     this.output.close();
     this.#keepAlive?.close();
+    this.#closeTimer?.cancel();
     this.#closeTimer = this.context.hub.clock.setTimer(this.context.options.closeTimeoutMs, () =>
       this.#socket.destroy(),
     );

@@ -15,6 +15,8 @@ export function newCounters() {
     /** Payload bytes of accepted publishes. */
     publishBytesReceived: 0,
     publishesRefused: 0,
+    /** A gauge of the publishes that wait for the end of a fault. */
+    publishesWaiting: 0,
     /** Records from other protocols that were not retained because of a limit. */
     retainedRefused: 0,
     /** PUBLISH packets sent, one per receiving client. */

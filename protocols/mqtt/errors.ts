@@ -1,3 +1,4 @@
+import type { Random } from '../port/index.ts';
 import { REASON } from './reason-codes.ts';
 
 /** An error that closes a connection with an MQTT 5 reason code. Thrown by decoders and handlers. */
@@ -29,6 +30,16 @@ export function notAuthorized(message: string): MqttError {
 
 export function unavailableError(message: string): MqttError {
   return new MqttError('unavailable', REASON.SERVER_UNAVAILABLE, message);
+}
+
+/** Closes a connection so that the client repeats its unanswered packets. */
+export function busyError(message: string): MqttError {
+  return new MqttError('refused', REASON.SERVER_BUSY, message);
+}
+
+/** The time until a {@link busyError} while a fault lasts. It spaces a fleet's reconnections, and delivery continues meanwhile. */
+export function closeDelayMs(random: Random): number {
+  return 5000 + random.below(5000);
 }
 
 export function abandonedError(): MqttError {

@@ -464,6 +464,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         output: new OutputBudget(hub.clock, options.outputBytesTotalMax),
       },
       unstored: new UnstoredBytes(options.unstoredBytesTotalMax, hub.cluster.multiNode !== undefined),
+      waitingMemory: new FairShare(options.unstoredBytesTotalMax / 2),
       clients,
       sessions,
       forwarders: new Map(),

@@ -22,6 +22,7 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
   sink.add('records_appended_total', counters.publishesStored, { source: protocol });
   sink.add('bytes_appended_total', counters.publishBytesReceived, { source: protocol });
   sink.add('mqtt_timestamps_replaced_total', counters.timestampsReplaced);
+  sink.add('mqtt_waiting_publishes', counters.publishesWaiting);
   sink.add('records_delivered_total', counters.messagesDelivered, { sink: protocol });
   for (const [reason, count] of Object.entries(droppedByReason(counters)))
     sink.add('dropped_total', count, { reason });

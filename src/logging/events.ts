@@ -114,6 +114,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-receipts-delayed': 'Receipts could not be written. They are retried.',
     'mqtt-publish-failed': 'A publish through the admin API failed with an internal error.',
     'mqtt-publish-refused': 'A publish was rejected.',
+    'mqtt-publish-waiting':
+      'A publish met a temporary fault. The hub retries it, and later publishes of the client wait.',
     'mqtt-queue-limit': 'Queued messages were skipped because a queue limit was exceeded.',
     'mqtt-queue-not-read': "A client's queued messages could not be read.",
     'mqtt-queue-refused': 'A client could not join a queue. `reason` says why.',

@@ -64,6 +64,7 @@ export const METRICS = {
   mqtt_sessions: gauge('MQTT sessions, by connection state', 'state'),
   mqtt_subscriptions: gauge('Subscriptions of connected clients'),
   mqtt_waiting_connects: gauge('Clients that have logged in and wait for their turn to start a session'),
+  mqtt_waiting_publishes: gauge('QoS 1 and 2 publishes that wait for the end of a temporary fault'),
   mqtt_waiting_session_writes: gauge(
     'Session writes and disconnections queued for coordinators, in a cluster',
   ),

@@ -38,7 +38,10 @@ it('MQTT sessions and Kafka groups read and acknowledge far below the disk reser
 
   await hub.stop();
   hub = await startHub(directory, `${CONFIG}[storage]\ndisk_reserve_size = "64TiB"\n`);
-  await expect(publish('refused', 1)).rejects.toThrow('Quota exceeded');
+  const stopped = await mqttJsOn(hub.mqttPort, 5);
+  stopped.publish('plant/a', 'not stored', { qos: 1 });
+  await expect.poll(() => hub.logged.join()).toContain('mqtt-publish-waiting');
+  await stopped.endAsync(true);
   reader = await resume(true);
   const one = await reader.expect('publish');
   const two = await reader.expect('publish');

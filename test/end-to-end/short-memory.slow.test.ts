@@ -15,8 +15,6 @@ it('refuses new state and connections, serves existing state, and recovers', asy
   const device = await connect('device');
   const kafka = await KafkaSocket.connect(current().kafkaPort);
   const use = async (name: string) => {
-    device.send(publishPacket(`status/${name}`, { qos: 1, messageId: 1, retain: true, payload: 'on' }));
-    const { reasonCode } = await device.expect('puback');
     const producer = await kafka.request(api.initProducerId, 1, {
       transactionalId: name,
       transactionTimeoutMs: 60_000,
@@ -29,15 +27,14 @@ it('refuses new state and connections, serves existing state, and recovers', asy
         { name: 'status', partitions: [{ partitionIndex: 0, committedOffset: 0, committedMetadata: '' }] },
       ],
     });
-    return [
-      reasonCode,
-      await subscribe(device, `cmd/${name}`, 0),
-      producer.errorCode,
-      topics[0]!.partitions[0]!.errorCode,
-    ];
+    return [producer.errorCode, topics[0]!.partitions[0]!.errorCode];
   };
   const problems = async () =>
     JSON.stringify(await http('GET', 'problems')).match(/memory-short|connections-refused/g);
+  const retain = (name: string) =>
+    device.send(publishPacket(`status/${name}`, { qos: 1, messageId: 1, retain: true, payload: 'on' }));
+  retain('old');
+  await device.expect('puback');
   await use('old');
 
   pressure.isShort = true;
@@ -45,15 +42,65 @@ it('refuses new state and connections, serves existing state, and recovers', asy
   for (const empty of pressure.caches) empty();
   expect(clearRanges).toHaveBeenCalledOnce();
   clearRanges.mockRestore();
-  expect(await use('old')).toEqual([0, 0, 0, 0]);
-  expect(await use('new')).toEqual([0x97, 0x97, ERROR_CODES.POLICY_VIOLATION, ERROR_CODES.POLICY_VIOLATION]);
+  expect(await use('old')).toEqual([0, 0]);
+  expect(await use('new')).toEqual(Array(2).fill(ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS));
+  retain('old');
+  expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
+  retain('new');
+  await expect.poll(() => current().logged.join()).toContain('mqtt-publish-waiting');
+  expect(
+    await http('POST', 'mqtt/publish', { topic: 'status/http', payload: 'on', retain: true }),
+  ).toMatchObject({ status: 503 });
   for (let count = 1; count < SHORT_MEMORY_CONNECTIONS; count++) await connect(`client-${count}`);
   expect(await (await rawMqtt(current().mqttPort, 5)).end()).toEqual([]);
   expect(await problems()).toEqual(['memory-short', 'connections-refused']);
 
   pressure.isShort = false;
-  expect(await use('new')).toEqual([0, 0, 0, 0]);
+  expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
+  expect(await use('new')).toEqual([0, 0]);
   await connect('admitted');
   clock.skip(6 * 60_000);
   expect(await problems()).toBeNull();
+});
+
+it.each([4, 5] as const)(
+  'subscribes an admitted device, and otherwise disconnects it without a SUBACK (level %i)',
+  async (protocolVersion) => {
+    const { current, clock } = await start();
+    const device = await rawMqtt(current().mqttPort, protocolVersion);
+    device.send({ cmd: 'connect', protocolVersion, clientId: 'device', keepalive: 0 });
+    await device.expect('connack');
+    current().broker.hub.memory.pressure.isShort = true;
+    for (let count = 0; count < 16; count++) expect(await subscribe(device, `cmd/${count}`)).toBe(1);
+    device.send(
+      { cmd: 'subscribe', messageId: 2, subscriptions: [{ topic: 'more', qos: 1 }] },
+      { cmd: 'pingreq' },
+    );
+    await device.expect('pingresp');
+    clock.skip(10_000);
+    expect(await device.end()).toMatchObject(
+      protocolVersion === 5 ? [{ cmd: 'disconnect', reasonCode: 0x89 }] : [],
+    );
+  },
+);
+
+it('publishes a retained will and a retained delayed message on new topics', async () => {
+  const { current, connect, clock } = await start('[mqtt]\ndelayed_publish = true\n');
+  const watcher = await connect('watcher');
+  await subscribe(watcher, 'status/#', 0);
+  const device = await rawMqtt(current().mqttPort, 4);
+  const will = { topic: 'status/will', payload: Buffer.from('lost'), qos: 1, retain: true };
+  device.send(
+    { cmd: 'connect', clientId: 'device', will },
+    publishPacket('$delayed/60/status/delayed', { messageId: 1, payload: 'due', retain: true }),
+  );
+  await device.expect('connack');
+  await device.expect('puback');
+  current().broker.hub.memory.pressure.isShort = true;
+  device.socket.destroy();
+  expect(await watcher.expect('publish')).toMatchObject({ topic: 'status/will' });
+  clock.skip(61_000);
+  expect(await watcher.expect('publish')).toMatchObject({ topic: 'status/delayed' });
+  await subscribe(watcher, 'status/#', 0);
+  expect(await watcher.expect('publish')).toMatchObject({ retain: true });
 });

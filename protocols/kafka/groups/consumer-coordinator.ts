@@ -50,8 +50,8 @@ import { HubTopics } from './topic-image.ts';
 /** Operations delegated to the classic group coordinator. */
 export interface ClassicCoordinator {
   availability(groupId: string): ErrorCode;
-  /** Finds or creates a group. Returns undefined if the group limit is reached. */
-  claim(groupId: string, owner: string): GroupEntry | undefined;
+  /** Finds or creates a group. Returns an error code if there is no room. */
+  claim(groupId: string, owner: string): GroupEntry | ErrorCode;
   /** Checks a member's size against the memory limits. */
   checkMemberSize(groupId: string, owner: string, memberBytes: number): ErrorCode;
   /** Makes waiting members rejoin, and cancels the group's timers. */
@@ -102,7 +102,9 @@ export class ConsumerCoordinator {
     const existingEntry = this.#store.get(groupId);
     if (existingEntry === undefined && request.memberEpoch !== 0) return noSuchGroup(groupId);
     const entry = this.#classic.claim(groupId, owner);
-    if (entry === undefined)
+    if (entry === ERROR_CODES.COORDINATOR_LOAD_IN_PROGRESS)
+      return groupFailure('COORDINATOR_LOAD_IN_PROGRESS', 'The hub is short of memory.');
+    if (typeof entry === 'number')
       return groupFailure('POLICY_VIOLATION', 'The maximum number of groups has been reached.');
     const migration: MigrationChanges = { records: [], undo: [] };
     const ctx = this.#newContext();

@@ -73,7 +73,7 @@ export class GroupCoordinator {
   readonly #settings: CoordinatorSettings;
   readonly #store: GroupStore;
   readonly #consumers: ConsumerCoordinator;
-  readonly #groups: Ledger<GroupEntry>;
+  readonly #groups: CountLedger<GroupEntry>;
   /** The memory of group ids and members. */
   readonly #heldBytes: Ledger<GroupEntry>;
   readonly #timers = new Map<GroupEntry, Map<TimerKey, Timer>>();
@@ -141,8 +141,8 @@ export class GroupCoordinator {
       // Only a new member can create a group. If a member has an id but its group is missing, the group was deleted.
       const isNewMember = request.memberId === '';
       const entry = isNewMember ? this.claim(groupId, owner) : this.#store.get(groupId);
-      if (entry === undefined)
-        return fail(isNewMember ? ERROR_CODES.POLICY_VIOLATION : ERROR_CODES.UNKNOWN_MEMBER_ID);
+      if (entry === undefined) return fail(ERROR_CODES.UNKNOWN_MEMBER_ID);
+      if (typeof entry === 'number') return fail(entry);
       if (entry.consumer !== undefined && entry.consumer.members.size > 0) {
         const rejoin = (memberId: string) => this.join(groupId, { ...request, memberId }, owner);
         return resolve(this.#consumers.joinClassic(entry, request, rejoin));
@@ -242,8 +242,8 @@ export class GroupCoordinator {
     return !(await this.#store.table.confirm(this.#store.partitionOf(groupId)));
   }
 
-  /** Finds or creates a group, which `owner` gets if it has no owner. Returns undefined if a limit is reached. */
-  claim(groupId: string, owner: string | undefined): GroupEntry | undefined {
+  /** Finds or creates a group, which `owner` gets if it has no owner. Returns an error code if there is no room. */
+  claim(groupId: string, owner: string | undefined): GroupEntry | ErrorCode {
     const existingEntry = this.#store.get(groupId);
     if (existingEntry?.owner !== undefined) return existingEntry;
     if (
@@ -255,7 +255,7 @@ export class GroupCoordinator {
         client: owner,
         max: this.#settings.groupsMax,
       });
-      return undefined;
+      return this.#groups.refusalCode(owner);
     }
     const entry = existingEntry ?? this.#store.create(groupId);
     entry.owner = owner;

@@ -93,7 +93,7 @@ export class GroupOffsets {
           : ERROR_CODES.ILLEGAL_GENERATION,
       );
     const entry = this.#coordinator.claim(groupId, identity.owner);
-    if (entry === undefined) return failAll(ERROR_CODES.POLICY_VIOLATION);
+    if (typeof entry === 'number') return failAll(entry);
     // Pin the entry, which may be new and otherwise unused.
     entry.recordsInFlight++;
     try {

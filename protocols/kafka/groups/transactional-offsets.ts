@@ -139,7 +139,7 @@ export class TransactionalOffsets implements OffsetMarkerTarget {
     if (existingEntry === undefined && identity.generation >= 0)
       return failAll(ERROR_CODES.ILLEGAL_GENERATION);
     const entry = this.#coordinator.claim(groupId, identity.owner);
-    if (entry === undefined) return failAll(ERROR_CODES.POLICY_VIOLATION);
+    if (typeof entry === 'number') return failAll(entry);
     const { producerId, producerEpoch, coordinatorEpoch } = producer;
     const error = this.#checkMember(entry, identity);
     const exceedsLimit = this.#createLimitCheck(entry, producerId, items);

@@ -5,7 +5,7 @@ import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
-import { CountLedger, type Ledger } from '../ledger.ts';
+import { CountLedger } from '../ledger.ts';
 import { decideEndTxn, type EndRequest, nextIdentity, toCompletedState } from './end.ts';
 import { VerificationGuards } from './guards.ts';
 import { decideInitProducerId, type InitRequest, prepareFencingAbort } from './initialize.ts';
@@ -72,7 +72,7 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #settings: TransactionSettings;
   readonly #store: TransactionStore;
   readonly #markers: MarkerWriter;
-  readonly #ids: Ledger<TransactionEntry>;
+  readonly #ids: CountLedger<TransactionEntry>;
   readonly #timers = new Set<Timer>();
   /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
   #scheduleToken: object | undefined;
@@ -181,8 +181,8 @@ export class TransactionCoordinator implements TransactionVerification {
     return errorResult(code === ERROR_CODES.NONE ? ERROR_CODES.CONCURRENT_TRANSACTIONS : code);
   }
 
-  async #writeProducerState(entry: TransactionEntry | undefined, next: Transaction): Promise<ProducerResult> {
-    if (entry === undefined) return errorResult(ERROR_CODES.POLICY_VIOLATION);
+  async #writeProducerState(entry: TransactionEntry | ErrorCode, next: Transaction): Promise<ProducerResult> {
+    if (typeof entry === 'number') return errorResult(entry);
     const errorCode = await this.#store.write(entry, next);
     if (errorCode === ERROR_CODES.NONE)
       return { errorCode, producerId: next.producerId, producerEpoch: next.producerEpoch };
@@ -190,12 +190,12 @@ export class TransactionCoordinator implements TransactionVerification {
     return errorResult(errorCode);
   }
 
-  /** Creates the entry if necessary, and gives it to `client` if it has no owner. Undefined if a limit is reached. */
+  /** Creates the entry if necessary, and gives it to `client` if it has no owner. An error code if there is no room. */
   #claim(
     existingEntry: TransactionEntry | undefined,
     next: Transaction,
     client: string,
-  ): TransactionEntry | undefined {
+  ): TransactionEntry | ErrorCode {
     if (existingEntry?.owner !== undefined) return existingEntry;
     const { transactionalId } = next;
     const { heldBytes } = this.#store;
@@ -206,7 +206,7 @@ export class TransactionCoordinator implements TransactionVerification {
         client,
         max: this.#settings.idsMax,
       });
-      return undefined;
+      return this.#ids.refusalCode(client);
     }
     const entry = existingEntry ?? this.#store.create(transactionalId);
     entry.owner = client;

@@ -2,6 +2,7 @@
 // because a missing marker blocks read_committed consumers.
 
 import type { AppendRejected, Hub, Timer, TransactionEnd } from '../../port/index.ts';
+import { APPEND_ERROR_CLASSES } from '../../writes/error-classes.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { MarkerResult, MarkerRouter } from './marker-router.ts';
 import { outcomeOf, type Transaction } from './transaction.ts';
@@ -18,27 +19,11 @@ export interface MarkerCounters {
 
 type FailureAction = 'retry' | 'skip' | 'abandon';
 
-const ACTION_BY_REJECTION: Readonly<Record<AppendRejected['refused'], FailureAction>> = {
-  // Transient: a leader change, a timeout, a full disk, or a failed log that may be reopened.
-  'not-leader': 'retry',
-  'fenced-epoch': 'retry',
-  'unknown-epoch': 'retry',
-  'not-enough-replicas': 'retry',
-  'not-enough-replicas-after-append': 'retry',
-  timeout: 'retry',
-  storage: 'retry',
-  'disk-full': 'retry',
-  'unknown-topic': 'skip',
-  // The transaction was already ended with a higher epoch, for example by an administrator.
-  'fenced-producer': 'abandon',
-  'fenced-coordinator': 'abandon',
-  // Not expected for a marker, and a retry would fail in the same way.
-  duplicate: 'abandon',
-  gap: 'abandon',
-  'reused-sequence': 'abandon',
-  'invalid-transaction': 'abandon',
-  'too-large': 'abandon',
-};
+/** A fenced marker is abandoned: its transaction was already ended with a higher epoch, for example by an administrator. */
+function actionFor(rejection: AppendRejected['refused']): FailureAction {
+  if (APPEND_ERROR_CLASSES[rejection] === 'temporary') return 'retry';
+  return rejection === 'unknown-topic' ? 'skip' : 'abandon';
+}
 
 /** Permanent errors from the offsets topic. All others are retried. */
 const ACTION_BY_CODE = new Map<ErrorCode, FailureAction>([
@@ -119,8 +104,7 @@ export class MarkerWriter {
       if (!isWanted()) return false;
       const rejection = await attempt();
       if (rejection === ERROR_CODES.NONE) return true;
-      const action =
-        typeof rejection === 'string' ? ACTION_BY_REJECTION[rejection] : ACTION_BY_CODE.get(rejection);
+      const action = typeof rejection === 'string' ? actionFor(rejection) : ACTION_BY_CODE.get(rejection);
       if (action === 'skip' || action === 'abandon') {
         this.#drop(logFields, rejection, action);
         return true;

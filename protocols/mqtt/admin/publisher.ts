@@ -33,7 +33,7 @@ export function messagePublisher(context: Context): MessagePublisher {
           const { field, kept } = appendResult;
           await kept;
           if (field !== undefined) return { refused: 'schema', message: appendResult.message, field };
-          if (appendResult.isUnchecked) return { refused: 'unavailable', message: appendResult.message };
+          if (appendResult.isRetriable) return { refused: 'unavailable', message: appendResult.message };
           const refused =
             appendResult.isTooLarge === true ? 'too-large' : ERROR_BY_REASON[appendResult.reasonCode];
           return { refused: refused ?? 'storage', message: appendResult.message };
@@ -71,6 +71,8 @@ const ERROR_BY_REASON: Readonly<Record<number, MessageNotPublished['refused']>> 
 const ERROR_BY_REJECTION: Readonly<Partial<Record<AppendRejection, MessageNotPublished['refused']>>> = {
   'too-large': 'too-large',
   'not-leader': 'unavailable',
+  'fenced-epoch': 'unavailable',
+  'unknown-epoch': 'unavailable',
   'not-enough-replicas': 'unavailable',
   'not-enough-replicas-after-append': 'unavailable',
   timeout: 'unavailable',

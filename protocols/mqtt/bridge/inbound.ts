@@ -1,5 +1,7 @@
 // Appends the messages of one remote connection to the log, and acknowledges them in order once they are stored.
+
 import type { AppendRejected, Published } from '../../port/index.ts';
+import { isRetriableAppend } from '../../writes/error-classes.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
 import type { WillPacket } from '../packets/connect.ts';
@@ -83,7 +85,9 @@ export class Inbound {
       return crossing.refuse(packet, 'User properties exceed the limit');
     const outcome = await publishDirectly(context, author, message);
     if (outcome.reasonCode === undefined) return outcome;
-    if (outcome.isRetriable === true) throw new Error(`Cannot store a message: ${outcome.message}`);
+    // The remote broker also keeps its messages until an operator has made room for their topic.
+    if (outcome.isRetriable || outcome.isTopicRefused)
+      throw new Error(`Cannot store a message: ${outcome.message}`);
     crossing.refuse(packet, outcome.message);
     return outcome.kept && { allWritten: outcome.kept, isRefused: true };
   }
@@ -91,9 +95,10 @@ export class Inbound {
   async #acknowledge(packet: Message, appended: Appended | undefined): Promise<void> {
     const { context, crossing, remote } = this.#options;
     const result = await appended?.allWritten;
-    if (result?.refused === 'too-large') crossing.refuse(packet, result.message);
-    else if (result?.refused !== undefined) throw new Error(`Cannot store a message: ${result.message}`);
-    else if (result !== undefined && !appended?.isRefused) {
+    if (result?.refused !== undefined) {
+      if (isRetriableAppend(result.refused)) throw new Error(`Cannot store a message: ${result.message}`);
+      crossing.refuse(packet, result.message);
+    } else if (result !== undefined && !appended?.isRefused) {
       crossing.forwarded++;
       context.counters.publishesReceived++;
       context.counters.publishesStored++;

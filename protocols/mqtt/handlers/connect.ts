@@ -449,8 +449,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
   session.lag = context.dispatchers.createLag(session, context.queueLimits);
   const publishes = new PublishFlow({
     session,
-    counters,
-    unstored: context.unstored,
+    context,
     publishesMax: options.receiveMaximum,
     bytesMax: options.unstoredBytesMax,
     callbacks: client,

@@ -1,7 +1,8 @@
 // PUBLISH (section 3.3): appends the message to the log and acknowledges it once it is durable.
 //
 // The append is synchronous. If it has to wait, for example for topic creation, the packet is deferred and the
-// connection stops reading, so a client's publishes are never reordered.
+// connection stops reading, so a client's publishes are never reordered. After a temporary failure, QoS 1 and 2
+// publishes wait in `WaitingPublishes` instead, and reading continues.
 
 import { Slabs } from '../../../storage/base/slabs.ts';
 import { isBridgeStateTopic } from '../../mapping/bridge-names.ts';
@@ -22,11 +23,12 @@ import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
+import type { InboundPublish } from '../publish/waiting-publishes.ts';
 import { REASON } from '../reason-codes.ts';
 import { HELD_INPUT_BYTES_MAX, type HeldPublish } from '../records/held-publish.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
-import type { RetainedPublish } from '../retained/retained-messages.ts';
+import { type RetainedPublish, retainedRejection } from '../retained/retained-messages.ts';
 import { authorizeFlags } from '../security/topic-access.ts';
 import { storeDelayed } from '../system/delayed-publish.ts';
 import { checkMessage, checkTopic, createTopic } from '../system/publish-checks.ts';
@@ -39,6 +41,11 @@ const ROUTE_BYTES = 512;
 /** The slot of a route's cached attributes that holds the schema ID which they include. */
 const SCHEMA_SLOT = 6;
 
+const BEHIND_WAITING: PublishRejection = {
+  reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
+  message: 'A QoS 0 message was dropped, because an earlier message to its topic is waiting to be stored',
+};
+
 const attributeSlabs = new Slabs();
 
 // Reused across packets, which is safe because handling is synchronous.
@@ -50,87 +57,152 @@ record.isPayloadStable = true; // InputBuffer never overwrites received bytes
 let schemaId: Buffer | undefined;
 /** The timestamp that the publisher chose. */
 let chosenMs: number | undefined;
+/** Undefined at QoS 0. */
+let inbound: InboundPublish | undefined;
+/** The arrival time of the packet, which a retry keeps. */
+let receivedAtMs = 0;
 
 export const publishHandler: PacketHandler = {
   type: PACKET_TYPE.PUBLISH,
   name: 'PUBLISH',
   handle(client, firstByte, bytes, start, end) {
     const { version } = client.session;
-    readPublish(bounds, firstByte, bytes, start, end, version);
-    if (version === 5)
-      properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
+    parse(client, firstByte, bytes, start, end);
     const namedRoute =
       version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
-    if (bounds.qos === 2 && isDuplicate(client)) return undefined;
-    const { delay } = namedRoute;
-    const route = delay === undefined ? namedRoute : namedRoute.target;
-    if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
-    const refused = checkTopic(client.context.hub, client.session.principal, namedRoute);
-    if (refused !== undefined) return reject(client, route, refused);
-    if (!authorizeFlags(client.context.hub, client.session.principal, namedRoute, bounds)) {
-      const message = `Not authorized to publish to "${namedRoute.key}" with this QoS and retain flag`;
-      return reject(client, route, { reasonCode: REASON.NOT_AUTHORIZED, message });
-    }
-    if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
-      return undefined;
-    if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
-    chosenMs = undefined;
-    if (typeof delay === 'object') return publishDelayed(client, route, delay.seconds, bytes);
-    const partition = route.partition(client.session.owner);
-    if (partition === undefined) return awaitTopic(client, route);
-    if (partition.reopening !== undefined) return partition.reopening;
-    if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
-    const brokenRule = checkMessage(route, end - start);
-    if (brokenRule !== undefined) return reject(client, route, brokenRule);
-    if (version === 5 && properties.userPropertyCount > 0) {
-      const chosen = chosenTimestamp(client.context, route, properties, bytes);
-      if (typeof chosen === 'object') return reject(client, route, chosen);
-      chosenMs = chosen;
-    }
-    if (bounds.qos === 2 && client.session.durable !== undefined) {
-      const checkpointWrite = client.session.durable.received.prepare(partition);
-      if (checkpointWrite !== undefined) return checkpointWrite;
-    }
-    schemaId = undefined;
-    if (route.validatedTopic !== undefined) {
-      const isValid = validatePayload(client, route, bytes);
-      if (isValid !== true) return isValid;
-    }
-    const payloadLength = bounds.payloadEnd - bounds.payloadStart;
-    bounds.retain = bounds.retain && !route.ignoresRetain;
-    const { logEndOffset } = partition;
-    let logWrite: Promise<Published | AppendRejected>;
-    if (bounds.retain) {
-      prepareRecord(client, route, partition, bytes);
-      const appended = client.context.retained.append(
-        toRetainedPublish(client, route),
-        partition,
-        record.fill,
-      );
-      if (typeof appended === 'string') {
-        const message = `Retained message limit exceeded for "${route.mqttTopic}": ${appended}`;
-        return reject(client, route, { reasonCode: REASON.QUOTA_EXCEEDED, message });
-      }
-      logWrite = appended.retained;
-    } else {
-      prepareRecord(client, route, partition, bytes);
-      logWrite = client.context.hub.publish(partition, record.fill);
-    }
-    if (client.context.hub.quotas.active) chargeRecord(client, end - start - payloadLength);
-    const ordered = client.context.order.noteAppended(partition, logWrite);
-    if (ordered?.isSoleUndispatched(logEndOffset))
-      ordered.held = toHeldPublish(client, route, bytes, logEndOffset);
-    client.context.counters.publishesReceived++;
-    client.session.published++;
-    client.context.counters.publishBytesReceived += payloadLength;
-    if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
-    const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
-    client.publishes.add(logWrite, bounds.qos, bounds.packetId, heldBytes);
-    if (bounds.retain) client.publishes.markRetained();
-    if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
+    const { qos, packetId } = bounds;
+    const topic = namedRoute.mqttTopic;
+    receivedAtMs = client.receivedAtMs;
+    inbound =
+      qos === 0
+        ? undefined
+        : {
+            qos,
+            packetId,
+            topic,
+            receivedAtMs,
+            firstByte,
+            bytes,
+            start,
+            end,
+            partition: undefined,
+            state: undefined,
+            nextInBatch: undefined,
+          };
+    if (qos === 2 && isDuplicate(client)) return undefined;
+    const { blocking } = client.publishes;
+    // QoS 0 never waits, so that a failed partition does not stop it on other topics.
+    if (blocking === undefined || (qos === 0 && !blocking.hasTopic(topic)))
+      return store(client, namedRoute, bytes, start, end);
+    client.topicError = undefined;
+    if (inbound === undefined) return reject(client, namedRoute, BEHIND_WAITING);
+    blocking.add(inbound, 'waiting');
     return undefined;
   },
 };
+
+/** Handles a waiting publish again, with the current mapping and access rules. */
+export function retryPublish(client: ConnectedClient, publish: InboundPublish): HandlerResult {
+  const { firstByte, bytes, start, end } = publish;
+  parse(client, firstByte, bytes, start, end);
+  inbound = publish;
+  receivedAtMs = publish.receivedAtMs;
+  const topic = Buffer.from(publish.topic);
+  const route = client.context.routes.find(topic, 0, topic.length).forClient(client.session.clientId);
+  return store(client, route, bytes, start, end);
+}
+
+function parse(
+  { session }: ConnectedClient,
+  firstByte: number,
+  bytes: Buffer,
+  start: number,
+  end: number,
+): void {
+  readPublish(bounds, firstByte, bytes, start, end, session.version);
+  if (session.version === 5)
+    properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
+}
+
+function store(
+  client: ConnectedClient,
+  namedRoute: Route,
+  bytes: Buffer,
+  start: number,
+  end: number,
+): HandlerResult {
+  const { version } = client.session;
+  const { delay } = namedRoute;
+  const route = delay === undefined ? namedRoute : namedRoute.target;
+  if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
+  const refused = checkTopic(client.context.hub, client.session.principal, namedRoute);
+  if (refused !== undefined) return reject(client, route, refused);
+  if (!authorizeFlags(client.context.hub, client.session.principal, namedRoute, bounds)) {
+    const message = `Not authorized to publish to "${namedRoute.key}" with this QoS and retain flag`;
+    return reject(client, route, { reasonCode: REASON.NOT_AUTHORIZED, message });
+  }
+  if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
+    return undefined;
+  if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
+  chosenMs = undefined;
+  if (typeof delay === 'object') return publishDelayed(client, route, delay.seconds, bytes);
+  const partition = route.partition(client.session.owner);
+  if (partition === undefined) return awaitTopic(client, route);
+  if (partition.reopening !== undefined) return partition.reopening;
+  if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
+  const brokenRule = checkMessage(route, end - start);
+  if (brokenRule !== undefined) return reject(client, route, brokenRule);
+  if (version === 5 && properties.userPropertyCount > 0) {
+    const chosen = chosenTimestamp(client.context, route, properties, bytes);
+    if (typeof chosen === 'object') return reject(client, route, chosen);
+    chosenMs = chosen;
+  }
+  if (bounds.qos === 2 && client.session.durable !== undefined) {
+    const checkpointWrite = client.session.durable.received.prepare(partition);
+    if (checkpointWrite !== undefined) return checkpointWrite;
+  }
+  schemaId = undefined;
+  if (route.validatedTopic !== undefined) {
+    const isValid = validatePayload(client, route, bytes);
+    if (isValid !== true) return isValid;
+  }
+  const payloadLength = bounds.payloadEnd - bounds.payloadStart;
+  bounds.retain = bounds.retain && !route.ignoresRetain;
+  const { logEndOffset } = partition;
+  let logWrite: Promise<Published | AppendRejected>;
+  if (bounds.retain) {
+    prepareRecord(client, route, partition, bytes);
+    const appended = client.context.retained.append(toRetainedPublish(client, route), partition, record.fill);
+    if (typeof appended === 'string')
+      return reject(client, route, retainedRejection(route.mqttTopic, appended));
+    logWrite = appended.retained;
+  } else {
+    prepareRecord(client, route, partition, bytes);
+    logWrite = client.context.hub.publish(partition, record.fill);
+  }
+  if (client.context.hub.quotas.active && inbound?.partition === undefined)
+    chargeRecord(client, end - start - payloadLength);
+  const ordered = client.context.order.noteAppended(partition, logWrite);
+  if (ordered?.isSoleUndispatched(logEndOffset))
+    ordered.held = toHeldPublish(client, route, bytes, logEndOffset);
+  countAppend(client, partition);
+  if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
+  const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
+  client.publishes.add(logWrite, inbound, heldBytes);
+  if (bounds.retain) client.publishes.markRetained();
+  if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
+  return undefined;
+}
+
+/** A retry of an append is not counted again. */
+function countAppend({ context, session }: ConnectedClient, partition: Partition): void {
+  const isRetry = inbound?.partition !== undefined;
+  if (inbound !== undefined) inbound.partition = partition;
+  if (isRetry) return;
+  context.counters.publishesReceived++;
+  context.counters.publishBytesReceived += bounds.payloadEnd - bounds.payloadStart;
+  session.published++;
+}
 
 /** The packet has been charged. The record also has the client ID, and a topic that an alias may have stood for. */
 function chargeRecord({ context, session }: ConnectedClient, headerBytes: number): void {
@@ -153,7 +225,7 @@ function validatePayload(client: ConnectedClient, route: Route, bytes: Buffer): 
     properties: session.version === 5 ? properties : undefined,
     bytes,
   };
-  const verdict = checkSchema(context.hub, route, message, client.receivedAtMs);
+  const verdict = checkSchema(context.hub, route, message, receivedAtMs);
   if (verdict instanceof Promise) return verdict;
   if (verdict.refused !== undefined)
     return reject(client, route, refuseBySchema(context.hub, route, session, message, verdict));
@@ -170,7 +242,7 @@ function publishDelayed(
   bytes: Buffer,
 ): HandlerResult {
   const { session, context, topicError } = client;
-  const { hub, counters } = context;
+  const { hub } = context;
   const { qos, retain, packetId } = bounds;
   client.topicError = undefined;
   if (topicError !== undefined) return reject(client, target, topicError);
@@ -190,22 +262,15 @@ function publishDelayed(
   };
   schemaId = undefined;
   const attributes = qos === 2 ? publishAttributes(client, target) : null;
-  const stored = storeDelayed(hub, target, message, attributes, client.receivedAtMs);
+  const stored = storeDelayed(hub, target, message, attributes, receivedAtMs);
   if (stored instanceof Promise)
     return stored.then((failure) => {
       client.topicError = failure;
     });
   if (stored.reasonCode !== undefined) return reject(client, target, stored);
-  counters.publishesReceived++;
-  session.published++;
-  counters.publishBytesReceived += message.value.length;
+  countAppend(client, stored.partition);
   if (qos === 2) session.durable?.recordQos2Append(packetId, stored.partition, stored.offset);
-  client.publishes.add(
-    stored.logWritten,
-    qos,
-    packetId,
-    context.unstored.sizeOf(stored.bytes, target.key.length),
-  );
+  client.publishes.add(stored.logWritten, inbound, context.unstored.sizeOf(stored.bytes, target.key.length));
   return undefined;
 }
 
@@ -327,7 +392,7 @@ function isDuplicate({ session, publishes, context }: ConnectedClient): boolean 
     const partition =
       original && context.hub.topics.getById(original.topicId)?.partitions[original.partition];
     publishes.acknowledgeDuplicate(
-      bounds.packetId,
+      inbound!,
       partition && partition.topic !== DELAY_TOPIC
         ? () => context.retained.confirmCopied(partition)
         : undefined,
@@ -337,19 +402,23 @@ function isDuplicate({ session, publishes, context }: ConnectedClient): boolean 
   return false;
 }
 
-function reject(
-  client: ConnectedClient,
-  route: Route,
-  { reasonCode, message, kept }: PublishRejection,
-): undefined {
+function reject(client: ConnectedClient, route: Route, rejection: PublishRejection): undefined {
+  const { reasonCode, kept, isRetriable } = rejection;
+  // A completed rejection can resume another connection, which overwrites `inbound`.
+  const publish = inbound;
   if (kept !== undefined) client.publishes.addKeptReject(kept, bounds.payloadEnd - bounds.topicStart);
-  if (client.session.version < 5 && bounds.qos > 0 && isDropped(client, route, reasonCode)) {
+  if (
+    client.session.version < 5 &&
+    publish !== undefined &&
+    !isRetriable &&
+    isDropped(client, route, reasonCode)
+  ) {
     // Rejected like a QoS 0 message, and then acknowledged.
-    client.publishes.reject(reasonCode, message, 0, 0);
-    client.publishes.acknowledgeDropped(bounds.qos, bounds.packetId);
+    client.publishes.reject(rejection, undefined);
+    client.publishes.acknowledgeDropped(publish);
     return;
   }
-  client.publishes.reject(reasonCode, message, bounds.qos, bounds.packetId);
+  client.publishes.reject(rejection, publish);
 }
 
 /** A client that is disconnected resends the message, and never gets past it. That includes a bridge's state. */
@@ -372,7 +441,7 @@ function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
 function prepareRecord(client: ConnectedClient, route: Route, partition: Partition, bytes: Buffer): void {
   const withProperties = bounds.propertiesEnd > bounds.propertiesStart;
   record.key = route.recordKey;
-  record.timestampMs = chosenMs ?? client.receivedAtMs;
+  record.timestampMs = chosenMs ?? receivedAtMs;
   record.clientPauseMs = client.pauseMs;
   record.payload = bytes;
   record.payloadStart = bounds.payloadStart;
@@ -391,7 +460,7 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
 }
 
 function publishAttributes(
-  { session, context, receivedAtMs }: ConnectedClient,
+  { session, context }: ConnectedClient,
   route: Route,
   messageProperties?: Parameters<typeof encodeAttributes>[1],
 ): Uint8Array {

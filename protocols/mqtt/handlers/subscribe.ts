@@ -9,12 +9,13 @@ import {
   wildcardCount,
 } from '../../mapping/topic-filter.ts';
 import type { Partition } from '../../port/index.ts';
+import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { checkTopicFilter } from '../check-topic-filter.ts';
 import type { ConnectedClient, Context, PacketHandler } from '../client.ts';
 import { toHookClient, toRetainedContext } from '../client.ts';
 import type { NewSubscription } from '../delivery/dispatchers.ts';
 import { readableEndOf } from '../delivery/log-reads.ts';
-import { protocolError } from '../errors.ts';
+import { busyError, closeDelayMs, protocolError } from '../errors.ts';
 import { LAST_PREFIX, stripLastPrefix } from '../last/last-filter.ts';
 import { awaitTurn, nextPortion } from '../limits/packet-turns.ts';
 import type { MqttOptions } from '../options.ts';
@@ -31,6 +32,11 @@ import { mayHaveMatch } from '../retained/scan-choice.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import type { JoinRefusal } from '../share/shares.ts';
 import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
+
+/** Marks a filter that a later SUBSCRIBE may get. It is never sent in a SUBACK. */
+const TEMPORARY_FAILURE = REASON.SERVER_BUSY;
+/** A memory shortage stops new connections. One that was admitted this recently still gets this many subscriptions. */
+const ADMISSION = { durationMs: 60_000, subscriptions: 16, filterBytes: 8192 } as const;
 
 export const subscribeHandler: PacketHandler = {
   type: PACKET_TYPE.SUBSCRIBE,
@@ -73,12 +79,21 @@ export const subscribeHandler: PacketHandler = {
     const isComplete = progress.codes.length === all.length;
     if (isComplete) {
       progressByClient.delete(client);
-      session.sendDurably(buildSuback(session, packetId, progress));
+      if (progress.codes.includes(TEMPORARY_FAILURE)) closeInsteadOfSuback(client, progress);
+      else session.sendDurably(buildSuback(session, packetId, progress));
     }
     if (requests.length > 0) sendRetained(client, requests, repeated);
     return isComplete ? undefined : Promise.resolve();
   },
 };
+
+/** Clients do not repeat a refused subscription, and would look online without receiving anything. */
+function closeInsteadOfSuback(client: ConnectedClient, { reason }: Progress): void {
+  const { random } = client.context.hub;
+  const error = busyError(reason ?? 'Cannot subscribe now: memory is short, or a partition is unavailable');
+  if (client.session.principal.inProcess) throw error;
+  client.failAfter(closeDelayMs(random), error);
+}
 
 /** The filters that a persistent session already has with the same options. They need no write. */
 function repeatedFilters(
@@ -312,7 +327,7 @@ function buildSuback(session: Session, packetId: number, { codes, reason: queueR
 }
 
 const REASON_STRINGS: Readonly<Record<number, string>> = {
-  [REASON.IMPLEMENTATION_SPECIFIC_ERROR]: 'Invalid replay start, or a storage error',
+  [REASON.IMPLEMENTATION_SPECIFIC_ERROR]: 'Invalid replay start',
   [REASON.NOT_AUTHORIZED]: 'Not authorized to subscribe',
   [REASON.TOPIC_FILTER_INVALID]: 'Topic filter exceeds the level, length or wildcard limit',
   [REASON.QUOTA_EXCEEDED]: 'Subscription limit reached',
@@ -345,7 +360,7 @@ function decideSubackCode(client: ConnectedClient, request: ReplayableRequest, a
     (client.context.queues.isQueue(request.filter) ? REASON.SUCCESS : checkHook(client, request));
   if (!isFailure(reasonCode)) return request.qos;
   client.context.counters.subscriptionsRefused++;
-  return client.session.version === 5 ? reasonCode : SUBACK_FAILURE_3;
+  return client.session.version === 5 || reasonCode === TEMPORARY_FAILURE ? reasonCode : SUBACK_FAILURE_3;
 }
 
 function maySubscribe(
@@ -381,13 +396,12 @@ function checkGroup(client: ConnectedClient, { filter }: ReplayableRequest): num
   if (client.context.queues.isQueue(filter)) {
     const refusals = preparationByClient.get(client)?.queueRefusals;
     // The rules or the settings may have changed since the preparation.
-    return refusals?.has(filter)
-      ? (refusals.get(filter)?.reasonCode ?? REASON.SUCCESS)
-      : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
+    return refusals?.has(filter) ? (refusals.get(filter)?.reasonCode ?? REASON.SUCCESS) : TEMPORARY_FAILURE;
   }
   const rejection = preparationByClient.get(client)?.refused.get(filter);
   if (rejection === 'full') return REASON.QUOTA_EXCEEDED;
-  return rejection === undefined ? REASON.SUCCESS : REASON_BY_ERROR[rejection.refused];
+  if (rejection === undefined) return REASON.SUCCESS;
+  return isRetriableAppend(rejection.refused) ? TEMPORARY_FAILURE : REASON_BY_ERROR[rejection.refused];
 }
 
 /** Joins the granted shared subscriptions and undoes the preparation of rejected ones. */
@@ -448,8 +462,9 @@ function checkReplay(client: ConnectedClient, { filter, from }: ReplayableReques
   // One member cannot rewind a shared subscription, because all members use the same cursor.
   const { mappings, queues } = client.context;
   if (isShared(filter) || queues.isQueue(filter) || !mappings.allowsReplay(filter)) return REPLAY_FORBIDDEN;
-  const hasOffsets = preparationByClient.get(client)?.offsets.get(from) !== undefined;
-  return hasOffsets ? REASON.SUCCESS : REASON.IMPLEMENTATION_SPECIFIC_ERROR;
+  const offsets = preparationByClient.get(client)?.offsets;
+  if (!offsets?.has(from)) return REASON.IMPLEMENTATION_SPECIFIC_ERROR;
+  return offsets.get(from) === undefined ? TEMPORARY_FAILURE : REASON.SUCCESS;
 }
 
 function checkHook(client: ConnectedClient, { filter, qos }: SubscriptionRequest): number {
@@ -510,15 +525,16 @@ function checkLimits(
   }
   if (session.subscriptions.has(filter) || added.filters.has(filter)) return REASON.SUCCESS;
   if (added.filters.size >= added.countMax) return REASON.QUOTA_EXCEEDED;
-  if (
-    !session.principal.inProcess &&
-    context.subscriptionLimits.isRefusedByShortage(session.owner, added.bytes)
-  )
-    return REASON.QUOTA_EXCEEDED;
   const bytes = added.bytes + subscriptionBytesMax(filter);
   const storedCount = session.durable === undefined ? 0 : added.filters.size + 1;
   if (!context.subscriptionLimits.hasMemoryFor(session.owner, bytes, storedCount))
     return REASON.QUOTA_EXCEEDED;
+  const isAdmitted =
+    session.subscriptions.size + added.filters.size < ADMISSION.subscriptions &&
+    bytes - added.bytes <= ADMISSION.filterBytes &&
+    context.hub.clock.now() - (session.connectInfo?.atMs ?? 0) < ADMISSION.durationMs;
+  const isShort = context.subscriptionLimits.isRefusedByShortage(session.owner, added.bytes);
+  if (isShort && !isAdmitted && !session.principal.inProcess) return TEMPORARY_FAILURE;
   added.bytes = bytes;
   added.filters.add(filter);
   return REASON.SUCCESS;

@@ -3,11 +3,18 @@
 import { FairQueue } from '../../../storage/base/fair-queue.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Published } from '../../port/index.ts';
-import type { MqttCounters } from '../counters.ts';
+import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
-import type { QoS } from '../packets/publish.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
+import type { RetainedResult } from '../retained/retained-messages.ts';
 import type { Session } from '../session/session.ts';
+import type { PublishRejection } from './routes.ts';
+import {
+  type Answer,
+  type InboundPublish,
+  type WaitingContext,
+  WaitingPublishes,
+} from './waiting-publishes.ts';
 
 const RECORD_FRAME_BYTES = 48;
 
@@ -54,21 +61,23 @@ export class UnstoredBytes {
 /** A message that may have been stored cannot be refused. Closing the connection makes the client send it again. */
 const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
 
-/** Takes the place of the QoS in an entry that gets a PUBREC but leaves the session's state unchanged. */
-const QOS_2_DUPLICATE = 3;
+interface Outcome extends Answer {
+  /** Set for a temporary failure: the hub retries the publishes, or leaves them for the client to send again. */
+  readonly fate?: 'waiting' | 'discarded';
+}
 
-/** Initial capacity of the ring buffer. */
-const ENTRIES_MIN = 16;
-const NO_ENTRIES = new Uint32Array(0);
+const STORED: Outcome = { reasonCode: REASON.SUCCESS, message: '' };
 
 /** Consecutive publishes that share a flush, and therefore a promise. */
 interface PublishBatch {
   readonly logWrite: Promise<Published | AppendRejected> | undefined;
   /** Undefined while the flush is pending. */
-  reasonCode: number | undefined;
-  message: string;
-  /** The first publish, packed by {@link packEntry}. The others are in the flow's ring buffer. */
-  readonly firstEntry: number;
+  outcome: Outcome | undefined;
+  /** The publishes that need an answer. Those with QoS 0 are only counted. */
+  first: InboundPublish | undefined;
+  last: InboundPublish | undefined;
+  /** The publish repeats a QoS 2 publish, whose state it must not change. */
+  isDuplicate: boolean;
   count: number;
   /** The accepted publishes among `count`, without duplicates, rejects and their copies. */
   appendCount: number;
@@ -82,11 +91,14 @@ interface PublishBatch {
 /** The batch that started last, until its write ends. Consecutive batches that wait for the same write share one callback. */
 let lastWaiting: PublishBatch | undefined;
 
+interface FlowContext extends WaitingContext {
+  readonly unstored: UnstoredBytes;
+}
+
 interface PublishFlowOptions {
   readonly callbacks: PublishCallbacks;
   readonly session: Session;
-  readonly counters: MqttCounters;
-  readonly unstored: UnstoredBytes;
+  readonly context: FlowContext;
   readonly publishesMax: number;
   readonly bytesMax: number;
 }
@@ -98,12 +110,15 @@ export interface PublishCallbacks {
   onFatalRejection(reasonCode: number, message: string): void;
   /** Called for every rejection, at any QoS. */
   onRejected(reasonCode: number, message: string): void;
+  /** Handles a waiting publish again. A promise means that it must be called again afterwards. */
+  retryPublish(publish: InboundPublish): Promise<unknown> | undefined;
+  fail(error: unknown): void;
 }
 
 export class PublishFlow {
   readonly #callbacks: PublishCallbacks;
   readonly #session: Session;
-  readonly #counters: MqttCounters;
+  readonly #context: FlowContext;
   readonly #unstored: UnstoredBytes;
   readonly #publishesMax: number;
   readonly #bytesMax: number;
@@ -111,10 +126,8 @@ export class PublishFlow {
   /** A linked queue, because an array that empties after each publish reallocates its elements every time. */
   #firstBatch: PublishBatch | undefined;
   #lastBatch: PublishBatch | undefined;
-  /** Ring buffer of the publishes after each batch's first. Its length is a power of two. */
-  #entries = NO_ENTRIES;
-  #headIndex = 0;
-  #entryCount = 0;
+  /** Set from a temporary failure until its publishes are answered. */
+  #waiting: WaitingPublishes | undefined;
   #count = 0;
   #bytes = 0;
   #isCompleting = false;
@@ -125,8 +138,8 @@ export class PublishFlow {
   constructor(options: PublishFlowOptions) {
     this.#callbacks = options.callbacks;
     this.#session = options.session;
-    this.#counters = options.counters;
-    this.#unstored = options.unstored;
+    this.#context = options.context;
+    this.#unstored = options.context.unstored;
     this.#publishesMax = options.publishesMax;
     this.#bytesMax = options.bytesMax;
   }
@@ -138,6 +151,11 @@ export class PublishFlow {
 
   get isEmpty(): boolean {
     return this.#count === 0;
+  }
+
+  /** The publishes that a new one must not overtake, if any. */
+  get blocking(): WaitingPublishes | undefined {
+    return this.#waiting?.isBlocking ? this.#waiting : undefined;
   }
 
   /** Whether a retained publish may be among the pending ones. */
@@ -154,7 +172,7 @@ export class PublishFlow {
     this.#isWatched = true;
   }
 
-  /** Resolves when no publishes are pending. */
+  /** Resolves when no write is pending. Publishes may still wait for a retry. */
   settled(): Promise<void> {
     if (this.isEmpty) return Promise.resolve();
     return new Promise((resolve) => {
@@ -163,17 +181,25 @@ export class PublishFlow {
     });
   }
 
-  /** Tracks a publish that has been appended to the log. */
-  add(logWrite: Promise<Published | AppendRejected>, qos: QoS, packetId: number, bytes: number): void {
+  /** Tracks a publish that has been appended to the log. Here and below, `publish` is undefined at QoS 0. */
+  add(
+    logWrite: Promise<Published | AppendRejected>,
+    publish: InboundPublish | undefined,
+    bytes: number,
+  ): void {
     this.#bytes += bytes;
     this.#unstored.add(bytes);
-    if (qos === 2) this.#session.received.set(packetId, 'storing');
+    if (publish?.qos === 2) this.#session.received.set(publish.packetId, 'storing');
     const lastBatch = this.#lastBatch;
-    if (lastBatch === undefined || lastBatch.logWrite !== logWrite) {
-      this.#startBatch(logWrite, packEntry(qos, packetId), bytes).appendCount++;
+    if (lastBatch === undefined || lastBatch.logWrite !== logWrite || lastBatch.outcome !== undefined) {
+      this.#startBatch(logWrite, publish, bytes).appendCount++;
       return;
     }
-    this.#push(packEntry(qos, packetId));
+    if (publish !== undefined) {
+      if (lastBatch.last === undefined) lastBatch.first = publish;
+      else lastBatch.last.nextInBatch = publish;
+      lastBatch.last = publish;
+    }
     this.#count++;
     lastBatch.count++;
     lastBatch.appendCount++;
@@ -184,11 +210,15 @@ export class PublishFlow {
   addKeptReject(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
     this.#bytes += bytes;
     this.#unstored.add(bytes);
-    this.#startBatch(logWrite, packEntry(0, 0), bytes);
+    this.#startBatch(logWrite, undefined, bytes);
   }
 
-  #startBatch(logWrite: Promise<Published | AppendRejected>, entry: number, bytes: number): PublishBatch {
-    const batch = this.#enqueue(logWrite, entry, bytes);
+  #startBatch(
+    logWrite: Promise<Published | AppendRejected>,
+    publish: InboundPublish | undefined,
+    bytes: number,
+  ): PublishBatch {
+    const batch = this.#enqueue(logWrite, publish, bytes);
     if (lastWaiting?.logWrite === logWrite) lastWaiting.nextWaiting = batch;
     else void logWrite.then(PublishFlow.#onWritten.bind(undefined, batch));
     lastWaiting = batch;
@@ -198,17 +228,14 @@ export class PublishFlow {
   static #onWritten(first: PublishBatch, result: Published | AppendRejected): void {
     // Close the chain first, so that a re-entrant publish with the same promise gets a new callback.
     if (lastWaiting?.logWrite === first.logWrite) lastWaiting = undefined;
-    let reasonCode: number = result.refused === undefined ? REASON.SUCCESS : REASON_BY_ERROR[result.refused];
-    if (result.refused !== undefined && result.isUncertain) reasonCode = OUTCOME_UNKNOWN;
+    const outcome = outcomeOf(result);
     for (let next: PublishBatch | undefined = first; next !== undefined; ) {
       const batch: PublishBatch = next;
       next = batch.nextWaiting;
       // A batch that is queued behind a stalled write must not keep other clients' batches alive.
       batch.nextWaiting = undefined;
-      batch.reasonCode = reasonCode;
-      if (result.refused !== undefined) batch.message = result.message;
       try {
-        batch.flow.#acknowledgeCompleted();
+        batch.flow.#decide(batch, outcome);
       } catch (error) {
         // Report an internal error without withholding the other clients' acknowledgements.
         void Promise.reject(error);
@@ -217,28 +244,61 @@ export class PublishFlow {
   }
 
   /** Rejects a publish without appending it. The acknowledgement still waits for earlier publishes. */
-  reject(reasonCode: number, message: string, qos: QoS, packetId: number): void {
-    this.#addCompleted(packEntry(qos, packetId), reasonCode, message);
+  reject({ reasonCode, message, isRetriable }: PublishRejection, publish: InboundPublish | undefined): void {
+    const outcome: Outcome = isRetriable ? { reasonCode, message, fate: 'waiting' } : { reasonCode, message };
+    this.#decide(this.#enqueue(undefined, publish, 0), outcome);
   }
 
   /** Acknowledges a publish that is not stored. At QoS 2 it leaves no state, because a repetition does no harm. */
-  acknowledgeDropped(qos: QoS, packetId: number): void {
-    this.#addCompleted(packEntry(qos === 2 ? QOS_2_DUPLICATE : qos, packetId), REASON.SUCCESS, '');
+  acknowledgeDropped(publish: InboundPublish): void {
+    if (publish.qos === 2) this.#session.received.delete(publish.packetId);
+    this.#decide(this.#enqueue(undefined, publish, 0), STORED);
   }
 
-  #addCompleted(entry: number, reasonCode: number, message: string): void {
-    const batch = this.#enqueue(undefined, entry, 0);
-    batch.reasonCode = reasonCode;
-    batch.message = message;
+  #decide(batch: PublishBatch, outcome: Outcome): void {
+    batch.outcome = outcome;
+    if (outcome.fate !== undefined && batch.first !== undefined && !this.#closed) this.#block(outcome);
     this.#acknowledgeCompleted();
   }
 
-  #enqueue(logWrite: PublishBatch['logWrite'], firstEntry: number, bytes: number): PublishBatch {
+  /** Hands all unanswered publishes to {@link WaitingPublishes}. */
+  #block({ message }: Outcome): void {
+    const wasBlocking = this.blocking !== undefined;
+    this.#waiting ??= this.#startWaiting(message);
+    this.#waiting.noteFailure(message);
+    if (wasBlocking) return;
+    for (let batch = this.#firstBatch; batch !== undefined; batch = batch.next)
+      for (let publish = batch.first; publish !== undefined; publish = publish.nextInBatch)
+        if (publish.state === undefined) this.#waiting.add(publish, 'writing');
+  }
+
+  #startWaiting(message: string): WaitingPublishes {
+    this.#context.hub.log.warn('mqtt-publish-waiting', { clientId: this.#session.clientId, message });
+    return new WaitingPublishes({
+      context: this.#context,
+      session: this.#session,
+      bytesMax: this.#bytesMax,
+      retry: (publish) => this.#callbacks.retryPublish(publish),
+      isFlowFull: () => this.isFull,
+      answer: (publish, answer) => this.#answer(publish, answer),
+      fail: (error) => this.#callbacks.fail(error),
+      onDrained: () => {
+        this.#waiting = undefined;
+      },
+    });
+  }
+
+  #enqueue(
+    logWrite: PublishBatch['logWrite'],
+    publish: InboundPublish | undefined,
+    bytes: number,
+  ): PublishBatch {
     const batch: PublishBatch = {
       logWrite,
-      reasonCode: undefined,
-      message: '',
-      firstEntry,
+      outcome: undefined,
+      first: publish,
+      last: publish,
+      isDuplicate: false,
       count: 1,
       appendCount: 0,
       bytes,
@@ -258,25 +318,29 @@ export class PublishFlow {
    * @param confirm may return work that the acknowledgement must wait for. Its failures must be uncertain.
    */
   acknowledgeDuplicate(
-    packetId: number,
+    publish: InboundPublish,
     confirm?: () => Promise<Published | AppendRejected> | undefined,
   ): void {
-    if (this.#session.received.get(packetId) !== 'stored') return;
+    if (this.#session.received.get(publish.packetId) !== 'stored') return;
     const confirmation = confirm?.();
-    const entry = packEntry(QOS_2_DUPLICATE, packetId);
-    if (confirmation === undefined) this.#addCompleted(entry, REASON.SUCCESS, '');
-    else this.#startBatch(confirmation, entry, 0);
+    const batch = confirmation
+      ? this.#startBatch(confirmation, publish, 0)
+      : this.#enqueue(undefined, publish, 0);
+    batch.isDuplicate = true;
+    if (confirmation === undefined) this.#decide(batch, STORED);
   }
 
   /** Stops acknowledging. Pending bytes stay counted until their writes finish. */
   close(): void {
     this.#closed = true;
+    this.#waiting?.close();
   }
 
   /** Acknowledges completed batches, up to the first pending one. */
   #acknowledgeCompleted(): void {
     // A callback may publish and re-enter here. The outer loop then handles the new batch in order.
     if (this.#isCompleting || !this.#completeBatches()) return;
+    this.#waiting?.advance();
     if (this.isEmpty) {
       this.#hasRetained = false;
       if (this.#emptyWaiters !== undefined) for (const resolve of this.#emptyWaiters) resolve();
@@ -294,14 +358,14 @@ export class PublishFlow {
     try {
       for (;;) {
         const batch = this.#firstBatch;
-        if (batch?.reasonCode === undefined) break;
+        if (batch?.outcome === undefined) break;
         // Remove it first, so that a re-entrant `add` cannot extend it.
         this.#firstBatch = batch.next;
         if (batch.next === undefined) this.#lastBatch = undefined;
         batch.next = undefined;
         hasCompletedAny = true;
         this.#bytes -= batch.bytes;
-        this.#completeBatch(batch, batch.reasonCode);
+        this.#completeBatch(batch, batch.outcome);
         this.#unstored.remove(batch.bytes);
       }
     } finally {
@@ -310,32 +374,29 @@ export class PublishFlow {
     return hasCompletedAny;
   }
 
-  #completeBatch(batch: PublishBatch, reasonCode: number): void {
+  #completeBatch(batch: PublishBatch, outcome: Outcome): void {
+    const { reasonCode, message, fate } = outcome;
+    const { counters } = this.#context;
     const hasFailed = isFailure(reasonCode);
-    if (hasFailed) {
-      this.#counters.publishesRefused += batch.count;
-      this.#callbacks.onRejected(reasonCode, batch.message);
-    } else {
-      this.#counters.publishesStored += batch.appendCount;
-    }
-    let isFatal = false;
-    for (let index = 0; index < batch.count; index++) {
-      const entry = index === 0 ? batch.firstEntry : this.#shift();
-      this.#count--;
-      if (entry === 0) continue;
+    let refusedCount = hasFailed ? batch.count : 0;
+    if (!hasFailed) counters.publishesStored += batch.appendCount;
+    this.#count -= batch.count;
+    for (let next = batch.first; next !== undefined; ) {
+      const publish: InboundPublish = next;
+      next = publish.nextInBatch;
+      publish.nextInBatch = undefined;
       // A publish of unknown outcome stays pending in its session until a scan of the log decides.
-      if (entry >> 16 === 2 && reasonCode !== OUTCOME_UNKNOWN) this.#noteReceived(entry & 0xffff, hasFailed);
-      if (this.#closed || isFatal) continue;
-      if (hasFailed && (this.#session.version < 5 || reasonCode === OUTCOME_UNKNOWN)) {
-        isFatal = true;
-        this.#callbacks.onFatalRejection(reasonCode, batch.message);
-      } else if (hasFailed) {
-        const qos = (entry >> 16) as QoS;
-        this.#session.rejectPublish(qos, entry & 0xffff, reasonCode, batch.message);
-      } else {
-        this.#acknowledge(entry >> 16, entry & 0xffff, reasonCode);
-      }
+      if (publish.qos === 2 && !batch.isDuplicate && reasonCode !== OUTCOME_UNKNOWN)
+        this.#noteReceived(publish.packetId, hasFailed);
+      if (this.#closed) continue;
+      if (fate === 'waiting') refusedCount--;
+      // No later publish may be retried ahead of one that the client has to send again.
+      const mustClose = reasonCode === OUTCOME_UNKNOWN && fate === undefined;
+      if (publish.state === undefined || mustClose) this.#answer(publish, outcome);
+      else this.#waiting!.settle(publish, fate ?? outcome);
     }
+    counters.publishesRefused += refusedCount;
+    if (refusedCount > 0) this.#callbacks.onRejected(reasonCode, message);
   }
 
   /** A rejection ends the QoS 2 flow (section 4.3.3). An early PUBREL may have ended it already. */
@@ -350,35 +411,29 @@ export class PublishFlow {
     }
   }
 
-  #acknowledge(qos: number, packetId: number, reasonCode: number): void {
-    const firstByte = qos === 1 ? ACKNOWLEDGEMENT.PUBACK : ACKNOWLEDGEMENT.PUBREC;
-    this.#session.acknowledge(firstByte, packetId, reasonCode);
-  }
-
-  #push(entry: number): void {
-    if (this.#entryCount === this.#entries.length) this.#growEntries();
-    this.#entries[(this.#headIndex + this.#entryCount) & (this.#entries.length - 1)] = entry;
-    this.#entryCount++;
-  }
-
-  #shift(): number {
-    const entry = this.#entries[this.#headIndex]!;
-    this.#headIndex = (this.#headIndex + 1) & (this.#entries.length - 1);
-    this.#entryCount--;
-    return entry;
-  }
-
-  #growEntries(): void {
-    const entries = this.#entries;
-    const grown = new Uint32Array(Math.max(ENTRIES_MIN, entries.length * 2));
-    grown.set(entries.subarray(this.#headIndex));
-    grown.set(entries.subarray(0, this.#headIndex), entries.length - this.#headIndex);
-    this.#entries = grown;
-    this.#headIndex = 0;
+  #answer({ qos, packetId }: InboundPublish, { reasonCode, message }: Answer): void {
+    if (!isFailure(reasonCode))
+      this.#session.acknowledge(
+        qos === 1 ? ACKNOWLEDGEMENT.PUBACK : ACKNOWLEDGEMENT.PUBREC,
+        packetId,
+        reasonCode,
+      );
+    else if (this.#session.version === 5 && reasonCode !== OUTCOME_UNKNOWN)
+      this.#session.rejectPublish(qos, packetId, reasonCode, message);
+    else {
+      this.close();
+      this.#callbacks.onFatalRejection(reasonCode, message);
+    }
   }
 }
 
-/** Packs QoS and packet ID. Returns 0 for QoS 0, which is not acknowledged. */
-function packEntry(qos: QoS | typeof QOS_2_DUPLICATE, packetId: number): number {
-  return qos === 0 ? 0 : (qos << 16) | packetId;
+function outcomeOf(result: RetainedResult): Outcome {
+  if (result.refused === undefined) return STORED;
+  const { refused, message, isUncertain, isInLog } = result;
+  // Every retry would add a copy to the log.
+  if (isInLog)
+    return { reasonCode: isUncertain ? OUTCOME_UNKNOWN : REASON.SUCCESS, message, fate: 'discarded' };
+  if (isUncertain) return { reasonCode: OUTCOME_UNKNOWN, message };
+  const reasonCode = REASON_BY_ERROR[refused];
+  return isRetriableAppend(refused) ? { reasonCode, message, fate: 'waiting' } : { reasonCode, message };
 }

@@ -33,10 +33,10 @@ export interface PublishRejection {
   readonly message: string;
   /** Distinguishes an oversized message from other causes of Quota exceeded. */
   readonly isTooLarge?: boolean;
-  /** The Kafka topic could not be created for a reason that may pass, such as a full disk. */
+  /** The cause is temporary, so the sender must not be given `reasonCode`. */
   readonly isRetriable?: boolean;
-  /** The schema registry is unavailable. */
-  readonly isUnchecked?: boolean;
+  /** The configuration or a limit prevents the creation of the Kafka topic. */
+  readonly isTopicRefused?: boolean;
   /** The part of the payload that does not match the topic's schema. */
   readonly field?: string;
   /** The write to the rejects topic, which the response waits for. */

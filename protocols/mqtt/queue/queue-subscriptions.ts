@@ -22,6 +22,7 @@ const REASON_CODES: Partial<Record<QueueError['error'], number>> = {
   'filter-conflict': REASON.TOPIC_FILTER_INVALID,
   'consumer-group': REASON.TOPIC_FILTER_INVALID,
   invalid: REASON.TOPIC_FILTER_INVALID,
+  unavailable: REASON.SERVER_BUSY,
   limit: REASON.QUOTA_EXCEEDED,
   'member-limit': REASON.QUOTA_EXCEEDED,
 };

@@ -16,6 +16,8 @@ import type {
 } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
+import type { PublishRejection } from '../publish/routes.ts';
+import { REASON } from '../reason-codes.ts';
 import { MessageView } from '../records/message-view.ts';
 import { readUser } from '../records/record-mapping.ts';
 import type { Session } from '../session/session.ts';
@@ -56,6 +58,19 @@ export interface RetainedPublish {
   readonly clientIdBytes: number;
   readonly propertyBytes: number;
   readonly payloadBytes: number;
+  /** Set for a will or a delayed message. It is not new work, so a memory shortage does not hold it back. */
+  readonly wasAccepted?: boolean;
+}
+
+/** With `isInLog`, the append has succeeded, and only the retained table lacks the message so far. */
+export type RetainedResult = Published | (AppendRejected & { readonly isInLog?: true });
+
+const MEMORY_SHORTAGE = 'the hub is short of memory';
+
+/** @param limit the result of {@link RetainedMessages.append} */
+export function retainedRejection(topic: string, limit: string): PublishRejection {
+  const message = `Retained message limit exceeded for "${topic}": ${limit}`;
+  return { reasonCode: REASON.QUOTA_EXCEEDED, message, isRetriable: limit === MEMORY_SHORTAGE };
 }
 
 /** Publishes that share a flush, and therefore a promise. */
@@ -184,7 +199,7 @@ export class RetainedMessages {
 
   /** Returns what the publish adds to its user's usage, if anything, or the limit that it would exceed. */
   #admit(
-    { topic, principal, clientIdBytes, propertyBytes, payloadBytes }: RetainedPublish,
+    { topic, principal, clientIdBytes, propertyBytes, payloadBytes, wasAccepted }: RetainedPublish,
     { topicId }: Partition,
   ): RetainedCharge | string | undefined {
     if (payloadBytes === 0) return undefined;
@@ -209,8 +224,11 @@ export class RetainedMessages {
     if (this.#isKnown(topic))
       return storedBytes === 0 ? undefined : { owner, count: 0, indexBytes: 0, storedBytes };
     const { count } = index.usage;
-    if (this.#reserve.refuses(count.total, owner === undefined ? undefined : count.heldBy(owner)))
-      return 'memory for retained messages';
+    if (
+      !wasAccepted &&
+      this.#reserve.refuses(count.total, owner === undefined ? undefined : count.heldBy(owner))
+    )
+      return MEMORY_SHORTAGE;
     const charge = { owner, count: 1, indexBytes: indexBytesOf(topic), storedBytes };
     return index.usage.refusal(charge, this.#limits, owner === undefined) ?? charge;
   }
@@ -218,7 +236,7 @@ export class RetainedMessages {
   #startBatch(partition: Partition, stored: Promise<Published | AppendRejected>): PublishBatch {
     const topics: TopicCount[] = [];
     const charges: RetainedCharge[] = [];
-    const retained = stored.then(async (result) => {
+    const retained = stored.then(async (result): Promise<RetainedResult> => {
       if (this.#batch === batch) this.#batch = undefined;
       const tableResult =
         result.refused === undefined
@@ -227,7 +245,8 @@ export class RetainedMessages {
       this.#uncountedBatches.delete(batch);
       this.#pendingByTopic.remove(topics);
       for (const charge of charges) this.#table.index.usage.add(charge, -1);
-      return tableResult.refused === undefined ? result : tableResult;
+      if (result.refused !== undefined || tableResult.refused === undefined) return result;
+      return { ...tableResult, isInLog: true };
     });
     const batch: PublishBatch = { stored, topics, uncountedTopics: [], charges, lastOffset: -1, retained };
     this.#batch = batch;

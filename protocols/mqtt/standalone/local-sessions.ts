@@ -6,6 +6,7 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { isDeleted } from '../../access/principals.ts';
 import type { AppendRejected, Hub } from '../../port/index.ts';
+import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { userOf } from '../devices/departure.ts';
 import { disconnectedByAdmin, MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
@@ -26,7 +27,7 @@ import type {
   SessionsOptions,
 } from '../persistence/sessions.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
-import { REASON_BY_ERROR } from '../reason-codes.ts';
+import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { checkOwner } from '../security/session-owner.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -308,7 +309,13 @@ export class LocalSessions implements Sessions {
           ),
           write: (changes: SessionChanges) => this.store.write(clientId, changes),
           onWriteError: ({ refused, message }: AppendRejected) =>
-            client.fail(new MqttError('unstorable', REASON_BY_ERROR[refused], message)),
+            client.fail(
+              new MqttError(
+                'unstorable',
+                isRetriableAppend(refused) ? REASON.SERVER_BUSY : REASON_BY_ERROR[refused],
+                message,
+              ),
+            ),
         };
         durable = restoreSession(session, records, storage, this.#options);
       },

@@ -2,10 +2,9 @@
 // packet ID and session number, so recovery scans every partition from a stored checkpoint; session state is complete
 // below it. A partition's checkpoint is on disk before its first such publish, and advances periodically.
 import type { AppendRejected, Clock, Hub, Logger, Partition, Timer } from '../../port/index.ts';
-import { MqttError } from '../errors.ts';
+import { busyError } from '../errors.ts';
 import { isInScan, readPublishes } from '../persistence/received-state.ts';
 import type { SessionStore, StoredRecords } from '../persistence/session-store.ts';
-import { REASON } from '../reason-codes.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { ReceivedPublish } from '../state-records/session-records.ts';
@@ -180,8 +179,7 @@ export class Qos2Recovery {
       offset: this.#checkpointOffset(handle) ?? handle.highWatermark,
     }));
     const failure = await this.#store.writeCheckpoints(topicId, positions);
-    if (failure !== undefined)
-      throw new MqttError('refused', REASON.IMPLEMENTATION_SPECIFIC_ERROR, failure.message);
+    if (failure !== undefined) throw busyError(failure.message);
   }
 
   async #periodicCheckpoint(): Promise<void> {

@@ -98,6 +98,6 @@ function toRejection({ refused, message }: DelayRefusal): PublishRejection {
 }
 
 export function toDelayRefusal({ reasonCode, message, isRetriable, kept }: PublishRejection): DelayRefusal {
-  if (isRetriable && reasonCode !== REASON.QUOTA_EXCEEDED) return { refused: 'unavailable', message };
+  if (isRetriable) return { refused: 'unavailable', message };
   return { refused: reasonCode === REASON.NOT_AUTHORIZED ? 'forbidden' : 'invalid', message, kept };
 }

@@ -19,10 +19,10 @@ import type { PublishOrder } from '../order/publish-order.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
-import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
+import { REASON_BY_ERROR } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
-import type { RetainedMessages } from '../retained/retained-messages.ts';
+import { type RetainedMessages, retainedRejection } from '../retained/retained-messages.ts';
 import { storeDelayed, toDelayRefusal, toPacket } from './delayed-publish.ts';
 import { checkMessage, checkTopic, createTopic } from './publish-checks.ts';
 import { checkSchema, refuseBySchema } from './schema-check.ts';
@@ -38,6 +38,7 @@ export interface DirectPublishContext {
 export interface Author {
   readonly clientId: string;
   readonly principal: Principal;
+  readonly isWill?: boolean;
 }
 
 interface DirectlyPublished {
@@ -198,10 +199,10 @@ function publishTo(
     clientIdBytes: Buffer.byteLength(author.clientId),
     propertyBytes: bytes.length,
     payloadBytes: payload.length,
+    wasAccepted: author.isWill === true || delayId !== undefined,
   };
   const appended = retained.append(publish, partition, fill);
-  if (typeof appended === 'string')
-    return { reasonCode: REASON.QUOTA_EXCEEDED, message: `Retained message limit exceeded: ${appended}` };
+  if (typeof appended === 'string') return retainedRejection(message.topic, appended);
   order.noteAppended(partition, appended.stored);
   return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
 }

@@ -1,6 +1,7 @@
 // The checks that a client's PUBLISH shares with a direct publish. They allocate only to reject.
 
 import type { Hub, Principal } from '../../port/index.ts';
+import { isRetriableCreation } from '../../writes/error-classes.ts';
 import { toSentence } from '../../writes/topic-rules.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
@@ -52,6 +53,7 @@ export function createTopic(
   return route.ensureTopic(principal).then((result) => {
     if (!('error' in result)) return undefined;
     const reasonCode = REASON_BY_ERROR[result.error];
-    return { reasonCode, message: result.message, isRetriable: reasonCode !== REASON.TOPIC_NAME_INVALID };
+    if (isRetriableCreation(result.error)) return { reasonCode, message: result.message, isRetriable: true };
+    return { reasonCode, message: result.message, isTopicRefused: reasonCode !== REASON.TOPIC_NAME_INVALID };
   });
 }

@@ -64,7 +64,6 @@ export function refuseBySchema(
       reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
       message: verdict.message,
       isRetriable: true,
-      isUnchecked: true,
     };
   }
   const { mqttTopic, recordKey: key } = route;

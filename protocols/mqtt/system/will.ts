@@ -3,6 +3,7 @@
 import { Slabs } from '../../../storage/base/slabs.ts';
 import { anonymousPrincipal, extendPrincipal, isDeleted } from '../../access/principals.ts';
 import type { Principal } from '../../port/index.ts';
+import { isRetriableAppend } from '../../writes/error-classes.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Hooks } from '../hooks.ts';
 import { chargePublishedWill } from '../limits/will-limits.ts';
@@ -84,21 +85,16 @@ async function publishWill(context: WillContext, clientId: string, stored: Store
     { topic, qos, retain },
   );
   if (reasonCode !== undefined) return { reasonCode };
-  const appendResult = await publishDirectly(context, author, will);
+  const appendResult = await publishDirectly(context, { ...author, isWill: true }, will);
   if (appendResult.reasonCode !== undefined) {
     // The stored will is the only copy until then.
     if (await appendResult.kept) chargePublishedWill(context.hub, author.principal, will);
-    // A limit on topics does not pass by itself.
-    const isLimit = appendResult.reasonCode === REASON.QUOTA_EXCEEDED;
-    return {
-      reasonCode: appendResult.reasonCode,
-      isRetriable: !isLimit && appendResult.isRetriable === true,
-    };
+    return { reasonCode: appendResult.reasonCode, isRetriable: appendResult.isRetriable === true };
   }
   const { refused } = await appendResult.logWritten;
   if (refused === undefined) {
     chargePublishedWill(context.hub, author.principal, will);
     return { reasonCode: REASON.SUCCESS };
   }
-  return { reasonCode: REASON_BY_ERROR[refused], isRetriable: refused !== 'too-large' };
+  return { reasonCode: REASON_BY_ERROR[refused], isRetriable: isRetriableAppend(refused) };
 }

@@ -2,15 +2,10 @@
 
 import { ownerOf } from '../../../protocols/access/owners.ts';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
-import type {
-  DelayedRecord,
-  DelayRefusal,
-  DelayResolution,
-  Hub,
-  TopicError,
-} from '../../../protocols/port/index.ts';
+import type { DelayedRecord, DelayRefusal, DelayResolution, Hub } from '../../../protocols/port/index.ts';
 import { DELAY_HEADER } from '../../../protocols/records/delay-topic.ts';
 import { recordAttributes } from '../../../protocols/records/schema-attribute.ts';
+import { isRetriableCreation } from '../../../protocols/writes/error-classes.ts';
 import { checkRecord, writePlainRecord } from '../../../protocols/writes/plain-record.ts';
 import { authorizeRecord } from '../../../protocols/writes/record-access.ts';
 import {
@@ -23,13 +18,6 @@ import {
 import { checkValue } from '../../../protocols/writes/value-check.ts';
 
 const ID_HEADER = Buffer.from(DELAY_HEADER.ID);
-const TRANSIENT_ERRORS: ReadonlySet<TopicError['error']> = new Set([
-  'exists',
-  'conflict',
-  'unknown-outcome',
-  'storage',
-  'invalid-replication-factor',
-]);
 
 const DELAY_REFUSALS: Readonly<Record<WriteRefusal['refused'], DelayRefusal['refused']>> = {
   closed: 'invalid',
@@ -119,7 +107,7 @@ function checkCreation(
 async function createTopic(hub: Hub, { topic, principal }: DelayedRecord): Promise<DelayRefusal | undefined> {
   const result = await hub.topics.ensure(topic, principal, ownerOf(hub.access, principal));
   if (!('error' in result)) return undefined;
-  return { refused: TRANSIENT_ERRORS.has(result.error) ? 'unavailable' : 'invalid', message: result.message };
+  return { refused: isRetriableCreation(result.error) ? 'unavailable' : 'invalid', message: result.message };
 }
 
 function invalid(message: string): DelayRefusal {

@@ -66,7 +66,9 @@ export class CursorTable {
   /** Identifies this node's current period of ownership. Undefined if it does not own the sink. */
   epochOf(sink: string): number | undefined {
     const partition = this.#table.partitionOf(sink);
-    return this.#table.stateOf(partition) === 'serving' ? this.#table.epochOf(partition) : undefined;
+    if (this.#table.stateOf(partition) !== 'serving') return undefined;
+    // A single node keeps its ownership when it reopens the partition under a new leader epoch.
+    return this.#hub.cluster.multiNode === undefined ? 0 : this.#table.epochOf(partition);
   }
 
   /** Whether the owner may act now. A node that is cut off loses this right before it learns of its successor. */

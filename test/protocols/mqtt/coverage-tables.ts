@@ -119,7 +119,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   IMPLEMENTATION_SPECIFIC_ERROR: {
     sentIn: 'PUBACK, PUBREC, SUBACK, DISCONNECT',
-    notes: 'The message or session could not be stored, or the replay start is invalid',
+    notes: 'The settings for a new topic or the replay start are invalid, or a queue refuses the client',
   },
   UNSUPPORTED_PROTOCOL_VERSION: { sentIn: 'CONNACK', notes: 'Protocol level 5 with a name other than MQTT' },
   CLIENT_IDENTIFIER_NOT_VALID: {
@@ -139,7 +139,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   SERVER_BUSY: {
     sentIn: 'DISCONNECT',
-    notes: 'In a cluster, a publish or session that could not be committed',
+    notes: 'A [temporary fault](temporary-faults.md). Reconnect, and repeat the unanswered packets',
   },
   SERVER_SHUTTING_DOWN: {
     sentIn: 'DISCONNECT',
@@ -173,7 +173,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   QUOTA_EXCEEDED: {
     sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK',
     notes:
-      'A full disk, or above `mqtt.sessions_max`, `mqtt.connections_per_address_max`, `mqtt.retained_count_max`, `mqtt.retained_size_max`, `mqtt.subscriptions_max`, `mqtt.shared_groups_max`, `mqtt.user_properties_max` or `topics.config."max.message.bytes"`',
+      'Above `mqtt.sessions_max`, `mqtt.connections_per_address_max`, `mqtt.retained_count_max`, `mqtt.retained_size_max`, `mqtt.subscriptions_max`, `mqtt.shared_groups_max`, `mqtt.user_properties_max` or `topics.config."max.message.bytes"`',
   },
   ADMINISTRATIVE_ACTION: {
     sentIn: 'DISCONNECT',

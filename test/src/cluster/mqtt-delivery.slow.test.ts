@@ -155,7 +155,7 @@ describe('MQTT delivery in a cluster', () => {
     expect(events).toContain('"offset":0');
   });
 
-  it('refuses publishes to an offline partition, and does not deliver its history when it returns', async () => {
+  it('holds publishes to an offline partition, and does not deliver its history when it returns', async () => {
     await createTopic('offline', [5]);
     const publisher = await connect(1);
     // Messages of the last seconds could have followed the SUBACK, as far as the subscriber's node can tell.
@@ -167,12 +167,14 @@ describe('MQTT delivery in a cluster', () => {
     await cluster.node(4).stop();
     await cluster.start(4);
     await cluster.settled();
-    await expect(publisher.publish('offline/a', 'refused')).rejects.toMatchObject({ code: 0x83 });
+    const waiting = publisher.publish('offline/a', 'waited');
     const { next } = await subscribe(4, 'offline/#');
     expect(await next()).toBe('retained kept');
     await startWithoutListener();
     await cluster.settled();
+    await waiting;
     await publisher.publish('offline/a', 'new');
+    expect(await next()).toBe('waited');
     expect(await next()).toBe('new');
   });
 });

@@ -177,14 +177,11 @@ describe('a publish', () => {
     expect(await device.expect('puback')).toMatchObject({ messageId: 9 });
   });
 
-  it.each([
-    ['disk-full', 0x97],
-    ['storage', 0x83],
-    ['too-large', 0x97],
-  ] as const)('rejected by storage (%s) gets a reason code in MQTT 5', async (refused, reasonCode) => {
+  it('that storage can never accept gets a reason code in MQTT 5', async () => {
+    const reasonCode = 0x97;
     const { client, hub } = await serve();
     hub.topics.getOrCreate('t');
-    partitionOf(hub, 't').rejection = { refused, message: 'no' };
+    partitionOf(hub, 't').rejection = { refused: 'too-large', message: 'no' };
     const device = await client(5);
     device.send(publishPacket('t', { messageId: 1 }));
     expect(await device.expect('puback')).toMatchObject({ reasonCode });
@@ -211,24 +208,13 @@ describe('a publish', () => {
   it('rejected by storage closes an MQTT 3 connection [MQTT-3.3.5-2]', async () => {
     const { client, hub, frontEnd } = await serve();
     hub.topics.getOrCreate('t');
-    partitionOf(hub, 't').rejection = { refused: 'disk-full', message: 'no' };
+    partitionOf(hub, 't').rejection = { refused: 'too-large', message: 'no' };
     const device = await client(4);
     device.send(publishPacket('t', { qos: 0 }));
     await ping(device);
     device.send(publishPacket('t', { messageId: 1 }));
     expect(await device.end()).toEqual([]);
     expect(frontEnd.counters.publishesRefused).toBe(2);
-  });
-
-  it('is rejected if its flush fails', async () => {
-    const { client, hub } = await serve();
-    hub.flushMode = 'manual';
-    hub.topics.getOrCreate('t');
-    const device = await client(5);
-    device.send(publishPacket('t', { messageId: 1 }));
-    await ping(device);
-    partitionOf(hub, 't').fail({ refused: 'storage', message: 'flush failed' });
-    expect(await device.expect('puback')).toMatchObject({ reasonCode: 0x83 });
   });
 
   it.each(['$SYS/broker', '$share/x', '__consumer_offsets', '__x/y'])(
@@ -313,7 +299,7 @@ describe('topic auto-creation', () => {
     ['limit', 0x97],
     ['invalid-name', 0x90],
     ['unknown-topic', 0x90],
-    ['storage', 0x83],
+    ['invalid-config', 0x83],
   ] as const)('failure (%s) rejects only the triggering publish', async (error, reasonCode) => {
     const { client, hub } = await serve();
     hub.topics.ensureError = { error, message: 'no' };

@@ -35,8 +35,7 @@ function createFlow(
   const counters = newCounters();
   const flow = new PublishFlow({
     session,
-    counters,
-    unstored,
+    context: { counters, unstored },
     publishesMax: limits.publishesMax ?? 100,
     bytesMax: limits.bytesMax ?? 1000,
     callbacks: {
@@ -48,24 +47,26 @@ function createFlow(
   return { flow, events, received, unstored, counters };
 }
 
-const DISK_FULL: AppendRejected = { refused: 'disk-full', message: 'full' };
+const TOO_LARGE: AppendRejected = { refused: 'too-large', message: 'large' };
+
+const inbound = (qos: 1 | 2, packetId: number) => ({ qos, packetId });
 
 it('counts a publish as stored only after its own write succeeds', async () => {
   const { flow, counters, unstored } = createFlow(5, { totalMax: 10 });
   const stored = deferred();
-  flow.add(stored.promise, 0, 0, 0);
-  flow.add(stored.promise, 2, 1, 0);
+  flow.add(stored.promise, undefined, 0);
+  flow.add(stored.promise, inbound(2, 1), 0);
   expect(counters.publishesStored).toBe(0);
   stored.settle({});
   await flow.settled();
   expect(counters.publishesStored).toBe(2);
 
-  flow.acknowledgeDuplicate(1);
-  flow.acknowledgeDuplicate(1, () => Promise.resolve({}));
-  flow.add(Promise.resolve(DISK_FULL), 1, 2, 0);
+  flow.acknowledgeDuplicate(inbound(2, 1));
+  flow.acknowledgeDuplicate(inbound(2, 1), () => Promise.resolve({}));
+  flow.add(Promise.resolve(TOO_LARGE), inbound(1, 2), 0);
   flow.addKeptReject(Promise.resolve({}), 10);
-  flow.reject(0x99, 'invalid', 0, 0);
-  flow.acknowledgeDropped(1, 3);
+  flow.reject({ reasonCode: 0x99, message: 'invalid' }, undefined);
+  flow.acknowledgeDropped(inbound(1, 3));
   expect(unstored.isFull).toBe(true);
   await flow.settled();
   expect(unstored.isFull).toBe(false);
@@ -76,7 +77,7 @@ describe('publish acknowledgements', () => {
   it('wait until the record is stored', async () => {
     const { flow, events } = createFlow(4);
     const stored = deferred();
-    flow.add(stored.promise, 1, 7, 0);
+    flow.add(stored.promise, inbound(1, 7), 0);
     await nextTurn();
     expect(events).toEqual([]);
     stored.settle({});
@@ -88,14 +89,14 @@ describe('publish acknowledgements', () => {
     const clients = [createFlow(5), createFlow(5), createFlow(5), createFlow(5)];
     const [stored, failed] = [deferred(), deferred()];
     for (const [index, write] of [stored, stored, failed, stored].entries())
-      for (const packetId of [1, 2]) clients[index].flow.add(write.promise, 1, packetId, 10);
+      for (const packetId of [1, 2]) clients[index].flow.add(write.promise, inbound(1, packetId), 10);
     stored.settle({});
     await nextTurn();
     const acknowledged = ['PUBACK 1 0', 'PUBACK 2 0'];
     expect(clients.map(({ events }) => events)).toEqual([acknowledged, acknowledged, [], acknowledged]);
     // A flush that has already ended needs a new callback.
-    clients[3].flow.add(stored.promise, 1, 3, 10);
-    failed.settle(DISK_FULL);
+    clients[3].flow.add(stored.promise, inbound(1, 3), 10);
+    failed.settle(TOO_LARGE);
     await nextTurn();
     expect(clients[3].events).toEqual([...acknowledged, 'PUBACK 3 0']);
     expect(clients[2].events).toEqual(['PUBACK 1 151', 'PUBACK 2 151']);
@@ -106,10 +107,10 @@ describe('publish acknowledgements', () => {
     const failed = deferred();
     const late = createFlow(5);
     const first = createFlow(5);
-    const last = createFlow(5, {}, () => late.flow.add(failed.promise, 1, 3, 0));
-    first.flow.add(failed.promise, 1, 1, 0);
-    last.flow.add(failed.promise, 1, 2, 0);
-    failed.settle(DISK_FULL);
+    const last = createFlow(5, {}, () => late.flow.add(failed.promise, inbound(1, 3), 0));
+    first.flow.add(failed.promise, inbound(1, 1), 0);
+    last.flow.add(failed.promise, inbound(1, 2), 0);
+    failed.settle(TOO_LARGE);
     await nextTurn();
     expect([first, last, late].flatMap(({ events }) => events)).toEqual([
       'PUBACK 1 151',
@@ -121,9 +122,9 @@ describe('publish acknowledgements', () => {
   it('follow publish order, regardless of flush order', async () => {
     const { flow, events } = createFlow(4);
     const [first, second] = [deferred(), deferred()];
-    flow.add(first.promise, 1, 1, 0);
-    flow.add(second.promise, 2, 2, 0);
-    flow.add(first.promise, 1, 3, 0);
+    flow.add(first.promise, inbound(1, 1), 0);
+    flow.add(second.promise, inbound(2, 2), 0);
+    flow.add(first.promise, inbound(1, 3), 0);
     second.settle({});
     await nextTurn();
     expect(events).toEqual([]);
@@ -143,7 +144,7 @@ describe('publish acknowledgements', () => {
         return typeof value === 'function' ? value.bind(target) : value;
       },
     });
-    for (let packetId = 1; packetId <= 100; packetId++) flow.add(counting, 1, packetId, 0);
+    for (let packetId = 1; packetId <= 100; packetId++) flow.add(counting, inbound(1, packetId), 0);
     await nextTurn();
     expect(subscriptions).toBe(1);
     expect(events).toHaveLength(100);
@@ -152,9 +153,9 @@ describe('publish acknowledgements', () => {
   it('report rejections in order in MQTT 5', async () => {
     const { flow, events, counters } = createFlow(5);
     const stored = deferred();
-    flow.add(stored.promise, 1, 1, 0);
-    flow.reject(0x90, 'no', 1, 2);
-    flow.add(Promise.resolve(DISK_FULL), 2, 3, 0);
+    flow.add(stored.promise, inbound(1, 1), 0);
+    flow.reject({ reasonCode: 0x90, message: 'no' }, inbound(1, 2));
+    flow.add(Promise.resolve(TOO_LARGE), inbound(2, 3), 0);
     await nextTurn();
     expect(events).toEqual([]);
     stored.settle({});
@@ -165,15 +166,15 @@ describe('publish acknowledgements', () => {
 
   it('are replaced by a disconnect on rejection in MQTT 3', async () => {
     const { flow, events } = createFlow(4);
-    flow.add(Promise.resolve({}), 1, 1, 0);
-    flow.add(Promise.resolve(DISK_FULL), 1, 2, 0);
+    flow.add(Promise.resolve({}), inbound(1, 1), 0);
+    flow.add(Promise.resolve(TOO_LARGE), inbound(1, 2), 0);
     await nextTurn();
     expect(events).toEqual(['PUBACK 1 0', `close ${0x97}`]);
   });
 
   it('are not sent for a QoS 0 rejection, which is only counted', async () => {
     const { flow, events, counters } = createFlow(4);
-    flow.add(Promise.resolve(DISK_FULL), 0, 0, 10);
+    flow.add(Promise.resolve(TOO_LARGE), undefined, 10);
     await nextTurn();
     expect(events).toEqual([]);
     expect(counters.publishesRefused).toBe(1);
@@ -182,7 +183,7 @@ describe('publish acknowledgements', () => {
   it('stop after close, while pending bytes stay counted until stored', async () => {
     const { flow, events, unstored } = createFlow(4, { totalMax: 10 });
     const stored = deferred();
-    flow.add(stored.promise, 1, 1, 10);
+    flow.add(stored.promise, inbound(1, 1), 10);
     flow.close();
     expect(unstored.isFull).toBe(true);
     stored.settle({});
@@ -196,19 +197,19 @@ describe('a duplicate QoS 2 publish', () => {
   it('is acknowledged only after the original is stored', async () => {
     const { flow, events, received } = createFlow(4);
     const stored = deferred();
-    flow.add(stored.promise, 2, 9, 0);
-    flow.acknowledgeDuplicate(9);
+    flow.add(stored.promise, inbound(2, 9), 0);
+    flow.acknowledgeDuplicate(inbound(2, 9));
     expect(events).toEqual([]);
     stored.settle({});
     await nextTurn();
     expect(received.get(9)).toBe('stored');
-    flow.acknowledgeDuplicate(9);
+    flow.acknowledgeDuplicate(inbound(2, 9));
     expect(events).toEqual(['PUBREC 9 0', 'PUBREC 9 0']);
   });
 
   it('counts as new if the original was rejected', async () => {
     const { flow, received } = createFlow(5);
-    flow.add(Promise.resolve(DISK_FULL), 2, 9, 0);
+    flow.add(Promise.resolve(TOO_LARGE), inbound(2, 9), 0);
     await nextTurn();
     expect(received.has(9)).toBe(false);
   });
@@ -218,9 +219,9 @@ describe('backpressure', () => {
   it('applies at the limit of unstored publishes', async () => {
     const { flow } = createFlow(4, { publishesMax: 2 });
     const stored = deferred();
-    flow.add(stored.promise, 0, 0, 1);
+    flow.add(stored.promise, undefined, 1);
     expect(flow.isFull).toBe(false);
-    flow.add(stored.promise, 0, 0, 1);
+    flow.add(stored.promise, undefined, 1);
     expect(flow.isFull).toBe(true);
     stored.settle({});
     await nextTurn();
@@ -229,7 +230,7 @@ describe('backpressure', () => {
 
   it('applies at the per-client and global limits of unstored bytes', () => {
     const { flow } = createFlow(4, { bytesMax: 10 });
-    flow.add(deferred().promise, 0, 0, 10);
+    flow.add(deferred().promise, undefined, 10);
     expect(flow.isFull).toBe(true);
     const { flow: other, unstored } = createFlow(4, { totalMax: 10 });
     unstored.add(10);
@@ -239,9 +240,11 @@ describe('backpressure', () => {
   it('keeps acknowledgements in order if the capacity callback publishes', async () => {
     const { flow, events, unstored } = createFlow(5, { totalMax: 10 });
     const [first, second] = [deferred(), deferred()];
-    flow.add(first.promise, 1, 1, 10);
-    flow.add(second.promise, 1, 2, 0);
-    unstored.waitForCapacity(undefined, () => flow.reject(0x90, 'no', 1, 3));
+    flow.add(first.promise, inbound(1, 1), 10);
+    flow.add(second.promise, inbound(1, 2), 0);
+    unstored.waitForCapacity(undefined, () =>
+      flow.reject({ reasonCode: 0x90, message: 'no' }, inbound(1, 3)),
+    );
     second.settle({});
     first.settle({});
     await nextTurn();
@@ -252,13 +255,13 @@ describe('backpressure', () => {
 
   it('keeps acknowledgements in order if the rejection callback publishes', async () => {
     const publishAgain = () => {
-      if (events.length === 0) flow.reject(0x87, 'never', 1, 3);
+      if (events.length < 3) flow.reject({ reasonCode: 0x87, message: 'never' }, inbound(1, 3));
     };
     const { flow, events } = createFlow(5, {}, publishAgain);
     const stored = deferred();
-    flow.add(stored.promise, 1, 1, 0);
-    flow.add(stored.promise, 1, 2, 0);
-    stored.settle(DISK_FULL);
+    flow.add(stored.promise, inbound(1, 1), 0);
+    flow.add(stored.promise, inbound(1, 2), 0);
+    stored.settle(TOO_LARGE);
     await nextTurn();
     expect(events).toEqual([`PUBACK 1 ${0x97}`, `PUBACK 2 ${0x97}`, `PUBACK 3 ${0x87}`]);
     expect(flow.isEmpty).toBe(true);

@@ -567,10 +567,6 @@ describe('an open hub', async () => {
       (await produce('outage', ...sent)).map((each) => each.errorCode);
     try {
       expect(await codesOf(batches[0]!)).toEqual([ERROR_CODES.NOT_ENOUGH_REPLICAS]);
-      expect(await publish(await mqtt(), 'outage/a', { payload: GOOD })).toBe(0x83);
-      const old = await mqtt(4);
-      old.send(publishPacket('outage/a', { payload: GOOD }));
-      await old.closed;
       expect((await request('POST', '/api/v1/topics/outage/records', { value: 1 })).status).toBe(503);
       expect(
         (await request('POST', '/api/v1/mqtt/publish', { topic: 'outage/a', payload: '1' })).status,
@@ -580,7 +576,23 @@ describe('an open hub', async () => {
     }
     expect(await codesOf(batches[1]!, ...batches)).toEqual([ERROR_CODES.NOT_ENOUGH_REPLICAS, 0, 0]);
     expect(await valuesOf(hub, 'outage')).toEqual(['{"temp":0}', '{"temp":1}']);
-    expect(await status('outage')).toMatchObject({ invalid: 0, unavailable: 5 });
+    expect(await status('outage')).toMatchObject({ invalid: 0, unavailable: 3 });
+  });
+
+  it('holds an MQTT publish until the registry is available', async () => {
+    await prepare('held');
+    const spies = [
+      vi.spyOn(hub.schemas, 'isReady', 'get').mockReturnValue(false),
+      vi.spyOn(hub.schemas, 'catchUp').mockResolvedValue(false),
+    ];
+    const answer = publish(await mqtt(), 'held/a', { payload: GOOD });
+    try {
+      await expect.poll(async () => (await status('held')).unavailable).toBeGreaterThan(0);
+    } finally {
+      for (const spy of spies) spy.mockRestore();
+    }
+    expect(await answer).toBe(0);
+    expect(await valuesOf(hub, 'held')).toHaveLength(1);
   });
 });
 
