@@ -108,7 +108,7 @@ export function retryPublish(client: ConnectedClient, publish: InboundPublish): 
   inbound = publish;
   receivedAtMs = publish.receivedAtMs;
   const topic = Buffer.from(publish.topic);
-  const route = client.context.routes.find(topic, 0, topic.length).forClient(client.session.clientId);
+  const route = client.context.routes.find(topic, 0, topic.length).forClient(client.session);
   return store(client, route, bytes, start, end);
 }
 
