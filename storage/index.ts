@@ -10,6 +10,7 @@ export type {
   StatePartitionState,
   TimestampedOffset,
 } from './base/log-types.ts';
+export { ArrivalClock } from './clock/arrival-clock.ts';
 export { loadGuardedClock } from './clock/clock-file.ts';
 export type { CompactionFailure } from './compaction/compaction.ts';
 export { StorageError, type StorageErrorCode, toStorageError } from './errors.ts';
@@ -17,6 +18,7 @@ export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
 export { hasTrialMark, removeTrialMark } from './files/trial-mark.ts';
+export { STAMP_BYTES_MAX } from './format/arrival-stamp.ts';
 export { BatchCursor } from './format/batch-cursor.ts';
 export type { IndexDatabase } from './indexes/database.ts';
 export { findTopicsOnDisk, type TopicOnDisk } from './inspect/topics.ts';

@@ -1,5 +1,7 @@
 // An open data directory: its partition logs, their shared resources and the order in which they close.
+
 import { basename, dirname } from 'node:path';
+import { Semaphore } from './base/semaphore.ts';
 import { withDeadline } from './base/timeout.ts';
 import { ClockKeeper } from './clock/clock-keeper.ts';
 import { GuardedClock } from './clock/guarded-clock.ts';
@@ -25,7 +27,7 @@ import { PartitionMover } from './log-dirs/partition-mover.ts';
 import type { PartitionName } from './log-dirs/placement-file.ts';
 import type { MergeFailure } from './merging/merging.ts';
 import type { PartitionLog } from './partition/partition-log.ts';
-import { lastTimestampMs } from './recovery/last-timestamp.ts';
+import { readLastRecord } from './recovery/last-record.ts';
 import type { ScrubStatus } from './repair/scrubber.ts';
 import type { StoreContext } from './store-context.ts';
 import type { StoreCounters } from './store-counters.ts';
@@ -39,6 +41,8 @@ export interface BufferUse {
   readonly bytes: number;
   readonly bytesMax: number;
 }
+
+const LAST_RECORD_READS_MAX = 8;
 
 export class LogStore {
   readonly identity: NodeIdentity;
@@ -101,13 +105,22 @@ export class LogStore {
     return this.#store.metadataWrites.acquireAll();
   }
 
-  /** See {@link GuardedClock.resumeAfter}. Call it once the logs are open. Never rejects. */
+  /**
+   * Continues the arrival stamps, and a single node's time ({@link GuardedClock.resumeAfter}), from the newest records,
+   * unless a clean stop has saved them. Call it once the logs are open. Never rejects.
+   */
   async resumeClock(): Promise<void> {
-    const { clock } = this.#store;
-    if (this.identity.previousStopWasClean || !(clock instanceof GuardedClock) || clock.isCertain) return;
-    const timestampsMs: number[] = [];
-    for (const log of this.#partitions.opened()) timestampsMs.push((await lastTimestampMs(log)) ?? 0);
-    clock.resumeAfter(timestampsMs);
+    const { clock, arrivals } = this.#store;
+    const { previousStopWasClean, isClusterMember } = this.identity;
+    const guarded = clock instanceof GuardedClock ? clock : undefined;
+    if (previousStopWasClean && guarded?.storedArrivalStamp !== undefined) return;
+    const reads = new Semaphore(LAST_RECORD_READS_MAX);
+    const records = await Promise.all(
+      Array.from(this.#partitions.opened(), (log) => reads.run(() => readLastRecord(log))),
+    );
+    for (const { stamp } of records) arrivals.observe(stamp);
+    if (!previousStopWasClean && !isClusterMember && guarded?.isCertain === false)
+      guarded.resumeAfter(records.map(({ timestampMs }) => timestampMs));
   }
 
   get directory(): string {

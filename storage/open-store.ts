@@ -8,6 +8,7 @@ import { LruList } from './base/lru-list.ts';
 import { Semaphore } from './base/semaphore.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
+import { ArrivalClock } from './clock/arrival-clock.ts';
 import { toStorageError } from './errors.ts';
 import { loadNodeIdentity, prepareDirectory, writeIdentity } from './files/data-directory.ts';
 import { withDescriptorLimit } from './files/descriptor-budget.ts';
@@ -220,6 +221,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       }),
       scans: new Semaphore(SCANS_MAX),
       metadataWrites: new Semaphore(METADATA_WRITES_MAX),
+      arrivals: new ArrivalClock(clock),
       clock: options.clock,
       log,
       counters,

@@ -7,6 +7,7 @@ import type { LruList } from './base/lru-list.ts';
 import type { Semaphore } from './base/semaphore.ts';
 import type { ReadAheadBudget } from './cache/read-ahead.ts';
 import type { TailCache } from './cache/tail-cache.ts';
+import type { ArrivalClock } from './clock/arrival-clock.ts';
 import type { DiskProgress } from './files/disk-progress.ts';
 import type { DiskSpace } from './files/disk-space.ts';
 import type { FileSystem } from './files/file-system.ts';
@@ -62,6 +63,8 @@ export interface StoreContext {
   /** Limits concurrent background metadata writes. */
   readonly metadataWrites: Semaphore;
   readonly clock: Clock;
+  /** @internal */
+  readonly arrivals: ArrivalClock;
   readonly log: Logger;
   readonly counters: StoreCounters;
   readonly compression: 'zstd' | 'none';

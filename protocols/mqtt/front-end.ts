@@ -335,7 +335,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     mappings.onReplaced(() => this.#reroute(routes));
     const retained = await RetainedMessages.open({ hub, counters, topics, limits: options, openIndexing });
     this.#retained = retained;
-    const order = new PublishOrder(hub.clock, hub.cluster.multiNode === undefined);
+    const order = new PublishOrder(hub);
     const dispatchers = new Dispatchers({
       hub,
       tree,
@@ -365,7 +365,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#indexer = indexer;
     const clients = new Map<string, Client>();
     const catchUpReader = createReader();
-    const willContext = { hub, order, routes, retained, counters, hooks: this.#hooks };
+    const willContext = { hub, routes, retained, counters, hooks: this.#hooks };
     const queueLimits = new QueueLimits({
       clock: hub.clock,
       log: hub.log,
@@ -378,8 +378,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
         return options.queueAgeMaxMs;
       },
     });
-    const devices = new Devices(hub, order, options);
-    const outcomes = new Outcomes(hub, order, counters, options);
+    const devices = new Devices(hub, options);
+    const outcomes = new Outcomes(hub, counters, options);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -409,7 +409,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     });
     if (sessions instanceof LocalSessions) {
       this.#wills = sessions.wills;
-      await order.continueFrom(sessions.store.stampCeiling);
+      hub.arrivals.observe(sessions.store.stampCeiling);
       devices.load(0, sessions.store, [], 'hub-restarted').start();
       await sessions.recover();
     }

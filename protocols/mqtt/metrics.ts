@@ -37,7 +37,7 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
 }
 
 export function collectGauges(
-  { arrivals, clients, sessions, retained, tree, budgets, devices, outcomes, lastValues }: Context,
+  { arrivals, clients, sessions, retained, tree, budgets, devices, outcomes, lastValues, order }: Context,
   sink: MetricSink,
 ): void {
   let inflight = 0;
@@ -46,6 +46,7 @@ export function collectGauges(
   sink.add('mqtt_sessions', sessions.offlineCount, { state: 'offline' });
   sink.add('mqtt_waiting_connects', arrivals.waitingCount);
   sink.add('mqtt_waiting_session_writes', sessions.waitingWriteCount ?? 0);
+  sink.add('mqtt_order_stalls_total', order.stallCount);
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_deferred_subscriptions', tree.deferredCount);
   const memory = {

@@ -1,4 +1,5 @@
 // Reaching partitions that other nodes lead. No promise rejects.
+import type { ArrivalListener, ArrivalSync } from './arrivals.ts';
 import type { AppendRejected, Partition, Published } from './partition.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
 
@@ -41,6 +42,11 @@ export interface DataPlane {
    * @returns the partitions that are offline or whose leader did not answer within a few seconds
    */
   refreshOffsets(topic?: string): Promise<readonly Partition[]>;
+
+  /** @internal Orders the next write, which must follow synchronously, after this node's pending writes to a partition. */
+  orderNextAfter(partition: Partition): void;
+  /** @internal */
+  createArrivalSync(listener: ArrivalListener): ArrivalSync;
 
   /** @deprecated Has no effect: a leader sends every record. */
   serveReadFilters(compile: FilterCompiler): void;

@@ -3,6 +3,7 @@
 import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
+import type { Arrivals } from './arrivals.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
 import type { Cluster } from './cluster.ts';
 import type { Delays } from './delayed.ts';
@@ -80,6 +81,8 @@ export interface Hub extends Security {
   readonly mapping: Mapping;
   /** @internal */
   readonly topicIndex: TopicIndex;
+  /** @internal */
+  readonly arrivals: Arrivals;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;

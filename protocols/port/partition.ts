@@ -1,4 +1,5 @@
 // Appending to and reading from one partition.
+
 import type {
   BatchOptions as BaseBatchOptions,
   BatchPosition as BaseBatchPosition,
@@ -10,6 +11,7 @@ import type {
   SpanResult,
   TimestampedOffset,
 } from '../../storage/base/log-types.ts';
+import type { ArrivalMark } from './arrivals.ts';
 import type { RecordWriter } from './records.ts';
 
 export type Acks = 'none' | 'written' | 'flushed';
@@ -170,6 +172,20 @@ export interface Partition {
   readonly deleted: boolean;
   /** Defined while a single node switches the log to another volume. Writers that cannot retry wait for it. Never rejects. */
   readonly reopening?: Promise<void> | undefined;
+  /**
+   * Defined while a cluster node has reserved the next append. An append that does not wait for it can reorder that node's
+   * pipelined publishes. Never rejects.
+   * @internal
+   */
+  readonly reservation?: Promise<void> | undefined;
+  /** @internal The end of the local records that are committed or still may be. */
+  readonly pendingEnd: number;
+  /**
+   * Calls `listener` with a mark when this node has appended a batch, or the first publish of a write. Calls it without one
+   * when the log fails or the node's role changes. Returns a function that unsubscribes.
+   * @internal
+   */
+  onArrival(listener: (mark: ArrivalMark | undefined) => void): () => void;
   /** The error message if the log could not be opened. All offsets then read as 0, unless it was open before. */
   readonly openError?: string | undefined;
 

@@ -221,12 +221,13 @@ class ClusterNode {
     const network = await openPeerNetwork({
       transport,
       directory: { clusterId, nodeId, addressOf },
+      arrivals: store.context.arrivals,
       clock,
       log,
     });
     this.#closeSteps.push(() => network.close());
     this.#network = network;
-    this.#heartbeats = new Heartbeats(context, network, config.cluster);
+    this.#heartbeats = new Heartbeats(context, network, config.cluster, store.context.arrivals);
     const fields = { ...ownRecord(config, diskId, network.address), ...(version && { version }) };
     await checkNodeIdIsFree(context, fields, config.cluster.leaseTtlMs);
     checkPeerEncryption(context, fields);
@@ -284,6 +285,7 @@ class ClusterNode {
       topics,
       forwardingIds,
       this.config.cluster.lingerMs,
+      store.context.arrivals,
     );
     this.#dataPlane = dataPlane;
     this.#closeSteps.push(() => dataPlane.close());
@@ -324,6 +326,7 @@ class ClusterNode {
     this.#closeSteps.push(() => captures.close());
     // A replica that may have lost data must leave the ISR and ELR before registration makes it electable.
     await mirror.recovered();
+    await store.resumeClock();
     this.hub.logDirs.start(this.replicas.startPlacements());
   }
 

@@ -216,6 +216,8 @@ export class LocalHub implements Hub {
     }),
     keepCurrent: () => () => undefined,
   };
+  /** @internal */
+  readonly arrivals: Hub['arrivals'];
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
@@ -260,6 +262,7 @@ export class LocalHub implements Hub {
   }) {
     this.topics = options.topics;
     this.cluster = options.cluster;
+    this.arrivals = options.store.context.arrivals;
     this.mapping = new HubMapping(options, options.mappings, options.metaStore);
     this.logDirs = new HubLogDirs(options);
     this.cacheFiles = new CacheFiles(options.store.context.fileSystem, options.store.directory);

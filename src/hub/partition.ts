@@ -2,6 +2,7 @@
 // single replica, the high watermark is the flushed offset, or the written offset if `flush.messages` is above 1. In a
 // cluster, replication owns the log and its high watermark.
 
+import type { ArrivalMark } from '../../protocols/port/arrivals.ts';
 import type {
   Appended,
   AppendRejected,
@@ -60,6 +61,8 @@ export class HubPartition implements Partition {
   /** Set in a cluster, until the topic is deleted. */
   proxy: LeaderProxy | undefined = undefined;
   reopening: Promise<void> | undefined = undefined;
+  /** @internal Any append or change of role ends it. */
+  reservation: Promise<void> | undefined = undefined;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
   #log: PartitionLog | undefined;
@@ -74,6 +77,8 @@ export class HubPartition implements Partition {
   #hasCommittedEpoch = false;
 
   readonly #advanceListeners: AdvanceListeners;
+  #arrivalListeners: readonly ((mark: ArrivalMark | undefined) => void)[] = [];
+  #lastPublishWrite: WriteOutcome | undefined;
   readonly #writeResults = new SharedAppendResult();
   readonly #flushResults = new SharedAppendResult();
   readonly #reopenListeners = new Set<(log: PartitionLog) => void>();
@@ -166,6 +171,8 @@ export class HubPartition implements Partition {
     if (this.#isInternal && log !== undefined) this.#rejectAsInternal();
     else if (!keepsOpenError)
       this.#unavailableRejection = { refused: 'not-leader', message: `this node does not lead ${this.name}` };
+    this.reservation = undefined;
+    this.#notifyArrival(undefined);
     this.#advanceListeners.notify();
   }
 
@@ -191,7 +198,10 @@ export class HubPartition implements Partition {
     if (this.#isInternal) this.#rejectAsInternal();
     else this.#writableLog = log;
     log.onCommitted = (offset) => this.#advanceTo(log, offset);
-    log.onFailed = onFailed;
+    log.onFailed = () => {
+      this.#notifyArrival(undefined);
+      onFailed?.();
+    };
     // Wake readers whose position is now below the log start offset.
     log.onStartMoved = () => this.#advanceListeners.notify();
     for (const listener of this.#reopenListeners) listener(log);
@@ -261,6 +271,13 @@ export class HubPartition implements Partition {
     return this.#latest('logEndOffset', this.#log?.logEndOffset ?? 0);
   }
 
+  /** @internal */
+  get pendingEnd(): number {
+    const log = this.#log;
+    if (log === undefined) return 0;
+    return log.failed === undefined ? log.logEndOffset : log.highWatermark;
+  }
+
   get highWatermark(): number {
     return this.#latest('highWatermark', this.#log?.highWatermark ?? 0);
   }
@@ -310,6 +327,15 @@ export class HubPartition implements Partition {
   }
 
   append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | AppendRejected {
+    return this.appendAt(undefined, options, fill);
+  }
+
+  /** @internal @param reservedStamp the first record's arrival stamp, if the caller holds the {@link reservation} */
+  appendAt(
+    reservedStamp: number | undefined,
+    options: BatchOptions,
+    fill: (writer: RecordWriter) => void,
+  ): Appended | AppendRejected {
     const log = this.#writableLog;
     if (log === undefined) return this.#unavailableRejection;
     if (options.byteLengthHint !== undefined && options.byteLengthHint > BATCH_BYTES_MAX) {
@@ -320,8 +346,14 @@ export class HubPartition implements Partition {
     if (rejection !== undefined) return rejection;
     const logAppendTimeMs = options.logAppendTime === true ? this.#clock.now() : -1;
     try {
-      const append = log.append(options, fill);
-      if (append.repeats === undefined) return this.#describeAppend(log, append, options, logAppendTimeMs);
+      const stamp = reservedStamp ?? log.arrivals.next();
+      const offset = log.logEndOffset;
+      const append = log.append(options, fill, stamp);
+      if (append.repeats === undefined) {
+        this.reservation = undefined;
+        this.#notifyArrival({ offset, stamp });
+        return this.#describeAppend(log, append, options, logAppendTimeMs);
+      }
       const originalTimeMs = options.logAppendTime === true ? append.repeats.maxTimestampMs : -1;
       return { ...this.#describeAppend(log, append, options, originalTimeMs), duplicate: true };
     } catch (error) {
@@ -369,7 +401,12 @@ export class HubPartition implements Partition {
     const log = this.#isReplicated ? undefined : this.#writableLog;
     if (log === undefined) return Promise.resolve(this.#unavailableRejection);
     try {
-      return this.#flushResults.of(log.join(fill).committed);
+      const stamp = log.arrivals.shared();
+      const offset = log.logEndOffset;
+      const { committed } = log.join(fill, stamp);
+      if (committed !== this.#lastPublishWrite) this.#notifyArrival({ offset, stamp });
+      this.#lastPublishWrite = committed;
+      return this.#flushResults.of(committed);
     } catch (error) {
       return Promise.resolve(toRejectionOrThrow(error));
     }
@@ -559,6 +596,18 @@ export class HubPartition implements Partition {
 
   onAdvance(listener: () => void): () => void {
     return this.#advanceListeners.add(listener);
+  }
+
+  /** @internal */
+  onArrival(listener: (mark: ArrivalMark | undefined) => void): () => void {
+    this.#arrivalListeners = [...this.#arrivalListeners, listener];
+    return () => {
+      this.#arrivalListeners = this.#arrivalListeners.filter((other) => other !== listener);
+    };
+  }
+
+  #notifyArrival(mark: ArrivalMark | undefined): void {
+    for (const listener of this.#arrivalListeners) listener(mark);
   }
 
   /** Calls `listener` when the log is replaced. Returns a function that unsubscribes. */

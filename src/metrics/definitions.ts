@@ -85,6 +85,9 @@ export const METRICS = {
   mqtt_timestamps_replaced_total: counter(
     'Bridged messages that got the time of arrival, because their own was out of range',
   ),
+  mqtt_order_stalls_total: counter(
+    'Times that delivery stopped waiting for the earlier records of a stalled partition',
+  ),
   mqtt_bridge_connected: gauge('1 if the bridge is connected to its remote broker', 'bridge'),
   mqtt_bridge_queued: gauge('Messages that the bridge has yet to send; at times an upper bound', 'bridge'),
   mqtt_bridge_held: gauge('Messages that the bridge holds because the remote broker accepts none', 'bridge'),
@@ -291,6 +294,9 @@ export const METRICS = {
   cluster_forward_queued_bytes: gauge('MQTT, HTTP and embedded writes that wait for their leaders'),
   cluster_forward_retries_total: counter('Repeated attempts to forward writes to a leader'),
   cluster_forward_failures_total: counter('Batches that this node could not commit through their leaders'),
+  cluster_order_timeouts_total: counter(
+    'Times that this node gave up the order across partitions for a slow leader or node',
+  ),
   cluster_remote_read_bytes_total: counter('Bytes read from leaders instead of a local replica'),
   cluster_remote_read_omitted_bytes_total: counter('Deprecated and always 0: a leader sends every record'),
   cluster_etcd_out_of_space: gauge('1 while etcd refuses writes with its NOSPACE alarm, otherwise 0'),

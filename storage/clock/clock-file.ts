@@ -46,7 +46,8 @@ export function writeClockRecord(
 
 /** Undefined if `content` is not a valid record. */
 export function parseClockRecord(content: unknown): ClockRecord | undefined {
-  const { timeMs, provisionalFromMs, lastBehind, corrections, messages } = asFields(content) ?? {};
+  const { timeMs, provisionalFromMs, lastBehind, corrections, messages, arrivalStamp } =
+    asFields(content) ?? {};
   const { systemMs, stampMs } = asFields(lastBehind) ?? {};
   if (!isTime(timeMs) || !areCorrections(corrections)) return undefined;
   return {
@@ -55,6 +56,7 @@ export function parseClockRecord(content: unknown): ClockRecord | undefined {
     lastBehind: isTime(systemMs) && isTime(stampMs) ? { systemMs, stampMs } : undefined,
     corrections,
     messages: parseTimeline(messages),
+    ...(typeof arrivalStamp === 'number' && { arrivalStamp }),
   };
 }
 

@@ -2,6 +2,7 @@
 // records are appended. An idle hub writes nothing.
 import type { ClockState, Logger, Timer } from '../base/environment.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import type { ArrivalClock } from './arrival-clock.ts';
 import { writeClockRecord } from './clock-file.ts';
 import { SAVE_INTERVAL_MS } from './corrections.ts';
 import type { ClockRecord, GuardedClock } from './guarded-clock.ts';
@@ -11,6 +12,8 @@ const CHECK_INTERVAL_MS = 10_000;
 interface KeeperContext {
   readonly fileSystem: FileSystem;
   readonly log: Logger;
+  /** @internal */
+  readonly arrivals: ArrivalClock;
   readonly counters: { readonly appendedBytes: number };
 }
 
@@ -32,6 +35,7 @@ export class ClockKeeper {
     this.#clock = clock;
     this.#context = context;
     this.#directory = directory;
+    context.arrivals.observe(clock.storedArrivalStamp);
   }
 
   get record(): ClockRecord {
@@ -87,7 +91,8 @@ export class ClockKeeper {
     this.#isWriteWaiting = false;
     this.#savedAtMonotonicMs = this.#clock.monotonic();
     try {
-      await writeClockRecord(fileSystem, this.#directory, this.#clock.record);
+      const arrivalStamp = this.#context.arrivals.latest || undefined;
+      await writeClockRecord(fileSystem, this.#directory, { ...this.#clock.record, arrivalStamp });
       this.#hasFailed = false;
     } catch (error) {
       if (!this.#hasFailed) log.warn('clock.not-saved', { error });

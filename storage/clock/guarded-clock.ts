@@ -39,10 +39,14 @@ export interface ClockRecord {
   readonly corrections: readonly Correction[];
   /** Absent from the records of release 0.4.0, which used `corrections` for messages too. */
   readonly messages?: TimelineRecord | undefined;
+  /** @internal The highest arrival stamp so far. Absent up to release 0.5.0. */
+  readonly arrivalStamp?: number | undefined;
 }
 
 export class GuardedClock implements Clock, ClockGuard {
   readonly guard: ClockGuard = this;
+  /** @internal */
+  readonly storedArrivalStamp: number | undefined;
   readonly #system: Clock;
   readonly #peers = new PeerClocks();
   readonly #listeners = new Set<() => void>();
@@ -67,6 +71,7 @@ export class GuardedClock implements Clock, ClockGuard {
 
   constructor(system: Clock, stored: ClockRecord) {
     this.#system = system;
+    this.storedArrivalStamp = stored.arrivalStamp;
     this.#corrections = stored.corrections;
     this.#storedTimeMs = stored.timeMs;
     this.#messages = new MessageTimeline(

@@ -1,6 +1,8 @@
 // Copies batches without the records that the caller drops. Surviving records keep their bytes, offsets and order. The
 // batch keeps its base offset, last offset delta, leader epoch, producer identity and attributes (but see
-// `clearTransactionalFlag`). Its record count, length, timestamps and checksum are recomputed.
+// `clearTransactionalFlag`). Its record count, length, timestamps and checksum are recomputed. The arrival stamp of a dropped
+// record moves to the next surviving record that it applies to.
+import { appendStamp } from '../format/arrival-stamp.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -17,6 +19,7 @@ import {
   viewOf,
   writeInt64,
 } from '../format/frame.ts';
+import { writeRecordLengths } from '../format/record-frame.ts';
 
 const NO_TIMESTAMP_MS = -1;
 
@@ -35,6 +38,7 @@ export class BatchCompactor {
   /** The source range of adjacent surviving records, which are copied in one call. */
   #pendingCopyStart = 0;
   #pendingCopyEnd = 0;
+  #storedStamp = 0;
 
   constructor(bytes: Buffer) {
     this.bytes = bytes;
@@ -62,6 +66,7 @@ export class BatchCompactor {
     this.#pendingCopyEnd = 0;
     this.recordCount = 0;
     this.#isChanged = false;
+    this.#storedStamp = 0;
     this.firstTimestampMs = NO_TIMESTAMP_MS;
     this.maxTimestampMs = NO_TIMESTAMP_MS;
     cursor.bytes.copy(this.bytes, this.#batchAt, cursor.batchStart, cursor.batchStart + BATCH_FRAME_BYTES);
@@ -77,6 +82,13 @@ export class BatchCompactor {
       this.maxTimestampMs = timestampMs;
     }
     this.recordCount++;
+    const { stamp, holderAt } = cursor.arrival;
+    const isStampDropped = stamp > 0 && stamp !== this.#storedStamp && holderAt !== cursor.recordStart;
+    this.#storedStamp = stamp;
+    if (isStampDropped) {
+      this.#copyWithStamp(cursor, stamp);
+      return;
+    }
     if (cursor.recordStart === this.#pendingCopyEnd) {
       this.#pendingCopyEnd = cursor.recordEnd;
       return;
@@ -132,6 +144,19 @@ export class BatchCompactor {
     writeInt64(view, at + BATCH_FIRST_TIMESTAMP_AT, this.firstTimestampMs);
     writeInt64(view, at + BATCH_MAX_TIMESTAMP_AT, this.maxTimestampMs);
     view.setUint32(at + BATCH_CHECKSUM_AT, batchChecksum(this.bytes, view, at, byteLength));
+  }
+
+  /** The batch cannot grow, because the record that held the stamp was larger than the stamp. */
+  #copyWithStamp(cursor: BatchCursor, stamp: number): void {
+    this.#copyPendingRecords(cursor);
+    const { bytes, recordStart, recordEnd, attributesStart, attributesEnd } = cursor;
+    const recordAt = this.#at;
+    const start = recordAt + attributesStart - recordStart;
+    const copiedEnd = recordAt + bytes.copy(this.bytes, recordAt, recordStart, attributesEnd);
+    const end = appendStamp(this.bytes, this.#view, start, copiedEnd, stamp);
+    const valueLength = bytes.copy(this.bytes, end + 4, attributesEnd + 4, recordEnd);
+    writeRecordLengths(this.#view, recordAt, start - 4, end - start, valueLength);
+    this.#at = end + 4 + valueLength;
   }
 
   #copyPendingRecords(cursor: BatchCursor): void {

@@ -184,16 +184,16 @@ export class LogAppender {
    * Appends one batch, unless it is a duplicate. If `fill` throws, nothing is appended.
    * @throws StorageError fenced-producer, sequence-gap, old-duplicate, reused-sequence, invalid-transaction, busy
    */
-  append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
+  append(options: BatchOptions, fill: (writer: BatchWriter) => void, stamp = 0): Append {
     assert(!this.#isInFillCallback, 'fill does not append recursively');
     const { producerId = -1 } = options;
-    if (producerId < 0) return this.#append(options, fill, 0);
+    if (producerId < 0) return this.#append(options, fill, 0, stamp);
     const duplicate = this.#ensuredProducers().validate(
       options,
       this.#log.partition.losses.stored.lossOffset,
     );
     if (duplicate === undefined) {
-      const append = this.#append(options, fill, 0);
+      const append = this.#append(options, fill, 0, stamp);
       this.#updateProducer(options, NO_CONTROL);
       return append;
     }
@@ -218,7 +218,7 @@ export class LogAppender {
       writer.startRecord(nowMs, value, -1, -1, 0);
       writer.endRecord(value, 0, value.length, null);
     };
-    const append = this.#append(options, fill, attributes);
+    const append = this.#append(options, fill, attributes, 0);
     this.#updateProducer(options, { isControl: true, coordinatorEpoch });
     this.#activeSegment!.index!.addMarker(append.baseOffset, producerId, aborts, record);
     return append;
@@ -233,10 +233,12 @@ export class LogAppender {
     options: BatchOptions,
     fill: (writer: BatchWriter) => void,
     controlAttributes: number,
+    stamp: number,
   ): GroupedAppend {
     this.sealShared();
     const minBytes = Math.min(options.byteLengthHint ?? 0, BATCH_BYTES_MAX);
     const writer = this.#beginBatch(minBytes, options, controlAttributes);
+    writer.stamp = stamp;
     this.#isInFillCallback = true;
     try {
       fill(writer);
@@ -279,11 +281,12 @@ export class LogAppender {
   }
 
   /** Appends exactly one record to the shared batch, which combines consecutive single-record appends. */
-  join(fill: (writer: BatchWriter) => void): WriteGroup {
+  join(fill: (writer: BatchWriter) => void, stamp = 0): WriteGroup {
     assert(!this.#isInFillCallback, 'fill does not append recursively');
     const writer = this.#hasSharedBatch && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
     const { recordCount, byteLength, maxTimestampMs } = writer;
     writer.clientPauseMs = 0;
+    writer.stamp = stamp;
     this.#isInFillCallback = true;
     try {
       fill(writer);
@@ -313,6 +316,8 @@ export class LogAppender {
     const writer = this.#writer;
     assert(writer !== undefined, 'an open batch has a writer');
     writer.finish();
+    // A record that is sent after the acknowledgement of this batch must get a higher stamp.
+    this.#store.arrivals.advance();
     this.#addFinishedBatch(writer);
   }
 

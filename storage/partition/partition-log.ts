@@ -324,15 +324,20 @@ export class PartitionLog implements FlusherHost {
    * @throws StorageError fenced-epoch, unknown-epoch, sticky, busy, disk-full, corrupt, closed, deleted, fenced-producer,
    *   sequence-gap, old-duplicate, reused-sequence, invalid-transaction (before `fill` is called), record-too-large
    */
-  append(options: BatchOptions, fill: (writer: BatchWriter) => void): Append {
+  append(options: BatchOptions, fill: (writer: BatchWriter) => void, arrivalStamp = 0): Append {
     this.#prepareAppend(options.leaderEpoch);
-    return this.#appender.append(options, fill);
+    return this.#appender.append(options, fill, arrivalStamp);
   }
 
   /** Appends a transaction marker, even if no transaction is open. @throws as `append`, and fenced-coordinator */
   endTransaction(end: TransactionEnd): Append {
     this.#prepareAppend(undefined);
     return this.#appender.endTransaction(end);
+  }
+
+  /** @internal */
+  get arrivals(): StoreContext['arrivals'] {
+    return this.#store.arrivals;
   }
 
   #prepareAppend(leaderEpoch: number | undefined): void {
@@ -371,9 +376,9 @@ export class PartitionLog implements FlusherHost {
    * Appends exactly one record. Consecutive calls share a batch, which has no producer id.
    * @throws the same errors as `append`
    */
-  join(fill: (writer: BatchWriter) => void): WriteProgress {
+  join(fill: (writer: BatchWriter) => void, arrivalStamp = 0): WriteProgress {
     this.#prepareAppend(undefined);
-    return this.#appender.join(fill);
+    return this.#appender.join(fill, arrivalStamp);
   }
 
   /**

@@ -15,6 +15,7 @@ import {
 } from '../base/plain-records.ts';
 import type { Chunk } from '../cache/tail-cache.ts';
 import { StorageError } from '../errors.ts';
+import { appendStamp, STAMP_BYTES_MAX } from '../format/arrival-stamp.ts';
 import { NO_OPTIONS, writeBatchFrame } from '../format/batch-frame.ts';
 import { BATCH_FRAME_BYTES, MSGPACK_NIL } from '../format/frame.ts';
 import {
@@ -64,6 +65,9 @@ export class BatchWriter {
   needsFlush = false;
   /** For a single record, the time since its client's previous input. */
   clientPauseMs = 0;
+  /** @internal The arrival stamp of the next records, or 0 for none. A record stores it only if it has changed. */
+  stamp = 0;
+  #storedStamp = 0;
   #recordAt = -1;
   #headersLeft = 0;
   /** The previous record, for {@link repeatRecord}. `#lastRecordDelta` is its position relative to the batch. */
@@ -163,7 +167,8 @@ export class BatchWriter {
     valueEnd: number,
     attributes: Uint8Array | null,
   ): boolean {
-    if (key !== this.#lastKey || attributes !== this.#lastAttributes) return false;
+    if (key !== this.#lastKey || attributes !== this.#lastAttributes || this.stamp !== this.#storedStamp)
+      return false;
     assert(
       this.#recordAt < 0 && valueStart >= 0,
       'repeatRecord is called between records, with a non-null value',
@@ -189,7 +194,7 @@ export class BatchWriter {
     assert(this.#recordAt < 0 && count > 0, 'plainRecords is called between records, with at least one');
     const last = (count - 1) * PLAIN_RECORD_FIELDS;
     const sourceBytes = entries[last + VALUE_START]! + entries[last + VALUE_LENGTH]! - entries[KEY_START]!;
-    const requiredBytes = sourceBytes + count * RECORD_FIXED_BYTES_MAX;
+    const requiredBytes = sourceBytes + count * RECORD_FIXED_BYTES_MAX + STAMP_BYTES_MAX;
     if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
     const view = this.#view;
     const bytes = this.#bytes;
@@ -214,7 +219,9 @@ export class BatchWriter {
         at += keyLength;
       }
       at = writeArrayPrefix(bytes, view, at, 0);
-      writeRecordLengths(view, recordAt, at, 0, valueLength);
+      const attributesLength = index === 0 ? this.#addStamp(at + 4, 0) : 0;
+      writeRecordLengths(view, recordAt, at, attributesLength, valueLength);
+      at += attributesLength;
       this.#copy(source, valueStart, valueStart + valueLength, at + 8);
       at += 8 + valueLength;
       if (timestampDelta > maxDelta) maxDelta = timestampDelta;
@@ -255,13 +262,15 @@ export class BatchWriter {
       'endRecord follows startRecord and all its headers',
     );
     const valueLength = valueEnd < 0 ? 0 : valueEnd - valueStart;
-    const attributesLength = attributes === null ? 0 : attributes.length;
-    const requiredBytes = 8 + attributesLength + valueLength;
+    const givenLength = attributes === null ? 0 : attributes.length;
+    const requiredBytes =
+      8 + givenLength + valueLength + (this.stamp === this.#storedStamp ? 0 : STAMP_BYTES_MAX);
     if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
     const recordAt = this.#recordAt;
+    if (attributes !== null) this.#copy(attributes, 0, givenLength, this.#at + 4);
+    const attributesLength = this.#addStamp(this.#at + 4, givenLength);
     const valueAt = this.#at + 8 + attributesLength;
     writeRecordLengths(this.#view, recordAt, this.#at, attributesLength, valueLength);
-    if (attributes !== null) this.#copy(attributes, 0, attributesLength, this.#at + 4);
     if (valueEnd < 0) markNullValue(this.#view, recordAt);
     else this.#copyValue(source, valueStart, valueEnd, valueAt);
     this.#lastAttributes = attributes;
@@ -270,6 +279,16 @@ export class BatchWriter {
     this.#at = valueAt + valueLength;
     this.#recordAt = -1;
     this.#recordCount++;
+  }
+
+  /** Extends a record's attributes by the stamp, if that is new in the batch. Returns their length. */
+  #addStamp(at: number, length: number): number {
+    if (this.stamp === this.#storedStamp) return length;
+    assert(this.stamp > this.#storedStamp, 'stamps do not decrease within a batch');
+    this.#storedStamp = this.stamp;
+    // `repeatRecord` would copy the stamp.
+    this.#lastKey = undefined;
+    return appendStamp(this.#bytes, this.#view, at, at + length, this.stamp) - at;
   }
 
   get chunk(): Chunk {
@@ -322,6 +341,8 @@ export class BatchWriter {
     this.#controlAttributes = controlAttributes;
     this.#recordCount = 0;
     this.#recordAt = -1;
+    this.stamp = 0;
+    this.#storedStamp = 0;
     this.isMarked = false;
     this.needsFlush = options.transactional === true;
     this.#releaseSources();
@@ -332,6 +353,7 @@ export class BatchWriter {
   rewind(recordCount: number, byteLength: number, maxTimestampMs: number): void {
     this.#recordAt = -1;
     this.#recordCount = recordCount;
+    this.#storedStamp = 0;
     this.#maxTimestampMs = maxTimestampMs;
     this.#at = this.#batchAt + byteLength;
     this.#releaseSources();

@@ -34,6 +34,10 @@ export class DetachedBatch {
     return this.#writer.byteLength;
   }
 
+  get recordCount(): number {
+    return this.#writer.recordCount;
+  }
+
   /** Whether the batch is unfinished and within the limits of a batch that publishers share. */
   get hasRoom(): boolean {
     const { byteLength, recordCount } = this.#writer;
@@ -72,12 +76,18 @@ export class DetachedBatch {
 
 type RecordSink = Pick<BatchWriter, 'startRecord' | 'header' | 'endRecord' | 'isMarked' | 'lastingSource'> & {
   needsFlush?: boolean;
+  stamp?: number;
 };
 
-/** Writes a batch's records at the writer's offsets. @throws StorageError corrupt */
+/**
+ * Writes a batch's records at the writer's offsets.
+ * @param stamps pairs of a record's index and the arrival stamp from that record on
+ * @throws StorageError corrupt
+ */
 export function copyBatch(
   { bytes, recordCount, isMarked, needsFlush }: EncodedBatch,
   writer: RecordSink,
+  stamps: readonly number[] = [],
 ): void {
   const cursor = new BatchCursor();
   cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: recordCount });
@@ -85,7 +95,11 @@ export function copyBatch(
   writer.isMarked = isMarked;
   if (needsFlush) writer.needsFlush = true;
   writer.lastingSource = bytes;
-  while (cursor.nextRecord()) {
+  for (let at = 0; cursor.nextRecord(); ) {
+    if (at < stamps.length && stamps[at] === cursor.offset) {
+      writer.stamp = stamps[at + 1]!;
+      at += 2;
+    }
     writer.startRecord(cursor.timestampMs, bytes, cursor.keyStart, cursor.keyEnd, cursor.headerCount);
     while (cursor.nextHeader())
       writer.header(bytes, cursor.nameStart, cursor.nameEnd, cursor.itemStart, cursor.itemEnd);

@@ -32,7 +32,7 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
     tree,
     topics,
     createReader: newReader,
-    order: new PublishOrder(hub.clock, true),
+    order: new PublishOrder(hub),
     qos0LagMaxMs: () => 0,
   });
   const queue = new FlushQueue((flush) => setImmediate(flush));
@@ -45,7 +45,7 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
         access: hub.access,
         log: hub.log,
         principal: { name: 'subscriber', listener: 'mqtt', remoteAddress: '127.0.0.1' },
-        outcomes: new Outcomes(hub, new PublishOrder(hub.clock, true), counters, DEFAULT_OPTIONS),
+        outcomes: new Outcomes(hub, counters, DEFAULT_OPTIONS),
         output: new Output(sink, new OutputBuffers(), queue),
         inflightMax: 100,
         packetBytesMax: BYTES_MAX,

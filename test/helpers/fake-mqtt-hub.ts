@@ -34,6 +34,7 @@ import { Histogram } from '../../storage/base/histogram.ts';
 import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
 import { Chunk } from '../../storage/cache/tail-cache.ts';
+import { ArrivalClock } from '../../storage/clock/arrival-clock.ts';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { TestLog } from '../src/hub/test-log.ts';
@@ -72,6 +73,9 @@ export class FakePartition implements Partition {
   /** One batch per record. */
   readonly #batches: Buffer[] = [];
   readonly #listeners = new Set<() => void>();
+  readonly #arrivalListeners = new Set<Parameters<Partition['onArrival']>[0]>();
+  /** False stores records without arrival stamps, as earlier releases did. */
+  isStamping = true;
   #pending: Pending | undefined;
 
   constructor(hub: FakeHub, topic: string, topicId: string, partition: number) {
@@ -82,6 +86,10 @@ export class FakePartition implements Partition {
   }
 
   get logEndOffset(): number {
+    return this.#batches.length;
+  }
+
+  get pendingEnd(): number {
     return this.#batches.length;
   }
 
@@ -117,11 +125,15 @@ export class FakePartition implements Partition {
     if (this.deleted) return Promise.resolve({ refused: 'unknown-topic', message: 'deleted' });
     if (this.rejection) return Promise.resolve(this.rejection);
     const offset = this.#batches.length;
+    const stamp = this.isStamping ? this.#hub.arrivals.shared() : 0;
     const encoded = encodeBatch(offset, (writer) => {
+      writer.stamp = stamp;
       fill(writer);
       if (writer.isMarked) this.markedEnd = offset + 1;
     });
     this.#batches.push(encoded);
+    if (this.#pending === undefined)
+      for (const listener of this.#arrivalListeners) listener({ offset, stamp });
     this.#pending ??= newPending();
     if (this.#hub.flushMode === 'immediate') queueMicrotask(() => this.flush());
     return this.#pending.promise;
@@ -132,6 +144,7 @@ export class FakePartition implements Partition {
     const pending = this.#pending;
     if (pending === undefined) return;
     this.#pending = undefined;
+    this.#hub.arrivals.advance();
     this.highWatermark = this.#batches.length;
     this.#notify();
     pending.settle({});
@@ -142,6 +155,7 @@ export class FakePartition implements Partition {
     const pending = this.#pending;
     this.#pending = undefined;
     this.#batches.length = this.highWatermark;
+    for (const listener of this.#arrivalListeners) listener(undefined);
     pending?.settle(refused);
   }
 
@@ -210,6 +224,11 @@ export class FakePartition implements Partition {
     return () => this.#listeners.delete(listener);
   }
 
+  onArrival(listener: Parameters<Partition['onArrival']>[0]): () => void {
+    this.#arrivalListeners.add(listener);
+    return () => this.#arrivalListeners.delete(listener);
+  }
+
   append(): never {
     throw new Error('not implemented in FakeHub');
   }
@@ -234,6 +253,7 @@ export class FakePartition implements Partition {
 export class FakeHub implements Hub {
   readonly queues = new LazyQueues(this);
   readonly clock = new TestClock(1_700_000_000_000);
+  readonly arrivals = new ArrivalClock(this.clock);
   readonly log = new TestLog();
   readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;

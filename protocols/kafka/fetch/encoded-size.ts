@@ -7,6 +7,7 @@ import { BATCH_HEADER_BYTES } from '../records/record-batch.ts';
 import { currentHeaderByteLength } from '../records/record-headers.ts';
 import {
   RECORD_BYTES_MIN,
+  STAMP_BYTES,
   STORED_BATCH_FRAME_BYTES,
   STORED_RECORD_BYTES_MIN,
 } from '../records/record-sizes.ts';
@@ -35,6 +36,7 @@ export function estimateEncodedSize(
   let bytes = 0;
   let batchBytesMin = 0;
   let savedBytes = 0;
+  let stampBytes = 0;
   let recordsUntilSample = 0;
   let mergedCount = 0;
   let baseTimestampMs = 0;
@@ -44,7 +46,10 @@ export function estimateEncodedSize(
     const { batchRecordCount: count, batchBaseOffset, batchLastOffset } = cursor;
     if (count === 0 || batchLastOffset < fromOffset) continue;
     if (recordsUntilSample <= 0 && cursor.nextRecord()) {
-      savedBytes = bytesSavedByEncoding(cursor);
+      // Only a batch's first record is sure to store an arrival stamp, so the second is the better sample.
+      const firstSavedBytes = bytesSavedByEncoding(cursor);
+      stampBytes = cursor.arrivalStamp > 0 ? STAMP_BYTES : 0;
+      savedBytes = cursor.nextRecord() ? bytesSavedByEncoding(cursor) : firstSavedBytes - stampBytes;
       recordsUntilSample = RECORDS_PER_SAMPLE;
     }
     recordsUntilSample -= count;
@@ -58,7 +63,7 @@ export function estimateEncodedSize(
     const longDeltaBytes =
       Math.min(count, Math.max(0, mergedCount - ONE_BYTE_DELTAS)) +
       count * (varlongByteLength(cursor.batchFirstTimestampMs - baseTimestampMs) - 1);
-    const recordBytes = cursor.batchByteLength - STORED_BATCH_FRAME_BYTES - count * savedBytes;
+    const recordBytes = cursor.batchByteLength - STORED_BATCH_FRAME_BYTES - stampBytes - count * savedBytes;
     const share = Math.min(1, (batchLastOffset + 1 - fromOffset) / (batchLastOffset + 1 - batchBaseOffset));
     const batchBytes = Math.max(count * RECORD_BYTES_MIN, recordBytes) + longDeltaBytes;
     if (batchBytesMin === 0 || batchBytes < batchBytesMin) batchBytesMin = batchBytes;

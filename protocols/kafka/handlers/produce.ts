@@ -274,7 +274,9 @@ async function appendVerified(checkedItem: CheckedItem, recordBytes: Buffer): Pr
   const { producerId, producerEpoch } = batch;
   const identity = { transactionalId: state.request.transactionalId ?? '', producerId, producerEpoch };
   const { verifier } = state.call.kafka.transactions;
-  const code = verifiedCode(item.verified ?? (await verifier.check(identity, [partition], 'verify')));
+  const verified = item.verified ?? (await verifier.check(identity, [partition], 'verify'));
+  if (partition.reservation !== undefined) await partition.reservation;
+  const code = verifiedCode(verified);
   // Append synchronously after the check, so that no marker can come in between.
   if (code === ERROR_CODES.NONE) append(checkedItem, recordBytes);
   else item.result = transactionFailure(state, item, code);
@@ -394,6 +396,8 @@ function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise
 }
 
 function verifyAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
+  const { reservation } = checkedItem.partition;
+  if (reservation !== undefined) return reservation.then(() => verifyAndAppend(checkedItem, recordBytes));
   if (!needsNoVerification(checkedItem)) return appendVerified(checkedItem, recordBytes);
   append(checkedItem, recordBytes);
   return undefined;

@@ -14,7 +14,12 @@ import { type InvalidRecord, invalidRecord, RecordsError, tooLarge } from './err
 import { BATCH_HEADER_BYTES, checkBatchCrc, type RecordBatch, readRecordBatch } from './record-batch.ts';
 import { encodeRecordWithHeaders, PreviousHeaders } from './record-headers.ts';
 import { RecordReader } from './record-reader.ts';
-import { RECORD_BYTES_MIN, STORED_BATCH_FRAME_BYTES, STORED_RECORD_BYTES_MIN } from './record-sizes.ts';
+import {
+  RECORD_BYTES_MIN,
+  STAMP_BYTES,
+  STORED_BATCH_FRAME_BYTES,
+  STORED_RECORD_BYTES_MIN,
+} from './record-sizes.ts';
 
 /** Upper bounds on the bytes that storage adds per record and per batch, used to compute `byteLengthHint`. */
 const STORED_RECORD_BYTES = 48;
@@ -349,7 +354,7 @@ export function encodeBatches(
 /** A low estimate of the current batch's encoded size. */
 function optimisticByteLength({ batchByteLength, batchRecordCount }: RecordCursor): number {
   const contentBytes =
-    batchByteLength - STORED_BATCH_FRAME_BYTES - batchRecordCount * STORED_RECORD_BYTES_MIN;
+    batchByteLength - STORED_BATCH_FRAME_BYTES - STAMP_BYTES - batchRecordCount * STORED_RECORD_BYTES_MIN;
   return BATCH_HEADER_BYTES + Math.max(contentBytes, batchRecordCount * RECORD_BYTES_MIN);
 }
 

@@ -5,3 +5,5 @@ export const STORED_BATCH_FRAME_BYTES = 78;
 export const STORED_RECORD_BYTES_MIN = 37;
 /** The encoded size of such a record. */
 export const RECORD_BYTES_MIN = 7;
+/** The arrival stamp in a batch's first record, if that has no other attribute. */
+export const STAMP_BYTES = 15;

@@ -164,7 +164,7 @@ export class BacklogSender {
         : this.#resolveDelivery(match, source, reader.offset);
       if (delivery === 'costly') return delivery;
       if (!delivery) return 'unrelated';
-      const stamp = order.isEnabled ? reader.stamp : 0;
+      const stamp = reader.stamp;
       if (stamp > 0) {
         cursor.stamp = stamp;
         if (stamp > stampMax || order.hasPendingBefore(stamp)) return 'preceded';

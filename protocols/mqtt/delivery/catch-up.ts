@@ -306,7 +306,7 @@ export class CatchUp implements Lag {
     const stampMax = this.#merged.lowestStampExcept(cursor);
     const result = this.#sender.send(cursor, open, stampMax);
     if (this.#closed) return false;
-    if (result === 'done' || result === 'blocked') this.#raiseStamp(cursor, stampMax);
+    if (result === 'done' || result === 'blocked') this.#raiseStamp(cursor);
     this.#merged.set(cursor);
     if (result === 'costly') return false;
     if (result === 'blocked') {
@@ -325,11 +325,9 @@ export class CatchUp implements Lag {
   }
 
   /** Raises a cursor's stamp where that is safe, so that a flood of unstamped records cannot starve other partitions. */
-  #raiseStamp(cursor: LagCursor, otherStamp: number): void {
+  #raiseStamp(cursor: LagCursor): void {
     const { order } = this.#options;
-    if (!order.mayHaveStampsFrom(cursor.source.partition, cursor.offset)) {
-      cursor.stamp = Math.min(otherStamp, order.lowestPendingStamp);
-    } else if (cursor.offset >= cursor.horizonOffset) {
+    if (cursor.offset >= cursor.horizonOffset) {
       cursor.stamp = Math.max(cursor.stamp, cursor.horizonStamp);
       cursor.horizonOffset = cursor.source.position;
       cursor.horizonStamp = order.lowestPendingStamp;

@@ -1,5 +1,5 @@
 // Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
-// a session that cannot keep up switches to catch-up.ts. It does wait for earlier publishes in other partitions.
+// a session that cannot keep up switches to catch-up.ts. It does wait for earlier records in other partitions.
 
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
@@ -14,10 +14,9 @@ import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
-import type { HeldReader } from './held-reader.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
 import type { ReaderPool } from './reader-pool.ts';
-import type { LiveReader, RecordReader } from './record-reader.ts';
+import type { RecordReader } from './record-reader.ts';
 
 /** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
 const STEPS_PER_YIELD = 10_000;
@@ -28,7 +27,6 @@ export interface DispatcherOptions {
   readonly hub: Hub;
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly readers: ReaderPool;
-  readonly heldReader: HeldReader;
   readonly order: PublishOrder;
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
@@ -94,7 +92,10 @@ export class Dispatcher implements LogSource {
     this.#options = options;
     this.#visibility = options.mappings.visibilityOf(partition.topic);
     this.#ordered = options.order.attach(partition, this);
-    this.#stopListening = partition.onAdvance(() => void options.behind.add(this));
+    this.#stopListening = partition.onAdvance(() => {
+      options.behind.add(this);
+      options.order.noteAdvanced(this.#ordered);
+    });
     this.#tailer = this.#startTailer();
   }
 
@@ -122,7 +123,6 @@ export class Dispatcher implements LogSource {
       fromOffset: this.#position,
       maxBytes: this.#options.followBytesMax,
       visibility: this.#visibility,
-      onReadable: (endOffset) => this.#sendHeld(endOffset),
       onRange: (range) => this.#dispatch(range, this.#options.readers.open(range), token),
       onSkip: (from, to) => this.#onRetentionSkip(from, to),
       onRewind: (offset) => this.#onRewind(offset),
@@ -248,16 +248,6 @@ export class Dispatcher implements LogSource {
     return this.#endedSubscriptions.length > 0;
   }
 
-  /** Sends the held publish if it is the only new record and need not wait. Returns whether it did. */
-  #sendHeld(endOffset: number): boolean {
-    const { held } = this.#ordered;
-    if (held?.offset !== this.#position || endOffset !== held.offset + 1) return false;
-    if (this.#order.hasPendingBefore(held.stamp) || this.hasLeaderlessStarts) return false;
-    this.#sendRecord(this.#options.heldReader.open(held, this));
-    this.#moveTo(endOffset);
-    return true;
-  }
-
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
   #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
     if (this.#leaderlessStarts.size > 0) this.#excludeEarlierBatches(range);
@@ -291,8 +281,11 @@ export class Dispatcher implements LogSource {
     if (this.#closed || token !== this.#tailerToken) return undefined;
     // A delivery can close a session, which then stores its cursors in the middle of the range.
     this.#options.onMoved(this);
+    let passedStamp = 0;
     try {
       while (reader.next(this.#position)) {
+        // Without this bound, a flood of records that have no subscriber would delay the other partitions.
+        passedStamp ||= reader.stamp;
         const wait = this.#steps < STEPS_PER_YIELD ? this.#sendRecord(reader) : this.#yield();
         if (wait !== undefined) {
           reader.unread();
@@ -306,7 +299,7 @@ export class Dispatcher implements LogSource {
       this.#endRange(range, reader);
       throw error;
     }
-    this.#endRange(range, reader);
+    this.#endRange(range, reader, passedStamp);
     return undefined;
   }
 
@@ -315,21 +308,21 @@ export class Dispatcher implements LogSource {
     return nextTurn();
   }
 
-  #endRange(range: RecordRange, reader: RecordReader): void {
+  #endRange(range: RecordRange, reader: RecordReader, passedStamp = 0): void {
     this.#options.readers.close(reader, range);
-    this.#moveTo(range.nextOffset);
+    this.#moveTo(range.nextOffset, passedStamp);
   }
 
-  #moveTo(offset: number): void {
+  #moveTo(offset: number, passedStamp = 0): void {
     this.#steps = 0;
     this.#position = offset;
     this.#options.onMoved(this);
-    this.#order.update(this.#ordered);
+    this.#order.update(this.#ordered, passedStamp);
     if (this.#lastBoundaryOffset > 0 && this.#position >= this.#lastBoundaryOffset) this.#clearBoundaries();
   }
 
   /** Returns a promise, without sending, if the record must wait its turn. An error drops only this record. */
-  #sendRecord(reader: LiveReader): undefined | Promise<void> {
+  #sendRecord(reader: RecordReader): undefined | Promise<void> {
     try {
       return this.#send(reader);
     } catch (error) {
@@ -354,7 +347,7 @@ export class Dispatcher implements LogSource {
     this.#onSettled();
   }
 
-  #send(reader: LiveReader): undefined | Promise<void> {
+  #send(reader: RecordReader): undefined | Promise<void> {
     const initialSteps = this.#tree.steps;
     const match = reader.match(this);
     if (match.topic !== this.#lastTopic) this.firstLevel = commonFirstLevel(this.firstLevel, match.topic);
@@ -390,7 +383,7 @@ export class Dispatcher implements LogSource {
     }
   }
 
-  #sendTo(reader: LiveReader, delivery: Delivery<Session>, topic: string, offset: number): void {
+  #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
     if (session.lag?.defers(this, offset)) return;
     const mustWait = session.mayRead(topic, this.#kafkaTopic)
@@ -429,8 +422,6 @@ export class Dispatcher implements LogSource {
   #onRewind(offset: number): void {
     // The shared snapshot may now be ahead of this partition, so every session must store its own cursor.
     this.firstLevel = ANY_LEVEL;
-    // Other partitions must not wait for the lost records.
-    this.#ordered.stampedEnd = Math.min(this.#ordered.stampedEnd, offset);
     this.#position = Math.min(this.#position, offset);
     this.#restartTailer();
     // Last, because clearing the boundaries may close this dispatcher.

@@ -19,7 +19,6 @@ import type { CatchUpOptions, LagLimits } from './catch-up.ts';
 import { CatchUp } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
-import { HeldReader } from './held-reader.ts';
 import { readableEndOf } from './log-reads.ts';
 import { Passes } from './passes.ts';
 import { ReaderPool } from './reader-pool.ts';
@@ -31,10 +30,7 @@ export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
 }
 
 interface DispatchersOptions
-  extends Omit<
-    DispatcherOptions,
-    'onSettled' | 'onMoved' | 'withBoundaries' | 'behind' | 'readers' | 'heldReader'
-  > {
+  extends Omit<DispatcherOptions, 'onSettled' | 'onMoved' | 'withBoundaries' | 'behind' | 'readers'> {
   readonly topics: RecordTopics<Session>;
   createReader(): RecordReader;
   /** 0 = no limit. */
@@ -58,7 +54,6 @@ export class Dispatchers {
     this.#options = {
       ...options,
       readers: new ReaderPool(options.createReader),
-      heldReader: new HeldReader(options.topics),
       passes: new Passes(),
       turns: this.turns,
       keptRanges: { usedBytes: 0 },

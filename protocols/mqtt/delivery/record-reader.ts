@@ -19,9 +19,6 @@ interface RecordReaderOptions {
   readonly counters: MqttCounters;
 }
 
-/** The part of a reader that live delivery uses for one record. */
-export type LiveReader = Pick<RecordReader, 'message' | 'offset' | 'stamp' | 'match' | 'read' | 'deliver'>;
-
 export class RecordReader implements Origin {
   readonly message = new MessageView();
   readonly #cursor: RecordCursor;

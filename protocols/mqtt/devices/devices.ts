@@ -3,7 +3,6 @@
 
 import type { DisconnectReason, Hub, MetricSink } from '../../port/index.ts';
 import type { MqttOptions } from '../options.ts';
-import type { PublishOrder } from '../order/publish-order.ts';
 import {
   type DeviceState,
   type DeviceStateRecords,
@@ -30,14 +29,14 @@ export class Devices {
   readonly #options: DeviceOptions;
   #topicName: string | undefined;
 
-  constructor(hub: Hub, order: PublishOrder, options: DeviceOptions) {
+  constructor(hub: Hub, options: DeviceOptions) {
     this.#options = options;
     this.#hub = hub;
     this.history = new DeviceHistory(hub.clock, options.deviceHistoryBytesMax);
     this.history.keepsStates = options.lastValues;
     this.history.retentionMs = options.deviceRetentionMs;
     this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
-    this.#topic = new EventTopic(hub, order, 'clientEventsTopic');
+    this.#topic = new EventTopic(hub, 'clientEventsTopic');
     this.#topicName = this.#topic.name;
   }
 

@@ -2,7 +2,6 @@
 
 import type { AppendRejected, DeviceConnection, Hub, Published } from '../../port/index.ts';
 import type { WriteRules } from '../../writes/topic-rules.ts';
-import type { PublishOrder } from '../order/publish-order.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 
@@ -30,7 +29,6 @@ export interface EventRecord {
 /** MQTT subscribers receive the record on `TOPIC/CLIENT`, with the client ID escaped to form one level. */
 export function appendEvent(
   hub: Hub,
-  order: PublishOrder,
   { topic }: WriteRules,
   { clientId, key, json, needsFlush }: EventRecord,
 ): Promise<Published | AppendRejected> {
@@ -40,17 +38,19 @@ export function appendEvent(
   record.payload = Buffer.from(json);
   record.payloadEnd = record.payload.length;
   const mqttTopic = Buffer.from(`${topic.name}/${clientId.replaceAll(/[%/+#]/g, encodeURIComponent)}`);
-  record.attributes = order.withAttribute(
-    encodeAttributes({ topic: mqttTopic, clientId: NO_CLIENT_ID, qos: 1, retain: false, packetId: 0 }),
-  );
+  record.attributes = encodeAttributes({
+    topic: mqttTopic,
+    clientId: NO_CLIENT_ID,
+    qos: 1,
+    retain: false,
+    packetId: 0,
+  });
   const partition = topic.partitions[hub.partitionFor(record.key, topic.partitions.length)]!;
-  order.stamp(record.attributes, partition, undefined);
-  const stored = hub.publish(partition, (writer) => {
+  hub.arrivals.advance();
+  return hub.publish(partition, (writer) => {
     record.fill(writer);
     if (needsFlush) writer.needsFlush = true;
   });
-  order.noteAppended(partition, stored);
-  return stored;
 }
 
 export function toJson(clientId: string, event: ClientEvent, nowMs: number): string {

@@ -2,7 +2,6 @@
 
 import type { AppendRejected, Hub, TopicError, TopicView } from '../../port/index.ts';
 import { topicRules } from '../../writes/topic-rules.ts';
-import type { PublishOrder } from '../order/publish-order.ts';
 import { appendEvent, type EventRecord } from './event-record.ts';
 
 type Setting = 'clientEventsTopic' | 'receiptsTopic';
@@ -10,14 +9,12 @@ type Setting = 'clientEventsTopic' | 'receiptsTopic';
 export class EventTopic {
   readonly counts = { pending: 0, written: 0, dropped: 0, failures: 0 };
   readonly #hub: Hub;
-  readonly #order: PublishOrder;
   readonly #setting: Setting;
   #creation: Promise<TopicView | TopicError> | undefined;
 
-  constructor(hub: Hub, order: PublishOrder, setting: Setting) {
+  constructor(hub: Hub, setting: Setting) {
     this.#hub = hub;
     this.#setting = setting;
-    this.#order = order;
   }
 
   /** Undefined if the feature is off. */
@@ -37,7 +34,7 @@ export class EventTopic {
     if (isCancelled?.()) return { message: 'The writer has stopped' };
     const rules = topicRules(this.#hub.settings, topic, 'client-event');
     if (rules.closed !== undefined) return rules.closed;
-    const result = await appendEvent(this.#hub, this.#order, rules, record);
+    const result = await appendEvent(this.#hub, rules, record);
     if (result.refused !== undefined) return result;
     this.counts.written++;
     return undefined;

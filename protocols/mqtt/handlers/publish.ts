@@ -25,7 +25,6 @@ import type { PublishRejection, Route } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
 import type { InboundPublish } from '../publish/waiting-publishes.ts';
 import { REASON } from '../reason-codes.ts';
-import { HELD_INPUT_BYTES_MAX, type HeldPublish } from '../records/held-publish.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import { type RetainedPublish, retainedRejection } from '../retained/retained-messages.ts';
@@ -168,7 +167,6 @@ function store(
   }
   const payloadLength = bounds.payloadEnd - bounds.payloadStart;
   bounds.retain = bounds.retain && !route.ignoresRetain;
-  const { logEndOffset } = partition;
   let logWrite: Promise<Published | AppendRejected>;
   if (bounds.retain) {
     prepareRecord(client, route, partition, bytes);
@@ -182,9 +180,8 @@ function store(
   }
   if (client.context.hub.quotas.active && inbound?.partition === undefined)
     chargeRecord(client, end - start - payloadLength);
-  const ordered = client.context.order.noteAppended(partition, logWrite);
-  if (ordered?.isSoleUndispatched(logEndOffset))
-    ordered.held = toHeldPublish(client, route, bytes, logEndOffset);
+  // A publish that was refused at once must not hide its predecessor from the next one.
+  if (record.offset >= 0) client.session.lastPublishedTo = partition;
   countAppend(client, partition);
   if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
   const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
@@ -272,31 +269,6 @@ function publishDelayed(
   if (qos === 2) session.durable?.recordQos2Append(packetId, stored.partition, stored.offset);
   client.publishes.add(stored.logWritten, inbound, context.unstored.sizeOf(stored.bytes, target.key.length));
   return undefined;
-}
-
-/** Returns undefined for a publish that live delivery must read from the log. */
-function toHeldPublish(
-  { session, context }: ConnectedClient,
-  route: Route,
-  bytes: Buffer,
-  offset: number,
-): HeldPublish | undefined {
-  const { qos, retain, propertiesStart, propertiesEnd, payloadStart, payloadEnd } = bounds;
-  if (retain || propertiesEnd > propertiesStart || bytes.length > HELD_INPUT_BYTES_MAX) return undefined;
-  const stamp = context.order.currentStamp;
-  const clientId = session.clientIdBytes;
-  const { timestampMs } = record;
-  return {
-    offset,
-    stamp,
-    timestampMs,
-    topic: route.key,
-    qos,
-    clientId,
-    payload: bytes,
-    payloadStart,
-    payloadEnd,
-  };
 }
 
 function toRetainedPublish({ session }: ConnectedClient, route: Route): RetainedPublish {
@@ -453,14 +425,19 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
     withProperties && (properties.hasStandardProperties || chosenMs !== undefined)
       ? publishAttributes(client, route, { bytes, values: properties })
       : cachedAttributes(client, route);
-  const { session, context } = client;
-  if (context.order.stamp(record.attributes, partition, session.lastPublishedTo))
-    record.attributesAreMutable = true;
-  session.lastPublishedTo = partition;
+  record.offset = -1;
+  if (partition !== client.session.lastPublishedTo) orderAfterPrevious(client);
+}
+
+/** Orders the next append after the client's earlier publishes. */
+function orderAfterPrevious({ session, publishes, context: { hub } }: ConnectedClient): void {
+  hub.arrivals.advance();
+  if (session.lastPublishedTo !== undefined && !publishes.isEmpty)
+    hub.cluster.multiNode?.dataPlane.orderNextAfter(session.lastPublishedTo);
 }
 
 function publishAttributes(
-  { session, context }: ConnectedClient,
+  { session }: ConnectedClient,
   route: Route,
   messageProperties?: Parameters<typeof encodeAttributes>[1],
 ): Uint8Array {
@@ -478,11 +455,10 @@ function publishAttributes(
     schemaId,
     receivedAtMs: chosenMs === undefined ? undefined : receivedAtMs,
   };
-  const attributes = encodeAttributes(publish, messageProperties);
-  return context.order.withAttribute(attributes);
+  return encodeAttributes(publish, messageProperties);
 }
 
-/** Attributes of a publish without properties. They are cached, since only the packet ID and stamp vary. */
+/** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
 function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   const { durable } = client.session;
   const hasOtherNumber = bounds.qos === 2 && durable?.received.nextNumber !== durable?.sessionNumber;
@@ -498,7 +474,7 @@ function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
   if (variants[SCHEMA_SLOT] !== schemaId) variants.fill(undefined)[SCHEMA_SLOT] = schemaId;
   const cached = variants[variant] ?? attributeSlabs.copy(publishAttributes(client, route));
   variants[variant] = cached;
-  if (bounds.qos === 2) patchPacketId(cached, bounds.packetId, client.context.order.attributeBytes);
+  if (bounds.qos === 2) patchPacketId(cached, bounds.packetId);
   return cached;
 }
 

@@ -22,6 +22,10 @@ export class StampHeap<Item extends StampedItem> {
     return this.#items.length;
   }
 
+  get items(): readonly Item[] {
+    return this.#items;
+  }
+
   get first(): Item | undefined {
     return this.#items[0];
   }

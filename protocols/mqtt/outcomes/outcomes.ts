@@ -4,7 +4,6 @@ import type { Hub, MetricSink } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { EventTopic } from '../devices/event-topic.ts';
 import type { MqttOptions } from '../options.ts';
-import type { PublishOrder } from '../order/publish-order.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Forwarder } from '../session/forwarder.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
@@ -37,14 +36,13 @@ export class Outcomes {
 
   constructor(
     hub: Hub,
-    order: PublishOrder,
     counters: MqttCounters,
     limits: Pick<MqttOptions, 'outcomeBytesMax' | 'receiptBytesMax'>,
   ) {
     this.#hub = hub;
     this.#counters = counters;
     this.recent = new RecentOutcomes(limits.outcomeBytesMax);
-    const topic = new EventTopic(hub, order, 'receiptsTopic');
+    const topic = new EventTopic(hub, 'receiptsTopic');
     this.#receipts = { hub, topic, memory: new FairShare(limits.receiptBytesMax), active: new Set() };
   }
 

@@ -36,11 +36,7 @@ import {
   SESSIONS_TOPIC,
 } from '../state-records/session-records.ts';
 import type { GroupChanges, GroupRecords, GroupValues } from '../state-records/share-record.ts';
-import {
-  decodeStampCeiling,
-  encodeStampCeiling,
-  type StampCeilingRecord,
-} from '../state-records/stamp-record.ts';
+import { decodeStampCeiling } from '../state-records/stamp-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import {
   decodeSubscriptions,
@@ -127,16 +123,8 @@ export class SessionStore {
   #table: SessionTable | undefined;
   readonly #indexer: BacklogIndexer | undefined;
   #backlogIndexOffset = -1;
-  #stampCeiling = 0;
-
-  readonly stampCeiling: StampCeilingRecord = {
-    read: () => this.#stampCeiling,
-    isNeeded: () => this.index.size > 0,
-    write: (ceiling) =>
-      this.#openTable.write(this.#openTable.partitionOf(''), [
-        { key: recordKey(RECORD_KIND.STAMP_CEILING, ''), value: encodeStampCeiling(ceiling) },
-      ]),
-  };
+  /** See stamp-record.ts. */
+  stampCeiling = 0;
 
   readonly wills: WillRecords = {
     take: () => {
@@ -471,7 +459,7 @@ export class SessionStore {
         this.#backlogIndexOffset = offset;
         return;
       case RECORD_KIND.STAMP_CEILING:
-        if (value !== null) this.#stampCeiling = decodeStampCeiling(value);
+        if (value !== null) this.stampCeiling = decodeStampCeiling(value);
         return;
       case RECORD_KIND.CURSORS:
         this.index.applyCursors(id, value, offset);

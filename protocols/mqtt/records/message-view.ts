@@ -16,7 +16,6 @@ import { PROPERTY } from '../packets/properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
 import type { PublishParts } from '../packets/publish-writer.ts';
 import { encodePublish, publishFirstByte, publishRemainingLength } from '../packets/publish-writer.ts';
-import type { HeldPublish } from './held-publish.ts';
 import { type PortableProperties, portableProperties } from './portable-properties.ts';
 import { isReservedName } from './record-mapping.ts';
 
@@ -120,21 +119,6 @@ export class MessageView implements PublishParts {
     this.#clientIdStart += shiftBytes;
     this.#clientIdEnd += shiftBytes;
     return true;
-  }
-
-  /** Loads a held publish. The view does not know its publisher. */
-  readHeld(topic: Buffer, { qos, timestampMs, payload, payloadStart, payloadEnd }: HeldPublish): void {
-    this.timestampMs = this.receivedAtMs = timestampMs;
-    this.topic = topic;
-    this.qos = qos;
-    this.retain = false;
-    this.remainingMs = Number.POSITIVE_INFINITY;
-    this.payload = payload;
-    this.payloadStart = payloadStart;
-    this.payloadEnd = payloadEnd;
-    this.beginRange(payload, payloadEnd);
-    this.#reset();
-    this.#hasProperties = false;
   }
 
   /** Loads a retained message, whose properties are already encoded; see retained/retained-record.ts. */

@@ -95,10 +95,10 @@ export function readPacketId(
   return { sessionNumber: bytes.readUIntBE(start, 6), packetId: bytes.readUInt16BE(start + 6) };
 }
 
-/** Overwrites the packet ID in encoded QoS 2 attributes, to which `trailingBytes` have been appended. */
-export function patchPacketId(attributes: Uint8Array, packetId: number, trailingBytes = 0): void {
-  attributes[attributes.length - trailingBytes - 2] = packetId >> 8;
-  attributes[attributes.length - trailingBytes - 1] = packetId & 0xff;
+/** Overwrites the packet ID in encoded QoS 2 attributes. */
+export function patchPacketId(attributes: Uint8Array, packetId: number): void {
+  attributes[attributes.length - 2] = packetId >> 8;
+  attributes[attributes.length - 1] = packetId & 0xff;
 }
 
 function pushProperties(pairs: [string, Uint8Array][], bytes: Buffer, values: MessageProperties): void {

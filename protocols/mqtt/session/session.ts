@@ -196,7 +196,7 @@ export class Session implements Recipient {
   receipts: ReceiptWriter | undefined;
   /** QoS 1 and 2 messages that retention deleted before delivery, over the life of the session. */
   lostToRetention = 0;
-  /** The partition of the client's last publish; see order/publish-order.ts. */
+  /** The partition of the client's last publish. */
   lastPublishedTo: Partition | undefined;
   /** Set while retained messages are being sent. */
   retained: RetainedSender | undefined;

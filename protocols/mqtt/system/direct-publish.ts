@@ -15,7 +15,6 @@ import type {
 } from '../../port/index.ts';
 import { chargeAddedFields } from '../../writes/quota.ts';
 import type { MqttCounters } from '../counters.ts';
-import type { PublishOrder } from '../order/publish-order.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
@@ -31,7 +30,6 @@ export interface DirectPublishContext {
   readonly hub: Hub;
   readonly routes: Routes;
   readonly counters: MqttCounters;
-  readonly order: PublishOrder;
   readonly retained: RetainedMessages;
 }
 
@@ -155,7 +153,7 @@ function validateAndPublish(
 
 /** @param verdict undefined if the topic is not validated */
 function publishTo(
-  { hub, order, retained, routes, counters }: DirectPublishContext,
+  { hub, retained, routes, counters }: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
@@ -178,8 +176,7 @@ function publishTo(
   if (verdict !== undefined) hub.validation.count(route.validatedTopic!, 'valid', 1);
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
   const record = buildRecord(hub, author, message, route, chosenMs, { delayId, schemaId: verdict?.schemaId });
-  record.attributes = order.withAttribute(record.attributes);
-  order.stamp(record.attributes, partition, undefined);
+  hub.arrivals.advance();
   // The caller has charged the topic, the properties and the payload.
   const sentBytes = route.key.length + bytes.length - message.properties.userPropertyBytes;
   chargeAddedFields(hub.quotas, author.principal, record.key.length + record.attributes.length - sentBytes);
@@ -190,7 +187,6 @@ function publishTo(
   };
   if (!message.retain || route.ignoresRetain) {
     const stored = hub.publish(partition, fill);
-    order.noteAppended(partition, stored);
     return { partition, offset: record.offset, logWritten: stored, allWritten: stored };
   }
   const publish = {
@@ -203,7 +199,6 @@ function publishTo(
   };
   const appended = retained.append(publish, partition, fill);
   if (typeof appended === 'string') return retainedRejection(message.topic, appended);
-  order.noteAppended(partition, appended.stored);
   return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
 }
 

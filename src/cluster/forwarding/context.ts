@@ -1,11 +1,12 @@
 // The services and counters that the parts of the data plane share.
 import type { Peers } from '../../../protocols/port/index.ts';
-import type { FlushLinger } from '../../../storage/index.ts';
+import type { ArrivalClock, FlushLinger } from '../../../storage/index.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import type { SendQueue } from './send-queue.ts';
 
 export interface ForwardingContext extends NodeContext {
   readonly peers: Peers;
+  readonly arrivals: ArrivalClock;
   readonly sends: SendQueue;
   readonly linger: FlushLinger;
   /** Undefined while the node is not registered. */
@@ -17,5 +18,6 @@ export interface ForwardingContext extends NodeContext {
     retries: number;
     refusals: number;
     readBytes: number;
+    orderTimeouts: number;
   };
 }

@@ -1,5 +1,6 @@
 // Implements the port's `DataPlane`: gives every partition's handle a proxy for its leader, and keeps the proxies in step
 // with the metadata.
+import type { ArrivalListener, ArrivalSync } from '../../../protocols/port/arrivals.ts';
 import type {
   AppendRejected,
   DataPlane,
@@ -9,12 +10,15 @@ import type {
   RecordWriter,
 } from '../../../protocols/port/index.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import { FlushLinger, type MetaChange } from '../../../storage/index.ts';
+import { type ArrivalClock, FlushLinger, type MetaChange } from '../../../storage/index.ts';
 import { AdvanceListeners } from '../../hub/advance-listeners.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { HubTopics } from '../../hub/topics/topics.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
+import { ArrivalFeed } from '../ordering/arrival-feed.ts';
+import { LeaderReports } from '../ordering/arrival-sync.ts';
+import { Rounds } from '../ordering/rounds.ts';
 import type { ForwardingContext } from './context.ts';
 import type { AtomicBatchOptions, ProducerIdSource } from './forwarder.ts';
 import { LeaderService } from './leader-service.ts';
@@ -37,6 +41,7 @@ export class ClusterDataPlane implements DataPlane {
   readonly #context: ForwardingContext;
   readonly #services: ProxyServices;
   readonly #feed: OffsetFeed;
+  readonly #arrivalFeed = new ArrivalFeed();
   readonly #refresh: OffsetRefresh;
   /** By the key of the partition's record. */
   readonly #proxies = new Map<string, PartitionProxy>();
@@ -56,11 +61,13 @@ export class ClusterDataPlane implements DataPlane {
     topics: HubTopics,
     producerIds: ProducerIdSource,
     lingerMs: number,
+    arrivals: ArrivalClock,
   ) {
-    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0 };
+    const counters = { queuedBytes: 0, retries: 0, refusals: 0, readBytes: 0, orderTimeouts: 0 };
     const context = {
       ...node,
       peers,
+      arrivals,
       sends: new SendQueue(),
       linger: new FlushLinger(node.clock, lingerMs, node.clock),
       counters,
@@ -71,6 +78,7 @@ export class ClusterDataPlane implements DataPlane {
     this.#context = context;
     this.#services = {
       producerIds,
+      rounds: new Rounds(context),
       ranges: new RangeCache(node.clock),
       readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId),
     };
@@ -92,7 +100,7 @@ export class ClusterDataPlane implements DataPlane {
       peers.handle(METHOD.OFFSETS, (request: OffsetsRequest, { nodeId }) =>
         this.#feed.answer(request, nodeId),
       ),
-      ...new LeaderService(context, (key) => this.#proxies.get(key)?.route.handle).serve(),
+      ...new LeaderService(context, (key) => this.#proxies.get(key)?.route.handle).serve(this.#arrivalFeed),
     ];
   }
 
@@ -126,6 +134,15 @@ export class ClusterDataPlane implements DataPlane {
     return this.#refresh.run(topic);
   }
 
+  orderNextAfter(partition: Partition): void {
+    const forwarder = proxyOf(partition)?.forwarder;
+    this.#services.rounds.predecessor = forwarder?.hasPendingWrites ? forwarder : undefined;
+  }
+
+  createArrivalSync(listener: ArrivalListener): ArrivalSync {
+    return new LeaderReports(this.#context, (key) => this.#proxies.get(key)?.route.handle, listener);
+  }
+
   serveReadFilters(): void {}
 
   async askLeader<Request, Reply>(
@@ -146,10 +163,11 @@ export class ClusterDataPlane implements DataPlane {
   }
 
   collect(sink: MetricSink): void {
-    const { queuedBytes, retries, refusals, readBytes } = this.#context.counters;
+    const { queuedBytes, retries, refusals, readBytes, orderTimeouts } = this.#context.counters;
     sink.add('cluster_forward_queued_bytes', queuedBytes);
     sink.add('cluster_forward_retries_total', retries);
     sink.add('cluster_forward_failures_total', refusals);
+    sink.add('cluster_order_timeouts_total', orderTimeouts);
     sink.add('cluster_remote_read_bytes_total', readBytes);
     sink.add('cluster_remote_read_omitted_bytes_total', 0);
   }
@@ -169,6 +187,8 @@ export class ClusterDataPlane implements DataPlane {
     this.#proxies.set(proxy.route.key, proxy);
     handle.proxy = proxy;
     handle.onAdvance(() => this.#feed.note(proxy.route));
+    handle.onArrival((mark) => this.#arrivalFeed.note(proxy.route, mark));
+    this.#arrivalFeed.note(proxy.route, undefined);
   }
 
   #remove(handle: HubPartition): void {
@@ -176,6 +196,7 @@ export class ClusterDataPlane implements DataPlane {
     handle.proxy = undefined;
     this.#proxies.delete(route.key);
     this.#feed.remove(route);
+    this.#arrivalFeed.remove(route);
     route.interrupt();
     forwarder?.fail(deletedRejection(handle));
   }

@@ -14,6 +14,7 @@ import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/ind
 import { toAppendRejection } from '../../hub/storage-errors.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
 import { NO_LEADER } from '../metadata/records.ts';
+import type { Round, RoundMember, Rounds } from '../ordering/rounds.ts';
 import type { ForwardingContext } from './context.ts';
 import type { LeaderRoute } from './leader-route.ts';
 import {
@@ -44,6 +45,10 @@ export interface ProducerIdSource {
 interface QueuedBatch {
   readonly records: DetachedBatch;
   readonly logAppendTime: boolean;
+  /** The batch is held until this is released. */
+  readonly round: Round | undefined;
+  /** Pairs of a record's index and the round's rank from that record on. */
+  readonly ranks: number[];
   readonly deadlineMs: number;
   readonly result: Promise<Result>;
   resolve(result: Result): void;
@@ -58,7 +63,9 @@ interface QueuedBatch {
 
 const RETRIABLE: readonly AppendRejection[] = ['not-leader', 'timeout', 'gap'];
 
-export class Forwarder {
+export class Forwarder implements RoundMember {
+  isStalled = false;
+  readonly #rounds: Rounds;
   readonly #context: ForwardingContext;
   readonly #route: LeaderRoute;
   readonly #producerIds: ProducerIdSource;
@@ -80,29 +87,47 @@ export class Forwarder {
     context: ForwardingContext,
     route: LeaderRoute,
     producerIds: ProducerIdSource,
+    rounds: Rounds,
     onCommitted: (endOffset: number) => void,
   ) {
     this.#onCommitted = onCommitted;
     this.#context = context;
     this.#route = route;
+    this.#rounds = rounds;
     this.#producerIds = producerIds;
     this.#producerId = FORWARDING_ID_MIN + producerIds.initial;
+  }
+
+  get route(): LeaderRoute {
+    return this.#route;
+  }
+
+  get hasPendingWrites(): boolean {
+    return this.#queue.length > 0;
   }
 
   /** Queues records. Without `atomic`, they join the batch of other recent writes. */
   write(fill: Fill, atomic?: AtomicBatchOptions): Promise<Result> | AppendRejected {
     const { counters } = this.#context;
+    const { predecessor, open } = this.#rounds;
+    this.#rounds.predecessor = undefined;
     const rejection = this.#checkWrite();
     if (rejection !== undefined) {
       counters.refusals++;
       return rejection;
     }
     const last = this.#queue.at(-1);
+    const needsRound = predecessor !== undefined || isHeld(last);
     try {
-      if (atomic !== undefined || !last?.records.hasRoom) return this.#enqueue(fill, atomic);
+      if (atomic !== undefined || !last?.records.hasRoom || (needsRound && (!open || last.round !== open))) {
+        const batch = this.#enqueue(fill, atomic, needsRound);
+        rankRecord(batch, 0, predecessor);
+        return batch.result;
+      }
       assert(last.baseSequence === undefined, 'no record joins a batch that has a baseSequence');
-      const { byteLength } = last.records;
+      const { byteLength, recordCount } = last.records;
       last.records.add(fill);
+      rankRecord(last, recordCount, predecessor);
       counters.queuedBytes += last.records.byteLength - byteLength;
       this.#sendSoon();
       return last.result;
@@ -112,7 +137,20 @@ export class Forwarder {
     }
   }
 
+  isReadyFor(round: Round): boolean {
+    const next = this.#queue[this.#sentCount];
+    if (next !== undefined && !isHeld(next)) return false;
+    if (this.#queue.slice(0, this.#sentCount).some(({ reply }) => reply?.refused !== undefined)) return false;
+    if (next?.round !== round) return true;
+    return (
+      this.#sentCount < BATCHES_IN_FLIGHT_MAX &&
+      this.#route.leader !== NO_LEADER &&
+      this.#retryTimer === undefined
+    );
+  }
+
   onLeaderChanged(): void {
+    if (this.#route.leader !== NO_LEADER) this.isStalled = false;
     this.#failures = 0;
     this.#endAttempt();
     this.#sendSoon();
@@ -145,7 +183,7 @@ export class Forwarder {
     };
   }
 
-  #enqueue(fill: Fill, atomic: AtomicBatchOptions | undefined): Promise<Result> {
+  #enqueue(fill: Fill, atomic: AtomicBatchOptions | undefined, needsRound: boolean): QueuedBatch {
     const { clock, counters } = this.#context;
     const records = new DetachedBatch(atomic?.byteLengthHint);
     records.add(fill);
@@ -154,8 +192,10 @@ export class Forwarder {
     const result = new Promise<Result>((settle) => {
       resolve = settle;
     });
-    this.#queue.push({
+    const batch: QueuedBatch = {
       records,
+      round: needsRound ? this.#rounds.join(this) : undefined,
+      ranks: [],
       logAppendTime: atomic?.logAppendTime ?? false,
       deadlineMs: clock.monotonic() + FORWARD_TIMEOUT_MS,
       result,
@@ -164,10 +204,11 @@ export class Forwarder {
       sentAtMs: 0,
       possibleAppends: 0,
       reply: undefined,
-    });
+    };
+    this.#queue.push(batch);
     counters.queuedBytes += records.byteLength + BATCH_OVERHEAD_BYTES;
     this.#sendSoon();
-    return result;
+    return batch;
   }
 
   #sendSoon(): void {
@@ -186,6 +227,7 @@ export class Forwarder {
   }
 
   sendQueued(): void {
+    this.#rounds.notify();
     if (this.#retryTimer !== undefined || this.#queue.length === 0) return;
     if (this.#route.leader === NO_LEADER) this.#onRefused(this.#noLeader());
     else if (this.#producerEpoch > PRODUCER_EPOCH_MAX) {
@@ -195,7 +237,10 @@ export class Forwarder {
         message: 'no producer ID is available; check that etcd is healthy',
       });
     } else {
-      while (this.#sentCount < Math.min(this.#queue.length, BATCHES_IN_FLIGHT_MAX))
+      while (
+        this.#sentCount < Math.min(this.#queue.length, BATCHES_IN_FLIGHT_MAX) &&
+        !isHeld(this.#queue[this.#sentCount])
+      )
         this.#send(this.#queue[this.#sentCount++]!);
     }
   }
@@ -209,6 +254,7 @@ export class Forwarder {
       batch.baseSequence = this.#nextSequence;
       this.#nextSequence = sequenceAfter(this.#nextSequence, recordCount);
     }
+    const grant = batch.round?.grant;
     const request: AppendRequest = {
       key,
       leaderEpoch,
@@ -219,11 +265,18 @@ export class Forwarder {
       baseSequence: batch.baseSequence,
       logAppendTime: batch.logAppendTime,
       isPipelined: batch !== this.#queue[0],
-      clientPauseMs: batch.records.clientPauseMs,
+      // A lingering leader would append the batch after the lock has ended.
+      clientPauseMs: grant === undefined ? batch.records.clientPauseMs : 0,
       bytes,
       recordCount,
       isMarked,
       needsFlush,
+      ...(grant && {
+        round: {
+          lockId: grant.lockId,
+          stamps: batch.ranks.map((value, at) => (at % 2 === 0 ? value : grant.firstStamp + value)),
+        },
+      }),
     };
     const attempt = this.#attempt;
     batch.sentAtMs = context.clock.monotonic();
@@ -260,6 +313,7 @@ export class Forwarder {
       this.#sentCount--;
       this.#commitMs = this.#context.clock.monotonic() - batch.sentAtMs;
       this.#failures = 0;
+      this.isStalled = false;
       this.#onCommitted(reply.baseOffset + batch.records.finish().recordCount);
       this.#complete(batch, reply);
     }
@@ -298,6 +352,7 @@ export class Forwarder {
   #complete(batch: QueuedBatch, result: Result): void {
     this.#context.counters.queuedBytes -= batch.records.byteLength + BATCH_OVERHEAD_BYTES;
     batch.resolve(result);
+    this.#rounds.notify();
   }
 
   /** The next attempt repeats a failed allocation. */
@@ -315,4 +370,21 @@ export class Forwarder {
   #noLeader(): AppendRejected {
     return { refused: 'not-leader', message: `${this.#route.handle.name} has no available leader` };
   }
+}
+
+function isHeld(batch: QueuedBatch | undefined): boolean {
+  return batch?.round?.isReleased === false;
+}
+
+function rankRecord(
+  { round, ranks }: QueuedBatch,
+  index: number,
+  predecessor: RoundMember | undefined,
+): void {
+  if (round === undefined) return;
+  if (predecessor !== undefined) {
+    round.predecessors.add(predecessor);
+    round.rank++;
+  }
+  if (ranks.at(-1) !== round.rank) ranks.push(index, round.rank);
 }

@@ -2,9 +2,17 @@
 
 import { RequestFence } from '../../../protocols/cluster/request-fence.ts';
 import type { PeerIdentity } from '../../../protocols/port/index.ts';
-import { copyBatch } from '../../../storage/index.ts';
+import { copyBatch, STAMP_BYTES_MAX } from '../../../storage/index.ts';
 import type { LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
+import { AppendLock } from '../ordering/append-lock.ts';
+import type { ArrivalFeed } from '../ordering/arrival-feed.ts';
+import {
+  type LockRequest,
+  ORDER_METHOD,
+  type ReportRequest,
+  type UnlockRequest,
+} from '../ordering/messages.ts';
 import type { ForwardingContext } from './context.ts';
 import { FORWARD_TIMEOUT_MS, LEADER_TIMEOUT_MS, READ_BYTES_MAX } from './limits.ts';
 import {
@@ -33,18 +41,33 @@ export class LeaderService {
   readonly #context: ForwardingContext;
   readonly #find: (key: string) => HubPartition | undefined;
   readonly #fence = new RequestFence();
+  readonly #lock: AppendLock;
 
   constructor(context: ForwardingContext, find: (key: string) => HubPartition | undefined) {
     this.#context = context;
     this.#find = find;
+    this.#lock = new AppendLock(context, (address) => this.#ledPartition(address));
   }
 
   /** Returns the functions that stop serving. */
-  serve(): (() => void)[] {
-    const { peers } = this.#context;
+  serve(feed: ArrivalFeed): (() => void)[] {
+    const { peers, linger } = this.#context;
+    const lock = this.#lock;
     return [
+      () => lock.close(),
+      peers.handle(ORDER_METHOD.LOCK, (request: LockRequest, { nodeId }) => lock.acquire(nodeId, request)),
+      peers.handle(ORDER_METHOD.UNLOCK, ({ lockId }: UnlockRequest, { nodeId }) =>
+        lock.release(nodeId, lockId),
+      ),
+      peers.handle(ORDER_METHOD.REPORT, async ({ after }: ReportRequest) => {
+        await lock.released;
+        return feed.reportAfter(after);
+      }),
       peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#appendAfterLinger(request, from)),
-      peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => this.#commitTail(request, from)),
+      peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => {
+        linger.end();
+        return lock.whenFree(from.nodeId, request, () => this.#commitTail(request, from));
+      }),
       peers.handle(METHOD.READ, (request: ReadRequest) => this.#read(request)),
       peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),
     ];
@@ -67,9 +90,10 @@ export class LeaderService {
    */
   #appendAfterLinger(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {
     const { linger } = this.#context;
-    if (!linger.admits(request.clientPauseMs ?? 0, request.recordCount)) return this.#append(request, from);
+    const append = () => this.#lock.whenFree(from.nodeId, request, () => this.#append(request, from));
+    if (!linger.admits(request.clientPauseMs ?? 0, request.recordCount)) return append();
     return new Promise((resolve) => {
-      linger.add({ onLingerEnded: () => resolve(this.#append(request, from)) });
+      linger.add({ onLingerEnded: () => resolve(append()) });
       linger.wait();
     });
   }
@@ -82,7 +106,11 @@ export class LeaderService {
     const { log } = handle;
     if (request.isPipelined && !log?.producers?.checksOrderOf(producerId, log.losses.stored.lossOffset))
       return undefined;
-    const appended = handle.append(
+    const { round } = request;
+    const stamps =
+      round && this.#lock.isReserved(handle, from.nodeId, round.lockId) ? round.stamps : undefined;
+    const appended = handle.appendAt(
+      stamps?.[1],
       {
         acks: 'flushed',
         timeoutMs: FORWARD_TIMEOUT_MS,
@@ -91,9 +119,10 @@ export class LeaderService {
         baseSequence,
         recordCount,
         logAppendTime,
-        byteLengthHint: request.bytes.length,
+        byteLengthHint:
+          request.bytes.length + STAMP_BYTES_MAX * (stamps === undefined ? 1 : stamps.length / 2),
       },
-      (writer) => copyBatch(request, writer),
+      (writer) => copyBatch(request, writer, stamps),
     );
     if (appended.refused !== undefined) return appended;
     const result = await appended.acknowledged;
@@ -103,8 +132,7 @@ export class LeaderService {
   }
 
   async #commitTail(request: CommitTailRequest, from: PeerIdentity): Promise<Reported<number> | undefined> {
-    const { metadata, linger } = this.#context;
-    linger.end();
+    const { metadata } = this.#context;
     const isAdmitted = this.#admit(request, from);
     if (metadata.cachedRevision < request.revision && !(await metadata.sync())) return undefined;
     const handle = this.#ledPartition(request);

@@ -39,6 +39,8 @@ export interface AppendRequest extends Numbered, EncodedBatch {
   readonly isPipelined: boolean;
   /** Decides whether the leader may linger. Absent in older releases. */
   readonly clientPauseMs?: number;
+  /** Set for a batch of a round. `stamps` has pairs of a record's index and the arrival stamp from that record on. */
+  readonly round?: { readonly lockId: number; readonly stamps: readonly number[] };
 }
 
 export type AppendReply = (Published & { readonly baseOffset: number }) | AppendRejected;

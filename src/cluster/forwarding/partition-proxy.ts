@@ -1,4 +1,5 @@
 // One partition as reached through its leader: its reported offsets, reads, queries and writes.
+
 import type {
   AppendRejected,
   Partition,
@@ -12,6 +13,7 @@ import type {
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { LeaderProxy, LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
+import type { Rounds } from '../ordering/rounds.ts';
 import type { ForwardingContext } from './context.ts';
 import { type AtomicBatchOptions, Forwarder, type ProducerIdSource } from './forwarder.ts';
 import { LeaderRoute } from './leader-route.ts';
@@ -29,6 +31,7 @@ import type { RangeCache } from './range-cache.ts';
 
 export interface ProxyServices {
   readonly ranges: RangeCache;
+  readonly rounds: Rounds;
   readonly producerIds: ProducerIdSource;
   readPermitsOf(nodeId: number): Semaphore;
 }
@@ -84,7 +87,8 @@ export class PartitionProxy implements LeaderProxy {
   }
 
   write(fill: (writer: RecordWriter) => void, atomic?: AtomicBatchOptions): ReturnType<Forwarder['write']> {
-    this.forwarder ??= new Forwarder(this.#context, this.route, this.#services.producerIds, (endOffset) => {
+    const { producerIds, rounds } = this.#services;
+    this.forwarder ??= new Forwarder(this.#context, this.route, producerIds, rounds, (endOffset) => {
       this.reported.logEndOffset = Math.max(this.reported.logEndOffset, endOffset);
     });
     return this.forwarder.write(fill, atomic);

@@ -1,8 +1,10 @@
 // Failure detection. Each node sends heartbeats to every other live node, listing the nodes that it suspects. A node that
 // all others suspect is evicted without waiting for its lease.
+
 import type { Timer } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
 import type { ClockReport } from '../../../storage/base/environment.ts';
+import type { ArrivalClock } from '../../../storage/index.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import { CONTROLLER_KEY, unchanged } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
@@ -21,6 +23,8 @@ interface Heartbeat {
   readonly isEvicted?: true;
   /** Release 0.3.0 neither sends nor reads it. */
   readonly clock?: ClockReport;
+  /** The sender's arrival clock. Absent up to release 0.5.0. */
+  readonly stamp?: number;
 }
 
 /** One registration of another node. */
@@ -44,6 +48,7 @@ export class Heartbeats {
   isEvicted = false;
   readonly #context: NodeContext;
   readonly #network: PeerNetwork;
+  readonly #arrivals: ArrivalClock;
   readonly #timing: Timing;
   readonly #peers = new Map<number, Peer>();
   #brokerEpoch: number | undefined;
@@ -56,7 +61,8 @@ export class Heartbeats {
   /** How long no heartbeat has arrived although one was expected. It carries over to the next broker epoch. */
   #unheardMs = 0;
 
-  constructor(context: NodeContext, network: PeerNetwork, timing: Timing) {
+  constructor(context: NodeContext, network: PeerNetwork, timing: Timing, arrivals: ArrivalClock) {
+    this.#arrivals = arrivals;
     this.#context = context;
     this.#network = network;
     this.#timing = timing;
@@ -199,12 +205,13 @@ export class Heartbeats {
   #broadcast(): void {
     const suspects = this.suspectedEpochs();
     const clock = this.#context.clock.guard?.report();
+    const stamp = this.#arrivals.next();
     for (const { outgoing } of this.#peers.values())
-      if (typeof outgoing === 'object') outgoing.send({ suspects, ...(clock && { clock }) });
+      if (typeof outgoing === 'object') outgoing.send({ suspects, stamp, ...(clock && { clock }) });
     if (suspects.length > 0) void this.#evictIfAgreed();
   }
 
-  #receive(channel: PeerChannel<Heartbeat>, { suspects, clock }: Heartbeat): void {
+  #receive(channel: PeerChannel<Heartbeat>, { suspects, clock, stamp }: Heartbeat): void {
     const { peer: sender } = channel;
     const { metadata, view } = this.#context;
     if (!Array.isArray(suspects)) throw new Error('malformed heartbeat');
@@ -222,6 +229,7 @@ export class Heartbeats {
     peer.heardAtMs = this.#context.clock.monotonic();
     peer.silentSinceMs = this.#runningMs();
     peer.suspects = suspects;
+    this.#arrivals.observe(stamp);
     if (Number.isFinite(clock?.timeMs))
       this.#context.clock.guard?.onPeerReport(peer.nodeId, clock!, view.nodes.size);
     if (suspects.length > 0) void this.#evictIfAgreed();

@@ -1,6 +1,8 @@
 // The PeerNetwork: opens and accepts connections, performs the handshake and routes them to services.
+
 import type { Clock, Endpoint, Logger, PeerIdentity, PeerResult } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
+import type { ArrivalClock } from '../../../storage/index.ts';
 import { formatAddress } from '../../config/address.ts';
 import { PeerConnection } from './connection.ts';
 import { checkHello, type Hello, parseRefusal, rejected, unavailable, VERSIONS } from './hello.ts';
@@ -17,6 +19,8 @@ export interface PeerNetworkOptions {
   readonly transport: PeerTransport;
   readonly directory: PeerDirectory;
   readonly clock: Clock;
+  /** Every request and reply carries this clock. */
+  readonly arrivals?: ArrivalClock;
   readonly log: Logger;
 }
 
@@ -41,7 +45,7 @@ class Network implements PeerNetwork {
 
   constructor(options: PeerNetworkOptions) {
     this.#options = options;
-    this.#requestServer = new RequestServer(options.log);
+    this.#requestServer = new RequestServer(options.log, options.arrivals);
     this.accept(REQUEST_SERVICE, (channel) => this.#requestServer.serve(channel));
   }
 
@@ -102,7 +106,11 @@ class Network implements PeerNetwork {
   #requestClientOf(nodeId: number): RequestClient {
     let client = this.#requestClients.get(nodeId);
     if (client === undefined) {
-      client = new RequestClient(() => this.connect(nodeId, REQUEST_SERVICE), this.#options.clock);
+      client = new RequestClient(
+        () => this.connect(nodeId, REQUEST_SERVICE),
+        this.#options.clock,
+        this.#options.arrivals,
+      );
       this.#requestClients.set(nodeId, client);
     }
     return client;

@@ -1,5 +1,7 @@
 // Sends requests to one node, over a connection that is opened on demand.
+
 import type { Clock, PeerResult, Timer } from '../../../protocols/port/index.ts';
+import type { ArrivalClock } from '../../../storage/index.ts';
 import type { PeerConnection } from './connection.ts';
 import type { ConnectFailure } from './peer-network.ts';
 import type { ReplyMessage, RequestMessage } from './request-server.ts';
@@ -22,6 +24,7 @@ type Connect = () => Promise<PeerConnection | ConnectFailure>;
 export class RequestClient {
   readonly #connect: Connect;
   readonly #clock: Clock;
+  readonly #arrivals: ArrivalClock | undefined;
   /** Replaced when empty; see "Garbage collection" in ../README.md. */
   #pending = new Map<number, PendingRequest>();
   #connection: PeerConnection | undefined;
@@ -29,7 +32,8 @@ export class RequestClient {
   #probeTimer: Timer | undefined;
   #lastId = 0;
 
-  constructor(connect: Connect, clock: Clock) {
+  constructor(connect: Connect, clock: Clock, arrivals?: ArrivalClock) {
+    this.#arrivals = arrivals;
     this.#connect = connect;
     this.#clock = clock;
   }
@@ -39,7 +43,7 @@ export class RequestClient {
       return Promise.resolve({ failed: 'busy', message: 'too many requests to the node are pending' });
     return new Promise((resolve) => {
       const id = ++this.#lastId;
-      const message = [id, method, request] as const;
+      const message = [id, method, request, this.#arrivals?.next()] as const;
       const timer = this.#startTimeout(id, method, timeoutMs);
       this.#pending.set(id, {
         message: this.#connection === undefined ? message : undefined,
@@ -83,7 +87,9 @@ export class RequestClient {
   #onReply(message: unknown): void {
     if (!isReply(message)) throw new Error('malformed reply');
     this.#cancelProbe();
-    this.#finish(...message);
+    const [id, result, stamp] = message;
+    this.#arrivals?.observe(stamp);
+    this.#finish(id, result);
   }
 
   #onDisconnected(reason: string): void {

@@ -1,20 +1,30 @@
 // Runs the handlers of requests from other nodes and from this one.
+
 import type { Logger, PeerIdentity, PeerResult } from '../../../protocols/port/index.ts';
+import type { ArrivalClock } from '../../../storage/index.ts';
 import type { PeerChannel } from './peer-network.ts';
 
 export const REQUEST_SERVICE = 'requests';
 const RUNNING_MAX = 100_000;
 
-export type RequestMessage = readonly [id: number, method: string, request: unknown];
-export type ReplyMessage = readonly [id: number, result: PeerResult<unknown>];
+/** `stamp` is the sender's arrival clock, which releases up to 0.5.0 neither send nor read. */
+export type RequestMessage = readonly [
+  id: number,
+  method: string,
+  request: unknown,
+  stamp?: number | undefined,
+];
+export type ReplyMessage = readonly [id: number, result: PeerResult<unknown>, stamp?: number | undefined];
 export type RequestHandler = (request: unknown, from: PeerIdentity) => unknown;
 
 export class RequestServer {
   readonly #handlers = new Map<string, RequestHandler>();
   readonly #log: Logger;
+  readonly #arrivals: ArrivalClock | undefined;
   #running = 0;
 
-  constructor(log: Logger) {
+  constructor(log: Logger, arrivals?: ArrivalClock) {
+    this.#arrivals = arrivals;
     this.#log = log;
   }
 
@@ -27,9 +37,11 @@ export class RequestServer {
 
   serve(channel: PeerChannel<unknown>): void {
     const onRequest = (message: unknown) => {
-      const [id, method, request]: unknown[] = Array.isArray(message) ? message : [];
+      const [id, method, request, stamp]: unknown[] = Array.isArray(message) ? message : [];
       if (typeof id !== 'number' || typeof method !== 'string') throw new Error('malformed request');
-      const reply = (result: PeerResult<unknown>) => channel.send([id, result] satisfies ReplyMessage);
+      this.#arrivals?.observe(stamp);
+      const reply = (result: PeerResult<unknown>) =>
+        channel.send([id, result, this.#arrivals?.next()] satisfies ReplyMessage);
       this.run(method, request, channel.peer)
         .then(reply)
         .catch((error) => reply(this.#failure(method, channel.peer, error)));

@@ -123,6 +123,7 @@ export class Follower implements StreamReceiver {
   #onData(data: Data, batches: Buffer): void {
     const { log } = this;
     const replica = log.replica!;
+    log.arrivals.observe(data.stamp);
     try {
       if (data.offset !== log.logEndOffset)
         throw new Error(`received offset ${data.offset}, but the log ends at ${log.logEndOffset}`);

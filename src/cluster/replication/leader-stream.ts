@@ -154,6 +154,7 @@ export class LeaderStream implements FollowerStream {
       logStartOffset,
       markedEnd,
       barrier,
+      stamp: range && log.arrivals.latest,
     };
     if (range !== undefined) {
       if (offset < highWatermark) this.#lastSent = { ...this.#lastSent, diskBytes: log.diskBytes };

@@ -53,6 +53,8 @@ export interface Data {
   readonly diskBytes?: number;
   /** Set if the follower must flush the batches before it acknowledges them, although the flush policy is relaxed. */
   readonly needsFlush?: true;
+  /** The leader's arrival clock. Sent with batches, and absent up to release 0.5.0. */
+  readonly stamp?: number | undefined;
   /** Those of the leader's log, if there are any. Sent at the start of a stream and after each change. */
   readonly losses?: Losses;
 }

@@ -9,7 +9,6 @@ import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts'
 import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
 import { DEFAULT_OPTIONS } from '../../../../protocols/mqtt/options.ts';
 import { PublishOrder } from '../../../../protocols/mqtt/order/publish-order.ts';
-import { withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
 import { Outcomes } from '../../../../protocols/mqtt/outcomes/outcomes.ts';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
@@ -150,13 +149,11 @@ export class DeliveryFixture {
   readonly hub = new FakeHub();
   readonly counters = newCounters();
   readonly dispatchers: Dispatchers;
-  /** Whether a partition's sole undispatched publish is held, as for a client, instead of being read from the log. */
-  holdsPublishes = false;
   readonly #queue = new FlushQueue((flush) => setImmediate(flush));
   readonly #buffers = new OutputBuffers();
   readonly newReader: () => RecordReader;
   readonly #record = new PublishRecordWriter();
-  readonly #order = new PublishOrder(this.hub.clock, true);
+  readonly #order = new PublishOrder(this.hub);
   readonly #lastPartitions = new Map<string | undefined, FakePartition>();
 
   constructor(followBytesMax = 64 * 1024) {
@@ -200,7 +197,7 @@ export class DeliveryFixture {
           principal: { name: clientId, listener: 'test', remoteAddress: '' },
           access: hub.access,
           log: hub.log,
-          outcomes: new Outcomes(hub, this.#order, counters, DEFAULT_OPTIONS),
+          outcomes: new Outcomes(hub, counters, DEFAULT_OPTIONS),
           output: new Output(sink, this.#buffers, this.#queue),
           counters,
           inflightMax: options.inflightMax ?? 1000,
@@ -261,20 +258,7 @@ export class DeliveryFixture {
     const partition = this.partition(kafkaTopic, options.partition);
     const previous = this.#lastPartitions.get(options.clientId);
     this.#lastPartitions.set(options.clientId, partition);
-    record.attributes = withStampAttribute(record.attributes);
-    this.#order.stamp(record.attributes, partition, previous);
-    const offset = partition.logEndOffset;
-    const ordered = this.#order.noteAppended(partition, partition.publish(record.fill));
-    if (!this.holdsPublishes || options.retain || !ordered?.isSoleUndispatched(offset)) return;
-    ordered.held = {
-      offset,
-      stamp: this.#order.currentStamp,
-      topic: record.key,
-      qos: options.qos ?? 1,
-      clientId: Buffer.from(options.clientId ?? 'publisher'),
-      payload: bytes,
-      payloadStart: 0,
-      payloadEnd: bytes.length,
-    };
+    if (partition !== previous) this.hub.arrivals.advance();
+    void partition.publish(record.fill);
   }
 }

@@ -29,7 +29,6 @@ it("keeps each publisher's order for any flush order and client pace", async () 
     topic: fc.constantFrom(...TOPICS),
     clientId: fc.constantFrom('x' as const, 'y' as const),
     qos: fc.constantFrom(0 as const, 1 as const),
-    mayBeHeld: fc.boolean(),
   });
   const steps = fc.array(step, { minLength: 30, maxLength: 120, size: 'max' });
   await fc.assert(
@@ -39,8 +38,7 @@ it("keeps each publisher's order for any flush order and client pace", async () 
       fixture.subscribe(live, '#');
       const slow = fixture.holdingClient('slow', '#', { inflightMax, qos: 1 });
       const published = { x: [] as string[], y: [] as string[] };
-      for (const [index, { kind, topic, clientId, qos, mayBeHeld }] of sequence.entries()) {
-        fixture.holdsPublishes = mayBeHeld;
+      for (const [index, { kind, topic, clientId, qos }] of sequence.entries()) {
         if (kind === 'publish') {
           published[clientId].push(clientId + index);
           fixture.publish(topic, topic, clientId + index, { clientId, qos });
@@ -151,7 +149,7 @@ describe('catch-up', () => {
     expect(fixture.partition('a').reads).toBe(reads + 1);
   });
 
-  it('does not hold a publish behind a backlog of Kafka records', async () => {
+  it('sends a publish after the Kafka records that were acknowledged before it', async () => {
     const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
     for (let index = 0; index < 100; index++) void fixture.hub.produce('busy', { value: 'busy' });
@@ -160,7 +158,7 @@ describe('catch-up', () => {
     await settle();
     client.resumeAcknowledging();
     await untilTrue(() => client.publishes.length === 101);
-    expect(client.payloads.indexOf('quiet')).toBeLessThan(10);
+    expect(client.payloads.indexOf('quiet')).toBe(100);
   });
 
   it('returns to a partition that becomes readable again', async () => {

@@ -4,7 +4,6 @@ import { describe, expect } from 'vitest';
 import { NO_MAPPINGS } from '../../../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
-import { patchStamp, withStampAttribute } from '../../../../protocols/mqtt/order/stamp.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { Session, SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
 import { MatchCache } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
@@ -14,16 +13,19 @@ import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subsc
 import type { RecordRange } from '../../../../protocols/port/index.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { Chunk } from '../../../../storage/cache/tail-cache.ts';
+import { appendStamp } from '../../../../storage/format/arrival-stamp.ts';
 import { BatchCursor } from '../../../../storage/format/batch-cursor.ts';
 import { NO_OPTIONS } from '../../../../storage/format/batch-frame.ts';
+import { viewOf } from '../../../../storage/format/frame.ts';
 import { BatchWriter } from '../../../../storage/write/batch-writer.ts';
 
 const attributes = (topic: string, clientId: string, qos: 0 | 1 | 2, retain = false, packetId = 0) =>
   encodeAttributes({ topic: Buffer.from(topic), clientId: Buffer.from(clientId), qos, retain, packetId });
 
 function stamped(topic: string, clientId: string, packetId: number, stamp: number) {
-  const encoded = withStampAttribute(attributes(topic, clientId, 2, false, packetId));
-  patchStamp(encoded, stamp);
+  const plain = attributes(topic, clientId, 2, false, packetId);
+  const bytes = Buffer.concat([plain, Buffer.alloc(32)]);
+  const encoded = bytes.subarray(0, appendStamp(bytes, viewOf(bytes), 0, plain.length, stamp));
   return { attributes: encoded, header: undefined };
 }
 

@@ -36,7 +36,7 @@ function recordsOf(hub: FakeHub, topic: string, index = 0): StoredRecord[] {
       while (cursor.nextHeader()) headers.push(pair());
       const attributes = [];
       while (cursor.nextAttribute()) attributes.push(pair());
-      expect(attributes.pop()?.[0]).toBe('_order');
+      expect(attributes.pop()?.[0]).toBe('_at');
       records.push({
         key: text(cursor.keyStart, cursor.keyEnd),
         value: text(cursor.valueStart, cursor.valueEnd),

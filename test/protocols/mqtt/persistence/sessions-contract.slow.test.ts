@@ -1,6 +1,5 @@
 // One suite for both implementations of `Sessions`. MODES pins the differences that protocols/mqtt/README.md lists.
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { readStamp } from '../../../../protocols/mqtt/order/stamp.ts';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { TimerHeap } from '../../../../protocols/mqtt/persistence/timer-heap.ts';
 import { RECORD_KIND, SESSIONS_TOPIC } from '../../../../protocols/mqtt/state-records/session-records.ts';
@@ -50,7 +49,6 @@ const MODES = [
     terminationCode: 'administrative-action',
     retryMs: 10_000,
     sharedQosMax: 2,
-    isStamped: true,
     qos2RecordKind: RECORD_KIND.QOS2_CHECKPOINT,
   },
   {
@@ -66,7 +64,6 @@ const MODES = [
     terminationCode: 'administrative',
     retryMs: 1000,
     sharedQosMax: 1,
-    isStamped: false,
     qos2RecordKind: RECORD_KIND.RECEIVED,
   },
 ];
@@ -237,7 +234,7 @@ describe.each(MODES)('a session on $name', (mode) => {
     expect((await client.expect('suback')).granted).toEqual([mode.sharedQosMax]);
   });
 
-  it('stores a repeated QoS 2 publish once, with the recovery state and order stamp of its mode', async () => {
+  it('stores a repeated QoS 2 publish once, with an arrival stamp and the recovery state of its mode', async () => {
     const { hub } = node.broker;
     const partition = hub.topics.partition('t', 0)!;
     const received = await watch('t/once');
@@ -257,6 +254,6 @@ describe.each(MODES)('a session on $name', (mode) => {
     const cursor = hub.cursor();
     cursor.reset(range);
     expect(cursor.nextBatch() && cursor.nextRecord()).toBe(true);
-    expect(readStamp(cursor) > 0).toBe(mode.isStamped);
+    expect(cursor.arrivalStamp).toBeGreaterThan(0);
   });
 });

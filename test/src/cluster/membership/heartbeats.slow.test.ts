@@ -5,6 +5,7 @@ import { MetadataView } from '../../../../src/cluster/metadata/view.ts';
 import { openPeerNetwork } from '../../../../src/cluster/peers/network.ts';
 import { SYSTEM_RANDOM } from '../../../../src/hub/clock.ts';
 import type { Clock } from '../../../../storage/index.ts';
+import { ArrivalClock } from '../../../../storage/index.ts';
 import { FastForwardClock } from '../../../helpers/clocks.ts';
 import { seededRandom } from '../../../helpers/faulty-file-system.ts';
 import { recordingLogger } from '../../../helpers/hub.ts';
@@ -39,7 +40,12 @@ beforeEach(async () => {
     const directory = { clusterId: 'test', nodeId, addressOf: memoryAddressOf };
     const peers = await openPeerNetwork({ transport: network.transport(nodeId), directory, clock, log });
     const context = { nodeId, metadata, view, clock, random: SYSTEM_RANDOM, log };
-    const heartbeats = new Heartbeats(context, peers, { heartbeatIntervalMs: 250, suspectAfterMs: 1200 });
+    const heartbeats = new Heartbeats(
+      context,
+      peers,
+      { heartbeatIntervalMs: 250, suspectAfterMs: 1200 },
+      new ArrivalClock(context.clock),
+    );
     metadata.onChange(() => heartbeats.update(view.live.get(nodeId)));
     await metadata.settle({ put: [{ key: `live/${nodeId}`, value: {} }] });
     peers.setBrokerEpoch(view.live.get(nodeId));
