@@ -2,6 +2,7 @@
 import { buffer } from 'node:stream/consumers';
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, inject } from 'vitest';
+import { accessibilityViolations } from './accessibility.ts';
 import { launchChromium } from './chromium.ts';
 import { PASSWORD, type Site } from './site.ts';
 
@@ -34,6 +35,7 @@ export class Dashboard {
     afterEach(async () => {
       expect(faults.splice(0)).toEqual([]);
       expect(await this.page.locator('.injected').count()).toBe(0);
+      if (process.env['POLYLOG_ACCESSIBILITY']) expect(await accessibilityViolations(this.page)).toEqual([]);
     });
     afterAll(async () => {
       await browser?.close();

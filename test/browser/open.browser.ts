@@ -43,7 +43,8 @@ it('fits every screen into 360 px', async () => {
     ['topics', { topic: 'plant' }, HTML],
     ['consumers', {}, 'stuck'],
     ['mqtt', {}, 'series'],
-    ['publish', {}, '{id}'],
+    ['publish', {}, 'New message'],
+    ['mapping', {}, '{id}'],
     ['cluster', {}, 'plant'],
     ['security', {}, 'Security is off'],
   ] as const) {

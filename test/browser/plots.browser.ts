@@ -105,6 +105,20 @@ it('shows progress, and the reason for a partial result', async () => {
   expect(await ui.page.getByRole('alert').count()).toBe(0);
 });
 
+it('starts at the first reading of a new topic, unless a range is chosen', async () => {
+  const messages = [7, 4, 1].map((minutes) => ({
+    key: 'new/1',
+    timestamp: `${Date.now() - minutes * MINUTE_MS}`,
+    value: '1',
+  }));
+  await (await site.producer()).send({ topic: 'new', messages });
+  await ui.open('plots', { filter: 'new/1' });
+  await ui.sees('in steps of 1 s');
+  await seesColumn(2, ['3']);
+  await ui.click('24 hours');
+  await ui.sees('in steps of 2 min');
+});
+
 it('includes imported readings in All', async () => {
   const messages = [Date.now(), START_MS].map((timeMs) => ({
     key: 'late/1',

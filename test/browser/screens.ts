@@ -105,6 +105,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
   });
 
   it('tests mappings in both directions', async () => {
+    await ui.click('Mapping');
     await ui.fill({ 'MQTT topic': `device/${HTML}/state` });
     await ui.click('Test mapping');
     await ui.sees(`Kafka topic states Key ${HTML}`);
@@ -150,7 +151,12 @@ export function testScreens(site: Site, ui: Dashboard): void {
 
   it('sorts devices by queue and drops, and disconnects one', async () => {
     const small = await site.mqtt('small', { properties: { maximumPacketSize: 200 } });
-    const stuck = await site.mqtt('stuck', { properties: { receiveMaximum: 1 }, customHandleAcks() {} });
+    // It reads no PINGRESP either.
+    const stuck = await site.mqtt('stuck', {
+      keepalive: 0,
+      properties: { receiveMaximum: 1 },
+      customHandleAcks() {},
+    });
     for (const client of [small, stuck]) await client.subscribeAsync('load', { qos: 1 });
     await producer.send({ topic: 'load', messages: Array(10).fill({ value: 'x'.repeat(300) }) });
     // The address of the list that the Devices screen replaced.

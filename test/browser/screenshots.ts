@@ -14,6 +14,7 @@ const SCREENS = {
   tree: '#/mqtt',
   search: '#/mqtt?search=temp',
   publish: '#/publish',
+  mapping: '#/mapping',
   cluster: '#/cluster',
   users: '#/security',
   rules: '#/security?tab=rules',

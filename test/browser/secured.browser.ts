@@ -49,7 +49,7 @@ it('signs in with a new token, limited by the rules of its user', async () => {
   await ui.click('Token');
   await ui.fill({ 'API token or JWT': token });
   await ui.click('Sign in');
-  await ui.sees('Records Plots Schemas Publish API', navigation());
+  await ui.sees('MESSAGES Records Plots Publish SETUP Schemas API', navigation());
   await ui.seesColumn(1, ['plant']);
   await ui.open('records', { topic: 'states' });
   await ui.sees('not authorized to read topic states');
@@ -73,7 +73,7 @@ it('hides changes from a viewer, and the hub refuses them', async () => {
 it('shows an operator changes but not Security', async () => {
   await switchTo('operator');
   await ui.sees('Delete topic');
-  await ui.sees('MQTT Delayed Sinks Publish Cluster API', navigation());
+  await ui.sees('Delayed Sinks SETUP Mapping Schemas Cluster API', navigation());
 });
 
 it('revokes a token, and edits and deletes a user and a rule', async () => {

@@ -92,10 +92,10 @@ it('detects MessagePack, CBOR and gzip', async () => {
   await ui.sees(`Decoded from gzip. { ${JSON.stringify(HTML)}: `, ui.card('Value'));
 });
 
-it("shows a topic's settings first and in units, and folds those without effect", async () => {
+it("shows a topic's offsets first and its settings in units, and folds those without effect", async () => {
   await ui.open('topics', { topic: 'orders' });
   await ui.sees('retention.ms 7 days', ui.card('Settings'));
-  expect(await ui.page.locator('h2').first().textContent()).toBe('Settings');
+  expect(await ui.page.locator('h2').first().textContent()).toBe('Partitions');
   for (const name of ['remote.storage.enable', 'min.compaction.lag.ms'])
     expect(await ui.page.getByText(name).isHidden()).toBe(true);
   await ui.page.getByText('settings without effect').click();
@@ -118,7 +118,8 @@ it('folds the navigation and the search form on a phone', async () => {
   const controls = [ui.page.getByLabel('JSON fields'), ui.page.getByRole('link', { name: 'Overview' })];
   const visibility = () => Promise.all(controls.map((control) => control.isVisible()));
   expect(await visibility()).toEqual([false, false]);
-  for (const name of ['Search form', 'Menu']) await ui.click(name);
+  await ui.page.getByRole('button', { name: /^Search ./ }).click();
+  await ui.click('Menu');
   await expect.poll(visibility).toEqual([true, true]);
   expect(await ui.page.evaluate('document.documentElement.scrollWidth')).toBeLessThanOrEqual(360);
   for (const name of ['Search', 'Records']) await ui.click(name);

@@ -109,14 +109,18 @@ function Nodes({ status }: { status: Status }) {
         <Stat
           label="Under-replicated"
           value={formatCount(status.underReplicatedPartitions)}
-          note="A replica is out of sync"
+          note={status.underReplicatedPartitions > 0 ? 'A replica is out of sync' : undefined}
         />
         <Stat
           label="Below minimum ISR"
           value={formatCount(status.underMinIsrPartitions)}
-          note="Cannot commit writes"
+          note={status.underMinIsrPartitions > 0 ? 'Cannot commit writes' : undefined}
         />
-        <Stat label="Offline" value={formatCount(status.offlinePartitions)} note="Without a leader" />
+        <Stat
+          label="Offline"
+          value={formatCount(status.offlinePartitions)}
+          note={status.offlinePartitions > 0 ? 'Without a leader' : undefined}
+        />
       </div>
       <Card title="Nodes">
         <Table rows={status.nodes} columns={columns} />

@@ -38,15 +38,15 @@ const COLUMNS: Column<Bridge>[] = [
     title: 'State',
     class: 'fill',
     cell: ({ state, nodeId, error, notes = [] }) => (
-      <span title={error ?? undefined}>
-        <Badge tone={TONES[state]}>{state}</Badge> {nodeId !== undefined && <Badge>node {nodeId}</Badge>}{' '}
-        {error}
+      <>
+        <Badge tone={TONES[state]}>{state}</Badge> {nodeId !== undefined && <Badge>node {nodeId}</Badge>}
+        {error !== null && <div class="wrap">{error}</div>}
         {notes.map((note) => (
           <div key={note} class="muted wrap">
             {note}
           </div>
         ))}
-      </span>
+      </>
     ),
   },
   { title: 'Since', class: 'optional muted', cell: (bridge) => formatTime(bridge.sinceMs) },

@@ -5,6 +5,7 @@ import { plural } from '../format/numbers.ts';
 import { withQuery } from '../state/route.ts';
 import { Input } from '../ui/controls.tsx';
 import { Form } from '../ui/form.tsx';
+import { TextBlock } from '../ui/text-block.tsx';
 
 const EXAMPLES_MAX = 10;
 
@@ -37,10 +38,10 @@ export function ClearRetained({ close }: { close(): void }) {
       <Input label="Topic filter" placeholder="plant/7/#" required value={filter} onChange={setFilter} />
       {preview && <p role="status">The filter matches {plural(count, 'retained message')}.</p>}
       {preview && count > 0 && (
-        <pre>
+        <TextBlock>
           {preview.topics.join('\n')}
           {count > preview.topics.length && '\n…'}
-        </pre>
+        </TextBlock>
       )}
     </Form>
   );

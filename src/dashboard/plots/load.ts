@@ -39,6 +39,7 @@ export interface PlotQuery {
   readonly filters: readonly string[];
   /** Empty for every numeric field. */
   readonly field: string;
+  /** Empty for the last day, or less if all readings are newer. */
   readonly from: string;
   readonly to: string;
   readonly kafkaTopic: string | undefined;
@@ -78,7 +79,9 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
   });
   const toMs = parseTime(query.to, stored.toMs);
   const fromMs =
-    query.from === 'earliest' ? Math.min(stored.fromMs, toMs - 1) : parseTime(query.from, stored.toMs);
+    query.from === 'earliest'
+      ? Math.min(stored.fromMs, toMs - 1)
+      : parseTime(query.from || '-24h', stored.toMs);
   if (fromMs >= toMs) throw new Error('The start of the range must be before its end.');
   const stepMs = stepOf({ fromMs, toMs });
   const parts = partsOf({ fromMs, toMs }, stepMs);
@@ -99,10 +102,19 @@ export async function* loadPlot(query: PlotQuery, signal: AbortSignal): AsyncGen
     plot = withOlderPart(plot, await request({ from: part.fromMs, to: part.toMs, step: stepMs, previous }));
     yield plot;
   }
+  const startMs = query.from === '' ? fittedStart(plot) : undefined;
+  if (startMs !== undefined) yield* loadPlot({ ...query, from: String(startMs) }, signal);
   if (query.from !== 'earliest' || fromMs === 0) return;
   // Late or imported readings can be older than the first record. After the parts, the hub knows where to look.
   const older = await request({ from: 'earliest', to: fromMs, step: '1000d' });
   if (older.series.length > 0) yield* loadPlot({ ...query, from: String(older.fromMs) }, signal);
+}
+
+/** The time of the first reading, if the series began in the later half of the plot. */
+function fittedStart({ series, fromMs, toMs, partialMessages }: Plot): number | undefined {
+  if (series.length === 0 || partialMessages.length > 0) return undefined;
+  const startMs = Math.min(...series.map(({ previous, points }) => (previous ?? points[0]!).timeMs));
+  return startMs > (fromMs + toMs) / 2 ? startMs : undefined;
 }
 
 function withOlderPart(plot: Plot, part: SeriesResponse): Plot {

@@ -10,6 +10,7 @@ import type { PlotQuery } from './load.ts';
 import { PlotResults } from './plot-results.tsx';
 
 const RANGES = {
+  '': 'Auto',
   '-1h': '1 hour',
   '-6h': '6 hours',
   '-24h': '24 hours',
@@ -20,7 +21,7 @@ const RANGES = {
 
 export function Plots() {
   const params = useParams<'filter' | 'field' | 'from' | 'to' | 'kafkaTopic'>();
-  const { filter = '', field = '', from = '-24h', to = 'now', kafkaTopic } = params;
+  const { filter = '', field = '', from = '', to = 'now', kafkaTopic } = params;
   const query: PlotQuery = { filters: filter.split('\n').filter(Boolean), field, from, to, kafkaTopic };
   const [loads, setLoads] = useState(0);
   const [onlyFilter] = query.filters.length === 1 ? query.filters : [];
@@ -35,7 +36,7 @@ export function Plots() {
         <Segmented<string>
           label="Range"
           options={RANGES}
-          value={to === 'now' ? from : ''}
+          value={to === 'now' ? from : 'fixed'}
           onChange={(start) => {
             setParams({ from: start, to: '' });
             setLoads(loads + 1);

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks';
-import { useApi, useMayPublish, useRole } from '../api/hooks.ts';
+import { useApi, useMayPublish } from '../api/hooks.ts';
 import type { LogRecord, MqttForm, Position, RecordForms } from '../api/types.ts';
 import { recordLink, recordUrl } from '../records/query.ts';
 import { useParams } from '../state/route.ts';
@@ -7,7 +7,6 @@ import { Segmented } from '../ui/controls.tsx';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { KafkaEditor } from './kafka-editor.tsx';
-import { MappingRules, MappingTester } from './mapping-tester.tsx';
 import { MqttEditor } from './mqtt-editor.tsx';
 
 const PROTOCOL_LABELS: Record<string, string> = { mqtt: 'MQTT message', kafka: 'Kafka record' };
@@ -15,7 +14,6 @@ const PROTOCOL_LABELS: Record<string, string> = { mqtt: 'MQTT message', kafka: '
 export function Publish() {
   const { topic, record } = useParams<'topic' | 'record'>();
   const mayPublish = useMayPublish();
-  const mayViewMappings = useRole('viewer');
   return (
     <>
       <PageHeader
@@ -23,18 +21,10 @@ export function Publish() {
         note={
           mayPublish
             ? 'Send an MQTT message or a Kafka record. Readers of both protocols receive it.'
-            : 'Your role can test mappings, but cannot publish.'
+            : 'Your role cannot publish.'
         }
       />
-      <div class="columns top">
-        {mayPublish && (topic && record ? <Resend url={recordUrl(topic, record)} /> : <Composer />)}
-        {mayViewMappings && (
-          <div class="stack">
-            <MappingTester />
-            <MappingRules />
-          </div>
-        )}
-      </div>
+      {mayPublish && (topic && record ? <Resend url={recordUrl(topic, record)} /> : <Composer />)}
     </>
   );
 }

@@ -29,13 +29,7 @@ export function QueryForm({
   }
   return (
     <>
-      <button
-        type="button"
-        class="fold"
-        aria-label="Search form"
-        aria-expanded={isOpen}
-        onClick={() => setUnfolded(!isUnfolded)}
-      >
+      <button type="button" class="fold" aria-expanded={isOpen} onClick={() => setUnfolded(!isUnfolded)}>
         {[`Search ${query.topic}`, ...FILTERS.map((name) => query[name])].filter(Boolean).join(' · ')}
       </button>
       <Form inline submit="Search" onSubmit={search}>

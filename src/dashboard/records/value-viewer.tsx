@@ -14,6 +14,7 @@ import { link, useParams } from '../state/route.ts';
 import { Segmented } from '../ui/controls.tsx';
 import { Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
+import { TextBlock } from '../ui/text-block.tsx';
 
 /**
  * @param topic selects the subject when several have the value's schema
@@ -43,7 +44,7 @@ export function ValueViewer({
     return text === undefined ? (
       <Empty title={`Not valid ${VIEWS[view]}`} />
     ) : (
-      <pre class={view === 'hex' ? 'unwrapped' : ''}>{text}</pre>
+      <TextBlock class={view === 'hex' ? 'unwrapped' : ''}>{text}</TextBlock>
     );
   }
   return (

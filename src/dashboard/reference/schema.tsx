@@ -1,6 +1,7 @@
 // Renders the subset of JSON Schema that the admin API uses. Its schemas are not recursive.
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
+import { TextBlock } from '../ui/text-block.tsx';
 
 export interface Schema {
   $ref?: string;
@@ -70,7 +71,7 @@ export function SchemaView({ schema }: { schema: Schema }) {
           schema={property}
         />
       ))}
-      {examples && <pre>{JSON.stringify(examples[0], null, 2)}</pre>}
+      {examples && <TextBlock>{JSON.stringify(examples[0], null, 2)}</TextBlock>}
     </div>
   );
 }

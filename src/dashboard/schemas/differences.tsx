@@ -2,6 +2,7 @@ import { diffLines } from 'diff';
 import { useMemo } from 'preact/hooks';
 import { useApi } from '../api/hooks.ts';
 import { Empty, Loaded } from '../ui/states.tsx';
+import { TextBlock } from '../ui/text-block.tsx';
 import { type Schema, schemaText } from './registry.ts';
 
 /** The comparison takes quadratic time in the number of changed lines. */
@@ -22,7 +23,7 @@ function Changes({ base, schema }: { base: Schema; schema: Schema }) {
   if (changes === undefined) return <Empty title="Too many differences to show" />;
   if (!changes.some(({ added, removed }) => added || removed)) return <Empty title="No differences" />;
   return (
-    <pre class="differences">
+    <TextBlock class="differences">
       {changes.map(({ added, removed, value }, index) => {
         const lines = value.split('\n').slice(0, -1);
         if (added) return <ins key={index}>{marked('+', lines)}</ins>;
@@ -31,7 +32,7 @@ function Changes({ base, schema }: { base: Schema; schema: Schema }) {
         if (hidden > 1) lines.splice(CONTEXT_LINES, hidden, `⋯ ${hidden} unchanged lines`);
         return <span key={index}>{marked(' ', lines)}</span>;
       })}
-    </pre>
+    </TextBlock>
   );
 }
 

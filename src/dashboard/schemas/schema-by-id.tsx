@@ -4,6 +4,7 @@ import { useApi } from '../api/hooks.ts';
 import { link, navigate } from '../state/route.ts';
 import { Card, PageHeader } from '../ui/layout.tsx';
 import { Loaded, Loading } from '../ui/states.tsx';
+import { TextBlock } from '../ui/text-block.tsx';
 import { type Schema, type SubjectVersion, schemaText, topicOf } from './registry.ts';
 
 /** Opens a version that has this schema, preferably of the topic's subjects. Without one, it shows only the text. */
@@ -27,7 +28,7 @@ function Definition({ id }: { id: string }) {
       {(schema) => (
         <Card title="Definition">
           <div class="notice">This schema is in no current subject that you may read.</div>
-          <pre>{schemaText(schema)}</pre>
+          <TextBlock>{schemaText(schema)}</TextBlock>
         </Card>
       )}
     </Loaded>

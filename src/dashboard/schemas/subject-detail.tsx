@@ -6,6 +6,7 @@ import { Select } from '../ui/controls.tsx';
 import { Card, Facts, PageHeader, Stat } from '../ui/layout.tsx';
 import { Loaded } from '../ui/states.tsx';
 import { Table } from '../ui/table.tsx';
+import { TextBlock } from '../ui/text-block.tsx';
 import { Differences } from './differences.tsx';
 import { type RegisteredVersion, schemaText, TYPE_NAMES, topicOf, versionUrl } from './registry.ts';
 
@@ -67,7 +68,7 @@ function Version({ subject, versions }: { subject: string; versions: number[] })
             base ? (
               <Differences baseUrl={versionUrl(subject, base)} schema={schema} />
             ) : (
-              <pre>{schemaText(schema)}</pre>
+              <TextBlock>{schemaText(schema)}</TextBlock>
             )
           }
         </Loaded>

@@ -1,3 +1,4 @@
+import { Fragment } from 'preact';
 import { useState } from 'preact/hooks';
 import { Account } from '../security/login.tsx';
 import { link } from '../state/route.ts';
@@ -7,8 +8,8 @@ import { Button } from '../ui/controls.tsx';
 import { useScreens } from './screens.ts';
 
 export function Sidebar({ current }: { current: string }) {
-  const items = useScreens().map(({ id, title, icon }): Item => ({ id, title, icon, href: link(id) }));
-  items.push({ id: 'docs', title: 'API', icon: 'm8 7-5 5 5 5m8-10 5 5-5 5', href: 'docs' });
+  const items = useScreens().map((screen): Item => ({ ...screen, href: link(screen.id) }));
+  items.push({ id: 'docs', group: 'Setup', title: 'API', icon: 'm8 7-5 5 5 5m8-10 5 5-5 5', href: 'docs' });
   const isDark = useStore(theme) === 'dark';
   const [isOpen, setOpen] = useState(false);
   return (
@@ -21,13 +22,16 @@ export function Sidebar({ current }: { current: string }) {
         Menu
       </button>
       <nav aria-label="Main">
-        {items.map(({ id, title, icon, href }) => (
-          <a key={id} href={href} aria-current={id === current} onClick={() => setOpen(false)}>
-            <svg viewBox="0 0 24 24" aria-hidden="true">
-              <path d={icon} />
-            </svg>
-            {title}
-          </a>
+        {items.map(({ id, group, title, icon, href }, index) => (
+          <Fragment key={id}>
+            {group !== (items[index - 1]?.group ?? '') && <small>{group}</small>}
+            <a href={href} aria-current={id === current} onClick={() => setOpen(false)}>
+              <svg viewBox="0 0 24 24" aria-hidden="true">
+                <path d={icon} />
+              </svg>
+              {title}
+            </a>
+          </Fragment>
         ))}
       </nav>
       <footer>
@@ -40,4 +44,4 @@ export function Sidebar({ current }: { current: string }) {
   );
 }
 
-type Item = Record<'id' | 'title' | 'icon' | 'href', string>;
+type Item = Record<'id' | 'group' | 'title' | 'icon' | 'href', string>;

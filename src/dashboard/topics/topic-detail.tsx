@@ -60,11 +60,11 @@ export function TopicDetail({ topic }: { topic: string }) {
               <Stat label="Cleanup policy" value={data.cleanupPolicy} />
             </div>
             {data.config.some(isValidationOn) && <Validation topic={topic} />}
-            <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
             <Partitions topic={data} isEditable={isEditable} />
             <Card title="Readers" actions={<ConsumerOrder />}>
               <ConsumerTable query={{ topic }} />
             </Card>
+            <TopicConfig url={url} entries={data.config} isEditable={isEditable} />
           </>
         )}
       </Loaded>

@@ -30,7 +30,7 @@ export function Table<T>({ rows, columns, keyOf, empty }: TableProps<T> & { rows
             <tr>
               {columns.map((column) => (
                 <th key={column.title} class={column.class}>
-                  {column.title}
+                  {column.title || <span class="visually-hidden">Actions</span>}
                 </th>
               ))}
             </tr>
