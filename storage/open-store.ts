@@ -176,6 +176,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       volume,
       disk,
       index,
+      substituteIndex: options.index,
       indexCache: new IndexCache(INDEX_CACHE_BYTES_MAX),
       files,
       segmentFiles,

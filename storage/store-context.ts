@@ -53,6 +53,8 @@ export interface StoreContext {
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;
   readonly index: IndexDatabase;
+  /** The option `index`, which also replaces the LevelDB of other indexes. @internal */
+  readonly substituteIndex?: IndexDatabase | undefined;
   readonly indexCache: IndexCache;
   readonly reads: ReadQueue;
   readonly readAhead: ReadAheadBudget;

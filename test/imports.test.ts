@@ -18,7 +18,7 @@ const LAYERS = {
     'admin bridge handlers transports cluster standalone system security queue share retained last persistence devices delivery backlog order publish session state-records subscriptions output records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/':
-    'dashboard aedes cli embedded admin series lifecycle cluster import backup security hub metrics logging config features',
+    'dashboard aedes cli embedded admin series lifecycle cluster import backup security hub topic-index metrics logging config features',
   'src/features/': 'delayed sinks queues schemas',
   'src/admin/':
     'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',

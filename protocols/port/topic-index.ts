@@ -1,4 +1,5 @@
 // The index of the log by MQTT topic. It may report too many offsets, but never too few.
+import type { MetricSink } from './metrics.ts';
 import type { Partition } from './partition.ts';
 
 /** `queued` omits the records whose own QoS is 0. */
@@ -45,4 +46,5 @@ export interface TopicIndex {
    * lookup that needs it.
    */
   keepCurrent(): () => void;
+  collectMetrics(sink: MetricSink): void;
 }

@@ -318,6 +318,7 @@ class ClusterNode {
       log,
     });
     this.#closeSteps.push(() => this.hub.close());
+    this.#closeSteps.push(() => this.hub.topicIndex.close());
     const { redirects } = this.hub.mapping;
     redirects.load(metadata.cachedList(REDIRECTS_PREFIX));
     this.#closeSteps.push(metadata.onChange((changes) => redirects.load(changes)));

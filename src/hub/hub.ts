@@ -24,7 +24,6 @@ import type {
   StateTable,
   StateTableOptions,
   TailerHandle,
-  TopicIndex,
 } from '../../protocols/port/index.ts';
 import type { RemovalGuard } from '../../storage/base/log-types.ts';
 import { createMemoryBudget, type MemoryBudget } from '../../storage/base/memory-budget.ts';
@@ -37,7 +36,8 @@ import { PartlyAppliedError } from '../config/partly-applied.ts';
 import { LazyQueues } from '../features/queues/queues.ts';
 import { LazySchemas } from '../features/schemas/registry/lazy-schemas.ts';
 import { SchemaValidation } from '../features/schemas/validation/validation.ts';
-import { everyOffset } from '../topic-index/candidates.ts';
+import { databaseOf } from '../topic-index/row-store.ts';
+import { HubTopicIndex } from '../topic-index/topic-index.ts';
 import { createSingleNodeCluster } from './cluster.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
@@ -209,13 +209,7 @@ export class LocalHub implements Hub {
   readonly cluster: Cluster;
   readonly mapping: HubMapping;
   /** @internal */
-  readonly topicIndex: TopicIndex = {
-    query: () => ({
-      find: (_, from, to) => everyOffset(from, to),
-      findLast: (_, from, to) => everyOffset(from, to),
-    }),
-    keepCurrent: () => () => undefined,
-  };
+  readonly topicIndex: HubTopicIndex;
   /** @internal */
   readonly arrivals: Hub['arrivals'];
   readonly logDirs: HubLogDirs;
@@ -280,6 +274,8 @@ export class LocalHub implements Hub {
     this.random = options.random;
     this.log = options.log;
     this.memory = createMemoryBudget(options.clock, options.memory?.totalBytes);
+    this.topicIndex = new HubTopicIndex(this, databaseOf(options.store));
+    this.topicIndex.startSweeping();
     this.schemas = new LazySchemas(this);
     this.validation = new SchemaValidation(this, (mqttTopic) =>
       bindingOfMqttTopic(mqttTopic, options.live.defaults.schemaBindings),
@@ -422,6 +418,7 @@ export class LocalHub implements Hub {
 
   /** Closes the tailers and state tables, but not the stores. Idempotent. */
   close(): void {
+    void this.topicIndex.close();
     this.#reopener.close();
     this.logDirs.close();
     this.mapping.redirects.close();

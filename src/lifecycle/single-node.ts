@@ -92,7 +92,10 @@ export async function openSingleNode(
     ...hubSettingsOf(config),
     ...environment,
   });
-  onClose('hub', async () => hub.close());
+  onClose('hub', () => {
+    hub.close();
+    return hub.topicIndex.close();
+  });
   await store.resumeClock();
   const stored = {
     rules: ((await metaStore.get(RULES_KEY))?.value ?? []) as MappingRules,

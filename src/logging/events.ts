@@ -64,7 +64,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-last-values-not-sent':
       'A `$last/` subscription did not receive the values of a partition that was unreadable for 15 s.',
     'mqtt-backlog-not-indexed':
-      'The backlog index could not be loaded or extended. Returning sessions scan the log instead.',
+      'The topic index could not be read or written. Readers scan the log until it has been rebuilt.',
     'mqtt-devices-not-stored': 'The last states of devices could not be written. They are retried every 5 s.',
     'mqtt-client-events-delayed': 'Client events could not be written. They are retried every second.',
     'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',

@@ -52,6 +52,7 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   collectLogs(hub.topics, sink);
   collectGroups(target.groups, hub.topics, sink);
   hub.validation.collectMetrics(sink);
+  hub.topicIndex.collectMetrics(sink);
   target.collect(sink);
   await collectVolumes(hub.logDirs, sink);
   const disk = await hub.diskSpace();

@@ -1,5 +1,5 @@
 // Keeps the small records of recently active sessions, so that a returning fleet and its wills need no log reads.
-import { SizedCache } from '../limits/sized-cache.ts';
+import { SizedCache } from '../../../storage/base/sized-cache.ts';
 import { stringBytes } from '../limits/strings.ts';
 
 const VALUE_BYTES_MAX = 2048;

@@ -1,5 +1,5 @@
 // A stored snapshot of positions, decoded once for all the sessions that refer to it.
-import { SizedCache } from '../limits/sized-cache.ts';
+import { SizedCache } from '../../../storage/base/sized-cache.ts';
 import { decodeCursors, snapshotIdOf } from './delivery-record.ts';
 import type { LogPosition } from './log-positions.ts';
 

@@ -95,6 +95,7 @@ export async function openTestHub(directory: string, options: TestHubOptions = {
     closed = true;
     hub.schemas.close();
     hub.close();
+    await hub.topicIndex.close();
     await metaStore.close();
     await store.close();
   };

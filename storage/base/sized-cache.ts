@@ -1,5 +1,5 @@
 // A map with a memory limit, which evicts the least recently used values.
-import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
+import { LruList, type LruNode } from './lru-list.ts';
 
 interface Entry<Value> extends LruNode<Entry<Value>> {
   readonly key: string;

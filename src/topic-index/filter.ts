@@ -1,0 +1,82 @@
+// Topic filters as the index uses them. Topics and filters are in Latin-1 form: one character for each UTF-8 byte.
+import { HASH, PLUS, SLASH } from '../../protocols/mapping/topic-filter.ts';
+
+/** Deeper levels have no term, so they are only tested. */
+const TERM_LEVELS_MAX = 12;
+const DOLLAR = 0x24;
+
+/** A lookup scans the log instead of making more comparisons of a filter with a topic or a page. */
+export const COMPARISONS_MAX = 1_000_000;
+
+/** A term is a hash of a literal level and its depth. A matching topic has all terms of its filter. Terms are stored. */
+export function termsOf(text: string): number[] {
+  const terms: number[] = [];
+  for (let at = 0, depth = 0; at <= text.length && depth < TERM_LEVELS_MAX; at++, depth++) {
+    const first = at < text.length ? text.charCodeAt(at) : SLASH;
+    let hash = Math.imul(depth + 1, 0x811c9dc5);
+    for (; at < text.length && text.charCodeAt(at) !== SLASH; at++)
+      hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
+    if (first !== PLUS && first !== HASH) terms.push(Math.imul(hash ^ (hash >>> 15), 0x85ebca6b) >>> 2);
+  }
+  return terms;
+}
+
+export class IndexFilter {
+  readonly text: string;
+  /** Every matching topic starts with this. */
+  readonly prefix: string;
+  readonly isLiteral: boolean;
+  #terms: readonly number[] | undefined;
+
+  constructor(filter: string) {
+    this.text = Buffer.byteLength(filter) === filter.length ? filter : Buffer.from(filter).toString('latin1');
+    const wildcardAt = this.text.search(/[+#]/);
+    this.isLiteral = wildcardAt < 0;
+    this.prefix = this.isLiteral ? this.text : this.text.slice(0, Math.max(0, wildcardAt - 1));
+  }
+
+  get terms(): readonly number[] {
+    this.#terms ??= termsOf(this.text);
+    return this.#terms;
+  }
+
+  /** Whether every matching topic sorts before `key`. */
+  endsBefore(key: string): boolean {
+    const { prefix } = this;
+    if (this.isLiteral) return prefix < key;
+    return (
+      prefix !== '' && prefix < key && !(key.startsWith(prefix) && key.charCodeAt(prefix.length) <= SLASH)
+    );
+  }
+
+  /** Whether the filter names nothing but the Kafka topic, so that it probably matches most of its records. */
+  isBroadIn(kafkaTopic: string): boolean {
+    return this.terms.length === 0 || (this.terms.length === 1 && this.prefix === kafkaTopic);
+  }
+
+  /** Tests the topic in `source[start, end)` without allocating (MQTT section 4.7). */
+  matches(source: string, start: number, end: number): boolean {
+    const { text } = this;
+    if (this.prefix === '' && source.charCodeAt(start) === DOLLAR) return false;
+    let at = start;
+    for (let index = 0; index < text.length; index++) {
+      const code = text.charCodeAt(index);
+      if (code === HASH) return true;
+      if (code === PLUS) while (at < end && source.charCodeAt(at) !== SLASH) at++;
+      else if (at === end) return code === SLASH && text.charCodeAt(index + 1) === HASH;
+      else if (source.charCodeAt(at++) !== code) return false;
+    }
+    return at === end;
+  }
+}
+
+/** The empty topic, which stands for gaps, always matches. */
+export function matchesAny(
+  filters: readonly IndexFilter[],
+  source: string,
+  start = 0,
+  end = source.length,
+): boolean {
+  for (const filter of filters) if (filter.matches(source, start, end)) return true;
+  return start === end;
+}

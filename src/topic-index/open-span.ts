@@ -1,0 +1,181 @@
+// The index of a range of offsets while it is being collected in memory.
+import { partitionPoint } from '../../storage/base/binary-search.ts';
+import { GAP_TOPIC, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
+import { COMPARISONS_MAX, type IndexFilter, matchesAny, termsOf } from './filter.ts';
+import { ChunkWriter, type Entry } from './pages.ts';
+
+/** A span is stored at any of these sizes. The first is also the most that a crash makes a partition index again. */
+const LOG_BYTES_MAX = 16 * 1024 * 1024;
+const TOPICS_MAX = 32_768;
+const MEMORY_BYTES_MAX = 8 * 1024 * 1024;
+/** Estimates of heap use. */
+const TOPIC_BYTES = 96;
+const TERM_BYTES = 96;
+const TERM_USE_BYTES = 12;
+
+/** The fields of a run: its relative offset, `length * 8 + kind`, its topic, and that topic's previous run or −1. */
+const [START, SIZE, TOPIC, PREVIOUS, FIELDS] = [0, 1, 2, 3, 4];
+const NO_RUNS = new Int32Array(0);
+const NO_TOPICS: readonly number[] = [];
+/** So few comparisons are cheaper than a search by terms. */
+const DIRECT_COMPARISONS_MAX = 32;
+
+export class OpenSpan {
+  readonly from: number;
+  to: number;
+  /** Identifies the batch at `to - 1`. */
+  anchor = '';
+  logBytes = 0;
+  usesRouting = false;
+  runCount = 0;
+  /** The read or write in progress, which all lookups that need it share. Never rejects. */
+  work: Promise<void> | undefined;
+  readonly #ids = new Map<string, number>();
+  readonly #topics: string[] = [];
+  /** By topic, the position of its last run in `#runs`. */
+  readonly #lastRuns: number[] = [];
+  #runs = NO_RUNS;
+  /** Filled by the lookups with wildcards, for the first `#topicsWithTerms` topics. */
+  readonly #byTerm = new Map<number, number[]>();
+  #topicsWithTerms = 0;
+  #heapBytes = 0;
+
+  constructor(from: number) {
+    this.from = from;
+    this.to = from;
+  }
+
+  get memoryBytes(): number {
+    return this.#heapBytes + this.#runs.length * Int32Array.BYTES_PER_ELEMENT;
+  }
+
+  get isFull(): boolean {
+    return (
+      this.logBytes >= LOG_BYTES_MAX ||
+      this.#topics.length >= TOPICS_MAX ||
+      this.memoryBytes >= MEMORY_BYTES_MAX ||
+      this.to - this.from >= SPAN_OFFSETS_MAX
+    );
+  }
+
+  get hasGaps(): boolean {
+    return this.#ids.has(GAP_TOPIC);
+  }
+
+  idOf(topic: string): number {
+    let id = this.#ids.get(topic);
+    if (id === undefined) {
+      id = this.#topics.push(topic) - 1;
+      this.#ids.set(topic, id);
+      this.#lastRuns.push(-1);
+      this.#heapBytes += TOPIC_BYTES + topic.length;
+    }
+    return id;
+  }
+
+  /** Runs must be added in offset order. */
+  add(id: number, offset: number, length: number, kind: number): void {
+    let runs = this.#runs;
+    const start = offset - this.from;
+    const last = this.#lastRuns[id]!;
+    const at = this.runCount * FIELDS;
+    if (last >= 0 && last === at - FIELDS && runs[last + SIZE] === (start - runs[last + START]!) * 8 + kind) {
+      runs[last + SIZE]! += length * 8;
+      return;
+    }
+    if (at === runs.length) {
+      runs = new Int32Array(Math.max(4 * FIELDS, 2 * at));
+      runs.set(this.#runs);
+      this.#runs = runs;
+    }
+    runs[at + START] = start;
+    runs[at + SIZE] = length * 8 + kind;
+    runs[at + TOPIC] = id;
+    runs[at + PREVIOUS] = last;
+    this.#lastRuns[id] = at;
+    this.runCount++;
+  }
+
+  /** Returns false, without a result, if the search would take too long. */
+  search(filters: readonly IndexFilter[], collector: RunCollector): boolean {
+    const first = Math.max(0, this.#runsBefore(collector.from + 1) - 1);
+    const end = this.#runsBefore(collector.to);
+    const byRuns = (end - first) * filters.length;
+    const topics =
+      byRuns <= DIRECT_COMPARISONS_MAX ? undefined : filters.map((filter) => this.#topicsFor(filter));
+    const byTopics = topics?.reduce((sum, ids) => sum + (ids ?? this.#topics).length, 0) ?? byRuns;
+    if (Math.min(byRuns, byTopics) > COMPARISONS_MAX) return false;
+    if (topics === undefined || byRuns <= byTopics) {
+      for (let at = first * FIELDS; at < end * FIELDS; at += FIELDS)
+        if (matchesAny(filters, this.#topics[this.#runs[at + TOPIC]!]!)) this.#collect(at, collector);
+      return true;
+    }
+    for (const id of this.#matching(filters, topics))
+      for (let at = this.#lastRuns[id]!; at >= first * FIELDS; at = this.#runs[at + PREVIOUS]!)
+        this.#collect(at, collector);
+    return true;
+  }
+
+  /** In topic order. */
+  *entries(): Generator<Entry> {
+    const runs = this.#runs;
+    const positions: number[] = [];
+    for (const topic of [...this.#topics].sort()) {
+      for (let at = this.#lastRuns[this.#ids.get(topic)!]!; at >= 0; at = runs[at + PREVIOUS]!)
+        positions.push(at);
+      const chunk = new ChunkWriter();
+      for (let at = positions.pop(); at !== undefined; at = positions.pop())
+        chunk.add(this.from + runs[at + START]!, runs[at + SIZE]! >>> 3, runs[at + SIZE]! & 7);
+      yield [topic, chunk.finish()];
+    }
+  }
+
+  #matching(
+    filters: readonly IndexFilter[],
+    topics: readonly (readonly number[] | undefined)[],
+  ): Set<number> {
+    const matching = new Set<number>();
+    if (this.hasGaps) matching.add(this.idOf(GAP_TOPIC));
+    for (const [index, filter] of filters.entries()) {
+      for (const id of topics[index] ?? this.#topics.keys()) {
+        const topic = this.#topics[id]!;
+        if (filter.matches(topic, 0, topic.length)) matching.add(id);
+      }
+    }
+    return matching;
+  }
+
+  #collect(at: number, collector: RunCollector): void {
+    const runs = this.#runs;
+    const size = runs[at + SIZE]!;
+    collector.add(this.#topics[runs[at + TOPIC]!]!, this.from + runs[at + START]!, size >>> 3, size & 7);
+  }
+
+  #runsBefore(offset: number): number {
+    return partitionPoint(this.runCount, (run) => this.from + this.#runs[run * FIELDS + START]! < offset);
+  }
+
+  /** The topics that have the filter's rarest term; undefined for all topics. */
+  #topicsFor(filter: IndexFilter): readonly number[] | undefined {
+    if (filter.isLiteral) return this.#ids.has(filter.text) ? [this.idOf(filter.text)] : NO_TOPICS;
+    if (filter.terms.length > 0) this.#addTerms();
+    let rarest: readonly number[] | undefined;
+    for (const term of filter.terms) {
+      const ids = this.#byTerm.get(term) ?? NO_TOPICS;
+      if (rarest === undefined || ids.length < rarest.length) rarest = ids;
+    }
+    return rarest;
+  }
+
+  #addTerms(): void {
+    while (this.#topicsWithTerms < this.#topics.length) {
+      const id = this.#topicsWithTerms++;
+      for (const term of termsOf(this.#topics[id]!)) {
+        const ids = this.#byTerm.get(term);
+        if (ids === undefined) this.#byTerm.set(term, [id]);
+        else ids.push(id);
+        this.#heapBytes += ids === undefined ? TERM_BYTES : TERM_USE_BYTES;
+      }
+    }
+  }
+}

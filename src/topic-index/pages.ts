@@ -1,0 +1,183 @@
+// The format of a stored span; see README.md. Rows are Latin-1 strings.
+import { partitionPoint } from '../../storage/base/binary-search.ts';
+import { nextTurn } from '../../storage/base/event-loop.ts';
+import type { RunCollector } from './candidates.ts';
+import { type IndexFilter, matchesAny, termsOf } from './filter.ts';
+
+const PAGE_BYTES = 4096;
+export const PAGES_PER_TURN = 32;
+const BLOOM_BYTES = 256;
+/** Each probe uses eleven of a term's thirty bits. */
+const BLOOM_SHIFTS = [0, 10, 19];
+
+export type Entry = readonly [topic: string, chunks: string];
+
+export interface SpanRows {
+  /** For each page, a key that is above the previous page's topics, and not above its own. */
+  readonly directory: readonly string[];
+  /** For each page, a Bloom filter of its topics' terms. */
+  readonly blooms: string;
+  readonly pages: readonly string[];
+}
+
+function varint(value: number): string {
+  if (value < 128) return String.fromCharCode(value);
+  const rest = Math.floor(value / 128);
+  return String.fromCharCode(128 + value - rest * 128) + varint(rest);
+}
+
+class RowReader {
+  readonly #row: string;
+  at = 0;
+
+  constructor(row: string) {
+    this.#row = row;
+  }
+
+  varint(): number {
+    for (let value = 0, unit = 1; ; unit *= 128) {
+      const byte = this.#row.charCodeAt(this.at++);
+      value += (byte & 127) * unit;
+      if ((byte & 128) === 0) return value;
+    }
+  }
+
+  /** Reads the length of a field, and returns the position of its end. */
+  fieldEnd(): number {
+    const length = this.varint();
+    return this.at + length;
+  }
+
+  field(): string {
+    const end = this.fieldEnd();
+    const text = this.#row.slice(this.at, end);
+    this.at = end;
+    return text;
+  }
+}
+
+/** Encodes one topic's runs, which must be added in offset order. */
+export class ChunkWriter {
+  #start = -1;
+  #end = 0;
+  #tokens = '';
+
+  add(offset: number, length: number, kind: number): void {
+    if (this.#start < 0) this.#start = this.#end = offset;
+    const token = (offset - this.#end) * 16 + kind * 2;
+    this.#tokens += length === 1 ? varint(token) : varint(token + 1) + varint(length);
+    this.#end = offset + length;
+  }
+
+  finish(): string {
+    return varint(this.#start) + varint(this.#end - this.#start) + varint(this.#tokens.length) + this.#tokens;
+  }
+}
+
+/** @param entries in topic order */
+export async function encodeSpan(entries: Iterable<Entry>): Promise<SpanRows> {
+  const directory = [''];
+  const pages: string[] = [];
+  const blooms: string[] = [];
+  const bloom = Buffer.alloc(BLOOM_BYTES);
+  let page = '';
+  let previous = '';
+  const endPage = (): void => {
+    // The copy frees the pieces of the concatenation.
+    pages.push(Buffer.from(page, 'latin1').toString('latin1'));
+    blooms.push(bloom.toString('latin1'));
+    bloom.fill(0);
+    page = '';
+  };
+  for (const [topic, chunks] of entries) {
+    if (page !== '' && page.length + topic.length + chunks.length > PAGE_BYTES) {
+      endPage();
+      directory.push(separator(previous, topic));
+      if (pages.length % PAGES_PER_TURN === 0) await nextTurn();
+    }
+    page += varint(topic.length) + topic + varint(chunks.length) + chunks;
+    for (const term of termsOf(topic))
+      for (const shift of BLOOM_SHIFTS) bloom[bloomByte(term, shift)]! |= bloomMask(term, shift);
+    previous = topic;
+  }
+  endPage();
+  return { directory, blooms: blooms.join(''), pages };
+}
+
+const bloomByte = (term: number, shift: number) => (term >>> (shift + 3)) % BLOOM_BYTES;
+const bloomMask = (term: number, shift: number) => 1 << ((term >>> shift) & 7);
+
+/** The shortest prefix of `topic` that sorts after `previous`. */
+function separator(previous: string, topic: string): string {
+  let length = 0;
+  while (length < previous.length && previous[length] === topic[length]) length++;
+  return topic.slice(0, length + 1);
+}
+
+/** The pages `[first, end)` that can hold topics with the filter's prefix. */
+export function pageRange(directory: readonly string[], filter: IndexFilter): [first: number, end: number] {
+  return [
+    partitionPoint(directory.length, (page) => directory[page]! <= filter.prefix) - 1,
+    partitionPoint(directory.length, (page) => !filter.endsBefore(directory[page]!)),
+  ];
+}
+
+export function mayHaveTerms(blooms: string, page: number, terms: readonly number[]): boolean {
+  for (const term of terms)
+    for (const shift of BLOOM_SHIFTS)
+      if ((blooms.charCodeAt(page * BLOOM_BYTES + bloomByte(term, shift)) & bloomMask(term, shift)) === 0)
+        return false;
+  return true;
+}
+
+export function searchPage(page: string, filters: readonly IndexFilter[], collector: RunCollector): void {
+  const reader = new RowReader(page);
+  while (reader.at < page.length) {
+    const topicEnd = reader.fieldEnd();
+    const topic = matchesAny(filters, page, reader.at, topicEnd)
+      ? page.slice(reader.at, topicEnd)
+      : undefined;
+    reader.at = topicEnd;
+    const entryEnd = reader.fieldEnd();
+    while (topic !== undefined && reader.at < entryEnd) collectChunk(reader, topic, collector);
+    reader.at = entryEnd;
+  }
+}
+
+function collectChunk(reader: RowReader, topic: string, collector: RunCollector): void {
+  let offset = reader.varint();
+  const endOffset = offset + reader.varint();
+  const chunkEnd = reader.fieldEnd();
+  while (endOffset > collector.from && offset < collector.to && reader.at < chunkEnd) {
+    const token = reader.varint();
+    const length = (token & 1) === 0 ? 1 : reader.varint();
+    offset += token >>> 4;
+    collector.add(topic, offset, length, (token >>> 1) & 7);
+    offset += length;
+  }
+  reader.at = chunkEnd;
+}
+
+function* entriesOf(pages: readonly string[]): Generator<Entry, undefined> {
+  for (const page of pages)
+    for (const reader = new RowReader(page); reader.at < page.length; )
+      yield [reader.field(), reader.field()];
+}
+
+/** Merges the pages of a few spans. */
+export function* mergeEntries(spans: readonly (readonly string[])[]): Generator<Entry> {
+  const inputs = spans.map(entriesOf).map((entries) => ({ entries, head: entries.next().value }));
+  for (;;) {
+    let topic: string | undefined;
+    for (const { head } of inputs)
+      if (head !== undefined && (topic === undefined || head[0] < topic)) topic = head[0];
+    if (topic === undefined) return;
+    let chunks = '';
+    for (const input of inputs) {
+      if (input.head?.[0] !== topic) continue;
+      chunks += input.head[1];
+      input.head = input.entries.next().value;
+    }
+    yield [topic, chunks];
+  }
+}

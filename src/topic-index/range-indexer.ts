@@ -1,0 +1,92 @@
+// Adds the records of a range to an open span.
+import { ATTRIBUTE, nameIs } from '../../protocols/mapping/attribute-names.ts';
+import type { Mappings } from '../../protocols/mapping/mappings.ts';
+import { RecordTopic } from '../../protocols/mapping/record-topic.ts';
+import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts';
+import type { RecordRange } from '../../protocols/port/index.ts';
+import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
+import { GAP_TOPIC, KIND } from './candidates.ts';
+import type { OpenSpan } from './open-span.ts';
+
+const QOS_NAME = Buffer.from(ATTRIBUTE.QOS);
+const ZERO = 0x30;
+
+/** Identifies a batch by its header, which includes its offsets, leader epoch, timestamps and checksum. */
+export function anchorOf({ bytes }: RecordRange, batchStart: number): string {
+  return bytes.toString('base64', batchStart, batchStart + BATCH_FRAME_BYTES);
+}
+
+export class RangeIndexer {
+  readonly #span: OpenSpan;
+  readonly #name: KafkaTopicName;
+  readonly #record: RecordTopic;
+  readonly #cursor = new BatchCursor();
+  #lastTopic = GAP_TOPIC;
+  #lastId = -1;
+
+  constructor(span: OpenSpan, mappings: Mappings, name: KafkaTopicName) {
+    this.#span = span;
+    this.#name = name;
+    this.#record = new RecordTopic(mappings);
+  }
+
+  /**
+   * Extends the span up to `limit` at most.
+   * @param mayReturn whether the records of a range without any may have been lost, as opposed to compacted
+   */
+  add(range: RecordRange, limit: number, mayReturn: (from: number, to: number) => boolean): void {
+    const span = this.#span;
+    const cursor = this.#cursor;
+    const aborted = range.aborted && new AbortedBatches(range.aborted);
+    cursor.reset(range);
+    while (span.to < limit && cursor.nextBatch()) {
+      const end = Math.min(limit, cursor.batchLastOffset + 1);
+      if (end <= span.to) continue;
+      // A damaged range is read as empty batches, and as markers without a timestamp.
+      const isEmpty =
+        cursor.batchRecordCount === 0 || (cursor.batchIsControl && cursor.batchMaxTimestampMs < 0);
+      const gapEnd = isEmpty ? end : Math.min(end, cursor.batchBaseOffset);
+      if (gapEnd > span.to && (isEmpty || mayReturn(span.to, gapEnd)))
+        span.add(span.idOf(GAP_TOPIC), span.to, gapEnd - span.to, KIND.GAP);
+      const isAborted =
+        cursor.batchIsTransactional && aborted?.has(cursor.batchProducerId, cursor.batchBaseOffset);
+      if (!cursor.batchIsControl) this.#addRecords(end, isAborted ? KIND.ABORTED : 0);
+      span.logBytes += cursor.batchByteLength;
+      span.to = end;
+    }
+    span.anchor = anchorOf(range, cursor.batchStart);
+  }
+
+  #addRecords(end: number, flags: number): void {
+    const span = this.#span;
+    const cursor = this.#cursor;
+    while (cursor.nextRecord() && cursor.offset < end) {
+      if (cursor.offset < span.to) continue;
+      const record = this.#record.read(cursor, this.#name);
+      const isPublish = record.by === 'publish';
+      if (!isPublish) span.usesRouting = true;
+      if (!this.#isLastTopic(record)) {
+        this.#lastTopic = record.bytes.toString('latin1', record.start, record.end);
+        this.#lastId = span.idOf(this.#lastTopic);
+      }
+      span.add(this.#lastId, cursor.offset, 1, flags | this.#readKind(isPublish));
+    }
+  }
+
+  #isLastTopic({ bytes, start, end }: RecordTopic): boolean {
+    const last = this.#lastTopic;
+    if (end - start !== last.length || this.#lastId < 0) return false;
+    for (let at = last.length - 1; at >= 0; at--) if (bytes[start + at] !== last.charCodeAt(at)) return false;
+    return true;
+  }
+
+  #readKind(isPublish: boolean): number {
+    const cursor = this.#cursor;
+    // For a publish, the cursor is on the topic, which is the first attribute.
+    if (!isPublish) cursor.rewindAttributes();
+    while (cursor.nextAttribute())
+      if (nameIs(QOS_NAME, cursor.bytes, cursor.nameStart, cursor.nameEnd))
+        return cursor.bytes[cursor.itemStart] === ZERO ? KIND.QOS_0 : KIND.QUEUED;
+    return isPublish ? KIND.QUEUED : KIND.RULE_QOS;
+  }
+}

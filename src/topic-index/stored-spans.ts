@@ -1,0 +1,187 @@
+// Searches and merges stored spans, through a cache of their rows.
+import { inSlices } from '../../storage/base/event-loop.ts';
+import { Semaphore } from '../../storage/base/semaphore.ts';
+import { SizedCache } from '../../storage/base/sized-cache.ts';
+import { sum } from '../../storage/base/sum.ts';
+import { type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
+import { COMPARISONS_MAX, type IndexFilter } from './filter.ts';
+import { mayHaveTerms, PAGES_PER_TURN, pageRange, type SpanRows, searchPage } from './pages.ts';
+import type { RowStore } from './row-store.ts';
+
+const CACHE_BYTES = 8 * 1024 * 1024;
+const DIRECTORY_CACHE_BYTES = 2 * 1024 * 1024;
+const CACHE_ENTRY_BYTES = 256;
+const DIRECTORY_KEY_BYTES = 32;
+/** Appends share libuv's threads with these searches. */
+const SEARCHES_MAX = 4;
+/** A prefix that selects more pages is narrowed by their Bloom filters. */
+const UNFILTERED_PAGES_MAX = 2;
+/** Searching a page costs about as much as scanning this many records. */
+const RECORDS_PER_PAGE = 8;
+const PAGE_SEARCHES_MAX = 20_000;
+
+const MERGED_SPANS_MIN = 4;
+const MERGED_SPANS_MAX = 8;
+const MERGED_BYTES_MAX = 6 * 1024 * 1024;
+const MERGED_RUNS_MAX = 1024 * 1024;
+
+/** An element of a partition's manifest. */
+export interface StoredSpan {
+  /** Starts the names of the span's rows, and is never reused. */
+  readonly name: string;
+  readonly from: number;
+  readonly to: number;
+  /** Identifies the batch at `to - 1`. */
+  readonly anchor: string;
+  readonly usesRouting: boolean;
+  readonly hasGaps: boolean;
+  readonly logBytes: number;
+  readonly runCount: number;
+  readonly pageCount: number;
+  readonly bytes: number;
+}
+
+/** The pages to search, each with the filters that can match in it. */
+type Plan = [name: string, filters: IndexFilter[]][];
+
+export class StoredSpans {
+  readonly #store: RowStore;
+  readonly #rows = new SizedCache<string>(CACHE_BYTES);
+  readonly #directories = new SizedCache<readonly string[]>(DIRECTORY_CACHE_BYTES);
+  readonly #searches = new Semaphore(SEARCHES_MAX);
+
+  constructor(store: RowStore) {
+    this.#store = store;
+  }
+
+  /** Returns the rows to write for a new span. They are cached, because most lookups are for recent offsets. */
+  add({ name }: StoredSpan, { directory, blooms, pages }: SpanRows): [string, string][] {
+    const rows = pages.map((page, number): [string, string] => [name + number, page]);
+    if (pages.length > 1) rows.push([`${name}d`, JSON.stringify(directory)], [`${name}b`, blooms]);
+    for (const [rowName, value] of rows) this.#cache(rowName, value);
+    return rows;
+  }
+
+  readPages({ name, pageCount }: StoredSpan): Promise<string[]> {
+    return this.#store.read(Array.from({ length: pageCount }, (_, number) => name + number));
+  }
+
+  clearCache(): void {
+    this.#rows.clear();
+    this.#directories.clear();
+  }
+
+  /** Returns false, without a result, if a scan of the log is cheaper. */
+  search(
+    span: StoredSpan,
+    filters: readonly IndexFilter[],
+    collector: RunCollector,
+  ): boolean | Promise<boolean> {
+    const plan = this.#plan(span, filters, collector);
+    if (plan === undefined) return false;
+    if (typeof plan !== 'string' && sum(plan, ([, { length }]) => length) <= PAGES_PER_TURN) {
+      const pages = plan.map(([name]) => this.#rows.get(name));
+      if (!pages.includes(undefined)) {
+        for (const [at, page] of pages.entries()) searchPage(page!, plan[at]![1], collector);
+        return true;
+      }
+    }
+    return this.#searches.run(() => this.#readAndSearch(span, filters, collector));
+  }
+
+  async #readAndSearch(
+    span: StoredSpan,
+    filters: readonly IndexFilter[],
+    collector: RunCollector,
+  ): Promise<boolean> {
+    const loaded = new Map<string, string>();
+    let plan = this.#plan(span, filters, collector);
+    while (typeof plan === 'string') {
+      loaded.set(plan, (await this.#read([plan]))[0]!);
+      plan = this.#plan(span, filters, collector, loaded);
+    }
+    for await (const slice of inSlices(plan ?? [], PAGES_PER_TURN)) {
+      const pages = await this.#read(slice.map(([name]) => name));
+      for (const [at, page] of pages.entries()) searchPage(page, slice[at]![1], collector);
+    }
+    return plan !== undefined;
+  }
+
+  /** Returns the name of a row that must be loaded first, or undefined if a scan is cheaper. */
+  #plan(
+    span: StoredSpan,
+    filters: readonly IndexFilter[],
+    { from, to }: RunCollector,
+    loaded?: ReadonlyMap<string, string>,
+  ): Plan | string | undefined {
+    const directory = this.#directoryOf(span, loaded);
+    if (directory === undefined) return `${span.name}d`;
+    const ranges = filters.map((filter) => pageRange(directory, filter));
+    if (sum(ranges, ([first, end]) => end - first) > COMPARISONS_MAX) return undefined;
+    const needsBlooms = ranges.some(([first, end]) => end - first > UNFILTERED_PAGES_MAX);
+    const blooms = needsBlooms ? (loaded?.get(`${span.name}b`) ?? this.#rows.get(`${span.name}b`)) : '';
+    if (blooms === undefined) return `${span.name}b`;
+    const pages = new Map<number, IndexFilter[]>(span.hasGaps ? [[0, []]] : []);
+    let searchesLeft = Math.min(PAGE_SEARCHES_MAX, PAGES_PER_TURN + (to - from) / RECORDS_PER_PAGE);
+    for (const [at, filter] of filters.entries()) {
+      for (let [page, end] = ranges[at]!; page < end; page++) {
+        if (needsBlooms && !mayHaveTerms(blooms, page, filter.terms)) continue;
+        if (--searchesLeft < 0) return undefined;
+        if (pages.get(page)?.push(filter) === undefined) pages.set(page, [filter]);
+      }
+    }
+    return Array.from(pages, ([page, pageFilters]) => [span.name + page, pageFilters]);
+  }
+
+  #directoryOf(
+    { name, pageCount }: StoredSpan,
+    loaded?: ReadonlyMap<string, string>,
+  ): readonly string[] | undefined {
+    const cached = pageCount === 1 ? [''] : this.#directories.get(name);
+    if (cached !== undefined) return cached;
+    const row = loaded?.get(`${name}d`) ?? this.#rows.get(`${name}d`);
+    if (row === undefined) return undefined;
+    const directory = JSON.parse(row) as string[];
+    this.#directories.set(name, directory, CACHE_ENTRY_BYTES + row.length + pageCount * DIRECTORY_KEY_BYTES);
+    return directory;
+  }
+
+  async #read(names: readonly string[]): Promise<string[]> {
+    const cached = names.map((name) => this.#rows.get(name));
+    const missing = names.filter((_, at) => cached[at] === undefined);
+    const values = missing.length === 0 ? [] : await this.#store.read(missing);
+    for (const [at, name] of missing.entries()) this.#cache(name, values[at]!);
+    return cached.map((value) => value ?? values.shift()!);
+  }
+
+  #cache(name: string, value: string): void {
+    this.#rows.set(name, value, CACHE_ENTRY_BYTES + value.length);
+  }
+}
+
+/**
+ * Chooses adjacent spans around `newest` to merge. None has more than half of their records' bytes, so an offset is
+ * rewritten a logarithmic number of times.
+ */
+export function planMerge(spans: readonly StoredSpan[], newest: StoredSpan): StoredSpan[] | undefined {
+  const at = spans.indexOf(newest);
+  for (let count = MERGED_SPANS_MAX; count >= MERGED_SPANS_MIN; count--) {
+    for (let first = Math.max(0, at - count + 1); first <= Math.min(at, spans.length - count); first++) {
+      const group = spans.slice(first, first + count);
+      if (isMergeable(group)) return group;
+    }
+  }
+  return undefined;
+}
+
+function isMergeable(group: readonly StoredSpan[]): boolean {
+  const totalLogBytes = sum(group, ({ logBytes }) => logBytes);
+  return (
+    group.every(
+      ({ from, logBytes }, at) => 2 * logBytes <= totalLogBytes && (at === 0 || group[at - 1]!.to === from),
+    ) &&
+    sum(group, ({ bytes }) => bytes) <= MERGED_BYTES_MAX &&
+    sum(group, ({ runCount }) => runCount) <= MERGED_RUNS_MAX &&
+    sum(group, ({ from, to }) => to - from) <= SPAN_OFFSETS_MAX
+  );
+}
