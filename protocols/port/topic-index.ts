@@ -46,5 +46,7 @@ export interface TopicIndex {
    * lookup that needs it.
    */
   keepCurrent(): () => void;
+  /** The first level that the MQTT topics of `[from, to)` share, or `+` if they may differ. Undefined if it is not indexed. */
+  firstLevelOf(partition: Partition, from: number, to: number): string | undefined;
   collectMetrics(sink: MetricSink): void;
 }

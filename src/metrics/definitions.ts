@@ -208,7 +208,7 @@ export const METRICS = {
   topic_index_memory_bytes: gauge('Estimated memory of the topic index entries that are not stored yet'),
   topic_index_stored_bytes: gauge('Size of the stored topic index entries, before compression'),
   topic_index_lag_records: gauge('Committed records that background indexing has yet to read'),
-  topic_index_read_bytes_total: counter('Log bytes read to build the topic index'),
+  topic_index_read_bytes_total: counter('Log bytes that the topic index has processed'),
   topic_index_lookups_total: counter(
     'Topic index lookups, by whether they gave offsets (`index`) or a range to `scan`',
     'result',

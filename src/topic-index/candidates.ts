@@ -127,12 +127,12 @@ export const KIND = {
   QOS_0: 1,
   /** The mapping rule gives the QoS. */
   RULE_QOS: 2,
-  /** Offsets that were lost or unreadable, and that a repair can fill with any records. */
-  GAP: 3,
+  /** A gap, or a record that has another MQTT topic for sessions of release 0.5.0. It is then indexed under both. */
+  UNCERTAIN: 3,
   ABORTED: 4,
 } as const;
 
-/** Gaps are indexed under this topic, which matches every filter. */
+/** Matches every filter. It has the lost and unreadable offsets, which a repair can fill with any records. */
 export const GAP_TOPIC = '';
 
 export interface RunSelector {
@@ -141,7 +141,7 @@ export interface RunSelector {
   readonly hasRuleQos0: ((topic: string) => boolean) | undefined;
 }
 
-/** Collects the disjoint runs of matching topics, in any order. */
+/** Collects the runs of matching topics, in any order. */
 export class RunCollector {
   readonly from: number;
   readonly to: number;
@@ -164,7 +164,7 @@ export class RunCollector {
     const start = Math.max(offset, this.from) - this.from;
     const end = Math.min(offset + length, this.to) - this.from;
     if (start >= end || (kind >= KIND.ABORTED && !this.#selector.withAborted)) return;
-    if (kind === KIND.GAP) this.#isExact = false;
+    if (kind === KIND.UNCERTAIN) this.#isExact = false;
     const run = packRun(start, end - start, this.#isQos0(topic, kind & ~KIND.ABORTED) ? 1 : 0);
     if (this.#marks !== undefined) mark(this.#marks, run);
     else if (this.#runs.push(run) > SORTED_RUNS_MIN + (this.to - this.from) / DENSE_OFFSETS_PER_RUN) {
@@ -209,8 +209,8 @@ function sortAndJoin(unsorted: number[]): number[] {
   const runs: number[] = [];
   for (const run of new Float64Array(unsorted).sort()) {
     const last = runs.at(-1);
-    if (last !== undefined && endOf(last) === startOf(run) && qos0BitOf(last) === qos0BitOf(run))
-      runs[runs.length - 1] = last + 2 * (endOf(run) - startOf(run));
+    if (last !== undefined && endOf(last) >= startOf(run) && qos0BitOf(last) === qos0BitOf(run))
+      runs[runs.length - 1] = last + 2 * Math.max(0, endOf(run) - endOf(last));
     else runs.push(run);
   }
   return runs;

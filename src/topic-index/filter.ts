@@ -54,6 +54,11 @@ export class IndexFilter {
     return this.terms.length === 0 || (this.terms.length === 1 && this.prefix === kafkaTopic);
   }
 
+  mayStartWith(level: string | undefined): boolean {
+    const own = firstLevelOf(this.text);
+    return own === level || own === ANY_LEVEL || level === ANY_LEVEL;
+  }
+
   /** Tests the topic in `source[start, end)` without allocating (MQTT section 4.7). */
   matches(source: string, start: number, end: number): boolean {
     const { text } = this;
@@ -79,4 +84,19 @@ export function matchesAny(
 ): boolean {
   for (const filter of filters) if (filter.matches(source, start, end)) return true;
   return start === end;
+}
+
+/** Stands for different first levels. */
+export const ANY_LEVEL = '+';
+const LEVEL_LENGTH_MAX = 255;
+
+export function firstLevelOf(text: string): string {
+  const slashAt = text.indexOf('/');
+  const level = slashAt < 0 ? text : text.slice(0, slashAt);
+  return text === '' || level === '#' || level.length > LEVEL_LENGTH_MAX ? ANY_LEVEL : level;
+}
+
+/** Undefined stands for a span without records. */
+export function commonLevel(left: string | undefined, right: string | undefined): string | undefined {
+  return left === undefined || right === undefined || left === right ? (left ?? right) : ANY_LEVEL;
 }

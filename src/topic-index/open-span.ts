@@ -1,7 +1,14 @@
 // The index of a range of offsets while it is being collected in memory.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { GAP_TOPIC, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
-import { COMPARISONS_MAX, type IndexFilter, matchesAny, termsOf } from './filter.ts';
+import {
+  COMPARISONS_MAX,
+  commonLevel,
+  firstLevelOf,
+  type IndexFilter,
+  matchesAny,
+  termsOf,
+} from './filter.ts';
 import { ChunkWriter, type Entry } from './pages.ts';
 
 /** A span is stored at any of these sizes. The first is also the most that a crash makes a partition index again. */
@@ -27,6 +34,7 @@ export class OpenSpan {
   anchor = '';
   logBytes = 0;
   usesRouting = false;
+  firstLevel: string | undefined;
   runCount = 0;
   /** The read or write in progress, which all lookups that need it share. Never rejects. */
   work: Promise<void> | undefined;
@@ -68,6 +76,7 @@ export class OpenSpan {
       id = this.#topics.push(topic) - 1;
       this.#ids.set(topic, id);
       this.#lastRuns.push(-1);
+      this.firstLevel = commonLevel(this.firstLevel, firstLevelOf(topic));
       this.#heapBytes += TOPIC_BYTES + topic.length;
     }
     return id;
@@ -98,7 +107,8 @@ export class OpenSpan {
 
   /** Returns false, without a result, if the search would take too long. */
   search(filters: readonly IndexFilter[], collector: RunCollector): boolean {
-    const first = Math.max(0, this.#runsBefore(collector.from + 1) - 1);
+    // An offset is in at most two runs.
+    const first = Math.max(0, this.#runsBefore(collector.from + 1) - 2);
     const end = this.#runsBefore(collector.to);
     const byRuns = (end - first) * filters.length;
     const topics =

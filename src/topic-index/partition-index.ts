@@ -9,6 +9,7 @@ import { Semaphore } from '../../storage/base/semaphore.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { SPAN_OFFSETS_MAX } from './candidates.ts';
 import type { IndexContext, LocalLog, LocalPartition } from './context.ts';
+import { ANY_LEVEL, commonLevel } from './filter.ts';
 import { OpenSpan } from './open-span.ts';
 import { type Entry, encodeSpan, mergeEntries } from './pages.ts';
 import { anchorOf, RangeIndexer } from './range-indexer.ts';
@@ -105,6 +106,18 @@ export class PartitionIndex {
     return [at > 0 ? this.#spans[at - 1] : undefined, this.#spans[at]];
   }
 
+  /** See `TopicIndex.firstLevelOf`. */
+  firstLevelOf(from: number, to: number): string | undefined {
+    let level: string | undefined;
+    for (let offset = from; offset < to; ) {
+      const [span] = this.around(offset);
+      if (span === undefined || span.to <= offset) return undefined;
+      level = commonLevel(level, span.firstLevel);
+      offset = span.to;
+    }
+    return Buffer.from(level ?? ANY_LEVEL, 'latin1').toString();
+  }
+
   has(span: Span): boolean {
     return this.isValid && this.around(span.from)[0] === span;
   }
@@ -130,9 +143,11 @@ export class PartitionIndex {
     return this.#startWork(span, this.#extend(span, target));
   }
 
-  /** Drops the spans of deleted records. Never rejects. */
-  expire(): Promise<void> {
-    return this.#guard(this.#changes.run(async () => (this.canBuild ? this.#commit([]) : undefined)));
+  /** Drops the spans of deleted records, and merges those that were stored at stops. Never rejects. */
+  async maintain(): Promise<void> {
+    await this.#guard(this.#changes.run(async () => (this.canBuild ? this.#commit([]) : undefined)));
+    const newest = this.#spans.findLast(isStored);
+    if (newest !== undefined && this.canBuild) await this.#guard(this.#mergeAround(newest));
   }
 
   close(): void {
@@ -255,11 +270,11 @@ export class PartitionIndex {
   #add(span: OpenSpan, range: RecordRange): boolean {
     const { hub, budget, counters } = this.#context;
     const { topic, partition } = this.partition;
-    const start = span.to;
+    const { to: start, logBytes } = span;
     try {
       const indexer = new RangeIndexer(span, hub.mapping.mappings, hub.mapping.nameOf(topic, partition));
       if (range.end > range.start) indexer.add(range, this.#limitOf(span), this.#mayReturn);
-      counters.indexedBytes += range.end - range.start;
+      counters.indexedBytes += span.logBytes - logBytes;
     } catch (error) {
       hub.log.warn('mqtt-backlog-not-indexed', { topic, partition, error });
       this.#replace([span]);
@@ -323,6 +338,7 @@ export class PartitionIndex {
       to: group.at(-1)!.to,
       anchor: group.at(-1)!.anchor,
       usesRouting: group.some(({ usesRouting }) => usesRouting),
+      firstLevel: group.map(({ firstLevel }) => firstLevel).reduce(commonLevel),
       hasGaps: group.some(({ hasGaps }) => hasGaps),
       logBytes: sum(group, ({ logBytes }) => logBytes),
       runCount: sum(group, ({ runCount }) => runCount),

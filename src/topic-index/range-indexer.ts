@@ -47,7 +47,7 @@ export class RangeIndexer {
         cursor.batchRecordCount === 0 || (cursor.batchIsControl && cursor.batchMaxTimestampMs < 0);
       const gapEnd = isEmpty ? end : Math.min(end, cursor.batchBaseOffset);
       if (gapEnd > span.to && (isEmpty || mayReturn(span.to, gapEnd)))
-        span.add(span.idOf(GAP_TOPIC), span.to, gapEnd - span.to, KIND.GAP);
+        span.add(span.idOf(GAP_TOPIC), span.to, gapEnd - span.to, KIND.UNCERTAIN);
       const isAborted =
         cursor.batchIsTransactional && aborted?.has(cursor.batchProducerId, cursor.batchBaseOffset);
       if (!cursor.batchIsControl) this.#addRecords(end, isAborted ? KIND.ABORTED : 0);
@@ -69,8 +69,20 @@ export class RangeIndexer {
         this.#lastTopic = record.bytes.toString('latin1', record.start, record.end);
         this.#lastId = span.idOf(this.#lastTopic);
       }
-      span.add(this.#lastId, cursor.offset, 1, flags | this.#readKind(isPublish));
+      if (isPublish || !this.#addUnderBothTopics())
+        span.add(this.#lastId, cursor.offset, 1, flags | this.#readKind(isPublish));
     }
+  }
+
+  /** Returns false unless the record is from release 0.5.0 or earlier, which gave it another MQTT topic. */
+  #addUnderBothTopics(): boolean {
+    const { legacy } = this.#name;
+    if (legacy === undefined || this.#cursor.arrivalStamp > 0) return false;
+    const record = this.#record.read(this.#cursor, legacy);
+    if (this.#isLastTopic(record)) return false;
+    const legacyId = this.#span.idOf(record.bytes.toString('latin1', record.start, record.end));
+    for (const id of [this.#lastId, legacyId]) this.#span.add(id, this.#cursor.offset, 1, KIND.UNCERTAIN);
+    return true;
   }
 
   #isLastTopic({ bytes, start, end }: RecordTopic): boolean {

@@ -34,6 +34,8 @@ export interface StoredSpan {
   /** Identifies the batch at `to - 1`. */
   readonly anchor: string;
   readonly usesRouting: boolean;
+  /** The first level of all its MQTT topics, or `+`. */
+  readonly firstLevel: string | undefined;
   readonly hasGaps: boolean;
   readonly logBytes: number;
   readonly runCount: number;
@@ -77,6 +79,7 @@ export class StoredSpans {
     filters: readonly IndexFilter[],
     collector: RunCollector,
   ): boolean | Promise<boolean> {
+    if (!filters.some((filter) => filter.mayStartWith(span.firstLevel))) return true;
     const plan = this.#plan(span, filters, collector);
     if (plan === undefined) return false;
     if (typeof plan !== 'string' && sum(plan, ([, { length }]) => length) <= PAGES_PER_TURN) {

@@ -89,6 +89,11 @@ export class HubTopicIndex implements TopicIndex {
     return new IndexQuery(this.#context, filters, options?.withAborted);
   }
 
+  firstLevelOf(partition: Partition, from: number, to: number): string | undefined {
+    const index = this.#partitions.get(partition);
+    return index?.isValid ? index.firstLevelOf(from, to) : undefined;
+  }
+
   keepCurrent(): () => void {
     if (this.#holders++ === 0 && this.#closing === undefined)
       this.#follower = new Follower(this.#hub, this.#context.indexOf);
@@ -126,7 +131,7 @@ export class HubTopicIndex implements TopicIndex {
       this.#onStoreError(error);
     }
     for (const [partition, index] of this.#partitions) {
-      if (index.isValid) await index.expire();
+      if (index.isValid) await index.maintain();
       else this.#forget(partition);
     }
   }

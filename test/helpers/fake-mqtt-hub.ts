@@ -30,6 +30,8 @@ import type { HubPartition } from '../../src/hub/partition.ts';
 import { ReadyTailers } from '../../src/hub/ready-tailers.ts';
 import { SECURITY_DISABLED } from '../../src/hub/security-disabled.ts';
 import { Tailer, type TailerOptions } from '../../src/hub/tailer.ts';
+import { withinDatabase } from '../../src/topic-index/row-store.ts';
+import { HubTopicIndex } from '../../src/topic-index/topic-index.ts';
 import { Histogram } from '../../storage/base/histogram.ts';
 import { createMemoryBudget } from '../../storage/base/memory-budget.ts';
 import { partitionOfKey } from '../../storage/base/murmur2.ts';
@@ -40,6 +42,7 @@ import { BatchWriter } from '../../storage/write/batch-writer.ts';
 import { TestLog } from '../src/hub/test-log.ts';
 import { TestClock } from './clocks.ts';
 import { FakeStateLog, openFakeStateTable } from './fake-state-table.ts';
+import { MemoryIndex } from './store-fixture.ts';
 
 interface Pending {
   readonly promise: Promise<Published | AppendRejected>;
@@ -65,6 +68,9 @@ export class FakePartition implements Partition {
   readonly compactionCount = 0;
   /** If set, every publish is rejected with this result. */
   rejection: AppendRejected | undefined;
+  readonly firstUnstableOffset = Number.POSITIVE_INFINITY;
+  /** A view of the offsets. As with a real log, truncation replaces it. */
+  log = Object.create(this);
   reads = 0;
   unreadable = false;
   /** Delays only the next read. */
@@ -164,6 +170,7 @@ export class FakePartition implements Partition {
     this.#batches.length = offset;
     this.highWatermark = offset;
     this.markedEnd = offset;
+    this.log = Object.create(this);
     this.#notify();
   }
 
@@ -190,6 +197,10 @@ export class FakePartition implements Partition {
       return { refused: 'offset-out-of-range', message: `offset ${offset}` };
     }
     return this.rangeFrom(offset, maxBytes);
+  }
+
+  readLocal(options: ReadOptions): Promise<ReadResult> {
+    return this.read(options);
   }
 
   /** Misses whenever {@link read} would wait or fail. */
@@ -258,6 +269,7 @@ export class FakeHub implements Hub {
   readonly memory = createMemoryBudget(this.clock);
   readonly topics: FakeTopics;
   readonly mapping: HubMapping;
+  readonly topicIndex: HubTopicIndex;
   readonly access: Access;
   readonly authenticator = SECURITY_DISABLED.authenticator;
   readonly users = SECURITY_DISABLED.users;
@@ -281,6 +293,7 @@ export class FakeHub implements Hub {
   constructor() {
     this.topics = new FakeTopics(this);
     this.mapping = new HubMapping(this, new Mappings(), { transact: async () => ({ outcome: 'applied' }) });
+    this.topicIndex = new HubTopicIndex(this, withinDatabase(new MemoryIndex()));
     const { denied } = this;
     this.access = {
       ...SECURITY_DISABLED.access,

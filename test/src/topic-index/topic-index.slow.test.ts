@@ -1,0 +1,314 @@
+import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ClassicLevel } from 'classic-level';
+import { describe, expect, it } from 'vitest';
+import { seededRandom } from '../../helpers/faulty-file-system.ts';
+import { eventually } from '../../helpers/wait.ts';
+import {
+  copyAsIfKilled,
+  createPartition,
+  createTopic,
+  openTestHub,
+  temporaryDirectory,
+} from '../hub/hub-fixture.ts';
+import {
+  candidates,
+  fleet,
+  indexMetric,
+  type Message,
+  matches,
+  type Search,
+  write,
+} from './index-fixture.ts';
+
+const DEVICE = ['site/d7/#'];
+const RULE = {
+  qos: 1,
+  retain: 'store',
+  direction: 'both',
+  isolation: 'read_committed',
+  replay: true,
+} as const;
+
+async function open(directory = temporaryDirectory(), config = {}) {
+  const opened = await openTestHub(directory, { topics: { config: { 'retention.ms': '-1', ...config } } });
+  const { hub } = opened;
+  const partition = hub.topics.partition('site', 0) ?? (await createPartition(hub, 'site'));
+  return {
+    ...opened,
+    directory,
+    partition,
+    database: join(directory, 'topic-index'),
+    find: (filters = DEVICE, search?: Search) => candidates(hub, partition, filters, search),
+    metric: (name: string) => indexMetric(hub, name),
+  };
+}
+
+/** A stopped hub whose index covers the messages. */
+async function indexed(messages: Message[], directory?: string) {
+  const site = await open(directory);
+  await write(site.partition, messages);
+  await site.find();
+  await site.close();
+  return site;
+}
+
+async function withLevel<Result>(path: string, use: (level: ClassicLevel) => Promise<Result>) {
+  const level = new ClassicLevel(path);
+  return use(level).finally(() => level.close());
+}
+
+const keysOf = (path: string) => withLevel(path, (level) => level.keys().all());
+
+it('agrees with a scan through restarts, crashes and merges', async () => {
+  const random = seededRandom(Number(process.env.POLYLOG_PROPERTY_SEED ?? 1));
+  const below = (bound: number) => Math.floor(random() * bound);
+  const pick = <Item>(...items: Item[]) => items[below(items.length)]!;
+  const topic = () => `site/${pick('a', 'ü', '')}/d${below(pick(3, 300))}${pick('', '/cmd', '/cmd/set')}`;
+  const filter = () => {
+    const levels = topic()
+      .split('/')
+      .map((level) => (below(3) === 0 ? '+' : level));
+    return pick(levels, [...levels.slice(0, below(5)), '#']).join('/');
+  };
+  const messages: Message[] = [];
+  let site = await open();
+  let exactCount = 0;
+  for (let round = 0; round < 10; round++) {
+    if (round % 3 === 2) site.hub.topicIndex.keepCurrent();
+    const added = Array.from({ length: 600 }, () =>
+      Array(pick(1, 1, 3)).fill({ topic: topic(), qos: pick(0, 1, 2, undefined) }),
+    ).flat();
+    messages.push(...added);
+    await write(site.partition, added);
+    const check = async () => {
+      const from = below(messages.length);
+      const to = pick(messages.length, from + 1 + below(messages.length - from));
+      const search = { from, to, selection: pick('all', 'queued'), isBackward: pick(true, false) };
+      const filters = Array.from({ length: pick(1, 1, 4) }, filter);
+      const found = await site.find(filters, search);
+      const { offsets } = matches(messages, filters, search);
+      const wanted = new Set(offsets);
+      expect(found.offsets.filter((offset) => found.isExact || wanted.has(offset)).join(), `${filters}`).toBe(
+        offsets.join(),
+      );
+      if (found.isExact) exactCount++;
+    };
+    await Promise.all(Array.from({ length: 25 }, check));
+    const directory = round === 6 ? copyAsIfKilled(site.directory) : site.directory;
+    await site.close();
+    expect(site.metric('failures_total')).toBe(0);
+    site = await open(directory);
+  }
+  expect(exactCount).toBeGreaterThan(200);
+});
+
+describe('building', () => {
+  it('does nothing until a narrow filter needs it', async () => {
+    const site = await open();
+    await write(site.partition, fleet(2000, 100));
+    for (const filter of ['#', 'site/#', '+/+/+'])
+      expect((await site.find([filter])).offsets).toHaveLength(2000);
+    await site.hub.topicIndex.sweep();
+    await site.close();
+    expect(site.metric('read_bytes_total')).toBe(0);
+    expect(existsSync(site.database)).toBe(false);
+  });
+
+  it('is shared by readers with different cursors, and not repeated after a restart', async () => {
+    const site = await open();
+    const messages = fleet(20_000, 200);
+    await write(site.partition, messages);
+    const found = await Promise.all(
+      Array.from({ length: 200 }, (_, at) => site.find(DEVICE, { from: 19_900 - 100 * at })),
+    );
+    expect(found.at(-1)).toEqual(matches(messages, DEVICE));
+    expect(site.metric('read_bytes_total')).toBeLessThan(2 * site.partition.byteSize);
+    await site.close();
+    const restarted = await open(site.directory);
+    expect(await restarted.find(['+/d8/cmd'])).toEqual(matches(messages, ['+/d8/cmd']));
+    expect(restarted.metric('read_bytes_total')).toBeLessThan(64 * 1024);
+  });
+
+  it('follows new records and topics, and answers from memory', async () => {
+    const { hub, metric } = await open();
+    hub.topicIndex.keepCurrent();
+    const partition = await createPartition(hub, 'later');
+    await write(partition, fleet(12_000, 3000));
+    await eventually(() => expect([metric('lag_records'), metric('stored_bytes') > 0]).toEqual([0, true]));
+    expect(hub.topicIndex.query(['site/idle/#']).find(partition, 10, 5000).count(10, 5000)).toBe(0);
+    expect(hub.topicIndex.firstLevelOf(partition, 0, 12_000)).toBe('site');
+  });
+
+  it('bounds the open spans of all partitions together', async () => {
+    const { hub, metric } = await open();
+    const { partitions } = await createTopic(hub, 'wide', 14);
+    const messages = fleet(3000, 3000).map(({ topic }, at) => ({
+      topic: topic + `/${at}`.repeat(9),
+      qos: 1,
+    }));
+    for (const partition of partitions) {
+      await write(partition, messages, {}, 0);
+      expect((await candidates(hub, partition, DEVICE)).offsets).toEqual([7]);
+      expect(metric('memory_bytes')).toBeLessThan(37 * 1024 ** 2);
+    }
+    expect(metric('stored_bytes')).toBeGreaterThan(0);
+  });
+
+  it('merges small spans, and deletes their rows', async () => {
+    const directory = temporaryDirectory();
+    for (let round = 0; round < 4; round++) await indexed(fleet(3000, 1, 7), directory);
+    const site = await open(directory);
+    await write(site.partition, fleet(10, 1));
+    await site.hub.topicIndex.sweep();
+    expect((await site.hub.topicIndex.query(DEVICE).find(site.partition, 0, 12_000)).to).toBe(12_000);
+    await site.close();
+    expect(await keysOf(site.database)).toHaveLength(2);
+  });
+});
+
+it('omits aborted records and markers, and does not index an open transaction', async () => {
+  const { partition, find } = await open();
+  const producer = (producerId: number) => ({ producerId, producerEpoch: 0, coordinatorEpoch: 0 });
+  for (const id of [1, 2])
+    await write(partition, fleet(2, 10, 7), { ...producer(id), baseSequence: 0, transactional: true });
+  expect(await find()).toEqual({ offsets: [0, 1, 2, 3], isExact: false });
+  await partition.endTransaction({ ...producer(1), outcome: 'abort' });
+  await partition.endTransaction({ ...producer(2), outcome: 'commit' });
+  expect(await find()).toEqual({ offsets: [2], isExact: true });
+  expect(await find(DEVICE, { withAborted: true })).toEqual({ offsets: [0, 2], isExact: true });
+});
+
+describe('a change of the mapping', () => {
+  const rules = [{ ...RULE, match: 'rooms/{id}', topic: 'site', key: '{id}', qos: 0 }];
+
+  it('gives Kafka records their new topics and QoS', async () => {
+    const { directory } = await indexed(
+      Array.from({ length: 2000 }, (_, at) => ({ topic: `k${at % 1000}` })),
+    );
+    const { hub, find } = await open(directory);
+    expect((await find(['rooms/k7'])).offsets).toEqual([]);
+    hub.mapping.mappings.configure({ rules });
+    expect((await find(['rooms/k7'])).offsets).toEqual([7, 1007]);
+    expect((await find(['rooms/k7'], { selection: 'queued' })).offsets).toEqual([]);
+  });
+
+  it('keeps the spans of MQTT publishes', async () => {
+    const { hub, find, metric } = await open((await indexed(fleet(2000, 1000))).directory);
+    hub.mapping.mappings.configure({ rules });
+    expect((await find()).offsets).toEqual([7, 1007]);
+    expect(metric('read_bytes_total')).toBe(0);
+  });
+});
+
+describe('an index that does not belong to the log', () => {
+  it.each([500, 1000, 2000])(
+    'is dropped where a copy of the log has continued with %i other records',
+    async (count) => {
+      const [common, other] = [fleet(1000, 100), fleet(count, 100, 33)];
+      const original = await indexed(common);
+      const copy = await open(copyAsIfKilled(original.directory));
+      await indexed(fleet(1000, 100), original.directory);
+      await write(copy.partition, other);
+      await copy.close();
+      rmSync(copy.database, { recursive: true });
+      cpSync(original.database, copy.database, { recursive: true });
+      expect(await (await open(copy.directory)).find()).toEqual(matches([...common, ...other], DEVICE));
+    },
+  );
+
+  it('is not used for a re-created topic', async () => {
+    const site = await open((await indexed(fleet(1000, 100))).directory);
+    await site.find();
+    await site.hub.topics.delete('site');
+    const partition = await createPartition(site.hub, 'site');
+    await write(partition, fleet(100, 100, 5));
+    expect((await candidates(site.hub, partition, DEVICE)).offsets).toEqual([2]);
+    await site.close();
+    expect(await keysOf(site.database)).toEqual([]);
+  });
+
+  it('is swept if its topic does not exist', async () => {
+    const site = await open();
+    cpSync((await indexed(fleet(1000, 100))).database, site.database, { recursive: true });
+    await site.hub.topicIndex.sweep();
+    await site.close();
+    expect(await keysOf(site.database)).toEqual([]);
+  });
+});
+
+describe('damage', () => {
+  const eachPage = (change) => (path: string) =>
+    withLevel(path, async (level) => {
+      for (const key of await level.keys().all()) if (/ \d+$/.test(key)) await change(level, key);
+    });
+  const eachTable = (change) => async (path: string) => {
+    await keysOf(path);
+    for (const name of readdirSync(path)) if (name.endsWith('.ldb')) change(join(path, name));
+  };
+
+  it.each([
+    ['missing rows', eachPage((level, key) => level.del(key))],
+    ['wrong rows', eachPage((level, key) => level.put(key, 'garbage'))],
+    ['a missing table', eachTable(rmSync)],
+    [
+      'an overwritten table',
+      eachTable((path) => writeFileSync(path, readFileSync(path).fill(0x55, 50, 6000))),
+    ],
+  ])('hides no offset, and is repaired: %s', async (_, damage) => {
+    const { directory, database } = await indexed(fleet(2000, 1000));
+    await damage(database);
+    const { find, log } = await open(directory);
+    expect((await find()).offsets).toEqual(expect.arrayContaining([7, 1007]));
+    expect(await find()).toEqual({ offsets: [7, 1007], isExact: true });
+    expect(log.events('warn')).toContain('mqtt-backlog-not-indexed');
+  });
+
+  it('finds the records of a segment that was missing while the log was indexed', async () => {
+    const site = await open(undefined, { 'segment.bytes': '1048576' });
+    const messages = fleet(3000, 100);
+    await write(site.partition, messages, {}, 1000);
+    await site.close();
+    const logs = join(site.directory, 'topics/site/0');
+    const segment = join(
+      logs,
+      readdirSync(logs)
+        .filter((name) => name.endsWith('.log'))
+        .sort()[1]!,
+    );
+    renameSync(segment, join(site.directory, 'aside'));
+    await indexed([], site.directory);
+    renameSync(join(site.directory, 'aside'), segment);
+    const { offsets } = await (await open(site.directory)).find();
+    expect(offsets).toEqual(expect.arrayContaining(matches(messages, DEVICE).offsets));
+  });
+});
+
+describe('deleted records', () => {
+  it('can be counted while sessions are stored, and then lose their entries', async () => {
+    const site = await open((await indexed(fleet(2000, 1000))).directory);
+    const release = site.hub.topicIndex.keepCurrent();
+    await site.partition.deleteRecords(2000);
+    await site.hub.topicIndex.sweep();
+    expect(await site.find()).toEqual({ offsets: [7, 1007], isExact: true });
+    release();
+    await site.hub.topicIndex.sweep();
+    expect((await site.find()).isExact).toBe(false);
+    await site.close();
+    expect(await keysOf(site.database)).toHaveLength(1);
+  });
+
+  it('lose their entries after compaction', async () => {
+    const site = await open(undefined, { 'cleanup.policy': 'compact', 'segment.bytes': '1048576' });
+    await write(site.partition, fleet(8000, 100), {}, 1000);
+    expect((await site.find()).offsets).toHaveLength(80);
+    await eventually(async () => {
+      await site.store.maintain();
+      await site.hub.topicIndex.sweep();
+      expect(site.metric('stored_bytes')).toBe(0);
+    });
+    const { offsets } = await site.find();
+    expect(offsets).toContain(7907);
+    expect(offsets).not.toContain(7);
+  });
+});
