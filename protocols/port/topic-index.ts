@@ -46,6 +46,8 @@ export interface TopicIndex {
    * lookup that needs it.
    */
   keepCurrent(): () => void;
+  /** Resolves when background indexing next pauses, for example after it has made up for a crash. */
+  caughtUp(): Promise<void>;
   /** The first level that the MQTT topics of `[from, to)` share, or `+` if they may differ. Undefined if it is not indexed. */
   firstLevelOf(partition: Partition, from: number, to: number): string | undefined;
   collectMetrics(sink: MetricSink): void;

@@ -19,6 +19,8 @@ interface Followed {
 }
 
 export class Follower {
+  /** Defined while partitions are due. Never rejects. */
+  running: Promise<void> | undefined;
   readonly #hub: IndexHost;
   readonly #indexOf: (partition: Partition) => PartitionIndex | undefined;
   readonly #followed = new Map<Partition, Followed>();
@@ -26,7 +28,6 @@ export class Follower {
   readonly #due = new Set<Followed>();
   readonly #stopListening: () => void;
   #timer: Timer | undefined;
-  #isRunning = false;
 
   /** @param indexOf returns undefined if this node has no replica */
   constructor(hub: IndexHost, indexOf: (partition: Partition) => PartitionIndex | undefined) {
@@ -90,10 +91,8 @@ export class Follower {
 
   #enqueue(followed: Followed): void {
     this.#due.add(followed);
-    if (this.#isRunning) return;
-    this.#isRunning = true;
     // A partition's listeners are called in the middle of a commit.
-    queueMicrotask(() => void this.#run());
+    this.running ??= Promise.resolve().then(() => this.#run());
   }
 
   /** Visits the due partitions round-robin. One that fails is retried when it next advances. Never rejects. */
@@ -108,7 +107,7 @@ export class Follower {
       }
       if (++visits % PARTITIONS_PER_TURN === 0) await nextTurn();
     }
-    this.#isRunning = false;
+    this.running = undefined;
   }
 
   /** Returns a promise if the partition needs another visit after it. */

@@ -104,6 +104,10 @@ export class HubTopicIndex implements TopicIndex {
     };
   }
 
+  async caughtUp(): Promise<void> {
+    await this.#follower?.running;
+  }
+
   collectMetrics(sink: MetricSink): void {
     const { budget, counters, lookups } = this.#context;
     sink.add('topic_index_memory_bytes', budget.memoryBytes);

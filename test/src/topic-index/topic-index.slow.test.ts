@@ -171,7 +171,12 @@ it('omits aborted records and markers, and does not index an open transaction', 
   const { partition, find } = await open();
   const producer = (producerId: number) => ({ producerId, producerEpoch: 0, coordinatorEpoch: 0 });
   for (const id of [1, 2])
-    await write(partition, fleet(2, 10, 7), { ...producer(id), baseSequence: 0, transactional: true });
+    await write(partition, fleet(2, 10, 7), {
+      ...producer(id),
+      baseSequence: 0,
+      recordCount: 2,
+      transactional: true,
+    });
   expect(await find()).toEqual({ offsets: [0, 1, 2, 3], isExact: false });
   await partition.endTransaction({ ...producer(1), outcome: 'abort' });
   await partition.endTransaction({ ...producer(2), outcome: 'commit' });
