@@ -1,10 +1,16 @@
 // Filters records by key, substring and further conditions. Regular expressions are not offered, which bounds the cost.
 
-import type { RecordCursor } from '../../../protocols/port/index.ts';
+import type { RecordCursor, TopicQuery } from '../../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../../protocols/records/decoded-headers.ts';
 import { isPrivateAttribute } from '../../../protocols/records/private-attributes.ts';
 
 export type RecordCondition = (cursor: RecordCursor, partition: number) => boolean;
+
+/** A condition on the MQTT topic, with the query that finds its candidates. */
+export interface TopicCondition {
+  readonly test: RecordCondition;
+  readonly query: TopicQuery;
+}
 
 /** A condition that may have to decode the record. Its promise does not depend on the cursor, and does not reject. */
 export interface DecodingCondition {
@@ -32,6 +38,7 @@ export function headerCondition(text: string): RecordCondition {
 }
 
 export class RecordFilter {
+  readonly mqttTopic: TopicCondition | undefined;
   readonly #key: Buffer | undefined;
   readonly #substring: Buffer | undefined;
   readonly #conditions: readonly RecordCondition[];
@@ -42,9 +49,11 @@ export class RecordFilter {
     substring: Buffer | undefined,
     conditions: readonly RecordCondition[] = [],
     decoding?: DecodingCondition,
+    mqttTopic?: TopicCondition,
   ) {
+    this.mqttTopic = mqttTopic;
     this.#decoding = decoding;
-    this.#conditions = conditions;
+    this.#conditions = mqttTopic === undefined ? conditions : [mqttTopic.test, ...conditions];
     this.#key = key;
     this.#substring = substring?.length === 0 ? undefined : substring;
   }

@@ -22,12 +22,13 @@ import type { AdminTarget } from '../http/target.ts';
 import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
 import { type PartitionSpan, readRecordCursor } from './cursor.ts';
 import { decodedFieldCondition, fieldCondition } from './field-condition.ts';
-import { headerCondition, type RecordCondition, RecordFilter } from './filter.ts';
+import { headerCondition, RecordFilter, type TopicCondition } from './filter.ts';
 import { encodingQueries } from './json.ts';
+import { type PositionSearch, resolveFilteredPosition } from './last-matches.ts';
 import { RecordMerge } from './merge.ts';
 import { requirePlainFilter } from './mqtt-topic.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
-import { POSITION_FORMS, parseReadPosition, type ReadPosition, resolveReadPosition } from './position.ts';
+import { POSITION_FORMS, parseReadPosition, type ReadPosition } from './position.ts';
 import { RecordReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 
@@ -55,12 +56,10 @@ export const filterQueries = {
     .max(FILTER_LENGTH_MAX)
     .optional()
     .meta({ description: 'Filters by header: `name` or `name=value`.' }),
-  mqttFilter: z
-    .string()
-    .min(1)
-    .max(FILTER_LENGTH_MAX)
-    .optional()
-    .meta({ description: "Filters by the record's MQTT topic." }),
+  mqttFilter: z.string().min(1).max(FILTER_LENGTH_MAX).optional().meta({
+    description:
+      "Filters by the record's MQTT topic. A position such as -10 then counts only the matching records.",
+  }),
   where: z.string().min(1).max(FILTER_LENGTH_MAX).optional().meta({
     description:
       'Filters by the fields of a JSON or decoded value, such as `battery < 20 and site.name = Lyon`.',
@@ -158,15 +157,12 @@ export function recordRoutes(
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
       const bounds = parseBounds(query, hub.clock.now());
-      const spans = await resolveSpans(topic, query, bounds);
+      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
+      const spans = await resolveSpans(topic, query, bounds, search);
       const bytesMax = scanBudget(query, topic, spans.length);
       budget.bytesLeft = bytesMax;
-      const sources = createSources(hub, topic, spans, {
-        upTo: isolationToVisibility(query),
-        filter,
-        budget,
-        reader: new RecordReader(hub, limits, request, reply.raw),
-      });
+      const sources = createSources(hub, topic, spans, { ...search, budget });
       const merge = new RecordMerge(sources, budget, BUFFERED_BYTES_MAX);
       await merge.open();
       const lines = recordLines({
@@ -196,7 +192,10 @@ export function recordRoutes(
 
 /** @throws AdminError */
 export function createRecordFilter(
-  query: Pick<RecordsQuery, 'key' | 'contains' | 'keyEncoding' | 'header' | 'mqttFilter' | 'where'>,
+  query: Pick<
+    RecordsQuery,
+    'key' | 'contains' | 'keyEncoding' | 'header' | 'mqttFilter' | 'where' | 'isolation'
+  >,
   topic: string,
   target: AdminTarget,
   decoder: Decoder | undefined,
@@ -205,17 +204,27 @@ export function createRecordFilter(
   const keyBytes =
     key === undefined ? undefined : textToBytes(key, keyEncoding === 'base64' ? 'base64' : 'utf8', 'key');
   const conditions = header === undefined ? [] : [headerCondition(header)];
-  if (mqttFilter !== undefined) conditions.push(mqttCondition(mqttFilter, topic, target));
+  const withAborted = query.isolation === 'read_uncommitted';
+  const mqttTopic =
+    mqttFilter === undefined ? undefined : mqttCondition(mqttFilter, topic, withAborted, target);
   if (where !== undefined && decoder === undefined) conditions.push(fieldCondition(where));
   const decoding = where === undefined ? undefined : decoder && decodedFieldCondition(where, decoder);
   const substring = contains === undefined ? undefined : Buffer.from(contains);
-  return new RecordFilter(keyBytes, substring, conditions, decoding);
+  return new RecordFilter(keyBytes, substring, conditions, decoding, mqttTopic);
 }
 
-function mqttCondition(filter: string, topic: string, { hub }: AdminTarget): RecordCondition {
+function mqttCondition(
+  filter: string,
+  topic: string,
+  withAborted: boolean,
+  { hub }: AdminTarget,
+): TopicCondition {
   requirePlainFilter(hub, filter, 'mqttFilter');
-  return (cursor, partition) =>
-    matchesFilter(filter, hub.mapping.topicOf(cursor, topic, partition).messageTopic);
+  return {
+    query: hub.topicIndex.query([filter], { withAborted }),
+    test: (cursor, partition) =>
+      matchesFilter(filter, hub.mapping.topicOf(cursor, topic, partition).messageTopic),
+  };
 }
 
 function scanBudget(
@@ -249,19 +258,19 @@ async function resolveSpans(
   topic: TopicView,
   query: RecordsQuery,
   { from, to }: { readonly from: ReadPosition; readonly to: ReadPosition },
+  search: PositionSearch,
 ): Promise<readonly PartitionSpan[]> {
   if (query.cursor !== undefined) return readRecordCursor(query.cursor, topic.topicId);
-  const upTo = isolationToVisibility(query);
   const endOffsets = selectPartitions(topic, query.partition).map((partition) => ({
     partition,
-    end: visibleEndOffset(partition, upTo),
+    end: visibleEndOffset(partition, search.upTo),
   }));
   return mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
       return {
         partition: partition.partition,
-        from: await resolveReadPosition(partition, from, end, upTo),
-        to: await resolveReadPosition(partition, to, end, upTo),
+        from: await resolveFilteredPosition(partition, from, end, search),
+        to: await resolveFilteredPosition(partition, to, end, search),
       };
     } catch (error) {
       throw partitionReadError(partition, error);

@@ -119,7 +119,7 @@ export class RecordReader {
     try {
       const result = await this.#memory.during(() => partition.read(options));
       if (result.refused !== undefined) return result;
-      if (this.#isClosed) {
+      if (this.isClosed) {
         result.release?.();
         return noRecords(options);
       }
@@ -136,10 +136,10 @@ export class RecordReader {
     this.#watchResponse();
     await this.#turn.acquire();
     // A pipelined response cannot be sent yet, and its reservation could block the response before it.
-    if (this.#response.socket === null && !this.#isClosed)
+    if (this.#response.socket === null && !this.isClosed)
       await this.#wait((resume) => this.#response.once('socket', resume));
-    if (!this.#isClosed) await this.#wait((resume) => this.#enqueue(bytes, resume));
-    if (!this.#isClosed) return true;
+    if (!this.isClosed) await this.#wait((resume) => this.#enqueue(bytes, resume));
+    if (!this.isClosed) return true;
     this.#turn.release();
     return false;
   }
@@ -167,7 +167,7 @@ export class RecordReader {
     // The caller writes its output in this turn.
     await nextTurn();
     let finished = this.#takeReading();
-    const isUnsent = !this.#isClosed && (this.#response.writableNeedDrain || this.#response.writableEnded);
+    const isUnsent = !this.isClosed && (this.#response.writableNeedDrain || this.#response.writableEnded);
     // Keeping only the larger reservation lets a tail go on dropping records for a slow client.
     if (finished !== undefined && isUnsent && finished.bytes > (this.#sending?.bytes ?? 0))
       [this.#sending, finished] = [finished, this.#sending];
@@ -209,7 +209,7 @@ export class RecordReader {
   }
 
   /** An eviction destroys the socket before the response closes. */
-  get #isClosed(): boolean {
+  get isClosed(): boolean {
     return this.#response.destroyed || this.#response.req.socket.destroyed;
   }
 }

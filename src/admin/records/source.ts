@@ -5,6 +5,7 @@ import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { AdminError } from '../http/errors.ts';
 import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
+import { IndexedSeek } from './indexed-seek.ts';
 import { NO_RECORDS, type RecordReader } from './reader.ts';
 
 /** Byte accounting shared by the RecordSources of one read. */
@@ -20,6 +21,8 @@ export interface ReadBudget {
 }
 
 const READS_PER_YIELD = 8;
+/** A search stops after this many index windows without a candidate, because each may have had to be built. */
+const EMPTY_WINDOWS_MAX = 32;
 
 export class RecordSource {
   readonly partition: Partition;
@@ -35,6 +38,7 @@ export class RecordSource {
   readonly #readBytes: number;
   readonly #budget: ReadBudget;
   readonly #reader: Pick<RecordReader, 'readToBuffer'>;
+  readonly #seek: IndexedSeek | undefined;
   #range: RecordRange | undefined;
   #isInBatch = false;
   /** The filter's result for the record at `offset`, while it is being decoded. */
@@ -61,6 +65,7 @@ export class RecordSource {
     this.#readBytes = options.readBytes;
     this.#budget = options.budget;
     this.#reader = options.reader;
+    this.#seek = options.filter.mqttTopic && new IndexedSeek(options.filter.mqttTopic.query, partition);
     if (span.from >= span.to) this.state = 'ended';
   }
 
@@ -95,12 +100,19 @@ export class RecordSource {
     const isReload = this.state === 'record';
     this.state = 'searching';
     if (this.#pendingMatch !== undefined && (await this.#awaitMatches())) return;
-    for (let reads = 1; this.offset < this.end; reads++) {
+    for (let reads = 1, emptyWindows = 0; this.offset < this.end; reads++) {
       // Cached reads resolve without I/O and would starve the event loop.
       if (reads % READS_PER_YIELD === 0) await nextTurn();
       // Re-reading an evicted record does not count against the budget.
-      if (!isReload && (budget.bytesLeft <= 0 || budget.isCancelled)) return;
-      const range = await this.#read();
+      if (!isReload && (budget.bytesLeft <= 0 || budget.isCancelled || emptyWindows >= EMPTY_WINDOWS_MAX))
+        return;
+      const candidate = this.#seek && (await this.#seek.next(this.offset, this.end, this.#readBytes));
+      this.offset = candidate?.offset ?? this.offset;
+      if (candidate?.maxBytes === 0) {
+        emptyWindows++;
+        continue;
+      }
+      const range = await this.#read(candidate?.maxBytes ?? this.#readBytes);
       if (range === undefined) break;
       const { start, end, nextOffset } = range;
       if (!isReload) budget.bytesLeft -= end - start;
@@ -186,12 +198,12 @@ export class RecordSource {
   }
 
   /** Returns undefined if nothing is left to read. */
-  async #read(): Promise<RecordRange | undefined> {
+  async #read(maxBytes: number): Promise<RecordRange | undefined> {
     for (;;) {
       const { partition, offset } = this;
       const result = await this.#reader.readToBuffer(partition, {
         offset,
-        maxBytes: this.#readBytes,
+        maxBytes,
         upTo: this.#upTo,
       });
       if (result.refused === undefined) return result;

@@ -16,6 +16,7 @@ import { memoryOf } from '../http/request-memory.ts';
 import { errorResponses, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { encodingQueries, recordSchema } from '../records/json.ts';
+import { type PositionSearch, resolveFilteredPosition } from '../records/last-matches.ts';
 import {
   createRecordFilter,
   filterQueries,
@@ -24,7 +25,7 @@ import {
   partitionReadError,
   visibleEndOffset,
 } from '../records/list-route.ts';
-import { POSITION_FORMS, resolveReadPosition } from '../records/position.ts';
+import { POSITION_FORMS } from '../records/position.ts';
 import { RecordReader } from '../records/reader.ts';
 import { requireCurrentTopic, selectPartitions } from '../topics/errors.ts';
 import { parseEventId, type TailPosition } from './position.ts';
@@ -106,7 +107,9 @@ export function tailRoute(
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
-      const position = await startPosition(topic, query, headers['last-event-id']);
+      const reader = new RecordReader(hub, limits, request, reply.raw);
+      const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
+      const position = await startPosition(topic, query, headers['last-event-id'], search);
       const currentTopic = refreshTopic(topic, position, query.partition === undefined);
       const output = new PassThrough();
       // The client may have disconnected during the offset lookups.
@@ -117,7 +120,7 @@ export function tailRoute(
           topic: currentTopic,
           position,
           filter,
-          reader: new RecordReader(hub, limits, request, reply.raw),
+          reader,
           output,
           isAuthorized: () =>
             isStillAdmitted(auth, request) && hub.access.allows(principal, 'read', 'topic', topic.name),
@@ -157,6 +160,7 @@ export function tailRoute(
     topic: TopicView,
     query: z.output<typeof tailQuery>,
     eventId: string | undefined,
+    search: PositionSearch,
   ): Promise<TailPosition> {
     const partitions = selectPartitions(topic, query.partition);
     if (partitions.length > PARTITIONS_MAX) {
@@ -172,11 +176,11 @@ export function tailRoute(
       return position;
     }
     const from = parsePositionParam(query.from ?? 'end', 'from', hub.clock.now());
-    const upTo = isolationToVisibility(query);
+    const { upTo } = search;
     const endOffsets = partitions.map((partition) => ({ partition, end: visibleEndOffset(partition, upTo) }));
     const offsets = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
       try {
-        return [partition.partition, await resolveReadPosition(partition, from, end, upTo)] as const;
+        return [partition.partition, await resolveFilteredPosition(partition, from, end, search)] as const;
       } catch (error) {
         throw partitionReadError(partition, error);
       }

@@ -5,6 +5,8 @@ import type { ReadQuota } from '../../../protocols/access/read-quota.ts';
 import type {
   Hub,
   Partition,
+  ReadOptions,
+  ReadResult,
   RecordCursor,
   RecordRange,
   TailerHandle,
@@ -15,6 +17,7 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import type { RecordFilter } from '../records/filter.ts';
+import { IndexedSeek } from '../records/indexed-seek.ts';
 import { type RecordEncodings, recordJson } from '../records/json.ts';
 import { mqttTopicMember } from '../records/mqtt-topic.ts';
 import { NO_RECORDS, type RecordReader } from '../records/reader.ts';
@@ -55,6 +58,8 @@ const READS_BYTES = 16 * 1024 * 1024;
 const ID_PER_RECORD_PARTITIONS_MAX = 64;
 /** The unsent output at which the overflow policy applies. */
 const BUFFERED_BYTES_MAX = 1024 * 1024;
+/** A tail that is further behind than this asks the topic index for its MQTT filter. */
+const SCANNED_LAG_MAX = 1024;
 
 export class Tail {
   readonly #options: TailOptions;
@@ -115,14 +120,14 @@ export class Tail {
   }
 
   #tailPartition(partition: Partition): void {
-    const { hub, position, visibility, reader } = this.#options;
+    const { hub, position, visibility } = this.#options;
     const partitionIndex = partition.partition;
     const cursor = hub.cursor();
     const tailer = hub.follow(partition, {
       fromOffset: position.get(partitionIndex) ?? 0,
       maxBytes: Math.min(READ_BYTES_MAX, Math.ceil(READS_BYTES / position.size)),
       visibility,
-      read: (options) => reader.read(partition, options),
+      read: (options) => this.#read(partition, options),
       onRange: (range) => this.#sendRange(partitionIndex, cursor, range),
       onSkip: (fromOffset, toOffset) => {
         position.set(partitionIndex, toOffset);
@@ -132,6 +137,27 @@ export class Tail {
         this.#sendEvent('error', JSON.stringify({ partition: partitionIndex, code, message })),
     });
     this.#tailers.set(partitionIndex, tailer);
+  }
+
+  async #read(partition: Partition, options: ReadOptions): Promise<ReadResult> {
+    const { filter, reader } = this.#options;
+    const { logStartOffset, lastStableOffset: end } = partition;
+    if (
+      filter.mqttTopic === undefined ||
+      options.offset < logStartOffset ||
+      end - options.offset <= SCANNED_LAG_MAX
+    )
+      return reader.read(partition, options);
+    const next = await new IndexedSeek(filter.mqttTopic.query, partition).next(
+      options.offset,
+      end,
+      options.maxBytes,
+    );
+    // Without a candidate, the window's last batch moves the tailer past it.
+    return reader.read(partition, {
+      ...options,
+      ...(next.maxBytes > 0 ? next : { offset: next.offset - 1, maxBytes: 1 }),
+    });
   }
 
   /** Returns a promise to apply backpressure in `wait` mode, and while decoding. */

@@ -19,6 +19,7 @@ Examples:
   polylog consume orders @2026-01-01:+50        fifty records from that date
   polylog consume orders end --follow           new records, until Ctrl-C
   polylog consume 'plant/+/temp' -n 5           the first five records that match an MQTT filter
+  polylog consume commands/17 -10               the last ten matches of each partition
   polylog consume orders --value json | jq .value.price
   polylog consume orders --decode | jq .decodedValue.data
   polylog consume 'spBv1.0/#' --where 'values.Temperature > 20' --format '%k %v'
