@@ -109,17 +109,17 @@ function Nodes({ status }: { status: Status }) {
         <Stat
           label="Under-replicated"
           value={formatCount(status.underReplicatedPartitions)}
-          note={status.underReplicatedPartitions > 0 ? 'A replica is out of sync' : undefined}
+          note={status.underReplicatedPartitions > 0 ? 'A replica is out of sync' : ''}
         />
         <Stat
           label="Below minimum ISR"
           value={formatCount(status.underMinIsrPartitions)}
-          note={status.underMinIsrPartitions > 0 ? 'Cannot commit writes' : undefined}
+          note={status.underMinIsrPartitions > 0 ? 'Cannot commit writes' : ''}
         />
         <Stat
           label="Offline"
           value={formatCount(status.offlinePartitions)}
-          note={status.offlinePartitions > 0 ? 'Without a leader' : undefined}
+          note={status.offlinePartitions > 0 ? 'Without a leader' : ''}
         />
       </div>
       <Card title="Nodes">

@@ -126,7 +126,7 @@ it('keys a publish by its authenticated user, unless the rule captures that name
     (name) => `[[user]]\nname = "${name}"\npassword = "secret-${name}"\nrole = "admin"\n`,
   );
   const { port, url } = await start(
-    BASE.replace('protocol = "mqtt"', 'protocol = "mqtt"\nauth = ["plain"]') +
+    BASE.replaceAll('anonymous = true', 'auth = ["plain"]') +
       users.join('') +
       rule('log/#', { topic: 'logs', key: '{user}:{clientId}' }) +
       rule('home/{user}', { topic: 'logs', key: '{user}' }),
