@@ -9,10 +9,8 @@ const readme = join(import.meta.dirname, '..', '..', 'README.md');
 
 export interface TryIt {
   readonly command: string;
-  /** Lines that must appear in the output. `…` matches any text. */
+  /** Lines that must appear in the output, in order. `…` matches any text. */
   readonly prints: readonly string[];
-  /** Keeps running while the later commands execute. */
-  readonly isBackground: boolean;
 }
 
 /**
@@ -22,13 +20,13 @@ export interface TryIt {
 export function tryItOf(markdown: string): TryIt[] {
   const section = /<!-- try it -->([\s\S]*?)<!-- \/try it -->/.exec(markdown)?.[1];
   if (section === undefined) throw new Error('the README has no try-it section');
-  const steps: { command: string; prints: string[]; isBackground: boolean }[] = [];
+  const steps: { command: string; prints: string[] }[] = [];
   for (const block of section.matchAll(/```sh\n([\s\S]*?)```/g)) {
     for (const line of (block[1] ?? '').split('\n')) {
       const printed = /^# → (.*)$/.exec(line)?.[1];
       if (printed !== undefined) steps.at(-1)?.prints.push(printed);
       else if (line.trim() !== '' && !line.startsWith('#') && !line.startsWith('npm ')) {
-        steps.push({ command: line, prints: [], isBackground: line.startsWith('mosquitto_sub') });
+        steps.push({ command: line, prints: [] });
       }
     }
   }
@@ -49,24 +47,11 @@ function pattern(line: string): RegExp {
 }
 
 export async function runTryIt(steps: readonly TryIt[], hub: HubProcess): Promise<void> {
-  const background: { child: Child; step: TryIt }[] = [];
   for (const step of steps) {
-    const command = onHub(step.command, hub);
-    // Line-buffer the output so that it is visible while the command runs.
-    const child = new Child('stdbuf', ['-oL', 'bash', '-c', step.isBackground ? `${command} -d` : command]);
-    if (step.isBackground) {
-      await child.waitFor(/^Subscribed/m);
-      background.push({ child, step });
-      continue;
-    }
+    const child = new Child('bash', ['-c', onHub(step.command, hub)]);
     const { code } = await child.finished;
     if (code !== 0) throw new Error(`${step.command}: exit ${code}\n${child.output}`);
-    for (const line of step.prints) await child.waitFor(pattern(line));
-  }
-  for (const { child, step } of background) {
-    for (const line of step.prints) await child.waitFor(pattern(line));
-    child.kill('SIGKILL');
-    await child.finished;
+    await child.waitFor(new RegExp(step.prints.map((line) => pattern(line).source).join('[^]*')));
   }
 }
 
