@@ -89,6 +89,10 @@ export class PolylogConfigError extends Error {
  */
 export async function startPolylog(options: PolylogOptions = {}): Promise<Polylog> {
   const { config = {}, workingDirectory = process.cwd(), log = SILENT_LOGGER, mqttHooks = {} } = options;
+  if (typeof log?.info !== 'function')
+    throw new TypeError(
+      'The option "log" must be an object with the methods debug, info, warn and error, such as console.',
+    );
   warnAboutUnknownOptions(options);
   // One at a time: Jest's loader fails on concurrent imports that share a module.
   const { readConfig } = await import('./config/load.ts');

@@ -1,5 +1,5 @@
 // Kills hubs, leaders and the backup target at random under load. Every listed point must restore to one instant.
-// POLYLOG_BACKUP_RUNS repeats each case with further seeds, from POLYLOG_BACKUP_SEED on.
+// POLYLOG_BACKUP_FAULT_RUNS repeats each case with further seeds, from POLYLOG_BACKUP_FAULT_SEED on.
 import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -18,8 +18,8 @@ import { BUCKET, startMinio } from './harness/minio.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { Service } from './harness/service.ts';
 
-const RUNS = Number(process.env['POLYLOG_BACKUP_RUNS'] ?? 1);
-const FIRST_SEED = Number(process.env['POLYLOG_BACKUP_SEED'] ?? 1);
+const RUNS = Number(process.env['POLYLOG_BACKUP_FAULT_RUNS'] ?? 1);
+const FIRST_SEED = Number(process.env['POLYLOG_BACKUP_FAULT_SEED'] ?? 1);
 const WAIT_MS = 180_000;
 
 /** Kills something, and returns the function that brings it back. */
@@ -146,7 +146,7 @@ test.for(SEEDS.flatMap((seed) => CASES.map((row) => [seed, ...row] as const)))(
     });
     const backupToml = `[backup]\n${settings.map(([key, value]) => `${key} = "${value}"\n`).join('')}`;
     const environment = Object.fromEntries(
-      settings.map(([key, value]) => [`POLYLOG_BACKUP_${key.toUpperCase()}`, value]),
+      settings.map(([key, value]) => [`POLYLOG_BACKUP_FAULT_${key.toUpperCase()}`, value]),
     );
     const polylog = async (command: string) => {
       const { exitCode, out, err } = await captureCommand(command, '', {

@@ -164,6 +164,7 @@ describe.for(MODES)('a %s cluster', ([, settings]) => {
     ['a new topic', (cluster) => callApi(cluster.node(1), 'POST /topics', { topic: 'late' }), 'late'],
   ])('takes another instant after %s during the first', async ([, interrupt, topic]) => {
     const cluster = await open(settings);
+    await append(cluster.node(1), 0, 0);
     let interrupted: Promise<unknown> | undefined;
     const run = async () => {
       await interrupt(cluster, 3);
@@ -178,7 +179,7 @@ describe.for(MODES)('a %s cluster', ([, settings]) => {
     await interrupted;
     const values = await valuesOf(await restore(cluster), topic);
     // An eviction ends the first attempt at once, so the second may precede the append.
-    expect(values).toEqual(topic === 'orders' ? [1].slice(0, values.length) : [1]);
+    expect(values).toEqual(topic === 'orders' ? [0, 1].slice(0, Math.max(1, values.length)) : [1]);
     const metrics = await (await fetch(`${cluster.node(1).adminUrl}/metrics`)).text();
     expect(Number(/backup_pause_seconds_count (\d+)/.exec(metrics)![1])).toBeGreaterThan(1);
   });

@@ -319,6 +319,10 @@ it('completes writes that began before close and rejects later ones', async () =
   await expect(own.produce('t', { value: 'd' })).rejects.toMatchObject({ code: 'closed' });
 });
 
+it('explains a logger that is a function', async () => {
+  await expect(startAnother({ log: () => {} })).rejects.toThrow('"log" must be an object');
+});
+
 it('warns about unknown options and hooks', async () => {
   const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
