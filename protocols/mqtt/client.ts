@@ -15,6 +15,7 @@ import type { LastValues } from './last/last-values.ts';
 import type { Arrival, Arrivals } from './limits/arrivals.ts';
 import type { BufferBudgets, ConnectionBuffers } from './limits/connection-buffers.ts';
 import type { LoginRuleLimits } from './limits/login-rule-limits.ts';
+import type { RefusalPacer } from './limits/refusal-pacer.ts';
 import type { WillLimits } from './limits/will-limits.ts';
 import type { WorkTurns } from './limits/work-turns.ts';
 import type { MqttOptions } from './options.ts';
@@ -68,6 +69,7 @@ export interface Context {
   readonly shared: Shares;
   readonly queues: QueueSubscriptions;
   readonly arrivals: Arrivals;
+  readonly refusalPacer: RefusalPacer;
   /** Spreads the disconnects of many clients over several turns of the event loop. */
   readonly departures: WorkTurns;
   readonly willLimits: WillLimits;

@@ -36,6 +36,7 @@ import { Arrivals } from './limits/arrivals.ts';
 import { InputBudget } from './limits/input-budget.ts';
 import { LoginRuleLimits } from './limits/login-rule-limits.ts';
 import { OutputBudget } from './limits/output-budget.ts';
+import { RefusalPacer } from './limits/refusal-pacer.ts';
 import { WillLimits } from './limits/will-limits.ts';
 import { WorkTurns } from './limits/work-turns.ts';
 import { collectCounters, collectGauges } from './metrics.ts';
@@ -475,6 +476,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       ),
       departures: new WorkTurns(),
       willLimits: new WillLimits(hub, options),
+      refusalPacer: new RefusalPacer(hub),
       subscriptionLimits: new SubscriptionLimits({
         pressure: hub.memory.pressure,
         quotas: hub.quotas,

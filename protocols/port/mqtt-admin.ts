@@ -21,6 +21,8 @@ export interface MessagingDirectory {
   readonly subscribers: MqttSubscriberAdmin;
   readonly records: MqttRecordReader;
   readonly bridges: MqttBridgeAdmin;
+  /** @internal The publishes of this node's clients that wait for the end of a fault. */
+  waitingPublishCount(): number;
   /** Routes and checks a delayed message that is due, like a publish of its sender. */
   resolveDelayed(message: DelayedPublish): DelayResolution;
   /**

@@ -116,8 +116,8 @@ export class Consumer {
       result.release?.();
       return records;
     }
-    const followsCluster = this.#hub.cluster.multiNode !== undefined && this.#options.follow !== false;
-    if (result.refused === 'not-leader' && followsCluster) {
+    // A single node reports this while it reopens a failed partition.
+    if (result.refused === 'not-leader' && this.#options.follow !== false) {
       position.retryTimer = this.#hub.clock.setTimer(LEADER_RETRY_MS, () => {
         position.retryTimer = undefined;
         this.#wake?.();

@@ -30,7 +30,9 @@ it('refuses new state and connections, serves existing state, and recovers', asy
     return [producer.errorCode, topics[0]!.partitions[0]!.errorCode];
   };
   const problems = async () =>
-    JSON.stringify(await http('GET', 'problems')).match(/memory-short|connections-refused/g);
+    JSON.stringify(await http('GET', 'problems')).match(
+      /memory-short|publishes-waiting|connections-refused/g,
+    );
   const retain = (name: string) =>
     device.send(publishPacket(`status/${name}`, { qos: 1, messageId: 1, retain: true, payload: 'on' }));
   retain('old');
@@ -53,7 +55,7 @@ it('refuses new state and connections, serves existing state, and recovers', asy
   ).toMatchObject({ status: 503 });
   for (let count = 1; count < SHORT_MEMORY_CONNECTIONS; count++) await connect(`client-${count}`);
   expect(await (await rawMqtt(current().mqttPort, 5)).end()).toEqual([]);
-  expect(await problems()).toEqual(['memory-short', 'connections-refused']);
+  expect(await problems()).toEqual(['memory-short', 'publishes-waiting', 'connections-refused']);
 
   pressure.isShort = false;
   expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });

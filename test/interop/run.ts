@@ -36,6 +36,7 @@ import { mqttToKafka } from './mqtt-to-kafka.ts';
 import { nginxWebSocket } from './nginx.ts';
 import { offsets } from './offsets.ts';
 import { packageCases } from './package.ts';
+import { passingFaultCases } from './passing-faults.ts';
 import { postgresConnectionCases } from './postgres-connections.ts';
 import { postgresSinkCases } from './postgres-sink.ts';
 import { postgresWriterCases } from './postgres-writer.ts';
@@ -103,6 +104,7 @@ const cases: readonly InteropCase[] = [
   ...postgresSinkCases,
   kafkaWriterCase,
   sinkFaults,
+  ...passingFaultCases,
   nginxWebSocket,
   streamsExactlyOnce,
   connectSource,
@@ -126,6 +128,7 @@ const BESIDE = new Set([
   ...postgresSinkCases,
   kafkaWriterCase,
   sinkFaults,
+  ...passingFaultCases,
   bankTransfer,
 ]);
 /** The README's example, one case for each outside client, and the packed install. */

@@ -31,6 +31,7 @@ export function createMqttAdmin(
     mappings,
     subscribers: createSubscriberAdmin(context, mappings, sizes),
     records: createRecordReader(context),
+    waitingPublishCount: () => context.counters.publishesWaiting,
     resolveDelayed: (message) => resolveDelayed(context, message),
     subscribe,
   };

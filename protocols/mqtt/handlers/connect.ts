@@ -51,11 +51,16 @@ export function handleConnect(
 ): undefined | Promise<void> {
   const progress: ConnectProgress = { version: undefined, packetBytesMax: Number.MAX_SAFE_INTEGER };
   let clientId = '';
-  const reject = (error: unknown): void => {
+  const reject = (error: unknown): Promise<void> | undefined => {
     if (!(error instanceof MqttError)) throw error;
     recordRefusal(client, clientId, progress, error);
     const isSilent = isTemporary(error) && client.authentication.principal?.inProcess !== true;
-    client.reject(isSilent ? undefined : encodeRejection(error, progress), error.message);
+    const close = () =>
+      void client.reject(isSilent ? undefined : encodeRejection(error, progress), error.message);
+    const isFault =
+      isSilent && error.code === 'unavailable' && client.isAwaitingConnect && !client.isAbandoned;
+    const pause = isFault ? client.context.refusalPacer.pace(clientId) : undefined;
+    return pause === undefined ? close() : pause.then(close);
   };
   try {
     const packet = readConnect(bytes, start, end, progress);
@@ -69,8 +74,7 @@ export function handleConnect(
       .then((result) => (client.isAwaitingConnect ? accept(client, packet, result) : undefined))
       .catch(reject);
   } catch (error) {
-    reject(error);
-    return undefined;
+    return reject(error);
   }
 }
 

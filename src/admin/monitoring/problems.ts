@@ -243,6 +243,11 @@ function* overload({ target }: CheckContext): Generator<Problem> {
     const message = 'the hub is near its memory limit and refuses new work. Add memory, or reduce the load';
     yield error('memory-short', message, link);
   }
+  const waitingCount = target.messaging?.waitingPublishCount() ?? 0;
+  if (waitingCount > 0) {
+    const message = `MQTT publishes are waiting to be stored: ${waitingCount}. The log event mqtt-publish-waiting has the cause`;
+    yield warning('publishes-waiting', message, link);
+  }
   for (const { name, refusals } of target.listeners()) {
     if (refusals === undefined) continue;
     const message = `listener "${name}" has refused connections: ${refusals.count}, the last because ${refusals.lastReason}`;

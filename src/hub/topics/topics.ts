@@ -471,7 +471,7 @@ export class HubTopics implements Topics {
     if (!autoCreate) return { error: 'unknown-topic', message: `topic "${name}" does not exist` };
     if (this.#options.isDiskShort()) {
       return {
-        error: 'limit',
+        error: 'storage',
         message: `cannot auto-create topic "${name}": free disk space is below the reserve`,
       };
     }

@@ -85,7 +85,7 @@ describe('with a reserve', () => {
     expect(applied.get('group')).toBe('offset');
     expect(numbersOf(await readTexts(hub, partition))).toEqual(upTo(count));
     expect(hub.faults()).toEqual(['appends are rejected: free disk space is below the reserve']);
-    expect(await hub.topics.ensure('new')).toMatchObject({ error: 'limit' });
+    expect(await hub.topics.ensure('new')).toMatchObject({ error: 'storage' });
     expect(hub.topics.get('new')).toBeUndefined();
 
     files.capacityBytes += MIB;
