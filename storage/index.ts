@@ -21,6 +21,7 @@ export { hasTrialMark, removeTrialMark } from './files/trial-mark.ts';
 export { AbortedBatches } from './format/aborted-batches.ts';
 export { STAMP_BYTES_MAX } from './format/arrival-stamp.ts';
 export { BatchCursor } from './format/batch-cursor.ts';
+export { excerptsOf, type LocatedExcerpt } from './format/excerpt.ts';
 export { BATCH_FRAME_BYTES } from './format/frame.ts';
 export { withChecksums } from './indexes/checksums.ts';
 export type { IndexDatabase } from './indexes/database.ts';

@@ -2,6 +2,7 @@
 import type { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import type { Hub, Partition, RecordRange, Visibility } from '../../protocols/port/index.ts';
 import type { Semaphore } from '../../storage/base/semaphore.ts';
+import type { LocatedExcerpt } from '../../storage/index.ts';
 import type { OpenSpanBudget } from './open-span-budget.ts';
 import type { RowStore } from './row-store.ts';
 import type { StoredSpans } from './stored-spans.ts';
@@ -14,6 +15,9 @@ export interface IndexHost
 export interface LocalLog {
   readonly highWatermark: number;
   readonly firstUnstableOffset: number;
+  readonly reads: {
+    readonly byOffset: { readExcerpt(excerpt: LocatedExcerpt): Promise<RecordRange | undefined> };
+  };
 }
 
 /** The hub's implementation of a partition. */
@@ -23,6 +27,12 @@ export interface LocalPartition extends Partition {
   readonly proxy?: { readonly isInSync: boolean } | undefined;
   readLocal: Partition['read'];
   readCached(offset: number, maxBytes: number, upTo: Visibility): RecordRange | undefined;
+}
+
+/** Whether this node must ask the leader. A replica outside the in-sync set may differ from the leader's log. */
+export function isRemote(partition: Partition): boolean {
+  const { log, proxy, isLeader } = partition as LocalPartition;
+  return proxy !== undefined && !isLeader && (log === undefined || !proxy.isInSync);
 }
 
 /** The state that all partitions share. */

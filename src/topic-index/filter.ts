@@ -5,6 +5,9 @@ import { HASH, PLUS, SLASH } from '../../protocols/mapping/topic-filter.ts';
 const TERM_LEVELS_MAX = 12;
 const DOLLAR = 0x24;
 
+/** Starts the keys of excerpt tables. The byte is not UTF-8, so they sort after every topic. */
+export const TABLE_PREFIX = '\xff';
+
 /** A lookup scans the log instead of making more comparisons of a filter with a topic or a page. */
 export const COMPARISONS_MAX = 1_000_000;
 
@@ -43,7 +46,7 @@ export class IndexFilter {
   /** Whether every matching topic sorts before `key`. */
   endsBefore(key: string): boolean {
     const { prefix } = this;
-    if (this.isLiteral) return prefix < key;
+    if (this.isLiteral || key[0] === TABLE_PREFIX) return prefix < key;
     return (
       prefix !== '' && prefix < key && !(key.startsWith(prefix) && key.charCodeAt(prefix.length) <= SLASH)
     );

@@ -38,6 +38,7 @@ export class OpenSpan {
   runCount = 0;
   /** The read or write in progress, which all lookups that need it share. Never rejects. */
   work: Promise<void> | undefined;
+  readonly #tables: Entry[] = [];
   readonly #ids = new Map<string, number>();
   readonly #topics: string[] = [];
   /** By topic, the position of its last run in `#runs`. */
@@ -68,6 +69,21 @@ export class OpenSpan {
 
   get hasGaps(): boolean {
     return this.#ids.has(GAP_TOPIC);
+  }
+
+  get hasTables(): boolean {
+    return this.#tables.length > 0;
+  }
+
+  /** Tables must be added in key order. */
+  addTable(key: string, table: string): void {
+    this.#tables.push([key, table]);
+    this.#heapBytes += TOPIC_BYTES + table.length;
+  }
+
+  /** The last excerpt table whose key is at most `key`. */
+  floorTable(key: string): string | undefined {
+    return this.#tables[partitionPoint(this.#tables.length, (at) => this.#tables[at]![0] <= key) - 1]?.[1];
   }
 
   idOf(topic: string): number {
@@ -126,7 +142,7 @@ export class OpenSpan {
     return true;
   }
 
-  /** In topic order. */
+  /** In key order. */
   *entries(): Generator<Entry> {
     const runs = this.#runs;
     const positions: number[] = [];
@@ -138,6 +154,7 @@ export class OpenSpan {
         chunk.add(this.from + runs[at + START]!, runs[at + SIZE]! >>> 3, runs[at + SIZE]! & 7);
       yield [topic, chunk.finish()];
     }
+    yield* this.#tables;
   }
 
   #matching(

@@ -2,7 +2,7 @@
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import type { RunCollector } from './candidates.ts';
-import { type IndexFilter, matchesAny, termsOf } from './filter.ts';
+import { type IndexFilter, matchesAny, TABLE_PREFIX, termsOf } from './filter.ts';
 
 const PAGE_BYTES = 4096;
 export const PAGES_PER_TURN = 32;
@@ -20,13 +20,16 @@ export interface SpanRows {
   readonly pages: readonly string[];
 }
 
-function varint(value: number): string {
+/** Copies a concatenation, which frees its pieces. */
+export const flatten = (text: string) => Buffer.from(text, 'latin1').toString('latin1');
+
+export function varint(value: number): string {
   if (value < 128) return String.fromCharCode(value);
   const rest = Math.floor(value / 128);
   return String.fromCharCode(128 + value - rest * 128) + varint(rest);
 }
 
-class RowReader {
+export class RowReader {
   readonly #row: string;
   at = 0;
 
@@ -83,8 +86,7 @@ export async function encodeSpan(entries: Iterable<Entry>): Promise<SpanRows> {
   let page = '';
   let previous = '';
   const endPage = (): void => {
-    // The copy frees the pieces of the concatenation.
-    pages.push(Buffer.from(page, 'latin1').toString('latin1'));
+    pages.push(flatten(page));
     blooms.push(bloom.toString('latin1'));
     bloom.fill(0);
     page = '';
@@ -92,7 +94,7 @@ export async function encodeSpan(entries: Iterable<Entry>): Promise<SpanRows> {
   for (const [topic, chunks] of entries) {
     if (page !== '' && page.length + topic.length + chunks.length > PAGE_BYTES) {
       endPage();
-      directory.push(separator(previous, topic));
+      directory.push(topic[0] === TABLE_PREFIX ? topic : separator(previous, topic));
       if (pages.length % PAGES_PER_TURN === 0) await nextTurn();
     }
     page += varint(topic.length) + topic + varint(chunks.length) + chunks;
@@ -134,6 +136,7 @@ export function searchPage(page: string, filters: readonly IndexFilter[], collec
   const reader = new RowReader(page);
   while (reader.at < page.length) {
     const topicEnd = reader.fieldEnd();
+    if (topicEnd > reader.at && page[reader.at] === TABLE_PREFIX) return;
     const topic = matchesAny(filters, page, reader.at, topicEnd)
       ? page.slice(reader.at, topicEnd)
       : undefined;
@@ -156,6 +159,18 @@ function collectChunk(reader: RowReader, topic: string, collector: RunCollector)
     offset += length;
   }
   reader.at = chunkEnd;
+}
+
+/** The page's last excerpt table whose key is at most `key`. */
+export function floorTable(page: string, key: string): string | undefined {
+  let table: string | undefined;
+  for (const reader = new RowReader(page); reader.at < page.length; ) {
+    const entryKey = reader.field();
+    if (entryKey > key) break;
+    const value = reader.field();
+    if (entryKey[0] === TABLE_PREFIX) table = value;
+  }
+  return table;
 }
 
 function* entriesOf(pages: readonly string[]): Generator<Entry, undefined> {

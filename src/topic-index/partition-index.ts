@@ -9,6 +9,7 @@ import { Semaphore } from '../../storage/base/semaphore.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { SPAN_OFFSETS_MAX } from './candidates.ts';
 import type { IndexContext, LocalLog, LocalPartition } from './context.ts';
+import { findExcerpt, tableKey } from './excerpt-table.ts';
 import { ANY_LEVEL, commonLevel } from './filter.ts';
 import { OpenSpan } from './open-span.ts';
 import { type Entry, encodeSpan, mergeEntries } from './pages.ts';
@@ -27,6 +28,8 @@ const EXPIRED_BYTES_MAX = 2 * 1024 * 1024;
 const EXPIRED_SPANS_MAX = 8;
 /** A compacted log is indexed again once its spans describe this many times its size. */
 const COMPACTED_FACTOR = 4;
+/** A larger excerpt is left to an ordinary read, for which the reader can reserve memory. */
+const EXCERPT_BYTES_MAX = 256 * 1024;
 const RETRY_MS = 10_000;
 
 export type Span = OpenSpan | StoredSpan;
@@ -116,6 +119,27 @@ export class PartitionIndex {
       offset = span.to;
     }
     return Buffer.from(level ?? ANY_LEVEL, 'latin1').toString();
+  }
+
+  hasExcerptsAt(offset: number): boolean {
+    const [span] = this.around(offset);
+    return span !== undefined && offset < span.to && span.hasTables && this.isValid;
+  }
+
+  /** Requires {@link hasExcerptsAt}. Never rejects. */
+  async readExcerpt(offset: number): Promise<RecordRange | undefined> {
+    const span = this.around(offset)[0]!;
+    const key = tableKey(offset);
+    try {
+      const table = isStored(span) ? await this.#context.stored.floorTable(span, key) : span.floorTable(key);
+      const excerpt = table === undefined ? undefined : findExcerpt(table, offset);
+      const isReadable = this.isValid && offset >= this.partition.logStartOffset && offset < this.stableEnd;
+      if (excerpt === undefined || excerpt.byteLength > EXCERPT_BYTES_MAX || !isReadable) return undefined;
+      return await this.#log.reads.byOffset.readExcerpt(excerpt);
+    } catch (error) {
+      if (this.has(span)) this.#context.onStoreError(error);
+      return undefined;
+    }
   }
 
   has(span: Span): boolean {
@@ -339,6 +363,7 @@ export class PartitionIndex {
       anchor: group.at(-1)!.anchor,
       usesRouting: group.some(({ usesRouting }) => usesRouting),
       firstLevel: group.map(({ firstLevel }) => firstLevel).reduce(commonLevel),
+      hasTables: group.some(({ hasTables }) => hasTables),
       hasGaps: group.some(({ hasGaps }) => hasGaps),
       logBytes: sum(group, ({ logBytes }) => logBytes),
       runCount: sum(group, ({ runCount }) => runCount),

@@ -2,7 +2,7 @@
 import type { Candidates, Partition, TopicQuery } from '../../protocols/port/index.ts';
 import type { SizedCache } from '../../storage/base/sized-cache.ts';
 import { everyOffset, type Lookup, RunCollector, type RunSelector, RunWindow } from './candidates.ts';
-import type { IndexContext, LocalPartition } from './context.ts';
+import { type IndexContext, isRemote } from './context.ts';
 import { IndexFilter } from './filter.ts';
 import { OpenSpan } from './open-span.ts';
 import type { PartitionIndex, Span } from './partition-index.ts';
@@ -81,8 +81,7 @@ export class IndexQuery implements TopicQuery {
         runs: [],
       });
     const { remote } = this.#context;
-    const { log, proxy } = partition as LocalPartition;
-    if (remote !== undefined && !partition.isLeader && (log === undefined || proxy?.isInSync !== true)) {
+    if (remote !== undefined && isRemote(partition)) {
       const request = { ...lookup, filters: this.#texts, withAborted: this.#includesAborted(partition) };
       return remote.find(partition, request).then((found) => this.#count(found ?? fallback(lookup)));
     }

@@ -6,10 +6,14 @@ import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts'
 import type { RecordRange } from '../../protocols/port/index.ts';
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
 import { GAP_TOPIC, KIND } from './candidates.ts';
+import { encodeTable, tableKey } from './excerpt-table.ts';
 import type { OpenSpan } from './open-span.ts';
 
 const QOS_NAME = Buffer.from(ATTRIBUTE.QOS);
 const ZERO = 0x30;
+/** A batch of this size and number of runs gets an excerpt table. A smaller one is about as cheap to read whole. */
+const TABLE_BATCH_BYTES_MIN = 24 * 1024;
+const TABLE_RUNS_MIN = 3;
 
 /** Identifies a batch by its header, which includes its offsets, leader epoch, timestamps and checksum. */
 export function anchorOf({ bytes }: RecordRange, batchStart: number): string {
@@ -50,11 +54,21 @@ export class RangeIndexer {
         span.add(span.idOf(GAP_TOPIC), span.to, gapEnd - span.to, KIND.UNCERTAIN);
       const isAborted =
         cursor.batchIsTransactional && aborted?.has(cursor.batchProducerId, cursor.batchBaseOffset);
+      const { runCount } = span;
       if (!cursor.batchIsControl) this.#addRecords(end, isAborted ? KIND.ABORTED : 0);
+      if (!isAborted && span.runCount - runCount >= TABLE_RUNS_MIN) this.#addTable(range);
       span.logBytes += cursor.batchByteLength;
       span.to = end;
     }
     span.anchor = anchorOf(range, cursor.batchStart);
+  }
+
+  #addTable(range: RecordRange & { readonly location?: { readonly position: number } }): void {
+    const { batchStart, batchByteLength, batchBaseOffset } = this.#cursor;
+    if (batchByteLength < TABLE_BATCH_BYTES_MIN || range.location === undefined) return;
+    const table = encodeTable(range, batchStart, range.location.position + batchStart - range.start);
+    // Two spans that share a batch give it different keys, so that a merge keeps the tables apart.
+    this.#span.addTable(tableKey(Math.max(batchBaseOffset, this.#span.to)), table);
   }
 
   #addRecords(end: number, flags: number): void {

@@ -1,13 +1,15 @@
 // Lookups on a node without an in-sync replica, which asks the partition's leader.
-import type { Candidates, Partition, Peers } from '../../protocols/port/index.ts';
+import type { Candidates, Partition, Peers, ReadRange } from '../../protocols/port/index.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { everyOffset, type Lookup, type RunList, RunWindow } from './candidates.ts';
 import type { IndexHost } from './context.ts';
+import type { PartitionIndex } from './partition-index.ts';
 
-const METHOD = 'topic-index.find';
+const FIND = 'topic-index.find';
+const READ_EXCERPT = 'topic-index.read-excerpt';
 const TIMEOUT_MS = 10_000;
 const REQUESTS_PER_NODE_MAX = 256;
-/** After a failure, the node is not asked for this long. A node of release 0.5.0 or earlier lacks the method. */
+/** After a failure, the node is not asked for this long. A node of release 0.5.0 or earlier lacks the methods. */
 const RETRY_MS = 1000;
 const UNKNOWN_METHOD_RETRY_MS = 10_000;
 const FILTER_CHARACTERS_MAX = 256 * 1024;
@@ -17,10 +19,7 @@ export interface RemoteLookup extends Lookup {
   readonly withAborted: boolean;
 }
 
-interface Request extends RemoteLookup {
-  readonly topicId: string;
-  readonly partition: number;
-}
+type PartitionId = Pick<Partition, 'topicId' | 'partition'>;
 
 /** Without a list, every offset of the window is a candidate. */
 interface Reply {
@@ -28,11 +27,13 @@ interface Reply {
   readonly to: number;
   readonly routing: string;
   readonly list: RunList | null;
+  readonly hasExcerpts: boolean;
 }
 
 interface LocalIndex {
   /** A hash of the mapping's settings. */
   routing(): string;
+  indexOf(partition: Partition): PartitionIndex | undefined;
   find(partition: Partition, lookup: RemoteLookup): Candidates | Promise<Candidates>;
 }
 
@@ -42,49 +43,86 @@ export class RemoteIndex {
   readonly #peers: Peers;
   readonly #local: LocalIndex;
   readonly #nodes = new Map<number, { readonly requests: Semaphore; retryAtMs: number }>();
+  /** The partitions in which a lookup has met large batches. */
+  readonly #withExcerpts = new WeakSet<Partition>();
 
   constructor(hub: IndexHost, peers: Peers, local: LocalIndex) {
     this.#hub = hub;
     this.#peers = peers;
     this.#local = local;
-    this.close = peers.handle<Request, Reply | null>(METHOD, (request) => this.#serve(request));
+    const handlers = [
+      peers.handle(FIND, (request: RemoteLookup & PartitionId) => this.#serveFind(request)),
+      peers.handle(READ_EXCERPT, (request: { offset: number } & PartitionId) => this.#serveExcerpt(request)),
+    ];
+    this.close = () => {
+      for (const remove of handlers) remove();
+    };
   }
 
   /** Returns undefined if the leader cannot answer. Never rejects. */
-  async find(
+  async find(partition: Partition, lookup: RemoteLookup): Promise<Candidates | undefined> {
+    if (lookup.filters.reduce((total, { length }) => total + length, 0) > FILTER_CHARACTERS_MAX)
+      return undefined;
+    const reply = await this.#ask<Reply>(partition, FIND, lookup);
+    if (reply === undefined) return undefined;
+    const { from, to, list, routing, hasExcerpts } = reply;
+    if (hasExcerpts) this.#withExcerpts.add(partition);
+    const isUsable = list !== null && (!list.usesRouting || routing === this.#local.routing());
+    return isUsable ? new RunWindow(list) : everyOffset(from, to);
+  }
+
+  readExcerpt(partition: Partition, offset: number): Promise<ReadRange | undefined> | undefined {
+    return this.#withExcerpts.has(partition) ? this.#ask(partition, READ_EXCERPT, { offset }) : undefined;
+  }
+
+  async #ask<Result>(
     { topic, topicId, partition }: Partition,
-    lookup: RemoteLookup,
-  ): Promise<Candidates | undefined> {
+    method: string,
+    fields: object,
+  ): Promise<Result | undefined> {
     const { cluster, clock } = this.#hub;
     const leader = cluster.leaderOf(topic, partition);
-    const characters = lookup.filters.reduce((total, { length }) => total + length, 0);
-    if (leader < 0 || characters > FILTER_CHARACTERS_MAX) return undefined;
+    if (leader < 0) return undefined;
     const node = this.#nodes.get(leader) ?? {
       requests: new Semaphore(REQUESTS_PER_NODE_MAX),
       retryAtMs: Number.NEGATIVE_INFINITY,
     };
     this.#nodes.set(leader, node);
-    const reply = await node.requests.run(async () => {
-      if (clock.monotonic() < node.retryAtMs) return null;
-      const request = { ...lookup, topicId, partition };
-      const result = await this.#peers.request<Request, Reply | null>(leader, METHOD, request, TIMEOUT_MS);
-      if (result.failed === undefined) return result.reply;
+    return node.requests.run(async () => {
+      if (clock.monotonic() < node.retryAtMs) return undefined;
+      const request = { ...fields, topicId, partition };
+      const result = await this.#peers.request<object, Result | null>(leader, method, request, TIMEOUT_MS);
+      if (result.failed === undefined) return result.reply ?? undefined;
       node.retryAtMs =
         clock.monotonic() + (result.failed === 'unknown-method' ? UNKNOWN_METHOD_RETRY_MS : RETRY_MS);
-      return null;
+      return undefined;
     });
-    if (reply === null) return undefined;
-    const { from, to, list, routing } = reply;
-    const isUsable = list !== null && (!list.usesRouting || routing === this.#local.routing());
-    return isUsable ? new RunWindow(list) : everyOffset(from, to);
   }
 
-  async #serve(request: Request): Promise<Reply | null> {
-    const partition = this.#hub.topics.getById(request.topicId)?.partitions[request.partition];
-    if (partition?.isLeader !== true) return null;
+  #led({ topicId, partition: number }: PartitionId): Partition | undefined {
+    const partition = this.#hub.topics.getById(topicId)?.partitions[number];
+    return partition?.isLeader ? partition : undefined;
+  }
+
+  async #serveFind(request: RemoteLookup & PartitionId): Promise<Reply | null> {
+    const partition = this.#led(request);
+    if (partition === undefined) return null;
     const routing = this.#local.routing();
     const found = await this.#local.find(partition, request);
     if (routing !== this.#local.routing()) return null;
-    return { from: found.from, to: found.to, routing, list: found instanceof RunWindow ? found.list : null };
+    const { from, to } = found;
+    const hasExcerpts = this.#local.indexOf(partition)?.hasExcerptsAt(from) === true;
+    return { from, to, routing, hasExcerpts, list: found instanceof RunWindow ? found.list : null };
+  }
+
+  async #serveExcerpt(request: { offset: number } & PartitionId): Promise<ReadRange | null> {
+    const partition = this.#led(request);
+    const index = partition && this.#local.indexOf(partition);
+    const range = index?.hasExcerptsAt(request.offset) ? await index.readExcerpt(request.offset) : undefined;
+    if (range === undefined) return null;
+    const { release, ...fields } = range;
+    const bytes = Buffer.from(range.bytes.subarray(0, range.end));
+    release?.();
+    return { ...fields, bytes };
   }
 }

@@ -1,11 +1,12 @@
 // Searches and merges stored spans, through a cache of their rows.
+import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { inSlices } from '../../storage/base/event-loop.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { SizedCache } from '../../storage/base/sized-cache.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
 import { COMPARISONS_MAX, type IndexFilter } from './filter.ts';
-import { mayHaveTerms, PAGES_PER_TURN, pageRange, type SpanRows, searchPage } from './pages.ts';
+import { floorTable, mayHaveTerms, PAGES_PER_TURN, pageRange, type SpanRows, searchPage } from './pages.ts';
 import type { RowStore } from './row-store.ts';
 
 const CACHE_BYTES = 8 * 1024 * 1024;
@@ -37,6 +38,7 @@ export interface StoredSpan {
   /** The first level of all its MQTT topics, or `+`. */
   readonly firstLevel: string | undefined;
   readonly hasGaps: boolean;
+  readonly hasTables: boolean;
   readonly logBytes: number;
   readonly runCount: number;
   readonly pageCount: number;
@@ -66,6 +68,15 @@ export class StoredSpans {
 
   readPages({ name, pageCount }: StoredSpan): Promise<string[]> {
     return this.#store.read(Array.from({ length: pageCount }, (_, number) => name + number));
+  }
+
+  /** The last excerpt table whose key is at most `key`. */
+  async floorTable(span: StoredSpan, key: string): Promise<string | undefined> {
+    const name = `${span.name}d`;
+    const directory =
+      this.#directoryOf(span) ?? this.#directoryOf(span, new Map([[name, await this.#readOne(name)]]))!;
+    const page = span.name + (partitionPoint(directory.length, (at) => directory[at]! <= key) - 1);
+    return floorTable(this.#rows.get(page) ?? (await this.#readOne(page)), key);
   }
 
   clearCache(): void {
@@ -147,6 +158,10 @@ export class StoredSpans {
     const directory = JSON.parse(row) as string[];
     this.#directories.set(name, directory, CACHE_ENTRY_BYTES + row.length + pageCount * DIRECTORY_KEY_BYTES);
     return directory;
+  }
+
+  async #readOne(name: string): Promise<string> {
+    return (await this.#searches.run(() => this.#read([name])))[0]!;
   }
 
   async #read(names: readonly string[]): Promise<string[]> {

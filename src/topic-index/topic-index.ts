@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import type {
   MetricSink,
   Partition,
+  ReadRange,
   Timer,
   TopicIndex,
   TopicQuery,
@@ -13,7 +14,7 @@ import { SizedCache } from '../../storage/base/sized-cache.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
 import { errorCodeOf } from '../../storage/index.ts';
-import type { IndexHost, LocalPartition } from './context.ts';
+import { type IndexHost, isRemote, type LocalPartition } from './context.ts';
 import { Follower } from './follower.ts';
 import { OpenSpanBudget } from './open-span-budget.ts';
 import { manifestName, PartitionIndex } from './partition-index.ts';
@@ -47,6 +48,7 @@ export class HubTopicIndex implements TopicIndex {
     const remote =
       peers &&
       new RemoteIndex(hub, peers, {
+        indexOf: (partition) => this.#partitions.get(partition),
         routing: () => this.#routingHash(),
         find: (partition, lookup) =>
           new IndexQuery(this.#context, lookup.filters, lookup.withAborted).findLocally(partition, lookup),
@@ -92,6 +94,12 @@ export class HubTopicIndex implements TopicIndex {
   firstLevelOf(partition: Partition, from: number, to: number): string | undefined {
     const index = this.#partitions.get(partition);
     return index?.isValid ? index.firstLevelOf(from, to) : undefined;
+  }
+
+  readExcerpt(partition: Partition, offset: number): Promise<ReadRange | undefined> | undefined {
+    if (isRemote(partition)) return this.#context.remote?.readExcerpt(partition, offset);
+    const index = this.#partitions.get(partition);
+    return index?.hasExcerptsAt(offset) ? index.readExcerpt(offset) : undefined;
   }
 
   keepCurrent(): () => void {

@@ -62,9 +62,10 @@ export class StampScanner {
   isTimed = false;
   #nextAt = 0;
 
-  reset(firstRecordAt: number): void {
+  reset(firstRecordAt: number, inheritedStamp = 0): void {
     this.#nextAt = firstRecordAt;
-    this.isTimed = false;
+    this.stamp = inheritedStamp;
+    this.isTimed = inheritedStamp > 0;
   }
 
   /** Makes the fields describe the record at `recordAt`. The frames up to that one must have valid lengths. */

@@ -113,6 +113,7 @@ export class BatchCursor {
   #view: DataView = NO_VIEW;
   #end = 0;
   #batchEnd = 0;
+  #inheritedStamp: number | undefined;
   #committedOnly = false;
   #aborted: AbortedBatches | undefined;
   #recordsLeft = 0;
@@ -133,6 +134,7 @@ export class BatchCursor {
     this.#end = range.end;
     this.#batchEnd = range.start;
     this.#recordsLeft = 0;
+    this.#inheritedStamp = range.inheritedStamp;
     this.#committedOnly = range.committedOnly === true;
     this.#aborted =
       this.#committedOnly && range.aborted !== undefined ? new AbortedBatches(range.aborted) : undefined;
@@ -184,7 +186,7 @@ export class BatchCursor {
     this.#batchEnd = at + byteLength;
     this.#nextRecordAt = at + BATCH_FRAME_BYTES;
     this.#recordsLeft = this.batchRecordCount;
-    this.#stamps.reset(this.#nextRecordAt);
+    this.#stamps.reset(this.#nextRecordAt, this.#inheritedStamp);
     return true;
   }
 

@@ -9,7 +9,8 @@ import { FileBlock, FileRange } from '../cache/file-block.ts';
 import { ReadAhead } from '../cache/read-ahead.ts';
 import { type Chunk, ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
 import { StorageError, toStorageError } from '../errors.ts';
-import { batchByteLengthAt, batchLastOffsetAt } from '../format/frame.ts';
+import { frameExcerpt, type LocatedExcerpt } from '../format/excerpt.ts';
+import { BATCH_FRAME_BYTES, batchByteLengthAt, batchLastOffsetAt } from '../format/frame.ts';
 import { type AbortedTransactions, transactionalSpan } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
 import {
@@ -234,6 +235,42 @@ export class LogReader {
     } catch (error) {
       throw toStorageError(error, `reading ${path}`);
     }
+  }
+
+  /**
+   * Returns undefined if the records are no longer at that position, or cannot be read. {@link read} then finds them, or
+   * reports the error.
+   * @internal
+   */
+  async readExcerpt(excerpt: LocatedExcerpt): Promise<RecordRange | undefined> {
+    const { segments, tail } = this.#options;
+    const { pool, reads, segmentFiles } = this.#store;
+    const { position, byteLength, endOffset } = excerpt;
+    const segment = segments.all[segments.floorIndex(endOffset - 1)];
+    if (segment === undefined) return undefined;
+    const chunk = tail.find(endOffset - 1);
+    let bytes: Buffer | undefined;
+    const allocate = (): Buffer => (bytes = pool.take(BATCH_FRAME_BYTES + byteLength));
+    const release = (): void => {
+      if (bytes !== undefined) pool.release(bytes);
+      bytes = undefined;
+    };
+    const readFile = async (): Promise<number> => {
+      this.#options.ensureOpen();
+      if (segment.isRemoved) return 0;
+      return segmentFiles.read(segment, (file) =>
+        file.read(allocate(), BATCH_FRAME_BYTES, byteLength, position),
+      );
+    };
+    const at = position - (chunk?.filePosition ?? 0);
+    const count =
+      chunk?.segment === segment && at >= 0 && at + byteLength <= chunk.filledBytes
+        ? chunk.bytes.copy(allocate(), BATCH_FRAME_BYTES, at, at + byteLength)
+        : await reads.run(segment.path, byteLength, readFile).catch(() => 0);
+    const range =
+      count === byteLength && !segment.isRemoved ? frameExcerpt(bytes!, excerpt, release) : undefined;
+    if (range === undefined) release();
+    return range;
   }
 
   /** Stops prefetching. */

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { createTopic } from '../cluster/records.ts';
-import { candidates, fleet, indexMetric, matches, write } from './index-fixture.ts';
+import { candidates, fleet, indexMetric, matches, recordsOf, write } from './index-fixture.ts';
 
 const [LEADER, FOLLOWER, OTHER] = [1, 2, 3];
 const FILTERS = ['+/d7/cmd'];
@@ -24,7 +24,7 @@ beforeAll(async () => {
   });
   await cluster.settled();
   for (const nodeId of [FOLLOWER, OTHER]) hubOf(nodeId).topicIndex.keepCurrent();
-  await write(partitionOf(LEADER), MESSAGES);
+  await write(partitionOf(LEADER), MESSAGES, {}, 500);
 });
 afterAll(() => cluster.stop());
 
@@ -41,6 +41,9 @@ it('indexes on a follower, which keeps its index through a restart', async () =>
 it('asks the leader on a node without a replica', async () => {
   expect(await find(OTHER)).toEqual(EXPECTED);
   expect(readBytes(OTHER)).toBe(0);
+  const excerptOn = async (nodeId: number) =>
+    recordsOf(hubOf(nodeId), await hubOf(nodeId).topicIndex.readExcerpt(partitionOf(nodeId), 1040));
+  expect(await excerptOn(OTHER)).toEqual(await excerptOn(FOLLOWER));
 });
 
 it('scans while the leader has other mapping settings', async () => {

@@ -1,7 +1,7 @@
 // Writes records with known MQTT topics, and lists the offsets that the topic index reports.
 import { encode } from 'msgpackr';
 import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
-import type { CandidateSelection, Hub, Partition } from '../../../protocols/port/index.ts';
+import type { CandidateSelection, Hub, Partition, RecordRange } from '../../../protocols/port/index.ts';
 
 export interface Message {
   readonly topic: string;
@@ -84,6 +84,18 @@ export function matches(messages: readonly Message[], filters: string[], search:
       offsets.push(offset);
   }
   return { offsets, isExact: true };
+}
+
+/** The records of a range, as text. */
+export function recordsOf(hub: Hub, range: RecordRange): string[] {
+  const cursor = hub.cursor();
+  const records = [];
+  for (cursor.reset(range); cursor.nextBatch(); )
+    while (cursor.nextRecord())
+      records.push(
+        `${cursor.offset} ${cursor.arrivalStamp} ${cursor.bytes.toString('hex', cursor.keyStart, cursor.valueEnd)}`,
+      );
+  return records;
 }
 
 export function indexMetric(hub: Hub, name: string): number {

@@ -17,6 +17,7 @@ import {
   indexMetric,
   type Message,
   matches,
+  recordsOf,
   type Search,
   write,
 } from './index-fixture.ts';
@@ -80,7 +81,7 @@ it('agrees with a scan through restarts, crashes and merges', async () => {
       Array(pick(1, 1, 3)).fill({ topic: topic(), qos: pick(0, 1, 2, undefined) }),
     ).flat();
     messages.push(...added);
-    await write(site.partition, added);
+    await write(site.partition, added, {}, pick(40, 500));
     const check = async () => {
       const from = below(messages.length);
       const to = pick(messages.length, from + 1 + below(messages.length - from));
@@ -182,6 +183,65 @@ it('omits aborted records and markers, and does not index an open transaction', 
   await partition.endTransaction({ ...producer(2), outcome: 'commit' });
   expect(await find()).toEqual({ offsets: [2], isExact: true });
   expect(await find(DEVICE, { withAborted: true })).toEqual({ offsets: [0, 2], isExact: true });
+});
+
+describe('excerpts of large batches', () => {
+  it('have the same records and arrival stamps, from memory and from the files', async () => {
+    let site = await open();
+    await write(site.partition, fleet(1500, 100), {}, 600);
+    await write(site.partition, fleet(50, 100));
+    for (let round = 0; round < 2; round++) {
+      const { hub, partition } = site;
+      await site.find(DEVICE, { from: 777 });
+      await site.find();
+      for (let offset = 0; offset < 1500; offset += 7) {
+        const excerpt = await hub.topicIndex.readExcerpt(partition, offset);
+        const records = recordsOf(hub, excerpt);
+        const first = excerpt.nextOffset - records.length;
+        const batch = recordsOf(hub, await partition.read({ offset, maxBytes: 1, upTo: 'lastStable' }));
+        expect([first <= offset, offset < excerpt.nextOffset, excerpt.end < 5000]).toEqual([
+          true,
+          true,
+          true,
+        ]);
+        expect(records).toEqual(batch.slice(first % 50).slice(0, records.length));
+      }
+      expect(await hub.topicIndex.readExcerpt(partition, 1507)).toBeUndefined();
+      expect((await site.find(['#'])).offsets).toHaveLength(1550);
+      await site.close();
+      site = await open(site.directory);
+    }
+  });
+
+  it('are not returned for aborted, deleted or damaged records', async () => {
+    const first = await open();
+    const producer = { producerId: 1, producerEpoch: 0, coordinatorEpoch: 0 };
+    await write(first.partition, fleet(150, 100), {}, 600);
+    await write(
+      first.partition,
+      fleet(50, 100),
+      { ...producer, baseSequence: 0, recordCount: 50, transactional: true },
+      600,
+    );
+    await first.partition.endTransaction({ ...producer, outcome: 'abort' });
+    await first.find();
+    await first.close();
+    const { hub, partition, find, directory } = await open(first.directory);
+    await find();
+    await partition.deleteRecords(10);
+    const logs = join(directory, 'topics/site/0');
+    const segment = join(
+      logs,
+      readdirSync(logs)
+        .filter((name) => name.endsWith('.log'))
+        .sort()[0]!,
+    );
+    writeFileSync(segment, readFileSync(segment, 'latin1').replace('d77', 'dXX'), 'latin1');
+    const found = await Promise.all(
+      [7, 77, 107, 157].map((offset) => hub.topicIndex.readExcerpt(partition, offset)),
+    );
+    expect(found.map(Boolean)).toEqual([false, false, true, false]);
+  });
 });
 
 describe('a change of the mapping', () => {
