@@ -74,7 +74,6 @@ it('agrees with a scan through restarts, crashes and merges', async () => {
   };
   const messages: Message[] = [];
   let site = await open();
-  let exactCount = 0;
   for (let round = 0; round < 10; round++) {
     if (round % 3 === 2) site.hub.topicIndex.keepCurrent();
     const added = Array.from({ length: 600 }, () =>
@@ -93,7 +92,7 @@ it('agrees with a scan through restarts, crashes and merges', async () => {
       expect(found.offsets.filter((offset) => found.isExact || wanted.has(offset)).join(), `${filters}`).toBe(
         offsets.join(),
       );
-      if (found.isExact) exactCount++;
+      if (filters.length === 1 && /\/d\d/.test(filters[0])) expect(found.isExact).toBe(true);
     };
     await Promise.all(Array.from({ length: 25 }, check));
     const directory = round === 6 ? copyAsIfKilled(site.directory) : site.directory;
@@ -101,7 +100,6 @@ it('agrees with a scan through restarts, crashes and merges', async () => {
     expect(site.metric('failures_total')).toBe(0);
     site = await open(directory);
   }
-  expect(exactCount).toBeGreaterThan(200);
 });
 
 describe('building', () => {
