@@ -22,7 +22,6 @@ import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
 import type { Outcomes } from './outcomes/outcomes.ts';
 import type { Output } from './output/output.ts';
-import type { QueueLimits } from './persistence/queue-limits.ts';
 import type { Attachment, SessionClient, Sessions } from './persistence/sessions.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import type { PublishCallbacks, PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
@@ -56,7 +55,6 @@ export interface Context {
   readonly retained: RetainedMessages;
   readonly lastValues: LastValues;
   readonly order: PublishOrder;
-  readonly queueLimits: QueueLimits;
   readonly unstored: UnstoredBytes;
   /** The memory of the publishes that wait for the end of a fault. */
   readonly waitingMemory: FairShare;

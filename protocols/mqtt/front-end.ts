@@ -25,7 +25,6 @@ import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
 import { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import { Dispatchers } from './delivery/dispatchers.ts';
-import { RecordReader } from './delivery/record-reader.ts';
 import { Devices } from './devices/devices.ts';
 import type { DeviceDirectory } from './devices/directory.ts';
 import type { Hooks } from './hooks.ts';
@@ -44,13 +43,13 @@ import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
 import { Outcomes } from './outcomes/outcomes.ts';
-import { QueueLimits } from './persistence/queue-limits.ts';
 import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
 import { createQueueFilters } from './queue/queue-filters.ts';
 import { QueueSubscriptions } from './queue/queue-subscriptions.ts';
+import { RecordReader } from './reader/record-reader.ts';
 import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
@@ -315,8 +314,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const topics = new RecordTopics(matches, mappings, hub.log);
     const nameCache = new MatchCache<Session>(new SubscriptionTree(), mappings);
     const names = new RecordTopics(nameCache, mappings);
-    const createReader = () =>
-      new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, names, counters });
+    const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, names });
     const routes = new Routes(hub, options, mappings);
     const clearCaches = () => {
       routes.clear();
@@ -345,6 +343,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       createReader,
       counters,
       mappings,
+      settings: options,
       followBytesMax: options.followBytesMax,
       qos0LagMaxMs: () => options.qos0LagMaxMs,
     });
@@ -367,18 +366,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const clients = new Map<string, Client>();
     const catchUpReader = createReader();
     const willContext = { hub, routes, retained, counters, hooks: this.#hooks };
-    const queueLimits = new QueueLimits({
-      clock: hub.clock,
-      log: hub.log,
-      counters,
-      reader: catchUpReader,
-      get countMax() {
-        return options.queueCountMax;
-      },
-      get ageMaxMs() {
-        return options.queueAgeMaxMs;
-      },
-    });
     const devices = new Devices(hub, options);
     const outcomes = new Outcomes(hub, counters, options);
     let shared: Shares | undefined;
@@ -394,8 +381,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
       dispatchers,
       indexer,
       devices,
-      resumption: { hub, reader: catchUpReader, counters },
-      queueLimits,
+      counters,
+      resumption: { hub, reader: catchUpReader, retained, routes },
       settings: options,
     });
     shared = await openShares(sessions, {
@@ -403,7 +390,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
       dispatchers,
       counters,
       reader: catchUpReader,
-      queueLimits,
       outcomes,
       groupsMax: () => options.sharedGroupsMax,
       groupsByOwner: new FairShare(Number.POSITIVE_INFINITY),
@@ -459,7 +445,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
       directory,
       outcomes,
       order,
-      queueLimits,
       budgets: {
         input: new InputBudget(options.inputBytesTotalMax),
         output: new OutputBudget(hub.clock, options.outputBytesTotalMax),

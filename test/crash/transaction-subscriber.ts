@@ -3,11 +3,11 @@
 import { NO_MAPPINGS } from '../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../protocols/mqtt/counters.ts';
 import { Dispatchers } from '../../protocols/mqtt/delivery/dispatchers.ts';
-import { RecordReader } from '../../protocols/mqtt/delivery/record-reader.ts';
 import { DEFAULT_OPTIONS } from '../../protocols/mqtt/options.ts';
 import { PublishOrder } from '../../protocols/mqtt/order/publish-order.ts';
 import { Outcomes } from '../../protocols/mqtt/outcomes/outcomes.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../protocols/mqtt/output/output.ts';
+import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
 import { Session, type SessionSubscription } from '../../protocols/mqtt/session/session.ts';
 import { MatchCache } from '../../protocols/mqtt/subscriptions/deliveries.ts';
 import { RecordTopics } from '../../protocols/mqtt/subscriptions/record-topic.ts';
@@ -22,9 +22,9 @@ export function subscribeToAll(hub: Hub, from: ReadonlyMap<Partition, number>): 
   const tree = new SubscriptionTree<SessionSubscription>();
   const counters = newCounters();
   const topics = new RecordTopics(new MatchCache<Session>(tree));
-  const newReader = (): RecordReader =>
-    new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
+  const newReader = (): RecordReader => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics });
   const dispatchers = new Dispatchers({
+    settings: DEFAULT_OPTIONS,
     hub,
     counters,
     mappings: NO_MAPPINGS,

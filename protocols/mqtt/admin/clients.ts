@@ -57,7 +57,7 @@ function toClientView(
   session: Session,
   sizes: QueueSizes,
 ): ClientView {
-  const { queued, queuedIsEstimate } = sizes.ofLive(session);
+  const { queued, queuedIsEstimate } = sizes.estimateLive(session);
   const { clientId, version, connectInfo, durable, lag } = session;
   return {
     clientId,
@@ -70,7 +70,7 @@ function toClientView(
     expirySeconds: reportedExpirySeconds(durable?.expirySeconds ?? 0),
     subscriptions: session.subscriptions.size,
     inflight: session.inflightCount,
-    partitionsBehind: lag?.laggingPartitions().length ?? 0,
+    partitionsBehind: lag?.queueCursors().length ?? 0,
     pendingBytes: output.pendingBytes + (durable?.heldBytes ?? 0),
     backlog: countBacklog(session),
     queued,
@@ -82,8 +82,8 @@ function toClientView(
 function countBacklog({ lag }: Session): number {
   return (
     lag
-      ?.laggingPartitions()
-      .reduce((sum, [source, offset]) => sum + lagFrom(source.partition, offset, source.position), 0) ?? 0
+      ?.queueCursors()
+      .reduce((sum, { source, offset }) => sum + lagFrom(source.partition, offset, source.position), 0) ?? 0
   );
 }
 

@@ -6,7 +6,7 @@ import type { DeviceRecord } from '../devices/device-record.ts';
 import type { LiveDevice } from '../devices/directory.ts';
 import type { IndexEntry } from '../persistence/session-index.ts';
 import { toDeviceWill } from './live-devices.ts';
-import type { QueueSizes } from './queue-sizes.ts';
+import { type QueueSizes, READ_MAX } from './queue-sizes.ts';
 import { storedSubscriptions } from './subscriptions.ts';
 
 /** At least one of `record` and `entry` is defined. */
@@ -48,7 +48,8 @@ export async function readDeviceView(
   let queue = live ?? (device.record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
   if (live === undefined && device.entry !== undefined) {
     const stored = await sessions.peek(device.clientId).catch(() => undefined);
-    queue = stored === undefined ? UNKNOWN_QUEUE : sizes.ofStored(device.clientId, stored);
+    queue =
+      stored === undefined ? UNKNOWN_QUEUE : await sizes.ofStored(device.clientId, stored, READ_MAX.row);
   }
   return toDeviceView(device, live, queue, hub.clock.now());
 }
@@ -64,7 +65,7 @@ export async function readDeviceDetail(
   const stored = live === undefined && entry !== undefined ? await sessions.peek(clientId) : undefined;
   const queue =
     live ??
-    (stored && sizes.ofStored(clientId, stored)) ??
+    (stored && (await sizes.ofStored(clientId, stored))) ??
     (record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
   const expiresAtMs = record?.isConnected ? undefined : sessions.summaryOf(clientId)?.expiresAtMs;
   return {

@@ -21,8 +21,7 @@ export async function liveDevices(
   const devices: LiveDevice[] = [];
   for (const client of clients.values()) {
     const { dropped = 0, inflightCount = 0, lag } = client.session ?? {};
-    const mayRank =
-      query.top === 'dropped' ? dropped > 0 : inflightCount > 0 || lag?.laggingPartitions().length;
+    const mayRank = query.top === 'dropped' ? dropped > 0 : inflightCount > 0 || lag?.queueCursors().length;
     if (mayRank) devices.push(toLiveDevice(client, sizes)!);
   }
   return devices.sort((left, right) => right[query.top] - left[query.top]).slice(0, TOP_MAX);
@@ -35,7 +34,7 @@ function toLiveDevice(
 ): LiveDevice | undefined {
   const session = client?.session;
   if (client === undefined || session === undefined) return undefined;
-  const { queued, queuedIsEstimate } = sizes.ofLive(session);
+  const { queued, queuedIsEstimate } = sizes.estimateLive(session);
   const device = {
     clientId: session.clientId,
     ...activityOf(session, client.receivedAtMs),

@@ -19,7 +19,7 @@ export function createMqttAdmin(
   subscribe: MessagingDirectory['subscribe'],
 ): Omit<MessagingDirectory, 'bridges'> {
   const mappings = createMappingAdmin(context);
-  const sizes = new QueueSizes(context, mappings);
+  const sizes = new QueueSizes(context);
   return {
     clients: createClientAdmin(context, sizes),
     devices: createDeviceAdmin(context, sizes),

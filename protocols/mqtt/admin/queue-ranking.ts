@@ -1,14 +1,14 @@
-// Finds the offline sessions with the longest queues without reading every session from the log. A queue grows by at
-// most the matches of its filters, which the backlog index counts, so only the sessions with the highest bounds are read.
-import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+// Finds the offline sessions with the longest queues. Each request counts for a bounded time, beginning with the
+// sessions whose counts are the oldest, and reuses the earlier counts of the others.
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Context } from '../client.ts';
-import { type IndexEntry, unpackChunks } from '../persistence/session-index.ts';
-import { RECORD_KIND } from '../state-records/session-records.ts';
-import { subscriptionsKey } from '../state-records/subscription-record.ts';
+import type { IndexEntry } from '../persistence/session-index.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 
-const TIME_MAX_MS = 400;
+/** A request spends this long on counts that are recent, and on those that are missing or outdated. */
+const RECENT_TIME_MAX_MS = 400;
+const TIME_MAX_MS = 1500;
+const OUTDATED_MS = 60_000;
 const READS_PER_TURN = 64;
 
 export interface Ranked {
@@ -16,12 +16,12 @@ export interface Ranked {
   readonly value: number;
 }
 
-/** Valid until the session record or the index is replaced. */
+/** Valid until the session record is replaced. */
 interface Measurement {
+  readonly clientId: string;
   readonly sessionOffset: number;
-  readonly indexStartedAtMs: number;
-  /** The queue size less the matches counted at that time. */
-  readonly base: number;
+  atMs: number;
+  value: number;
 }
 
 export class QueueRanking {
@@ -34,61 +34,41 @@ export class QueueRanking {
     this.#sizes = sizes;
   }
 
-  /** The result includes the `limit` longest queues, unless it is partial. */
+  /** The result is partial if a session has not been counted within {@link OUTDATED_MS}. */
   async top(
     sessions: readonly (readonly [clientId: string, entry: Readonly<IndexEntry>])[],
     limit: number,
   ): Promise<{ ranked: Ranked[]; isPartial: boolean }> {
     const { clock } = this.#context.hub;
-    const deadlineMs = clock.monotonic() + TIME_MAX_MS;
-    const candidates = sessions
-      .map(([clientId, entry]) => ({ clientId, entry, bound: this.#boundOf(clientId, entry) }))
-      .filter(({ bound }) => bound > 0)
-      .sort((left, right) => right.bound - left.bound || 0);
-    let ranked: Ranked[] = [];
-    for (let at = 0; at < candidates.length; at += READS_PER_TURN) {
-      if (candidates[at]!.bound <= (ranked[limit - 1]?.value ?? 0)) break;
-      if (at > 0 && clock.monotonic() > deadlineMs) return { ranked, isPartial: true };
-      const batch = candidates.slice(at, at + READS_PER_TURN);
-      const measured = await mapConcurrently(batch, READS_PER_TURN, ({ clientId, entry }) =>
-        this.#measure(clientId, entry),
-      );
-      ranked = [...ranked, ...measured].sort((left, right) => right.value - left.value).slice(0, limit);
+    const startMs = clock.monotonic();
+    const isOutdated = ({ atMs }: Measurement) => startMs - atMs > OUTDATED_MS;
+    const all = sessions
+      .filter(([, entry]) => entry.chunks.length + entry.inlineSubscriptionCount + entry.inFlightCount > 0)
+      .map(([clientId, entry]) => this.#measurementOf(clientId, entry))
+      .sort((left, right) => left.atMs - right.atMs || 0);
+    for (let at = 0; at < all.length; at += READS_PER_TURN) {
+      if (clock.monotonic() - startMs > (isOutdated(all[at]!) ? TIME_MAX_MS : RECENT_TIME_MAX_MS)) break;
+      await Promise.all(all.slice(at, at + READS_PER_TURN).map((measurement) => this.#update(measurement)));
       await nextTurn();
     }
-    return { ranked, isPartial: false };
+    all.sort((left, right) => right.value - left.value);
+    return { ranked: all.slice(0, limit), isPartial: all.some(isOutdated) };
   }
 
-  #boundOf(clientId: string, entry: Readonly<IndexEntry>): number {
-    if (entry.chunks.length === 0 && entry.inlineSubscriptionCount === 0) return entry.inFlightCount;
-    const { startedAtMs } = this.#context.indexer;
+  #measurementOf(clientId: string, entry: Readonly<IndexEntry>): Measurement {
+    const { sessionOffset, inFlightCount } = entry;
     const known = this.#measurements.get(entry);
-    if (known?.sessionOffset === entry.sessionOffset && known.indexStartedAtMs === startedAtMs)
-      return known.base + this.#matchesOf(clientId, entry);
-    // A session with messages in flight may have fallen behind before the matches were counted.
-    const isCounted = entry.disconnectedAtMs >= startedAtMs && entry.inFlightCount === 0;
-    return isCounted ? this.#matchesOf(clientId, entry) : Number.POSITIVE_INFINITY;
-  }
-
-  #matchesOf(clientId: string, { chunks }: Readonly<IndexEntry>): number {
-    const { filters } = this.#context.dispatchers.backlog;
-    let matches = 0;
-    for (const { number } of unpackChunks(chunks)) {
-      const owner = subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, number, clientId).toString('latin1');
-      for (const { queuedMatches } of filters.of(owner)) matches += queuedMatches;
-    }
-    return matches;
+    if (known?.sessionOffset === sessionOffset) return known;
+    const measurement = { clientId, sessionOffset, atMs: Number.NEGATIVE_INFINITY, value: inFlightCount };
+    this.#measurements.set(entry, measurement);
+    return measurement;
   }
 
   /** An unreadable session counts as empty. Its own page reports the error. */
-  async #measure(clientId: string, entry: Readonly<IndexEntry>): Promise<Ranked> {
-    const { sessionOffset } = entry;
+  async #update(measurement: Measurement): Promise<void> {
+    const { clientId } = measurement;
     const stored = await this.#context.sessions.peek(clientId).catch(() => undefined);
-    if (stored === undefined) return { clientId, value: 0 };
-    const { queued } = this.#sizes.ofStored(clientId, stored);
-    const { startedAtMs: indexStartedAtMs } = this.#context.indexer;
-    const base = queued - this.#matchesOf(clientId, entry);
-    this.#measurements.set(entry, { sessionOffset, indexStartedAtMs, base });
-    return { clientId, value: queued };
+    measurement.value = stored === undefined ? 0 : (await this.#sizes.ofStored(clientId, stored, 0)).queued;
+    measurement.atMs = this.#context.hub.clock.monotonic();
   }
 }

@@ -7,7 +7,6 @@ import type {
   SubscriptionView,
   Topics,
 } from '../../port/index.ts';
-import type { QueriedSubscription } from '../backlog/backlog-index.ts';
 import type { Context } from '../client.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -19,6 +18,7 @@ import { liveSubscriptions, storedSubscriptions } from './subscriptions.ts';
 
 export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSessionAdmin {
   const { clients, dispatchers, hub, sessions } = context;
+  const { queues } = dispatchers;
 
   function getSessionView(clientId: string): SessionView | undefined {
     const session = liveSession(context, clientId);
@@ -56,12 +56,12 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
     if (view === undefined) return undefined;
     const connectedSession = liveSession(context, clientId);
     if (connectedSession !== undefined) {
-      const { subscriptions, lostToRetention } = connectedSession;
+      const { lostToRetention } = connectedSession;
       const cursors = dispatchers.cursorPositions(connectedSession);
-      const unreached = countDeleted(subscriptions.values(), cursors);
+      const unreached = await queues.countDeleted(queues.ofSession(connectedSession));
       return toSessionDetail(
         view,
-        sizes.ofLive(connectedSession),
+        await sizes.ofLive(connectedSession),
         liveSubscriptions(connectedSession),
         cursors,
         lostToRetention + unreached,
@@ -71,32 +71,15 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
     const storedSession = await sessions.peek(clientId);
     if (storedSession === undefined) return undefined;
     const { subscriptions, cursors, lostToRetention } = storedSession;
-    const unreached = countDeleted(subscriptions, cursors);
+    const unreached = await queues.countDeleted(queues.ofStored(clientId, storedSession));
     return toSessionDetail(
       view,
-      sizes.ofStored(clientId, storedSession),
+      await sizes.ofStored(clientId, storedSession),
       storedSubscriptions(clientId, subscriptions),
       cursors,
       lostToRetention + unreached,
       hub.topics,
     );
-  }
-
-  /** Counts the deleted messages ahead of the cursors, which the session itself counts only when it reaches them. */
-  function countDeleted(
-    subscriptions: Iterable<QueriedSubscription>,
-    cursors: readonly LogPosition[],
-  ): number {
-    const query = dispatchers.backlog.query(subscriptions);
-    const offsets = new Map(cursors.map((cursor) => [topicPartitionKey(cursor), cursor.offset]));
-    let count = 0;
-    for (const { internal, partitions } of hub.topics.list()) {
-      for (const partition of internal ? [] : partitions) {
-        const cursor = offsets.get(topicPartitionKey(partition)) ?? 0;
-        count += query.count(partition, cursor, partition.logStartOffset, 'queued');
-      }
-    }
-    return count;
   }
 
   return {

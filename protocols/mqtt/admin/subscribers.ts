@@ -73,7 +73,7 @@ export function createSubscriberAdmin(
           persistent: session.durable !== undefined,
           filters,
           positions,
-          ...sizes.ofLive(session),
+          ...(await sizes.ofLive(session)),
         };
       }
       const storedSession = await sessions.peek(clientId);
@@ -84,7 +84,7 @@ export function createSubscriberAdmin(
         persistent: true,
         filters,
         positions: subscriberPositions(filters, onlyTopic, offsetLookup(storedSession.cursors)),
-        ...sizes.ofStored(clientId, storedSession),
+        ...(await sizes.ofStored(clientId, storedSession)),
       };
     },
   };

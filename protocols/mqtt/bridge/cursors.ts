@@ -27,7 +27,7 @@ export function moveCursors(
   for (const { partition, offset } of positions) {
     const source = dispatchers.sourceOf(partition);
     if (source === undefined) continue;
-    session.lag!.restoreCursor(source, offset);
+    session.lag!.moveCursor(source, offset);
     session.noteSkipped(source);
     // A reset also reaches the records that are older than a filter.
     for (const { starts } of session.subscriptions.values()) starts.delete(source);

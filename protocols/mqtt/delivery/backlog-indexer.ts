@@ -9,20 +9,14 @@ import { encodeSnapshot, restoreSnapshot } from '../backlog/index-snapshot.ts';
 import { PartitionIndex } from '../backlog/partition-index.ts';
 import type { WatchedFilter } from '../backlog/watched-filters.ts';
 import { STEPS_PER_TURN } from '../limits/work-turns.ts';
-import type { Session } from '../session/session.ts';
+import { readableEndOf, readCommitted } from '../reader/log-reads.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { readableEndOf, readCommitted } from './log-reads.ts';
-import type { RecordReader } from './record-reader.ts';
 
 /** A partition is indexed once it has this many new records, or else after the delay. */
 const BATCH_RECORDS = 1024;
 export const INDEX_DELAY_MS = 100;
 const CATCH_UP_WAIT_MS = 200;
-/** A returning session scans the log itself if the indexer reads nothing in one such period, or after all of them. */
-const PROGRESS_WAIT_MS = 1000;
-const PROGRESS_WAITS_MAX = 30;
-/** An index is rebuilt once returning sessions have had to scan this many times the records that it would read. */
-const REBUILD_FACTOR = 4;
 const READ_BYTES = 1024 * 1024;
 const RUNS_PER_LIMIT_CHECK = 100_000;
 /** Log bytes between snapshots, which a crash makes the hub index again: a minimum, and a multiple of their size. */
@@ -66,7 +60,6 @@ export class BacklogIndexer {
   #timer: Timer | undefined;
   #isIndexing = false;
   #indexing = Promise.resolve();
-  #rangeCount = 0;
   #newRuns = 0;
   #unsavedBytes = 0;
   #snapshotDueBytes = FIRST_SNAPSHOT_BYTES;
@@ -111,68 +104,6 @@ export class BacklogIndexer {
     if (this.#delayed.size === 0 && !this.#isIndexing) return;
     this.#indexDelayed();
     await withDeadline(this.#options.hub.clock, waitMs, this.#indexing);
-  }
-
-  /** Waits a limited time for the index to cover a returning session's backlog, so that a fleet reads the log once. */
-  prepareCatchUp({ lag, subscriptions }: Session): Promise<unknown> | undefined {
-    const lagging = lag?.laggingPartitions() ?? [];
-    if (lagging.length === 0) return undefined;
-    const { generation } = this.#options.index.query(subscriptions.values());
-    if (generation === undefined) return undefined;
-    const waits: Promise<void>[] = [];
-    for (const [{ partition, position }, offset] of lagging) {
-      const followed = this.#followed.get(partition);
-      if (followed === undefined || offset >= position) continue;
-      this.#extendCoverage(followed, Math.max(offset, partition.logStartOffset), generation);
-      if (followed.index.position < position) waits.push(this.#indexUpTo(followed, position));
-    }
-    if (waits.length === 0) return undefined;
-    this.#startIndexing();
-    return Promise.all(waits);
-  }
-
-  /** The index can begin after the cursors of a whole fleet: on a restarted cluster node, or after a change of routing. */
-  #extendCoverage(followed: FollowedPartition, offset: number, generation: number): void {
-    const { index } = followed;
-    const { logStartOffset, highWatermark } = index.partition;
-    const uncovered = index.coverageStart(generation) - offset;
-    if (uncovered <= 0) return;
-    followed.uncoveredDemand += uncovered;
-    // Twice as far back as this session needs, because other sessions have older cursors.
-    const start = Math.max(logStartOffset, Math.min(offset - uncovered, index.coverageStart(0)));
-    if (followed.uncoveredDemand < REBUILD_FACTOR * (highWatermark - start)) return;
-    followed.uncoveredDemand = 0;
-    index.rebuildFrom(start);
-  }
-
-  #indexUpTo(followed: FollowedPartition, end: number): Promise<void> {
-    this.#due.add(followed);
-    if (followed.target !== undefined) return followed.target.reached;
-    let resolve!: () => void;
-    const indexed = new Promise<void>((onIndexed) => {
-      resolve = onIndexed;
-    });
-    // After the deadline, the target stays, so that later sessions do not wait for a stalled indexer.
-    const reached = this.#waitWhileProgressing(indexed);
-    followed.target = { end, reached, resolve };
-    return reached;
-  }
-
-  async #waitWhileProgressing(indexed: Promise<void>): Promise<void> {
-    for (let waits = 0; waits < PROGRESS_WAITS_MAX; waits++) {
-      const rangeCount = this.#rangeCount;
-      const outcome = await withDeadline(this.#options.hub.clock, PROGRESS_WAIT_MS, indexed);
-      if (outcome !== 'deadline' || this.#rangeCount === rangeCount) return;
-    }
-  }
-
-  /** Lowers `end` by the few records that are about to be indexed, which would make every count an upper bound. */
-  countableEnd(partition: Partition, end: number): number {
-    const followed = this.#followed.get(partition);
-    if (followed === undefined) return end;
-    const { position } = followed.index;
-    const isPending = this.#isIndexing || this.#delayed.has(followed);
-    return isPending && end - position < BATCH_RECORDS ? Math.min(end, position) : end;
   }
 
   async close(): Promise<void> {
@@ -303,7 +234,6 @@ export class BacklogIndexer {
       index.cover(backlog.filters.generation);
       await this.#indexRange(followed, range);
       if (this.#followed.get(partition) === followed) this.#due.add(followed);
-      this.#rangeCount++;
       this.#unsavedBytes += bytes;
       if (this.#unsavedBytes >= this.#snapshotDueBytes && this.#snapshotWrite === undefined)
         this.#saveSnapshot();

@@ -1,76 +1,69 @@
 // Finds the partitions in which a returning session may have a backlog, without visiting the others. A partition is
-// omitted only if the backlog index covers it from the session's base to the dispatcher, and has no match there.
-import type { Partition } from '../../port/index.ts';
-import type { BacklogIndex, BacklogQuery } from '../backlog/backlog-index.ts';
+// omitted only if all its records from the session's base on share a first topic level that no filter matches.
+import type { Hub } from '../../port/index.ts';
 import type { CursorBase } from '../state-records/cursor-base.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
+import { ANY_LEVEL, type LogSource } from '../subscriptions/log-source.ts';
+import { SourcesByLevel } from '../subscriptions/sources-by-level.ts';
 
-/** The partitions in which the index does not reach back to a base, for the filters up to `generation`. */
-interface Uncovered<Source> {
-  readonly generation: number;
-  readonly sources: readonly Source[];
+interface DispatchedSource extends LogSource {
+  /** `firstLevel` describes the records from this offset on. */
+  readonly firstLevelFrom: number;
 }
 
-export class BacklogSources<Source extends LogSource> {
-  readonly #all: ReadonlyMap<Partition, Source>;
-  readonly #backlog: BacklogIndex;
-  /** Includes every dispatcher that is ahead of the index. */
-  readonly #unindexed = new Set<Source>();
-  #uncovered = new WeakMap<CursorBase, Uncovered<Source>>();
-  #coverageVersion = -1;
+/** The partitions with records between a base and their `firstLevelFrom`, which only the index can describe. */
+interface EarlierRecords<Source> {
+  readonly known: SourcesByLevel<Source>;
+  readonly unknown: Set<Source>;
+}
 
-  constructor(all: ReadonlyMap<Partition, Source>, backlog: BacklogIndex) {
+export class BacklogSources<Source extends DispatchedSource> {
+  readonly #all: ReadonlyMap<unknown, Source>;
+  readonly #hub: Pick<Hub, 'topicIndex'>;
+  readonly #dispatched = new SourcesByLevel<Source>();
+  #earlier = new WeakMap<CursorBase, EarlierRecords<Source>>();
+
+  constructor(all: ReadonlyMap<unknown, Source>, hub: Pick<Hub, 'topicIndex'>) {
     this.#all = all;
-    this.#backlog = backlog;
+    this.#hub = hub;
   }
 
   noteMoved(source: Source): void {
-    this.#unindexed.add(source);
+    this.#dispatched.add(source.firstLevel, source);
   }
 
-  /** Call when dispatchers have been added or removed. */
+  noteAdded(): void {
+    this.#earlier = new WeakMap();
+  }
+
+  /** Call when dispatchers have been removed, or the mapping rules replaced. */
   reset(): void {
-    this.#unindexed.clear();
-    this.#uncovered = new WeakMap();
+    this.#earlier = new WeakMap();
+    this.#dispatched.clear();
+    for (const source of this.#all.values()) this.noteMoved(source);
   }
 
   /** The caller must add the partitions in which the session's cursor differs from `base`. */
-  find(base: CursorBase | undefined, query: BacklogQuery): Set<Source> {
-    const { generation } = query;
-    if (base === undefined || generation === undefined) return new Set(this.#all.values());
-    // First, because it detects truncations, which change the coverage.
-    for (const source of this.#unindexed) if (this.#isIndexed(source)) this.#unindexed.delete(source);
-    const sources = new Set(this.#uncoveredFrom(base, generation));
-    for (const source of this.#unindexed) sources.add(source);
-    for (const partition of query.matchedPartitions()) {
-      const source = this.#all.get(partition);
-      if (source !== undefined) sources.add(source);
+  find(base: CursorBase | undefined, filters: ReadonlyMap<string, unknown>): Set<Source> {
+    if (base === undefined) return new Set(this.#all.values());
+    const { known, unknown } = this.#earlier.get(base) ?? this.#compare(base);
+    for (const source of unknown) {
+      const { partition, firstLevelFrom } = source;
+      const level = this.#hub.topicIndex.firstLevelOf(partition, base.offsetOf(partition), firstLevelFrom);
+      known.add(level, source);
+      if (level !== undefined) unknown.delete(source);
     }
-    return sources;
+    return new Set([...unknown, ...known.matching(filters), ...this.#dispatched.matching(filters)]);
   }
 
-  #uncoveredFrom(base: CursorBase, generation: number): readonly Source[] {
-    const backlog = this.#backlog;
-    if (this.#coverageVersion !== backlog.coverageVersion) this.reset();
-    this.#coverageVersion = backlog.coverageVersion;
-    const known = this.#uncovered.get(base);
-    if (known !== undefined && known.generation >= generation) return known.sources;
-    const sources: Source[] = [];
-    let validUpTo = backlog.filters.generation;
-    for (const [partition, source] of this.#all) {
-      if (!this.#isIndexed(source)) this.#unindexed.add(source);
-      const offset = base.offsetOf(partition);
-      const covered = backlog.partitions.get(partition)?.generationAt(offset) ?? -1;
-      if (covered < generation || offset > source.position) sources.push(source);
-      else validUpTo = Math.min(validUpTo, covered);
+  #compare(base: CursorBase): EarlierRecords<Source> {
+    const earlier = { known: new SourcesByLevel<Source>(), unknown: new Set<Source>() };
+    for (const source of this.#all.values()) {
+      const offset = base.offsetOf(source.partition);
+      // The log was truncated, or this node is behind the one that took the base.
+      if (offset > source.position) earlier.known.add(ANY_LEVEL, source);
+      else if (offset < source.firstLevelFrom) earlier.unknown.add(source);
     }
-    this.#uncovered.set(base, { generation: validUpTo, sources });
-    return sources;
-  }
-
-  #isIndexed({ partition, position }: Source): boolean {
-    const index = this.#backlog.partitions.get(partition);
-    index?.checkTruncation();
-    return index !== undefined && index.position >= position;
+    this.#earlier.set(base, earlier);
+    return earlier;
   }
 }

@@ -8,6 +8,9 @@ import { matchesLevels } from '../../mapping/topic-filter.ts';
 import type { Hub, Partition, RecordCursor, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { OrderedPartition, PublishOrder } from '../order/publish-order.ts';
+import type { ReaderPool } from '../reader/reader-pool.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
+import { verdictOf } from '../reader/rule.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
@@ -15,8 +18,6 @@ import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../subscriptions/lo
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
-import type { ReaderPool } from './reader-pool.ts';
-import type { RecordReader } from './record-reader.ts';
 
 /** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
 const STEPS_PER_YIELD = 10_000;
@@ -45,6 +46,8 @@ export class Dispatcher implements LogSource {
   readonly partition: Partition;
   readonly name: KafkaTopicName;
   firstLevel: string | undefined;
+  /** `firstLevel` describes the records from this offset on. */
+  firstLevelFrom: number;
   #lastTopic: string | undefined;
   readonly #kafkaTopic: string;
   readonly #hub: Hub;
@@ -88,7 +91,7 @@ export class Dispatcher implements LogSource {
     this.#order = options.order;
     this.#counters = options.counters;
     this.#onSettled = options.onSettled;
-    this.#position = fromOffset;
+    this.#position = this.firstLevelFrom = fromOffset;
     this.#options = options;
     this.#visibility = options.mappings.visibilityOf(partition.topic);
     this.#ordered = options.order.attach(partition, this);
@@ -101,6 +104,7 @@ export class Dispatcher implements LogSource {
 
   /** Restarts the tailer at its current position if the new mapping rules change the isolation level. */
   rulesReplaced(): void {
+    this.firstLevelFrom = this.#position;
     const visibility = this.#options.mappings.visibilityOf(this.partition.topic);
     if (this.#closed || visibility === this.#visibility) return;
     this.#visibility = visibility;
@@ -365,7 +369,8 @@ export class Dispatcher implements LogSource {
       this.#admittedStamp = stamp;
     }
     if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
-    if (deliveries.length === 0 || !reader.read(match)) return undefined;
+    if (deliveries.length === 0) return undefined;
+    reader.read(match);
     this.#steps += deliveries.length;
     reader.message.isShared = deliveries.length > 1;
     for (let index = 0; index < deliveries.length; index++)
@@ -386,10 +391,8 @@ export class Dispatcher implements LogSource {
   #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
     if (session.lag?.defers(this, offset)) return;
-    const mustWait = session.mayRead(topic, this.#kafkaTopic)
-      ? !reader.deliver(session, delivery)
-      : session.holdsDenied();
-    if (mustWait) session.lag?.begin(this, offset);
+    const verdict = verdictOf(session, delivery, reader.message, session.mayRead(topic, this.#kafkaTopic));
+    if (!reader.settle(session, delivery, verdict)) session.lag?.begin(this, offset);
   }
 
   /** Slow path for records that precede a subscription's start or end offset. */
@@ -414,6 +417,7 @@ export class Dispatcher implements LogSource {
   #onRetentionSkip(fromOffset: number, toOffset: number): void {
     this.#counters.droppedRetention += toOffset - fromOffset;
     this.#position = toOffset;
+    this.firstLevel = ANY_LEVEL;
     this.#options.onMoved(this);
     this.#order.update(this.#ordered);
     this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });

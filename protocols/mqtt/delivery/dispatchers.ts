@@ -4,6 +4,11 @@ import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { BacklogIndex } from '../backlog/backlog-index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
+import { readableEndOf } from '../reader/log-reads.ts';
+import { Passes } from '../reader/passes.ts';
+import { Queues, type QueuesOptions } from '../reader/queues.ts';
+import { ReaderPool } from '../reader/reader-pool.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorBase } from '../state-records/cursor-base.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
@@ -15,14 +20,10 @@ import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-so
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import { BacklogSources } from './backlog-sources.ts';
-import type { CatchUpOptions, LagLimits } from './catch-up.ts';
+import type { CatchUpOptions } from './catch-up.ts';
 import { CatchUp } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
-import { readableEndOf } from './log-reads.ts';
-import { Passes } from './passes.ts';
-import { ReaderPool } from './reader-pool.ts';
-import type { RecordReader } from './record-reader.ts';
 
 export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
   /** Start offset per partition for a replay (see replay.ts); undefined starts at the end. */
@@ -32,6 +33,7 @@ export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
 interface DispatchersOptions
   extends Omit<DispatcherOptions, 'onSettled' | 'onMoved' | 'withBoundaries' | 'behind' | 'readers'> {
   readonly topics: RecordTopics<Session>;
+  readonly settings: QueuesOptions['settings'];
   createReader(): RecordReader;
   /** 0 = no limit. */
   qos0LagMaxMs(): number;
@@ -42,22 +44,24 @@ const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 export class Dispatchers {
   readonly backlog = new BacklogIndex();
   readonly turns = new WorkTurns();
+  readonly queues: Queues;
   readonly cursorSources: CursorSources;
   readonly #options: DispatcherOptions & CatchUpOptions;
   readonly #dispatchers = new Map<Partition, Dispatcher>();
   readonly #snapshots: PositionSnapshots;
-  readonly #backlogSources = new BacklogSources(this.#dispatchers, this.backlog);
+  readonly #backlogSources: BacklogSources<Dispatcher>;
   readonly #stopListening: () => void;
   #running = false;
 
   constructor(options: DispatchersOptions) {
+    const readers = new ReaderPool(options.createReader);
+    const reading = { ...options, readers, turns: this.turns, keptRanges: { usedBytes: 0 } };
+    this.queues = new Queues(reading);
+    this.#backlogSources = new BacklogSources(this.#dispatchers, options.hub);
     this.#options = {
-      ...options,
-      readers: new ReaderPool(options.createReader),
+      ...reading,
+      queues: this.queues,
       passes: new Passes(),
-      turns: this.turns,
-      keptRanges: { usedBytes: 0 },
-      backlog: this.backlog,
       withBoundaries: new Set(),
       behind: new Set(),
       onMoved: (dispatcher) => {
@@ -78,6 +82,7 @@ export class Dispatchers {
       // The records since the snapshot may now have other MQTT topics.
       this.#snapshots.clear();
       for (const dispatcher of this.#dispatchers.values()) dispatcher.rulesReplaced();
+      this.#backlogSources.reset();
     });
     this.#stopListening = options.hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') this.#stopTopic(topic);
@@ -85,22 +90,13 @@ export class Dispatchers {
     });
   }
 
-  createLag(session: Session, limits?: LagLimits): Lag {
-    return new CatchUp(session, this.#options, limits);
+  createLag(session: Session): Lag {
+    return new CatchUp(session, this.#options);
   }
 
   /** Like {@link createLag}, but a shared group never drops late QoS 0 messages. */
-  createGroupLag(group: Session, limits: LagLimits): Lag {
-    return new CatchUp(group, { ...this.#options, qos0LagMaxMs: () => 0 }, limits);
-  }
-
-  /** Shrinks the backlog index to what a disconnecting persistent session has yet to receive. */
-  releaseDelivered(session: Session): void {
-    const query = this.backlog.query(session.subscriptions.values());
-    for (const partition of query.matchedPartitions()) {
-      const dispatcher = this.#dispatchers.get(partition);
-      if (dispatcher !== undefined) query.releaseBelow(partition, sessionCursor(session, dispatcher));
-    }
+  createGroupLag(group: Session): Lag {
+    return new CatchUp(group, { ...this.#options, qos0LagMaxMs: () => 0 });
   }
 
   /** Adds or replaces the subscriptions of one SUBSCRIBE packet. */
@@ -276,8 +272,7 @@ export class Dispatchers {
       startsBySubscription.set(restored, starts);
     }
     const offsets = this.#offsetsByDispatcher(cursors);
-    const query = this.backlog.query(session.subscriptions.values());
-    const candidates = this.#backlogSources.find(base, query);
+    const candidates = this.#backlogSources.find(base, session.subscriptions);
     for (const listed of [offsets, ...startsBySubscription.values()])
       for (const dispatcher of listed.keys()) candidates.add(dispatcher);
     const isClustered = this.#options.hub.cluster.multiNode !== undefined;
@@ -294,9 +289,7 @@ export class Dispatchers {
       const stored = Math.max(offsets.get(dispatcher) ?? base?.offsetOf(partition) ?? 0, firstStart);
       if (stored > end) truncated.push(dispatcher);
       const cursor = Math.min(stored, end);
-      const isLive =
-        cursor === position || (cursor < position && query.next(partition, cursor, 'all') >= position);
-      if (!isLive) session.lag?.restoreCursor(dispatcher, cursor);
+      const isLive = cursor === position || session.lag?.restoreCursor(dispatcher, cursor) !== true;
       for (const [subscription, starts] of startsBySubscription) {
         // The session goes live at once if its cursor is ahead of the dispatcher, so the cursor becomes a start offset.
         const start = Math.min(Math.max(starts.get(dispatcher) ?? 0, cursor > position ? cursor : 0), end);
@@ -402,7 +395,7 @@ export class Dispatchers {
     const dispatcher = new Dispatcher(partition, fromOffset, this.#options);
     this.#dispatchers.set(partition, dispatcher);
     this.#snapshots.noteMoved(dispatcher);
-    this.#backlogSources.reset();
+    this.#backlogSources.noteAdded();
   }
 }
 

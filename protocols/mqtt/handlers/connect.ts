@@ -450,7 +450,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
       mayForward: (topic) => context.hooks.authorizeForward?.(hookClient, topic) !== false,
     }),
   });
-  session.lag = context.dispatchers.createLag(session, context.queueLimits);
+  session.lag = context.dispatchers.createLag(session);
   const publishes = new PublishFlow({
     session,
     context,

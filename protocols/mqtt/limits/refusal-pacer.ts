@@ -1,8 +1,9 @@
 // Slows the reconnections of clients whose sessions cannot start during a fault. Many clients retry at a fixed, short
 // interval, but all wait for the answer to their CONNECT.
+
+import { SizedCache } from '../../../storage/base/sized-cache.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub } from '../../port/index.ts';
-import { SizedCache } from './sized-cache.ts';
 
 /** Consecutive refusals of a client ID that are not delayed. */
 const PROMPT_REFUSALS = 3;

@@ -247,7 +247,6 @@ export class DurableSession implements SessionPersistence {
     const changes = { session, ...this.#takeSubscriptions(), ...this.#takeDelivery() };
     assert(!this.#session.closed, "a session's final cursors are taken before it is unregistered");
     this.#storage.connectedSessions.delete(this);
-    this.#host.dispatchers.releaseDelivered(this.#session);
     return changes;
   }
 

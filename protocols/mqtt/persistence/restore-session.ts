@@ -7,7 +7,6 @@ import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { Session } from '../session/session.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import { DurableSession, type SessionStorage } from './durable-session.ts';
-import type { QueueLimits } from './queue-limits.ts';
 import { type ResumptionOptions, resendInFlight } from './resumption.ts';
 import { ownCursors, type StoredRecords } from './session-store.ts';
 
@@ -16,7 +15,6 @@ export interface RestoreOptions {
   readonly dispatchers: Dispatchers;
   readonly indexer: BacklogIndexer;
   readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'turns'>;
-  readonly queueLimits: QueueLimits;
 }
 
 export function restoreSession(
@@ -56,8 +54,6 @@ async function catchUp(
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
     await resendInFlight(session, inFlight, { sourceOf, turns: dispatchers.turns, ...resumption });
-    if (!session.closed) await options.indexer.prepareCatchUp(session);
-    if (!session.closed) await options.queueLimits.apply(session);
   } catch (error) {
     options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
   }

@@ -2,24 +2,22 @@
 
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
-import type { MqttCounters } from '../counters.ts';
-import type { RecordReader } from '../delivery/record-reader.ts';
-import type { WorkTurns } from '../limits/work-turns.ts';
+import { isStateClosed } from '../errors.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
+import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
-import { findDelivery, hasFewFilters, scanSubscriptions } from '../subscriptions/deliveries.ts';
+import { scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
+import { RetainedCopies, type RetainedCopiesOptions } from './retained-copies.ts';
 
-/** Allows for testing each filter of a session that has deferred ones. */
+/** Allows for testing each filter. */
 const STEPS_PER_SUBSCRIPTION = 16;
 
-export interface ResumptionOptions {
-  readonly turns: WorkTurns;
-  readonly hub: Hub;
+export interface ResumptionOptions extends RetainedCopiesOptions {
   readonly reader: RecordReader;
-  readonly counters: MqttCounters;
   sourceOf(position: LogPosition): LogSource | undefined;
 }
 
@@ -33,6 +31,7 @@ export async function resendInFlight(
   inFlight: readonly StoredInFlight[],
   options: ResumptionOptions,
 ): Promise<void> {
+  const copies = new RetainedCopies(session, inFlight, options);
   for (const entry of inFlight) {
     const { packetId, awaited } = entry;
     if (awaited === 'pubcomp') {
@@ -44,7 +43,7 @@ export async function resendInFlight(
     do {
       while (!session.canResend && !session.closed) await session.waitForCapacity();
       if (session.closed) return;
-    } while ((await resendPublish(session, entry, options)) === 'blocked');
+    } while ((await resendPublish(session, entry, copies, options)) === 'blocked');
     if (session.closed) return;
   }
 }
@@ -52,42 +51,53 @@ export async function resendInFlight(
 async function resendPublish(
   session: Session,
   entry: StoredInFlight,
-  { hub, reader, counters, sourceOf }: ResumptionOptions,
+  copies: RetainedCopies,
+  { hub, reader, sourceOf }: ResumptionOptions,
 ): Promise<'blocked' | undefined> {
-  const { topicId, partition, offset, packetId } = entry;
+  const { offset } = entry;
   const source = sourceOf(entry);
-  const log = hub.topics.getById(topicId)?.partitions[partition];
-  const range = log && (await readDelivered(hub, session, log, offset));
-  if (
-    range !== undefined &&
-    range.refused === undefined &&
-    (!session.reserveForResend(range.end - range.start) || (hub.access.enforced && session.holdsDenied()))
-  ) {
-    range.release?.();
-    return 'blocked';
+  const range = source && (await readDelivered(hub, session, source.partition, offset));
+  if (source !== undefined && range !== undefined && range.refused === undefined) {
+    try {
+      reader.open(range);
+      if (reader.next(offset) && reader.offset === offset) {
+        const match = reader.matchName(source, reader.queuedName(source));
+        const message = reader.readForResend(match, session.version === 5);
+        return resend(hub, session, entry, message, source.partition.topic);
+      }
+    } finally {
+      range.release?.();
+    }
   }
+  try {
+    const copy = await copies.read(entry);
+    if (copy !== undefined) return resend(hub, session, entry, copy.message, copy.kafkaTopic);
+  } catch (error) {
+    if (isStateClosed(error)) return delay(hub.clock, RETRY_DELAY_MAX_MS).then(() => 'blocked');
+    hub.log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
+  }
+  dropUnavailableMessage(hub, session, entry);
+  return undefined;
+}
+
+function resend(
+  { access }: Hub,
+  session: Session,
+  { packetId, retain }: StoredInFlight,
+  message: MessageView,
+  kafkaTopic: string,
+): 'blocked' | undefined {
+  const { topicName, propertiesLength, payloadStart, payloadEnd } = message;
+  const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;
+  if (!session.reserveForResend(bytes) || (access.enforced && session.holdsDenied())) return 'blocked';
   if (session.closed || session.inFlight.reactivate(packetId) === undefined) return undefined;
-  if (range === undefined || range.refused !== undefined || source === undefined) {
-    dropUnavailableMessage(session, entry, counters, hub);
-    return undefined;
-  }
-  reader.open(range);
-  if (!reader.next(offset) || reader.offset !== offset) {
-    dropUnavailableMessage(session, entry, counters, hub);
-  } else {
-    const isOwnMatch = hasFewFilters(session);
-    const match = isOwnMatch ? reader.matchName(source) : reader.match(source);
-    if (session.mayRead(match.topic, source.partition.topic)) {
-      const matched =
-        (isOwnMatch && match.delivers) || match.deferred?.has(session)
-          ? scanSubscriptions(session, match.topic)
-          : findDelivery(match, session);
-      const delivery = matched ?? { ...WITHOUT_SUBSCRIPTION, subscriber: session };
-      const message = reader.readForResend(match, session.version === 5);
-      session.redeliver(message, packetId, entry.retain, delivery);
-    } else session.abandon(packetId);
-  }
-  range.release?.();
+  if (session.mayRead(topicName, kafkaTopic)) {
+    const delivery = scanSubscriptions(session, topicName) ?? {
+      ...WITHOUT_SUBSCRIPTION,
+      subscriber: session,
+    };
+    session.redeliver(message, packetId, retain, delivery);
+  } else session.abandon(packetId, 'not-authorized', message);
   return undefined;
 }
 
@@ -125,18 +135,12 @@ export async function tryReadDelivered(
 }
 
 /** The record is no longer available, for example after retention or topic deletion. */
-function dropUnavailableMessage(
-  session: Session,
-  entry: StoredInFlight,
-  counters: MqttCounters,
-  hub: Hub,
-): void {
-  counters.droppedRetention++;
+function dropUnavailableMessage(hub: Hub, session: Session, entry: StoredInFlight): void {
+  if (session.closed || session.inFlight.reactivate(entry.packetId) === undefined) return;
   session.lostToRetention++;
-  session.forwarder?.onDropped('retention', 1);
   hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...entry });
   session.perClient.skippedOffsets++;
-  session.abandon(entry.packetId);
+  session.abandon(entry.packetId, 'retention');
 }
 
 /** Delivery options for an in-flight message whose subscription has ended. */

@@ -1,5 +1,6 @@
 // Sessions as the rest of the front end sees them, on a single node (standalone/) or in a cluster (cluster/sessions/).
 import type { AppendRejected } from '../../port/index.ts';
+import type { MqttCounters } from '../counters.ts';
 import type { Departure } from '../devices/departure.ts';
 import type { Devices } from '../devices/devices.ts';
 import type { Hooks } from '../hooks.ts';
@@ -101,6 +102,7 @@ export interface SessionsOptions extends RestoreOptions {
   /** Connected clients by client identifier. */
   readonly clients: ReadonlyMap<string, SessionClient>;
   readonly devices: Devices;
+  readonly counters: MqttCounters;
   readonly settings: MqttOptions;
   /** Discards a session's progress through retained messages. */
   forgetRetained(clientId: string): void;

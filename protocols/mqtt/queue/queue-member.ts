@@ -17,9 +17,9 @@ import type {
 } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import type { RecordReader } from '../delivery/record-reader.ts';
 import { MqttError } from '../errors.ts';
 import { DELIVERY_COUNT_PROPERTY } from '../output/message-output.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
 import { isFailure, REASON } from '../reason-codes.ts';
 import type { QueueDeparture, Session } from '../session/session.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';

@@ -374,7 +374,7 @@ function toDelivery(session: Session, { qos, identifier }: RetainedRequest): Del
   };
 }
 
-function encodeTopic(topic: Buffer): Buffer {
+export function encodeTopic(topic: Buffer): Buffer {
   const encoded = Buffer.allocUnsafe(2 + topic.length);
   encoded.writeUInt16BE(topic.length, 0);
   encoded.set(topic, 2);

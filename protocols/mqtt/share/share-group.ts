@@ -3,8 +3,9 @@
 import { assert } from '../../../storage/base/assert.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import type { RecordReader } from '../delivery/record-reader.ts';
 import { readDelivered, tryReadDelivered } from '../persistence/resumption.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
+import { verdictOf } from '../reader/rule.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { SessionOptions } from '../session/session.ts';
 import { Session } from '../session/session.ts';
@@ -224,17 +225,25 @@ export class SharedGroup extends Session implements LeaseOwner {
     if (source === undefined || range === undefined || range.refused !== undefined) {
       // The record was removed by retention or topic deletion.
       hub.log.warn('mqtt-exchange-lost', { clientId: this.clientId, ...position });
+      this.dropRange('retention', { source: position, sourceOffset: position.offset }, 1);
       return true;
     }
     reader.open(range);
     if (!reader.next(position.offset) || reader.offset !== position.offset) return true;
     const match = reader.match(source);
-    if (!this.mayRead(match.topic, source.partition.topic)) return !this.holdsDenied();
-    if (!this.#hasConnectedReader) {
+    const delivery = { ...MAX_QOS_DELIVERY, subscriber: this };
+    reader.read(match);
+    const verdict = verdictOf(
+      this,
+      delivery,
+      reader.message,
+      this.mayRead(match.topic, source.partition.topic),
+    );
+    if (verdict === 'send' && !this.#hasConnectedReader) {
       this.#parkedMessages.push(position);
       return true;
     }
-    return !reader.read(match) || reader.deliver(this, { ...MAX_QOS_DELIVERY, subscriber: this });
+    return reader.settle(this, delivery, verdict);
   }
 
   /** Never rejects: the redelivery repeats a failed read and reports it. */

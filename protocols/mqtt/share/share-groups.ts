@@ -8,11 +8,10 @@ import { anonymousPrincipal } from '../../access/principals.ts';
 import { stripSharePrefix } from '../../mapping/topic-filter.ts';
 import type { AppendRejected, Hub, Principal, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import type { LagLimits } from '../delivery/catch-up.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import type { RecordReader } from '../delivery/record-reader.ts';
 import type { Outcomes } from '../outcomes/outcomes.ts';
 import { FlushQueue, Output, OutputBuffers } from '../output/output.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
 import type { CursorChange } from '../state-records/cursor-changes.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import { isEpochStart } from '../state-records/epoch-starts.ts';
@@ -46,7 +45,6 @@ export interface SharedGroupsOptions {
   groupsMax(): number;
   /** Counts the groups of all partitions that this node coordinates. */
   readonly groupsByOwner: FairShare;
-  readonly queueLimits: LagLimits;
   /** The owner of a persistent session, if it has one. */
   ownerOf(clientId: string): Principal | undefined;
 }
@@ -263,7 +261,7 @@ export class SharedGroups {
   }
 
   #open(filter: string): SharedGroup {
-    const { hub, dispatchers, counters, reader, queueLimits } = this.#options;
+    const { hub, dispatchers, counters, reader } = this.#options;
     const state = this.#states.get(filter) ?? this.#create(filter);
     const cursors = decodePositions(state.encodedCursors);
     const mayJoin = this.names.createMembershipCheck(filter);
@@ -293,7 +291,7 @@ export class SharedGroups {
       hasOfflineReader: (...message) => this.#hasOfflineReader(state, mayJoin, ...message),
       onDirty: () => this.#markDirty(filter),
     });
-    group.lag = dispatchers.createGroupLag(group, queueLimits);
+    group.lag = dispatchers.createGroupLag(group);
     this.#groups.set(filter, group);
     const subscription = {
       filter: stripSharePrefix(filter),

@@ -423,7 +423,7 @@ export class LocalSessions implements Sessions {
       const failure = await this.#end(clientId);
       if (failure !== undefined)
         return log.error('mqtt-session-not-ended', { clientId, message: failure.message });
-      this.#options.resumption.counters.sessionsExpired++;
+      this.#options.counters.sessionsExpired++;
       log.info('mqtt-session-expired', { clientId });
     } else if (willAtMs <= clock.now()) {
       const session = await this.#publishWill(clientId);

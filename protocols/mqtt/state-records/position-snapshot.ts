@@ -1,5 +1,7 @@
 // A snapshot of all dispatcher positions. Live sessions have the same cursors, so they share it.
-import { ANY_LEVEL, firstLevelOf, type LogSource } from '../subscriptions/log-source.ts';
+
+import type { LogSource } from '../subscriptions/log-source.ts';
+import { SourcesByLevel } from '../subscriptions/sources-by-level.ts';
 import { encodeCursors } from './delivery-record.ts';
 import type { LogPosition } from './log-positions.ts';
 
@@ -8,8 +10,6 @@ const MOVED_MIN = 16;
 const MOVED_FRACTION = 1 / 64;
 /** For this long, moves that cannot concern a session do not make it replace the snapshot. */
 const SHARED_AGE_MS = 60_000;
-/** A session with more filters is taken to match every partition. */
-const FILTERS_MAX = 32;
 
 export interface PositionSnapshot {
   readonly id: string;
@@ -21,7 +21,7 @@ export class PositionSnapshots {
   readonly moved = new Set<LogSource>();
   /** Increases whenever a position changes. */
   moveCount = 0;
-  readonly #movedByLevel = new Map<string, Set<LogSource>>();
+  readonly #movedByLevel = new SourcesByLevel<LogSource>();
   #latest: PositionSnapshot | undefined;
   #takenAtMs = 0;
   /** A dispatcher reports only the start and the end of a range, and sessions can be stored in between. */
@@ -42,11 +42,7 @@ export class PositionSnapshots {
     this.#lastPosition = source.position;
     if (this.#latest === undefined) return;
     this.moved.add(source);
-    const { firstLevel } = source;
-    if (firstLevel === undefined) return;
-    const sources = this.#movedByLevel.get(firstLevel);
-    if (sources === undefined) this.#movedByLevel.set(firstLevel, new Set([source]));
-    else sources.add(source);
+    this.#movedByLevel.add(source.firstLevel, source);
   }
 
   /**
@@ -60,7 +56,7 @@ export class PositionSnapshots {
     if (this.#lastMoved && this.#lastMoved.position !== this.#lastPosition) this.noteMoved(this.#lastMoved);
     const mayOmit = filters !== undefined && this.moved.size > MOVED_MIN;
     if (mayOmit && nowMs - this.#takenAtMs >= SHARED_AGE_MS) this.clear();
-    let moved = mayOmit ? this.#movedFor(filters) : [...this.moved];
+    let moved = mayOmit ? this.#movedByLevel.matching(filters) : [...this.moved];
     if (moved.length > Math.max(MOVED_MIN, this.#sources.size * MOVED_FRACTION)) this.clear();
     if (this.#latest === undefined) {
       moved = [];
@@ -72,13 +68,6 @@ export class PositionSnapshots {
       this.#latest = { id, encoded: encodeCursors({ id, positions }) };
     }
     return { snapshot: this.#latest, moved };
-  }
-
-  #movedFor(filters: ReadonlyMap<string, unknown>): LogSource[] {
-    if (filters.size > FILTERS_MAX) return [...this.moved];
-    const levels = new Set([...filters.keys()].map(firstLevelOf));
-    if (levels.has('+') || levels.has('#')) return [...this.moved];
-    return [...levels, ANY_LEVEL].flatMap((level) => [...(this.#movedByLevel.get(level) ?? [])]);
   }
 
   clear(): void {

@@ -43,8 +43,10 @@ export interface Lag {
   divergentSources(): Iterable<LogSource>;
   /** Keeps all messages in the log until {@link start}. */
   pause(): void;
-  /** Restores an offline session's cursor. Nothing is sent until {@link start}. */
-  restoreCursor(source: LogSource, offset: number): void;
+  /** Restores a paused session's cursor. Returns false, and stays live there, if the partition has nothing for it. */
+  restoreCursor(source: LogSource, offset: number): boolean;
+  /** Replaces the cursor, and pauses delivery. */
+  moveCursor(source: LogSource, offset: number): void;
   start(): void;
   /**
    * Lets the messages queued while the client was offline precede retained messages, and resolves when they have been
@@ -52,11 +54,7 @@ export interface Lag {
    */
   sendQueueFirst(): Promise<void> | undefined;
   /** The lagging partitions and their next offsets, excluding replays. */
-  laggingPartitions(): readonly (readonly [LogSource, number])[];
-  /** Advances the cursor. Returns false if it is already there or a replay has started. */
-  skipTo(source: LogSource, offset: number): boolean;
-  /** The first offset from `offset` on that may hold a message, at most the dispatcher's position. */
-  nextCandidate(source: LogSource, offset: number): number;
+  queueCursors(): readonly { readonly source: LogSource; readonly offset: number }[];
   subscriptionsChanged(): void;
   /** The session can take messages again. */
   resume(): void;

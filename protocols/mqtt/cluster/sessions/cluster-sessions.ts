@@ -184,7 +184,7 @@ export class ClusterSessions implements Sessions {
  */
 function isDeliveryDelayed({ closed, hasCapacity, retained, lag }: Session): boolean {
   if (closed || !hasCapacity) return false;
-  return retained?.isSending === true || (lag?.laggingPartitions().length ?? 0) > 0;
+  return retained?.isSending === true || (lag?.queueCursors().length ?? 0) > 0;
 }
 
 function countSessions(coordinators: Coordinators): number {

@@ -1,28 +1,23 @@
-import { randomUUID } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { BacklogIndex } from '../../../../protocols/mqtt/backlog/backlog-index.ts';
-import { PartitionIndex } from '../../../../protocols/mqtt/backlog/partition-index.ts';
 import { BacklogSources } from '../../../../protocols/mqtt/delivery/backlog-sources.ts';
-import { CursorBase } from '../../../../protocols/mqtt/state-records/cursor-base.ts';
-import { encodeCursors } from '../../../../protocols/mqtt/state-records/delivery-record.ts';
-import type { LogSource } from '../../../../protocols/mqtt/subscriptions/log-source.ts';
-import type { Partition } from '../../../../protocols/port/index.ts';
 
-it('keeps a partition whose range was being indexed when the filter was added', () => {
-  const id = { topicId: randomUUID(), partition: 0 };
-  const partition = { ...id, leaderEpoch: 0, logEndOffset: 100 } as unknown as Partition;
-  const source = { partition, position: 100 } as LogSource;
-  const base = new CursorBase(encodeCursors({ id: randomUUID(), positions: [{ ...id, offset: 50 }] }));
-  const backlog = new BacklogIndex();
-  const index = new PartitionIndex(partition, 0);
-  const sources = new BacklogSources(new Map([[partition, source]]), backlog);
-  const find = (filter: string) => [...sources.find(base, backlog.query([{ filter, qos: 1 }]))];
-  backlog.addPartition(index);
-  backlog.watch('a', ['cmd/a']);
-  index.cover(backlog.filters.generation);
-  backlog.watch('b', ['cmd/b']);
-  expect(find('cmd/a')).toEqual([source]);
-  backlog.advance(index, 100);
-  expect(find('cmd/a')).toEqual([]);
-  expect(find('cmd/b')).toEqual([source]);
-});
+it.each([
+  ['idle', 5, 5, undefined, undefined, false],
+  ['with other topics', 5, 9, 'other', undefined, false],
+  ['with its topics', 5, 9, 'own', undefined, true],
+  ['with mixed topics', 5, 9, '+', undefined, true],
+  ['with other topics before the start', 7, 9, 'other', 'other', false],
+  ['with its topics before the start', 7, 9, 'other', 'own', true],
+  ['with unindexed records before the start', 7, 9, 'other', undefined, true],
+  ['that ends before the base', 3, 3, undefined, undefined, true],
+])(
+  'decides whether to visit a partition %s',
+  (_name, firstLevelFrom, position, firstLevel, indexed, isVisited) => {
+    const source = { firstLevelFrom, position, firstLevel } as never;
+    const sources = new BacklogSources(new Map([[0, source]]), {
+      topicIndex: { firstLevelOf: () => indexed },
+    } as never);
+    sources.noteMoved(source);
+    expect(sources.find({ offsetOf: () => 5 } as never, new Map([['own/#', 0]])).has(source)).toBe(isVisited);
+  },
+);

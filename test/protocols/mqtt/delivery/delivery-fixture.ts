@@ -6,13 +6,13 @@ import mqttPacket from 'mqtt-packet';
 import { NO_MAPPINGS } from '../../../../protocols/mapping/mappings.ts';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts';
-import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
 import { DEFAULT_OPTIONS } from '../../../../protocols/mqtt/options.ts';
 import { PublishOrder } from '../../../../protocols/mqtt/order/publish-order.ts';
 import { Outcomes } from '../../../../protocols/mqtt/outcomes/outcomes.ts';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
+import { RecordReader } from '../../../../protocols/mqtt/reader/record-reader.ts';
 import { PublishRecordWriter } from '../../../../protocols/mqtt/records/publish-record-writer.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
@@ -160,8 +160,9 @@ export class DeliveryFixture {
     const tree = new SubscriptionTree<SessionSubscription>();
     const topics = new RecordTopics(new MatchCache<Session>(tree));
     const { hub, counters } = this;
-    this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, counters });
+    this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics });
     this.dispatchers = new Dispatchers({
+      settings: DEFAULT_OPTIONS,
       hub,
       tree,
       topics,

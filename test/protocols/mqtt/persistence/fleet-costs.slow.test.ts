@@ -1,10 +1,10 @@
 // The small form of the fleet benchmark: it counts the reads, writes and bytes that each device costs.
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { BacklogQuery } from '../../../../protocols/mqtt/backlog/backlog-index.ts';
 import { INDEX_DELAY_MS } from '../../../../protocols/mqtt/delivery/backlog-indexer.ts';
 import { Dispatcher } from '../../../../protocols/mqtt/delivery/dispatcher.ts';
 import { DUE_SESSIONS_MAX } from '../../../../protocols/mqtt/persistence/session-timers.ts';
+import { QueueSearch } from '../../../../protocols/mqtt/reader/queue-search.ts';
 import {
   encodeSession,
   RECORD_KIND,
@@ -86,7 +86,7 @@ async function count(broker: Serving, work: () => Promise<unknown>) {
   const ends = log.partitions.map(({ length }) => length);
   const earlierReads = log.reads;
   const logReads = vi.spyOn(FakePartition.prototype, 'read').mockClear();
-  const lookUps = vi.spyOn(BacklogQuery.prototype, 'next').mockClear();
+  const lookUps = vi.spyOn(QueueSearch.prototype, 'find').mockClear();
   const matches = vi.spyOn(SubscriptionTree.prototype, 'find').mockClear();
   await work();
   const written = log.partitions.flatMap((records, partition) => records.slice(ends[partition]));
@@ -131,7 +131,8 @@ describe.each([0, 1000])('a fleet beside %i unrelated partitions', (unrelated) =
       expect(costs.stateReads).toBeLessThanOrEqual(2);
       // Two commands, and the index's read of "online".
       expect(costs.logReads).toBeLessThanOrEqual(3 * DEVICES);
-      expect(costs.lookUps).toBeLessThan(12 * DEVICES);
+      // The first device has each partition indexed for the others.
+      expect(costs.lookUps).toBeLessThan(unrelated + 4 * DEVICES);
       expect(costs.subscribersVisited).toBeLessThanOrEqual(DEVICES);
       expect(costs.bytes).toBeLessThan(200 * DEVICES);
     },

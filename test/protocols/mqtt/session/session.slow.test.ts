@@ -12,7 +12,7 @@ function sendAgain(fixture: DeliveryFixture, client: FakeClient, topic: string):
   while (reader.next(0)) {
     const match = reader.match(source);
     reader.read(match);
-    reader.deliver(client.session, match.deliveries[0]!);
+    reader.settle(client.session, match.deliveries[0]!, 'send');
   }
 }
 

@@ -82,7 +82,7 @@ it("counts a session's queued messages, not its neighbours' records", async () =
   await eventually(async () =>
     expect((await api('mqtt/devices?search=q-&sort=queued')).items).toMatchObject([
       { clientId: 'q-busy', queued: 3, queuedIsEstimate: false },
-      { clientId: 'q-twice', queued: 2, queuedIsEstimate: true },
+      { clientId: 'q-twice', queued: 1, queuedIsEstimate: false },
       { clientId: 'q-idle', queued: 0, queuedIsEstimate: false },
     ]),
   );

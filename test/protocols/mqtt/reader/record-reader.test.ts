@@ -2,8 +2,7 @@
 import { fc, test } from '@fast-check/vitest';
 import { describe, expect } from 'vitest';
 import { NO_MAPPINGS } from '../../../../protocols/mapping/mappings.ts';
-import { newCounters } from '../../../../protocols/mqtt/counters.ts';
-import { RecordReader } from '../../../../protocols/mqtt/delivery/record-reader.ts';
+import { RecordReader } from '../../../../protocols/mqtt/reader/record-reader.ts';
 import { encodeAttributes } from '../../../../protocols/mqtt/records/record-mapping.ts';
 import type { Session, SessionSubscription } from '../../../../protocols/mqtt/session/session.ts';
 import { MatchCache } from '../../../../protocols/mqtt/subscriptions/deliveries.ts';
@@ -74,7 +73,6 @@ function newReader(): RecordReader {
     cursor: new BatchCursor(),
     clock: SYSTEM_CLOCK,
     topics,
-    counters: newCounters(),
   });
 }
 

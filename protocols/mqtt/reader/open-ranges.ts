@@ -1,8 +1,9 @@
-// The ranges that one session's catch-up has open. A merge of many partitions takes only a few messages from each range
+// The ranges that one reader has open. A merge of many partitions takes only a few messages from each range
 // before the client's window is full, so it keeps the ranges between passes, within a budget shared by all sessions.
 import type { Clock, RecordRange, Timer } from '../../port/index.ts';
-import type { LagCursor, OpenRange } from './backlog-sender.ts';
+import type { QueueCursor } from './queue-cursor.ts';
 import type { ReaderPool } from './reader-pool.ts';
+import type { RecordReader } from './record-reader.ts';
 
 const KEPT_BYTES_TOTAL_MAX = 32 * 1024 * 1024;
 const KEPT_BYTES_MAX = 8 * 1024 * 1024;
@@ -10,6 +11,11 @@ const KEPT_BYTES_MAX = 8 * 1024 * 1024;
 const READER_BYTES = 1024;
 /** Kept ranges are released after this long without a pass. */
 const IDLE_MS = 2000;
+
+export interface OpenRange {
+  readonly range: RecordRange;
+  readonly reader: RecordReader;
+}
 
 export interface KeptRangesBudget {
   usedBytes: number;
@@ -19,9 +25,9 @@ export class OpenRanges {
   readonly #readers: ReaderPool;
   readonly #budget: KeptRangesBudget;
   readonly #clock: Clock;
-  readonly #ranges = new Map<LagCursor, OpenRange & { readonly keptBytes: number }>();
+  readonly #ranges = new Map<QueueCursor, OpenRange & { readonly keptBytes: number }>();
   /** The cursors whose ranges end with the pass. */
-  readonly #transient = new Set<LagCursor>();
+  readonly #transient = new Set<QueueCursor>();
   #keptBytes = 0;
   #idleTimer: Timer | undefined;
 
@@ -32,7 +38,7 @@ export class OpenRanges {
   }
 
   /** Returns the cursor's range, unless its records have been skipped or deleted since it was read. */
-  get(cursor: LagCursor): OpenRange | undefined {
+  get(cursor: QueueCursor): OpenRange | undefined {
     const open = this.#ranges.get(cursor);
     if (open === undefined) return undefined;
     const { source, offset } = cursor;
@@ -42,7 +48,7 @@ export class OpenRanges {
     return undefined;
   }
 
-  open(cursor: LagCursor, stored: RecordRange, isMerging: boolean): void {
+  open(cursor: QueueCursor, stored: RecordRange, isMerging: boolean): void {
     const range = isMerging ? detach(stored) : stored;
     const bytes = READER_BYTES + range.end - range.start;
     const fits =
@@ -54,7 +60,7 @@ export class OpenRanges {
     this.#ranges.set(cursor, { range, reader: this.#readers.open(range), keptBytes });
   }
 
-  close(cursor: LagCursor): void {
+  close(cursor: QueueCursor): void {
     const open = this.#ranges.get(cursor);
     if (open === undefined) return;
     this.#ranges.delete(cursor);

@@ -2,13 +2,13 @@
 // delivery.
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Clock, Partition, RecordCursor, RecordRange } from '../../port/index.ts';
-import type { MqttCounters } from '../counters.ts';
 import type { QoS } from '../packets/publish.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import { applyNoLocal, type Verdict } from './rule.ts';
 
 interface RecordReaderOptions {
   readonly cursor: RecordCursor;
@@ -16,18 +16,17 @@ interface RecordReaderOptions {
   readonly topics: RecordTopics<Session>;
   /** Like `topics`, but without subscriptions, so that its cache survives their changes. */
   readonly names?: RecordTopics<Session>;
-  readonly counters: MqttCounters;
 }
 
 export class RecordReader implements Origin {
   readonly message = new MessageView();
+  isReplay = false;
   readonly #cursor: RecordCursor;
   readonly #clock: Clock;
   readonly #topics: RecordTopics<Session>;
   readonly #names: RecordTopics<Session>;
   /** The origin of `#lastMatch`. */
   #lastTopics: RecordTopics<Session> | undefined;
-  readonly #counters: MqttCounters;
   #nowMs = 0;
   /**
    * The previous record's match, if it depends only on the attributes at `#lastAttributesStart`. Consecutive records often have
@@ -49,7 +48,6 @@ export class RecordReader implements Origin {
     this.#clock = options.clock;
     this.#topics = options.topics;
     this.#names = options.names ?? options.topics;
-    this.#counters = options.counters;
   }
 
   get offset(): number {
@@ -87,6 +85,7 @@ export class RecordReader implements Origin {
     this.#nowMs = this.#clock.now();
     if (range.bytes !== this.#cursor.bytes) this.#view = undefined;
     this.#cursor.reset(range);
+    this.isReplay = false;
     this.#isUnread = false;
     this.#lastMatch = undefined;
     this.message.beginRange(range.bytes, range.end);
@@ -124,16 +123,21 @@ export class RecordReader implements Origin {
   }
 
   /** Returns the subscribers of the current record's topic. */
-  match(source: LogSource): Match<Session> {
-    return this.#match(source, this.#topics);
+  match(source: LogSource, name = source.name): Match<Session> {
+    return this.#match(source, name, this.#topics);
   }
 
   /** Like {@link match}, but the result may lack the subscribers. Its cost does not depend on their number. */
-  matchName(source: LogSource): Match<Session> {
-    return this.#match(source, this.#names);
+  matchName(source: LogSource, name = source.name): Match<Session> {
+    return this.#match(source, name, this.#names);
   }
 
-  #match(source: LogSource, topics: RecordTopics<Session>): Match<Session> {
+  /** A record that an earlier release queued keeps the MQTT topic that it had there. */
+  queuedName({ name }: LogSource): LogSource['name'] {
+    return name.legacy !== undefined && this.stamp === 0 ? name.legacy : name;
+  }
+
+  #match(source: LogSource, name: LogSource['name'], topics: RecordTopics<Session>): Match<Session> {
     this.#source = source;
     const cursor = this.#cursor;
     const lastMatch = this.#lastMatch;
@@ -146,7 +150,7 @@ export class RecordReader implements Origin {
     this.#lastAttributesEnd = cursor.attributesEnd;
     if (lastMatch !== undefined && this.#hasSameAttributes) return lastMatch;
     this.#lastTopics = topics;
-    const match = topics.match(cursor, source.name);
+    const match = topics.match(cursor, name);
     this.#lastMatch = cursor.headerCount === 0 && topics.matchedByAttribute(cursor) ? match : undefined;
     this.#isLastMatchDecoded = false;
     return match;
@@ -175,45 +179,36 @@ export class RecordReader implements Origin {
     return true;
   }
 
-  /** Decodes the record into `message`. Returns false if it has expired (section 3.3.2.3.3). */
-  read(match: Match<Session>): boolean {
-    this.#read(match);
-    if (this.message.remainingMs > 0) return true;
-    this.#counters.droppedExpired++;
-    return false;
-  }
-
-  /** The time at which a publish arrived, or the timestamp of any other record. */
-  readArrivalMs(match: Match<Session>): number {
-    this.#read(match);
-    return this.message.receivedAtMs;
-  }
-
   readQos(match: Match<Session>): QoS {
-    this.#read(match);
+    this.read(match);
     return this.message.qos;
   }
 
-  /** Returns false if the session is blocked and the record must be retried. */
-  deliver(session: Session, delivery: Delivery<Session>, precedesRetained = false): boolean {
+  /** Sends or drops the decoded message. Returns false if the session is blocked and the record must be retried. */
+  settle(session: Session, delivery: Delivery<Session>, verdict: Verdict, precedesRetained = false): boolean {
     const message = this.message;
-    let effectiveDelivery: Delivery<Session> | null | undefined = delivery;
-    if (delivery.noLocalOverride !== undefined && message.isFrom(session.clientIdBytes))
-      effectiveDelivery = delivery.noLocalOverride;
-    if (effectiveDelivery === null) return true;
+    if (verdict !== 'send') return verdict === 'own' || this.#drop(session, verdict);
     if (session.retained?.isSending && !precedesRetained) return false;
     if (session.version === 5) message.buildProperties(this.#cursor);
-    return session.deliver(message, effectiveDelivery, this);
+    return session.deliver(message, applyNoLocal(session, delivery, message)!, this);
+  }
+
+  #drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'>): boolean {
+    if (reason === 'not-authorized' && session.holdsDenied()) return false;
+    if (!session.drop(reason, this.message, this)) return false;
+    session.noteSkipped(this.#source!);
+    return true;
   }
 
   /** Decodes an in-flight message for resending. Message expiry no longer applies. */
   readForResend(match: Match<Session>, withProperties: boolean, omittedProperty?: Buffer): MessageView {
-    this.#read(match);
+    this.read(match);
     if (withProperties) this.message.buildProperties(this.#cursor, omittedProperty);
     return this.message;
   }
 
-  #read({ encodedTopic, defaultQos, ignoresRetain }: Match<Session>): void {
+  /** Decodes the record into `message`. */
+  read({ encodedTopic, defaultQos, ignoresRetain }: Match<Session>): void {
     if (
       this.#hasSameAttributes &&
       this.#isLastMatchDecoded &&

@@ -1,0 +1,74 @@
+// Finds in-flight messages in the retained table, which keeps a message after its source record has been deleted.
+import { isShared } from '../../mapping/topic-filter.ts';
+import type { Hub } from '../../port/index.ts';
+import type { WorkTurns } from '../limits/work-turns.ts';
+import type { Routes } from '../publish/routes.ts';
+import { MessageView } from '../records/message-view.ts';
+import { encodeTopic } from '../retained/retained-delivery.ts';
+import type { RetainedMessages } from '../retained/retained-messages.ts';
+import type { RetainedTopic } from '../retained/topic-index.ts';
+import type { Session } from '../session/session.ts';
+import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
+import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+
+const NODES_PER_TURN = 1000;
+const STEPS_PER_NODE = 8;
+
+export interface RetainedCopiesOptions {
+  readonly hub: Hub;
+  readonly turns: WorkTurns;
+  readonly retained: RetainedMessages;
+  readonly routes: Routes;
+}
+
+export class RetainedCopies {
+  readonly #session: Session;
+  readonly #inFlight: readonly LogPosition[];
+  readonly #options: RetainedCopiesOptions;
+  #topics: Map<string, RetainedTopic> | undefined;
+
+  constructor(session: Session, inFlight: readonly LogPosition[], options: RetainedCopiesOptions) {
+    this.#session = session;
+    this.#inFlight = inFlight;
+    this.#options = options;
+  }
+
+  /** Returns undefined unless the message is still retained. Rejects if the table cannot be read. */
+  async read(position: LogPosition): Promise<{ message: MessageView; kafkaTopic: string } | undefined> {
+    const { hub, retained, routes } = this.#options;
+    this.#topics ??= await this.#search();
+    const found = this.#topics.get(keyOf(position));
+    const stored = found && (await retained.read(found));
+    if (stored === undefined || keyOfOrigin(stored.message) !== keyOf(position)) return undefined;
+    const { topic } = stored;
+    const message = new MessageView();
+    message.readStored(encodeTopic(topic), stored.message, hub.clock);
+    // If the source topic was deleted, authorize against the topic that the name maps to now.
+    const kafkaTopic =
+      hub.topics.getById(position.topicId)?.name ?? routes.find(topic, 0, topic.length).kafkaTopic;
+    return { message, kafkaTopic };
+  }
+
+  /** A session stores only the positions of its messages, so this walks the matches of its filters, once. */
+  async #search(): Promise<Map<string, RetainedTopic>> {
+    const { retained, turns } = this.#options;
+    const session = this.#session;
+    const wanted = new Set(this.#inFlight.map(keyOf));
+    const topics = new Map<string, RetainedTopic>();
+    await retained.prepareSubscription();
+    for (const filter of session.subscriptions.keys()) {
+      if (isShared(filter)) continue;
+      for (const walk = retained.walk(filter); !walk.ended && wanted.size > 0 && !session.closed; ) {
+        const { steps } = walk;
+        const topic = walk.next(NODES_PER_TURN);
+        const key = topic?.entry && keyOfOrigin(topic.entry);
+        if (key !== undefined && wanted.delete(key)) topics.set(key, topic!);
+        await turns.take(session.owner, STEPS_PER_NODE * (1 + walk.steps - steps));
+      }
+    }
+    return topics;
+  }
+}
+
+const keyOf = (position: LogPosition): string => `${position.offset}/${topicPartitionKey(position)}`;
+const keyOfOrigin = (origin: Origin): string => keyOf(positionOfOrigin(origin));

@@ -1,0 +1,122 @@
+// Matches records against one subscriber's filters, at a cost that does not depend on the other subscribers.
+import type { Owner } from '../../access/owners.ts';
+import type { WorkTurns } from '../limits/work-turns.ts';
+import { Session } from '../session/session.ts';
+import type { Delivery, Match } from '../subscriptions/deliveries.ts';
+import { findDelivery, hasFewFilters, scanSteps, scanSubscriptions } from '../subscriptions/deliveries.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import { hasStarted } from '../subscriptions/session-subscription.ts';
+import type { Subscription } from '../subscriptions/subscription-tree.ts';
+import type { RecordReader } from './record-reader.ts';
+import type { Subscriber } from './rule.ts';
+
+export interface StartedSubscription extends Subscription<unknown> {
+  readonly starts: Pick<ReadonlyMap<LogSource, number>, 'get'>;
+}
+
+/** A connected session, a shared group or a stored session. */
+export interface QueueOwner extends Subscriber {
+  readonly owner: Owner;
+  readonly subscriptions: ReadonlyMap<string, StartedSubscription>;
+  mayRead(mqttTopic: string, kafkaTopic: string): boolean;
+}
+
+export interface MatcherOptions {
+  readonly tree: { readonly version: number };
+  readonly turns: WorkTurns;
+}
+
+/** Matching steps are taken from a turn in portions of at least this size. */
+const STEPS_MIN = 5000;
+/**
+ * Any change of subscriptions outdates the cached matches, and a new match visits every subscriber of its topic. So for
+ * this many records after a change, a session tests its own filters. Otherwise a returning fleet would be quadratic.
+ */
+const OWN_MATCHES = 256;
+
+export class Matcher {
+  readonly #subscriber: QueueOwner;
+  /** Undefined for a stored session, whose filters are not in the subscription tree. */
+  readonly #session: Session | undefined;
+  readonly #options: MatcherOptions;
+  /** Matching steps that have been taken from a turn and not used yet. */
+  #creditSteps = 0;
+  #wantedSteps = 0;
+  /** The highest offset at which a subscription starts in the partition being read; −1 until it is needed. */
+  #lastStart = -1;
+  #treeVersion = -1;
+  #ownMatchesLeft = 0;
+
+  constructor(subscriber: QueueOwner, options: MatcherOptions) {
+    this.#subscriber = subscriber;
+    this.#session = subscriber instanceof Session ? subscriber : undefined;
+    this.#options = options;
+  }
+
+  /** Call before each synchronous run of records from one partition. */
+  begin(): void {
+    this.#lastStart = -1;
+    const { version } = this.#options.tree;
+    if (version !== this.#treeVersion)
+      this.#ownMatchesLeft = hasFewFilters(this.#subscriber) ? OWN_MATCHES : 0;
+    this.#treeVersion = version;
+  }
+
+  topicOf(record: RecordReader, source: LogSource, wasOffline: boolean): Match<Session> {
+    const name = wasOffline ? record.queuedName(source) : source.name;
+    return this.#ownMatchesLeft > 0 || this.#session === undefined
+      ? record.matchName(source, name)
+      : record.match(source, name);
+  }
+
+  /** Takes the result of {@link topicOf}. After `costly`, call {@link waitForTurn} and try again. */
+  deliveryOf(
+    match: Match<Session>,
+    source: LogSource,
+    offset: number,
+  ): Delivery<unknown> | 'costly' | undefined {
+    if (!match.delivers) return undefined;
+    if (this.#ownMatchesLeft > 0) {
+      this.#ownMatchesLeft--;
+      return this.#scan(match.topic, source, offset);
+    }
+    const session = this.#session;
+    if (session !== undefined && match.deferred?.has(session) !== true) {
+      const delivery = findDelivery(match, session);
+      if (!delivery || !this.#predatesSubscription(source, offset)) return delivery;
+    }
+    if (!this.#tryPay(scanSteps(this.#subscriber, match.topic))) return 'costly';
+    return this.#scan(match.topic, source, offset);
+  }
+
+  async waitForTurn(): Promise<void> {
+    await this.#options.turns.take(this.#subscriber.owner, this.#wantedSteps);
+    this.#creditSteps = this.#wantedSteps;
+  }
+
+  #scan(topic: string, source: LogSource, offset: number): Delivery<unknown> | undefined {
+    return scanSubscriptions<unknown, StartedSubscription>(this.#subscriber, topic, (subscription) =>
+      hasStarted(subscription, source, offset),
+    );
+  }
+
+  /** Whether any subscription starts after this offset. */
+  #predatesSubscription(source: LogSource, offset: number): boolean {
+    if (this.#lastStart < 0) {
+      this.#lastStart = 0;
+      for (const { starts } of this.#subscriber.subscriptions.values())
+        this.#lastStart = Math.max(this.#lastStart, starts.get(source) ?? 0);
+    }
+    return offset < this.#lastStart;
+  }
+
+  #tryPay(steps: number): boolean {
+    if (this.#creditSteps < steps) {
+      this.#wantedSteps = Math.max(steps, STEPS_MIN);
+      if (!this.#options.turns.tryTake(this.#wantedSteps)) return false;
+      this.#creditSteps = this.#wantedSteps;
+    }
+    this.#creditSteps -= steps;
+    return true;
+  }
+}

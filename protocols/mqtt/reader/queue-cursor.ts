@@ -1,0 +1,58 @@
+import { StampedItem } from '../order/stamp-heap.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import type { SearchWindow } from './queue-search.ts';
+
+/** A subscriber's position in one partition of its queue. */
+export class QueueCursor extends StampedItem {
+  readonly source: LogSource;
+  /** The next offset to read. */
+  offset: number;
+  /** When the subscriber began to lag here, in epoch milliseconds. */
+  readonly sinceMs: number;
+  /** The end of the records appended while the client was offline. */
+  offlineEnd = 0;
+  /** The end of the records that the subscriber had passed before a replay. */
+  replayEnd = 0;
+  /** A replay is exempt from the queue and lag limits until it has caught up. */
+  isReplay = false;
+  /** The end of the messages that exceed the queue's count limit. */
+  displacedEnd = 0;
+  /** From this offset on, the dispatcher has reported each match to {@link noteMatch}. */
+  liveStart: number;
+  /** An upper bound on the unread matches from `liveStart` on. */
+  liveCount = 0;
+  /** For records without a stamp: the cursor takes `horizonStamp` when it reaches `horizonOffset`. */
+  horizonOffset = 0;
+  horizonStamp = 0;
+  window: SearchWindow | undefined;
+  /** Set while the index is asked for the next window. */
+  lookup: Promise<void> | undefined;
+  #matchEnd: number;
+
+  constructor(source: LogSource, offset: number, sinceMs = 0) {
+    super();
+    this.source = source;
+    this.offset = offset;
+    this.sinceMs = sinceMs;
+    this.liveStart = this.#matchEnd = source.position;
+  }
+
+  /** No record from here to the dispatcher's position matches, so a cursor need not chase unrelated traffic. */
+  get end(): number {
+    return Math.min(this.#matchEnd, this.source.position);
+  }
+
+  noteMatch(offset: number): void {
+    if (offset < this.#matchEnd) return;
+    this.#matchEnd = offset + 1;
+    this.liveCount++;
+  }
+
+  /** A cursor over the present remainder, which can be read without moving this one. */
+  copy(): QueueCursor {
+    const { offlineEnd, replayEnd, isReplay, displacedEnd, liveStart, liveCount } = this;
+    const copy = new QueueCursor(this.source, this.offset, this.sinceMs);
+    copy.#matchEnd = this.end;
+    return Object.assign(copy, { offlineEnd, replayEnd, isReplay, displacedEnd, liveStart, liveCount });
+  }
+}

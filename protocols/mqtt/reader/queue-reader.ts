@@ -1,0 +1,371 @@
+// Reads one subscriber's queue from the log. It merges the partitions by arrival stamp, reads only the offsets that the
+// topic index reports, and hands each matching message to a consumer with its verdict. It works in bounded passes, so a
+// queue that is not being read soon holds only offsets.
+import { assert } from '../../../storage/base/assert.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
+import type { Mappings } from '../../mapping/mappings.ts';
+import type { CandidateSelection, Hub } from '../../port/index.ts';
+import { StampHeap } from '../order/stamp-heap.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import { readCommitted } from './log-reads.ts';
+import { Matcher, type MatcherOptions, type QueueOwner } from './matcher.ts';
+import { type KeptRangesBudget, type OpenRange, OpenRanges } from './open-ranges.ts';
+import type { Passes } from './passes.ts';
+import type { QueueCursor } from './queue-cursor.ts';
+import { QueueSearch, type SearchWindow } from './queue-search.ts';
+import type { ReaderPool } from './reader-pool.ts';
+import type { RecordReader } from './record-reader.ts';
+import { type Verdict, verdictOf } from './rule.ts';
+
+/** A pass ends after reading this much. */
+const PASS_BYTES = 4 * 1024 * 1024;
+/** A read has this size for each candidate among the next {@link NEARBY_OFFSETS}, so an isolated one costs one batch. */
+const READ_BYTES_MIN = 2048;
+const NEARBY_OFFSETS = 256;
+/** Records are scanned without the index if at least one in this many is known to match. */
+const SCANNED_RECORDS_PER_MATCH = 16;
+/** The work of one read, in the steps of limits/work-turns.ts. */
+const STEPS_PER_READ = 100;
+const BYTES_PER_STEP = 32;
+
+export interface QueueReaderOptions extends MatcherOptions {
+  readonly hub: Hub;
+  readonly mappings: Mappings;
+  readonly order: { readonly lowestPendingStamp: number };
+  readonly readers: ReaderPool;
+  readonly keptRanges: KeptRangesBudget;
+  readonly followBytesMax: number;
+}
+
+export interface QueueConsumer {
+  /** 0 = no limit. */
+  readonly ageMaxMs: number;
+  /** With `queued`, the reader may skip the QoS 0 messages at the cursor without reading them. */
+  selectionAt(cursor: QueueCursor): CandidateSelection;
+  /** Takes the record's decoded message, which is valid until the result is known. False keeps it and ends the pass. */
+  take(
+    cursor: QueueCursor,
+    record: RecordReader,
+    delivery: Delivery<unknown>,
+    verdict: Verdict,
+  ): boolean | Promise<boolean>;
+  /** The cursor is about to skip this many QoS 0 messages. */
+  onUnselected?(cursor: QueueCursor, count: number): void;
+  /** The cursor is about to skip deleted records, which held at most `count` messages, `queuedCount` at QoS 1 or 2. */
+  onDeleted?(cursor: QueueCursor, toOffset: number, count: number, queuedCount: number): void;
+  /** The cursor has reached its end, and has been removed. */
+  onEnd?(cursor: QueueCursor): void;
+  /** A partition cannot be read, and is left out until {@link QueueReader.retryUnreadable}. */
+  onUnreadable(): void;
+  /** A record or the rest of a range is skipped, because decoding it again would fail the same way. */
+  onFault(source: LogSource, offset: number, error: unknown): void;
+}
+
+/** `preceded`: another partition may have an earlier message. `costly`: matching must wait for the user's turn. */
+type Stop = 'preceded' | 'refused' | 'costly' | Promise<boolean>;
+
+export class QueueReader {
+  readonly #subscriber: QueueOwner;
+  readonly #consumer: QueueConsumer;
+  readonly #options: QueueReaderOptions;
+  readonly #matcher: Matcher;
+  readonly #cursors = new Map<LogSource, QueueCursor>();
+  /** All cursors except those of unreadable partitions. */
+  readonly #merged = new StampHeap<QueueCursor>();
+  readonly #ranges: OpenRanges;
+  readonly #wait = { wasOffline: false, isTooOld: false, isDisplaced: false };
+  #search: QueueSearch | undefined;
+  #rulesVersion: number;
+  /** Messages that arrived before this time exceed the age limit; 0 if none does. */
+  #oldestMs = 0;
+  /** Whether the last matching record had an arrival stamp. */
+  #isStamped = true;
+  #isInPass = false;
+
+  constructor(subscriber: QueueOwner, consumer: QueueConsumer, options: QueueReaderOptions) {
+    this.#subscriber = subscriber;
+    this.#consumer = consumer;
+    this.#options = options;
+    this.#matcher = new Matcher(subscriber, options);
+    this.#ranges = new OpenRanges(options.readers, options.keptRanges, options.hub.clock);
+    this.#rulesVersion = options.mappings.version;
+  }
+
+  get cursors(): ReadonlyMap<LogSource, QueueCursor> {
+    return this.#cursors;
+  }
+
+  /** Whether a readable partition has a cursor. */
+  get hasWork(): boolean {
+    return this.#merged.size > 0;
+  }
+
+  /** Replaces any cursor of the same partition, so that a read in flight for it is ignored. */
+  add(cursor: QueueCursor): void {
+    const previous = this.#cursors.get(cursor.source);
+    if (previous !== undefined) this.#merged.delete(previous);
+    this.#cursors.set(cursor.source, cursor);
+    this.#merged.set(cursor);
+  }
+
+  /** Like {@link add}, unless the index knows at once that the cursor's range has no match. Returns whether it did. */
+  addUnlessEmpty(cursor: QueueCursor): boolean {
+    const { offset, end } = cursor;
+    if (offset < end && this.#windowOf(cursor)?.next(offset, 'all') === end) return false;
+    this.add(cursor);
+    return true;
+  }
+
+  retryUnreadable(): void {
+    for (const cursor of this.#cursors.values()) if (cursor.heapIndex < 0) this.#merged.set(cursor);
+  }
+
+  /** Discards the answers of the index. Call when the subscriptions change. */
+  resetSearch(): void {
+    this.#search = undefined;
+    this.#rulesVersion = this.#options.mappings.version;
+    for (const cursor of this.#cursors.values()) cursor.window = undefined;
+  }
+
+  /** Ends the cursors that are known to have no messages, and starts the lookups of the others. */
+  seekAll(): void {
+    if (!this.#isInPass) for (const cursor of this.#cursors.values()) this.#seek(cursor);
+  }
+
+  close(): void {
+    for (const cursor of this.#cursors.values()) this.#merged.delete(cursor);
+    this.#cursors.clear();
+    if (!this.#isInPass) this.#ranges.closeAll();
+  }
+
+  /** Reads a bounded part of the queue. Returns false if the consumer has refused a message. */
+  async pass(passes: Passes): Promise<boolean> {
+    assert(!this.#isInPass, 'a queue has one pass at a time');
+    this.#isInPass = true;
+    this.#ranges.beginPass();
+    await passes.acquire(this.#subscriber.owner);
+    let stop: 'refused' | 'costly' | undefined;
+    try {
+      const { ageMaxMs } = this.#consumer;
+      this.#oldestMs = ageMaxMs === 0 ? 0 : recordCutoffMs(this.#options.hub.clock, ageMaxMs);
+      stop = await this.#merge();
+    } finally {
+      if (this.hasWork) this.#ranges.endPass();
+      else this.#ranges.closeAll();
+      passes.release();
+      this.#isInPass = false;
+    }
+    if (stop === 'refused') return false;
+    // Waits outside the pass, which another subscriber can use meanwhile.
+    await (stop === 'costly' ? this.#matcher.waitForTurn() : this.#merged.first?.lookup);
+    return true;
+  }
+
+  async #merge(): Promise<'refused' | 'costly' | undefined> {
+    let bytesRead = 0;
+    let yieldAtBytes = PASS_BYTES / 4;
+    for (let cursor = this.#merged.first; cursor !== undefined; cursor = this.#merged.first) {
+      const open = this.#ranges.get(cursor);
+      if (open !== undefined) {
+        const stop = this.#consume(cursor, open);
+        if (stop === 'refused' || stop === 'costly') return stop;
+        if (stop instanceof Promise && !(await this.#finishTake(cursor, stop))) return 'refused';
+      } else if (bytesRead >= yieldAtBytes) {
+        await nextTurn();
+        if (bytesRead >= PASS_BYTES) break;
+        yieldAtBytes = bytesRead + PASS_BYTES / 4;
+      } else if (this.#seek(cursor)) bytesRead += await this.#read(cursor);
+      else if (cursor.heapIndex >= 0) break;
+    }
+    return undefined;
+  }
+
+  async #finishTake(cursor: QueueCursor, taken: Promise<boolean>): Promise<boolean> {
+    if (!(await taken)) return false;
+    cursor.offset++;
+    return true;
+  }
+
+  /** Advances the cursor to its next candidate. Returns false if it has ended, or waits for the index. */
+  #seek(cursor: QueueCursor): boolean {
+    const { source } = cursor;
+    while (!source.closed && cursor.offset < cursor.end) {
+      const window = this.#windowOf(cursor);
+      if (window === undefined) return false;
+      if (cursor.offset < source.partition.logStartOffset) this.#skipDeleted(cursor, window);
+      this.#skipUnrelated(cursor);
+      if (cursor.offset < Math.min(window.to, cursor.end)) return true;
+    }
+    this.#end(cursor);
+    return false;
+  }
+
+  #end(cursor: QueueCursor): void {
+    assert(this.#cursors.get(cursor.source) === cursor, 'only the current cursor of a partition ends');
+    this.#cursors.delete(cursor.source);
+    this.#merged.delete(cursor);
+    this.#ranges.close(cursor);
+    this.#consumer.onEnd?.(cursor);
+  }
+
+  /** Returns the window at the cursor's offset, or undefined until `cursor.lookup` has resolved. */
+  #windowOf(cursor: QueueCursor): SearchWindow | undefined {
+    const { source, offset, end, liveStart, liveCount, isReplay } = cursor;
+    if (this.#rulesVersion !== this.#options.mappings.version) this.resetSearch();
+    if (cursor.window?.covers(offset)) return cursor.window;
+    if (cursor.lookup !== undefined) return undefined;
+    this.#search ??= new QueueSearch(this.#options.hub.topicIndex, this.#subscriber);
+    const search = this.#search;
+    const isLive = offset >= liveStart;
+    const isDense = isLive
+      ? end - offset <= liveCount * SCANNED_RECORDS_PER_MATCH
+      : isReplay && this.#subscriber.subscriptions.has('#');
+    // A window ends with the offline records, so that one selection applies to all of it.
+    const to = isLive ? end : Math.min(end, liveStart);
+    const found = isDense ? search.scan(offset, to) : search.find(source.partition, offset, to);
+    if (found instanceof Promise) {
+      cursor.lookup = found.then((window) => {
+        cursor.lookup = undefined;
+        if (search === this.#search) cursor.window = window;
+      });
+      return undefined;
+    }
+    assert(found.covers(offset) && found.to <= to, 'the index answers within the requested range');
+    cursor.window = found;
+    return found;
+  }
+
+  #skipDeleted(cursor: QueueCursor, window: SearchWindow): void {
+    const { source, offset, offlineEnd, liveStart, liveCount } = cursor;
+    const to = Math.min(window.to, source.partition.logStartOffset);
+    const countMax = offset >= liveStart ? liveCount : to - offset;
+    const queuedCount = Math.min(countMax, window.count(offset, to, 'queued'));
+    const count = offset < offlineEnd ? queuedCount : Math.min(countMax, window.count(offset, to, 'all'));
+    if (count > 0) this.#consumer.onDeleted?.(cursor, to, count, queuedCount);
+    cursor.offset = to;
+  }
+
+  #skipUnrelated(cursor: QueueCursor): void {
+    const { window, offset } = cursor;
+    if (!window?.covers(offset)) return;
+    const selection = this.#selectionIn(window, cursor);
+    const next = window.next(offset, selection);
+    assert(next >= offset, 'the index never moves a cursor back');
+    if (next > offset && selection === 'queued')
+      this.#consumer.onUnselected?.(cursor, window.count(offset, next, 'all'));
+    cursor.offset = next;
+  }
+
+  /** Messages that the consumer must count are skipped only if the index knows their number. */
+  #selectionIn({ isExact }: SearchWindow, cursor: QueueCursor): CandidateSelection {
+    return isExact || this.#consumer.onUnselected === undefined ? this.#consumer.selectionAt(cursor) : 'all';
+  }
+
+  /** Opens the range at the cursor's candidate. Returns the number of bytes to charge to the pass. */
+  async #read(cursor: QueueCursor): Promise<number> {
+    const { mappings, followBytesMax, turns } = this.#options;
+    const { source, offset, window } = cursor;
+    const { partition } = source;
+    const nearby = window!.count(offset, offset + NEARBY_OFFSETS, this.#selectionIn(window!, cursor));
+    const share = Math.max(READ_BYTES_MIN, Math.floor(PASS_BYTES / 2 / this.#merged.size));
+    const maxBytes = Math.min(followBytesMax, share, Math.max(1, nearby) * READ_BYTES_MIN);
+    const range = await readCommitted(partition, offset, maxBytes, mappings);
+    let bytes = READ_BYTES_MIN;
+    if (range.refused === undefined && range.nextOffset > offset) {
+      bytes = Math.max(bytes, range.end - range.start);
+      this.#ranges.open(cursor, range, this.#merged.size > 1);
+    } else {
+      if (range.refused === undefined) range.release?.();
+      if (cursor.heapIndex >= 0 && !source.closed && offset >= partition.logStartOffset) {
+        // Continue without this partition, so that it does not stall the others.
+        this.#merged.delete(cursor);
+        this.#consumer.onUnreadable();
+      }
+    }
+    const { owner, subscriptions } = this.#subscriber;
+    const turn = turns.take(owner, STEPS_PER_READ + 4 * subscriptions.size + bytes / BYTES_PER_STEP);
+    if (turn !== undefined) await turn;
+    return bytes;
+  }
+
+  /** Offers the range's messages until another partition may have an earlier one, and repositions the cursor. */
+  #consume(cursor: QueueCursor, open: OpenRange): Stop | undefined {
+    if (this.#rulesVersion !== this.#options.mappings.version) this.resetSearch();
+    this.#matcher.begin();
+    this.#isStamped = true;
+    const stop = this.#offerRange(cursor, open, this.#merged.lowestStampExcept(cursor));
+    // The consumer may have closed the reader.
+    if (cursor.heapIndex < 0) return stop;
+    if (!this.#isStamped && cursor.offset >= cursor.horizonOffset) {
+      // A leader of release 0.5.0 writes no stamps, and its records must not starve the other partitions.
+      cursor.stamp = Math.max(cursor.stamp, cursor.horizonStamp);
+      cursor.horizonOffset = cursor.end;
+      cursor.horizonStamp = this.#options.order.lowestPendingStamp;
+    }
+    this.#merged.set(cursor);
+    if (stop !== undefined) return stop;
+    if (cursor.offset >= cursor.end) this.#end(cursor);
+    else this.#ranges.close(cursor);
+    return undefined;
+  }
+
+  #offerRange(cursor: QueueCursor, { range, reader: record }: OpenRange, stampMax: number): Stop | undefined {
+    const end = Math.min(cursor.end, range.nextOffset);
+    try {
+      while (cursor.offset < end && record.next(cursor.offset) && record.offset < end) {
+        cursor.offset = record.offset;
+        const result = this.#offer(cursor, record, stampMax);
+        if (result === 'unrelated') {
+          cursor.offset++;
+          // One batch can hold the commands of a whole fleet.
+          this.#skipUnrelated(cursor);
+        } else if (result === 'taken') {
+          if (cursor.offset++ >= cursor.liveStart && cursor.liveCount > 0) cursor.liveCount--;
+        } else {
+          record.unread();
+          return result;
+        }
+      }
+    } catch (error) {
+      this.#consumer.onFault(cursor.source, cursor.offset, error);
+    }
+    cursor.offset = Math.max(cursor.offset, end);
+    return undefined;
+  }
+
+  /** A Kafka producer chooses its timestamps, so they count only where a record has no stamp. */
+  #arrivalMs({ stamp, message }: RecordReader): number {
+    return stamp === 0 || message.clientId !== undefined
+      ? message.receivedAtMs
+      : this.#options.hub.arrivals.timeOf(stamp);
+  }
+
+  #offer(cursor: QueueCursor, record: RecordReader, stampMax: number): Stop | 'taken' | 'unrelated' {
+    const { source, offset } = cursor;
+    try {
+      const match = this.#matcher.topicOf(record, source, offset < cursor.offlineEnd);
+      const delivery = this.#matcher.deliveryOf(match, source, offset);
+      if (delivery === undefined) return 'unrelated';
+      if (delivery === 'costly') return delivery;
+      const { stamp } = record;
+      this.#isStamped = stamp > 0;
+      if (stamp > 0) cursor.stamp = stamp;
+      if (stamp > stampMax) return 'preceded';
+      record.read(match);
+      record.isReplay = offset < cursor.replayEnd;
+      const wait = this.#wait;
+      wait.wasOffline = offset < cursor.offlineEnd;
+      wait.isDisplaced = offset < cursor.displacedEnd;
+      wait.isTooOld = this.#oldestMs > 0 && !cursor.isReplay && this.#arrivalMs(record) < this.#oldestMs;
+      const mayRead = this.#subscriber.mayRead(match.topic, source.partition.topic);
+      const verdict = verdictOf(this.#subscriber, delivery, record.message, mayRead, wait);
+      const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);
+      return taken === true ? 'taken' : taken || 'refused';
+    } catch (error) {
+      this.#consumer.onFault(source, offset, error);
+      return 'taken';
+    }
+  }
+}

@@ -1,0 +1,374 @@
+// Lists, counts and limits the queues of connected and stored sessions, without moving their cursors.
+import { BRIDGE_CLIENT_ID_PREFIX, isLocalBridge } from '../../mapping/bridge-names.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { CandidateSelection, Partition, Principal } from '../../port/index.ts';
+import type { MqttOptions } from '../options.ts';
+import type { QoS } from '../packets/publish.ts';
+import type { MessageView } from '../records/message-view.ts';
+import type { Session } from '../session/session.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
+import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import type { LogSource, Origin } from '../subscriptions/log-source.ts';
+import { readableEndOf, readCommitted } from './log-reads.ts';
+import type { QueueOwner, StartedSubscription } from './matcher.ts';
+import { Passes } from './passes.ts';
+import { QueueCursor } from './queue-cursor.ts';
+import { type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
+import { QueueSearch } from './queue-search.ts';
+import type { RecordReader } from './record-reader.ts';
+import { deliveredQos, type Verdict } from './rule.ts';
+
+export interface QueuesOptions extends QueueReaderOptions {
+  /** Updated in place on reload. */
+  readonly settings: Pick<MqttOptions, 'queueCountMax' | 'queueAgeMaxMs' | 'bridges'>;
+}
+
+/** 0 disables a limit. */
+type QueueLimits = Pick<MqttOptions, 'queueCountMax' | 'queueAgeMaxMs'>;
+
+/** The messages that a subscriber has yet to be sent. Those in flight are not part of it. */
+export interface Queue {
+  readonly subscriber: QueueOwner;
+  readonly cursors: readonly QueueCursor[];
+  readonly limits: QueueLimits;
+}
+
+export interface StoredQueue {
+  readonly subscriptions: readonly StoredSubscription[];
+  /** A partition without a cursor is read from its beginning. */
+  readonly cursors: readonly LogPosition[];
+}
+
+export interface QueuedMessage {
+  readonly message: MessageView;
+  readonly origin: Origin;
+  readonly partition: Partition;
+  readonly offset: number;
+  readonly mqttTopic: string;
+  readonly qos: QoS;
+  readonly verdict: Exclude<Verdict, 'own'>;
+}
+
+/** Returns false to stop. The item is valid until the result is known. */
+export type QueueVisitor = (item: QueuedMessage) => boolean | Promise<boolean>;
+
+export interface QueueCount {
+  readonly count: number;
+  /** Omits the partitions without messages. */
+  readonly byPartition: ReadonlyMap<Partition, number>;
+  /** Otherwise the counts are upper bounds. */
+  readonly isExact: boolean;
+}
+
+/** Only retention bounds the queue of a bridge. */
+const NO_LIMITS: QueueLimits = { queueCountMax: 0, queueAgeMaxMs: 0 };
+
+export class Queues {
+  readonly #options: QueuesOptions;
+  /** Delivery waits for the scans of its limits, so they do not share passes with visitors, which can be slow. */
+  readonly #visitPasses = new Passes();
+  readonly #limitPasses = new Passes();
+  /** Bounds the memory of the scans for limits, each of which keeps `queueCountMax` positions. */
+  readonly #limitScans = new Passes();
+
+  constructor(options: QueuesOptions) {
+    this.#options = options;
+  }
+
+  limitsOf({ principal }: Session): QueueLimits {
+    return isLocalBridge(principal) ? NO_LIMITS : this.#options.settings;
+  }
+
+  /** Excludes the partitions that are being replayed. */
+  ofSession(session: Session): Queue {
+    // Only `CatchUp` implements `Lag`, whose module cannot import the class of its cursors.
+    const cursors = (session.lag?.queueCursors() ?? []) as readonly QueueCursor[];
+    return { subscriber: session, cursors, limits: this.limitsOf(session) };
+  }
+
+  /** @param principal the user whose access rules apply; without it, every message counts as readable */
+  ofStored(clientId: string, stored: StoredQueue, principal?: Principal): Queue {
+    const { hub, settings } = this.#options;
+    const bridge = settings.bridges.find(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
+    const subscriptions = new Map<string, StartedSubscription>();
+    for (const subscription of stored.subscriptions) {
+      const offsets = this.#byPartition(subscription.starts);
+      const starts = { get: ({ partition }: LogSource) => offsets.get(partition) };
+      subscriptions.set(subscription.filter, { ...subscription, subscriber: clientId, starts });
+    }
+    const subscriber: QueueOwner = {
+      clientIdBytes: Buffer.from(clientId),
+      qosMin: bridge?.storeAndForward ? 1 : 0,
+      owner: principal?.name,
+      subscriptions,
+      mayRead: (...topics) =>
+        principal === undefined ||
+        !hub.access.enforced ||
+        hub.access.allowsMqtt(principal, 'read', ...topics),
+    };
+    const cursors = subscriptions.size === 0 ? [] : this.#offlineCursors(stored.cursors);
+    return { subscriber, cursors, limits: bridge === undefined ? settings : NO_LIMITS };
+  }
+
+  /** Visits every matching message in arrival order. Returns false if it was stopped or could not read everything. */
+  async visit(queue: Queue, visitor: QueueVisitor): Promise<boolean> {
+    const copy = { ...queue, cursors: queue.cursors.map((cursor) => cursor.copy()) };
+    await this.markDisplaced(copy);
+    return this.#read(
+      copy,
+      this.#visitPasses,
+      () => 'all',
+      (_cursor, record, delivery, verdict) =>
+        verdict === 'own' ||
+        visitor(toItem(record, deliveredQos(queue.subscriber, delivery, record.message), verdict)),
+    );
+  }
+
+  /** Like {@link visit}, for the records of in-flight messages. Their `qos` is that of the record. */
+  async visitPositions(positions: Iterable<LogPosition>, visitor: QueueVisitor): Promise<boolean> {
+    const { mappings, readers } = this.#options;
+    let isComplete = true;
+    for (const position of positions) {
+      const { offset } = position;
+      const partition = this.#partitionAt(position);
+      if (partition === undefined || offset < partition.logStartOffset) continue;
+      const range = await readCommitted(partition, offset, 1, mappings);
+      isComplete &&= range.refused === undefined && range.nextOffset > offset;
+      if (range.refused !== undefined) continue;
+      const record = readers.open(range);
+      try {
+        if (!record.next(offset) || record.offset !== offset) continue;
+        record.read(record.matchName(this.#sourceOf(partition)));
+        if (!(await visitor(toItem(record, record.message.qos, 'send')))) return false;
+      } finally {
+        readers.close(record, range);
+      }
+    }
+    return isComplete;
+  }
+
+  /**
+   * Counts the messages that would be sent now. A queue with more than `readMax` candidates is counted from the index,
+   * which includes expired messages.
+   */
+  async count(queue: Queue, readMax: number): Promise<QueueCount> {
+    const bound = await this.#countCandidates(queue);
+    const countMax = queue.limits.queueCountMax || Number.POSITIVE_INFINITY;
+    if (bound.count === 0) return { ...bound, isExact: true };
+    if (bound.count <= readMax) {
+      const cursors = queue.cursors.filter(({ source }) => bound.byPartition.has(source.partition));
+      const byPartition = new Map<Partition, number>();
+      let count = 0;
+      let limitedCount = 0;
+      const isRead = await this.#read(
+        { ...queue, cursors },
+        this.#visitPasses,
+        selectSendable,
+        (_cursor, record, delivery, verdict) => {
+          // A denied message waits while its session is held, and the rules can change until it is reached.
+          if (verdict !== 'send' && verdict !== 'not-authorized') return true;
+          if (deliveredQos(queue.subscriber, delivery, record.message) === 0 || ++limitedCount <= countMax)
+            count++;
+          byPartition.set(record.source, (byPartition.get(record.source) ?? 0) + 1);
+          return true;
+        },
+      );
+      if (isRead) return { count, byPartition, isExact: true };
+    }
+    const isOffline = queue.cursors.every(({ end, offlineEnd }) => end <= offlineEnd);
+    if (isOffline) return { ...bound, count: Math.min(bound.count, countMax) };
+    return { ...bound, isExact: bound.isExact && bound.count <= countMax };
+  }
+
+  /** Like {@link count}, from what the cursors already know. */
+  estimate(queue: Queue): QueueCount {
+    return this.#sum(queue, (cursor) => {
+      const { window, liveStart } = cursor;
+      const from = firstStored(cursor);
+      if (!window?.covers(from) || from >= liveStart)
+        return { count: Math.max(0, liveStart - from), isExact: from >= liveStart };
+      const count = window.count(from, liveStart, 'queued') + liveStart - window.to;
+      return { count, isExact: window.isExact && window.to === liveStart };
+    });
+  }
+
+  /** An upper bound on the QoS 1 and 2 messages ahead of the cursors that retention has deleted. */
+  async countDeleted({ subscriber, cursors }: Queue): Promise<number> {
+    const search = new QueueSearch(this.#options.hub.topicIndex, subscriber);
+    let count = 0;
+    for (const {
+      source: { partition },
+      offset,
+      end,
+    } of cursors)
+      count += (await countIndexed(search, partition, offset, Math.min(end, partition.logStartOffset))).count;
+    return count;
+  }
+
+  /**
+   * Sets `displacedEnd` in the queue's cursors, so that only the newest `queueCountMax` QoS 1 and 2 messages remain.
+   * @param holdsDenied whether a message that the subscriber may not read waits instead of being dropped
+   */
+  async markDisplaced(queue: Queue, holdsDenied = () => false): Promise<void> {
+    const {
+      subscriber,
+      cursors,
+      limits: { queueCountMax },
+    } = queue;
+    if (queueCountMax === 0 || this.estimate(queue).count <= queueCountMax) return;
+    if ((await this.#countCandidates(queue)).count <= queueCountMax) return;
+    const originals = new Map(cursors.map((cursor) => [cursor.source, cursor]));
+    // A ring of the newest messages.
+    const sources: LogSource[] = [];
+    const offsets: number[] = [];
+    let count = 0;
+    await this.#limitScans.acquire(subscriber.owner);
+    await this.#read(
+      queue,
+      this.#limitPasses,
+      () => 'queued',
+      ({ source, offset }, { message }, delivery, verdict) => {
+        const waits = verdict === 'send' || (verdict === 'not-authorized' && holdsDenied());
+        if (!waits || deliveredQos(subscriber, delivery, message) === 0) return true;
+        const slot = count % queueCountMax;
+        if (count++ >= queueCountMax) originals.get(sources[slot]!)!.displacedEnd = offsets[slot]! + 1;
+        sources[slot] = source;
+        offsets[slot] = offset;
+        return true;
+      },
+    ).finally(() => this.#limitScans.release());
+  }
+
+  async #read(
+    { subscriber, cursors, limits }: Queue,
+    passes: Passes,
+    selectionAt: QueueConsumer['selectionAt'],
+    take: QueueConsumer['take'],
+  ): Promise<boolean> {
+    let isComplete = true;
+    const onGap = () => {
+      isComplete = false;
+    };
+    const consumer = {
+      ageMaxMs: limits.queueAgeMaxMs,
+      selectionAt,
+      take,
+      onUnreadable: onGap,
+      onFault: onGap,
+    };
+    const reader = new QueueReader(subscriber, consumer, this.#options);
+    try {
+      for (const cursor of cursors) reader.add(cursor.copy());
+      // A session that closes loses its subscriptions.
+      while (reader.hasWork)
+        if (subscriber.subscriptions.size === 0 || !(await reader.pass(passes))) return false;
+      return isComplete;
+    } finally {
+      reader.close();
+    }
+  }
+
+  async #countCandidates(queue: Queue): Promise<QueueCount> {
+    const search = new QueueSearch(this.#options.hub.topicIndex, queue.subscriber);
+    const counts = new Map<QueueCursor, PartCount>();
+    for (const cursor of queue.cursors)
+      counts.set(
+        cursor,
+        await countIndexed(search, cursor.source.partition, firstStored(cursor), cursor.liveStart),
+      );
+    return this.#sum(queue, (cursor) => counts.get(cursor)!);
+  }
+
+  /** Adds the matches that the dispatchers have reported to those that arrived offline. */
+  #sum(
+    { subscriber, cursors, limits }: Queue,
+    offlineCountOf: (cursor: QueueCursor) => PartCount,
+  ): QueueCount {
+    const byPartition = new Map<Partition, number>();
+    let count = 0;
+    let isExact = true;
+    for (const cursor of cursors) {
+      const {
+        source: { partition },
+        offset,
+        end,
+        liveStart,
+        liveCount,
+      } = cursor;
+      const offline = offlineCountOf(cursor);
+      const live = Math.min(liveCount, Math.max(0, end - Math.max(liveStart, firstStored(cursor))));
+      if (offline.count + live === 0) continue;
+      byPartition.set(partition, offline.count + live);
+      count += offline.count + live;
+      const isCompacted = this.#options.hub.topics
+        .get(partition.topic)
+        ?.config.cleanupPolicy.includes('compact');
+      isExact &&= offline.isExact && !isCompacted && (live === 0 || offset >= partition.logStartOffset);
+    }
+    if (count > 0)
+      isExact &&=
+        limits.queueAgeMaxMs === 0 && ![...subscriber.subscriptions.values()].some(({ noLocal }) => noLocal);
+    return { count, byPartition, isExact };
+  }
+
+  #offlineCursors(positions: readonly LogPosition[]): QueueCursor[] {
+    const offsets = this.#byPartition(positions);
+    const cursors: QueueCursor[] = [];
+    for (const { internal, partitions } of this.#options.hub.topics.list()) {
+      for (const partition of internal ? [] : partitions) {
+        const offset = offsets.get(partition) ?? 0;
+        if (offset >= partition.highWatermark) continue;
+        const cursor = new QueueCursor(this.#sourceOf(partition), offset);
+        cursor.offlineEnd = cursor.end;
+        cursors.push(cursor);
+      }
+    }
+    return cursors;
+  }
+
+  #sourceOf(partition: Partition): LogSource {
+    const { hub, mappings } = this.#options;
+    const name = mappingOf(hub).nameOf(partition.topic, partition.partition);
+    return { partition, name, position: readableEndOf(partition, mappings), closed: false };
+  }
+
+  #byPartition(positions: readonly LogPosition[]): Map<Partition | undefined, number> {
+    return new Map(positions.map((position) => [this.#partitionAt(position), position.offset]));
+  }
+
+  #partitionAt({ topicId, partition }: LogPosition): Partition | undefined {
+    return this.#options.hub.topics.getById(topicId)?.partitions[partition];
+  }
+}
+
+type PartCount = Omit<QueueCount, 'byPartition'>;
+
+/** Skips the QoS 0 messages that arrived while the subscriber was offline. */
+export function selectSendable({ offset, offlineEnd }: QueueCursor): CandidateSelection {
+  return offset < offlineEnd ? 'queued' : 'all';
+}
+
+function firstStored({ source, offset }: QueueCursor): number {
+  return Math.max(offset, source.partition.logStartOffset);
+}
+
+async function countIndexed(
+  search: QueueSearch,
+  partition: Partition,
+  from: number,
+  to: number,
+): Promise<PartCount> {
+  const total = { count: 0, isExact: true };
+  for (let offset = from; offset < to; ) {
+    const window = await search.find(partition, offset, to);
+    total.count += window.count(offset, to, 'queued');
+    total.isExact &&= window.isExact;
+    offset = window.to;
+  }
+  return total;
+}
+
+function toItem(record: RecordReader, qos: QoS, verdict: QueuedMessage['verdict']): QueuedMessage {
+  const { message, source: partition, offset } = record;
+  return { message, origin: record, partition, offset, mqttTopic: message.topicName, qos, verdict };
+}
