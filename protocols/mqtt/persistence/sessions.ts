@@ -62,6 +62,8 @@ export interface Grant {
 export interface Attachment {
   /** Loads the granted records into the new session, and starts to save its changes. */
   restore(session: Session, records: StoredRecords | undefined): void;
+  /** Returns a promise if a publish must wait, because another connection may have taken the client ID. */
+  confirmHolder?(): Promise<void> | undefined;
   /** Stores the session's final state, and publishes, schedules or discards its will. */
   release(keepsWill: boolean, publishes?: PublishFlow, departure?: Departure): void;
 }

@@ -54,9 +54,11 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
   #brokerEpoch: number | undefined;
   #mayBeStored = false;
   #isRevoked = false;
-  /** The writes for which a QoS 2 publish is waiting. */
+  /** The writes for which a publish is waiting. */
   #gatingWriteCount = 0;
   #sequence = 0;
+  /** Set when the connection ends. */
+  #publishes: PublishFlow | undefined;
   #lastWrite: Promise<unknown> = Promise.resolve();
   #persistent: { readonly durable: DurableSession; readonly received: NumberedPublishes } | undefined;
 
@@ -69,6 +71,11 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
 
   get isConnecting(): boolean {
     return this.ending === undefined && this.#brokerEpoch === undefined && this.client.isAwaitingConnect;
+  }
+
+  /** Whether publishes of the ended connection are still being forwarded. */
+  get isPublishing(): boolean {
+    return this.#publishes?.isEmpty === false;
   }
 
   /** A coordinator discards the final state of a revoked connection if it is late. Admission bounds the takeovers. */
@@ -143,12 +150,23 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
     return this.#brokerEpoch === this.#host.coordinator.multiNode.dataPlane.brokerEpoch;
   }
 
+  /** The client may have moved while this node was evicted. Without a broker epoch, the forwarder refuses writes. */
+  confirmHolder(): Promise<void> | undefined {
+    const { brokerEpoch } = this.#host.coordinator.multiNode.dataPlane;
+    if (brokerEpoch === this.#brokerEpoch || brokerEpoch === undefined) return undefined;
+    return this.#urgently(() => this.verify());
+  }
+
   async commitReceived(): Promise<boolean> {
+    return (await this.#urgently(async () => this.#persistent?.durable.writeReceived())) !== undefined;
+  }
+
+  async #urgently<Result>(write: () => Promise<Result>): Promise<Result> {
     this.#gatingWriteCount++;
     this.#promote();
-    const pendingAppends = await this.#persistent?.durable.writeReceived();
+    const result = await write();
     this.#gatingWriteCount--;
-    return pendingAppends !== undefined;
+    return result;
   }
 
   /** Limits the part of the log that a QoS 2 recovery would scan. */
@@ -176,6 +194,7 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
   /** Sends the final state to the coordinator, which publishes the will. */
   release(keepsWill: boolean, publishes?: PublishFlow, departure?: Departure): void {
     if (this.ending !== undefined) return;
+    this.#publishes = publishes;
     this.ending = { keepsWill, expirySeconds: this.#persistent?.durable.expirySeconds, departure };
     // The coordinator writes the session record, with its own clock.
     const { session: _record, ...changes } = this.#persistent?.durable.close(0) ?? {};

@@ -13,10 +13,10 @@ import { type AttachmentHost, ClusterAttachment, lostContactError } from './atta
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import {
   type ConnectionStatus,
-  type Ending,
   type HolderMethods,
   peerMethod,
   REVOCATION_WAIT_MS,
+  type Revoked,
 } from './messages.ts';
 
 const DRAINED = 'This node is drained; connect to another';
@@ -70,6 +70,11 @@ export class Attachments implements AttachmentHost {
     this.#stopListening = [
       this.#serve('status', (request) => this.#statusOf(request)),
       this.#serve('revoke', (request) => this.#revoke(request)),
+      this.#serve(
+        'evicted',
+        ({ nodeId, brokerEpoch }) =>
+          multiNode.dataPlane.brokerEpochOf(nodeId) !== brokerEpoch || hub.cluster.sync(),
+      ),
       this.#serve('verify', ({ partition }) => {
         this.#verify((attachment) => attachment.partition === partition);
         return true;
@@ -173,11 +178,11 @@ export class Attachments implements AttachmentHost {
     return attachment.client.isAbandoned ? 'half-closed' : 'connecting';
   }
 
-  async #revoke({ connectionId, cause }: HolderMethods['revoke'][0]): Promise<Ending> {
+  async #revoke({ connectionId, cause }: HolderMethods['revoke'][0]): Promise<Revoked> {
     const attachment = this.#byConnectionId.get(connectionId);
     attachment?.revoke(cause);
     if (attachment?.released) await withDeadline(this.#hub.clock, REVOCATION_WAIT_MS, attachment.released);
-    return attachment?.ending ?? { keepsWill: true };
+    return { keepsWill: true, ...attachment?.ending, isPublishing: attachment?.isPublishing ?? false };
   }
 
   /** A deposed coordinator may have fenced a connection without reaching this node. */

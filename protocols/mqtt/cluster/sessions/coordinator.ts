@@ -26,6 +26,7 @@ import type {
   PeekRequest,
   ReleaseRequest,
   RevocationCause,
+  Revoked,
   SessionRef,
   WriteReply,
   WriteRequest,
@@ -231,11 +232,13 @@ export class Coordinator {
   async #fence(
     clientId: string,
     holder: Holder,
-    ending: Ending | undefined,
+    ending: Revoked | undefined,
     cause?: RevocationCause,
   ): Promise<void> {
     if (this.state.unscanned.has(clientId) && !(await this.#nodes.isEvicted(holder)))
       throw new RetryLater('The previous connection may still append QoS 2 publishes');
+    if (cause !== 'admin' && (await this.#nodes.mayStillPublish(holder, ending)))
+      throw new RetryLater('The previous connection may still append publishes');
     const isNodeLost = cause === undefined || (ending === undefined && this.#nodes.seemsEvicted(holder));
     const departure: Departure = { reason: isNodeLost ? 'node-lost' : REASON_BY_CAUSE[cause] };
     await this.#disconnect(clientId, holder, { keepsWill: true, departure, ...ending }, []);

@@ -4,16 +4,18 @@ import type { Hub, MultiNode, PeerIdentity } from '../../../port/index.ts';
 import type { Holder } from '../../state-records/holder-record.ts';
 import {
   type ConnectionStatus,
-  type Ending,
   type HolderMethods,
   peerMethod,
   REVOCATION_WAIT_MS,
   type RevocationCause,
+  type Revoked,
 } from './messages.ts';
 import type { PartitionState } from './partition-state.ts';
 
 const TIMEOUT_MS = REVOCATION_WAIT_MS + 500;
 const RETRY_DELAY_MS = 200;
+/** Longer than a node tries to forward a publish. It keeps one broken link from locking a client out indefinitely. */
+const PUBLISHES_WAIT_MS = 20_000;
 
 export class HolderNodes {
   readonly #hub: Hub;
@@ -23,6 +25,10 @@ export class HolderNodes {
   readonly #unreportedCounts = new Map<number, number>();
   /** Per node, a broker epoch known to have ended. Its sessions then share one read from etcd. */
   readonly #endedEpochs = new Map<number, number>();
+  /** Per node, the last eviction that was announced to the other nodes. */
+  readonly #announcements = new Map<number, { brokerEpoch: number; done: Promise<unknown> }>();
+  /** When a takeover first found that the holder may still be publishing. */
+  readonly #awaitedSinceMs = new WeakMap<Holder, number>();
 
   constructor(hub: Hub, multiNode: MultiNode, state: PartitionState) {
     this.#hub = hub;
@@ -43,6 +49,30 @@ export class HolderNodes {
     return hasEnded;
   }
 
+  /** Whether a publish of a revoked connection could still be appended, after those of its successor. */
+  async mayStillPublish(holder: Holder, reply: Revoked | undefined): Promise<boolean> {
+    if (reply?.isPublishing !== true && (await this.isEvicted(holder))) {
+      await this.#announceEviction(holder);
+      return false;
+    }
+    if (reply?.isPublishing === false) return false;
+    const nowMs = this.#hub.clock.monotonic();
+    const sinceMs = this.#awaitedSinceMs.get(holder) ?? nowMs;
+    this.#awaitedSinceMs.set(holder, sinceMs);
+    return nowMs - sinceMs < PUBLISHES_WAIT_MS;
+  }
+
+  /** A leader accepts an evicted node's writes until its own metadata shows the eviction. */
+  #announceEviction({ nodeId, brokerEpoch }: PeerIdentity): Promise<unknown> {
+    const last = this.#announcements.get(nodeId);
+    if (last !== undefined && last.brokerEpoch >= brokerEpoch) return last.done;
+    const done = Promise.all(
+      this.#hub.cluster.nodes().map((node) => this.#ask(node.nodeId, 'evicted', { nodeId, brokerEpoch })),
+    );
+    this.#announcements.set(nodeId, { brokerEpoch, done });
+    return done;
+  }
+
   isLive(nodeId: number): boolean {
     return this.#multiNode.dataPlane.brokerEpochOf(nodeId) !== undefined;
   }
@@ -53,7 +83,7 @@ export class HolderNodes {
   }
 
   /** Closes the connection and waits a limited time for its release. Returns undefined if the node does not answer. */
-  async revoke(holder: Holder, cause: RevocationCause): Promise<Ending | undefined> {
+  async revoke(holder: Holder, cause: RevocationCause): Promise<Revoked | undefined> {
     const { nodeId, connectionId } = holder;
     const { clock } = this.#hub;
     const deadlineMs = clock.monotonic() + REVOCATION_WAIT_MS;

@@ -1,7 +1,7 @@
 // Requests between a session's coordinator and the node with its connection. Every request may be repeated or arrive
 // late. A coordinator replies with undefined if the caller must try again.
 
-import type { Principal, StateRecord } from '../../../port/index.ts';
+import type { PeerIdentity, Principal, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import type { ConnectFields } from '../../persistence/session-rules.ts';
 import type { SessionContents } from '../../persistence/session-store.ts';
@@ -80,13 +80,20 @@ export type RevocationCause = 'takeover' | 'admin';
 /** `half-closed`: connecting, but the client has abandoned the CONNECT. */
 export type ConnectionStatus = 'connecting' | 'half-closed' | 'attached' | 'unknown';
 
+export interface Revoked extends Ending {
+  /** Whether publishes of the connection are still being forwarded. Releases up to 0.5.0 do not send it. */
+  readonly isPublishing?: boolean;
+}
+
 export interface HolderMethods {
   /** With `pollsInput`, the reply reflects a close that reached the node's host before the request. */
   status: [{ readonly connectionId: string; readonly pollsInput: boolean }, ConnectionStatus];
   /** Closes the connection, and replies when it has been released or {@link REVOCATION_WAIT_MS} has passed. */
-  revoke: [{ readonly connectionId: string; readonly cause: RevocationCause }, Ending];
+  revoke: [{ readonly connectionId: string; readonly cause: RevocationCause }, Revoked];
   /** Makes the node check which of its connections in a state partition are still holders. */
   verify: [{ readonly partition: number }, true];
+  /** Makes the node see that a broker epoch has ended, and so refuse its writes. Unknown to releases up to 0.5.0. */
+  evicted: [PeerIdentity, boolean];
 }
 
 export const REVOCATION_WAIT_MS = 1000;

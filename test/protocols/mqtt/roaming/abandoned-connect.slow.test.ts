@@ -13,7 +13,7 @@ import { createCertificates } from '../../../helpers/certificates.ts';
 import { connectPacket, publishPacket } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
-import { LOST, RoamingCluster } from './roaming-fixture.ts';
+import { RoamingCluster } from './roaming-fixture.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
 
@@ -135,7 +135,7 @@ describe('an abandoned CONNECT', () => {
 
   it('whose grant arrives late does not displace its successor on the same node', async () => {
     const { id, coordinator, first } = nodes.newClient();
-    nodes.intercept(coordinator, /session.(revoke|verify)/, () => LOST);
+    nodes.hideTakeovers(coordinator);
     const abandoned = await rawMqtt(nodes.cluster.node(first).mqttPort, 5);
     const deliverGrant = await new Promise<() => void>((resolve) => {
       const restore = nodes.intercept(first, /session.attach/, async (send) => {

@@ -1,5 +1,6 @@
 // MQTT clients of an in-process cluster, and faults in the requests between its nodes.
 import { expect, onTestFinished, vi } from 'vitest';
+import { HolderNodes } from '../../../../protocols/mqtt/cluster/sessions/holder-nodes.ts';
 import type { PeerResult } from '../../../../protocols/port/index.ts';
 import { type ClusterOptions, startCluster, type TestCluster } from '../../../helpers/cluster.ts';
 import { type Connected, connect, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
@@ -94,6 +95,13 @@ export class RoamingCluster {
       );
     onTestFinished(() => spy.mockRestore());
     return () => spy.mockRestore();
+  }
+
+  /** Takeovers complete without reaching the previous node, as they do when a link has been broken for long. */
+  hideTakeovers(coordinator: number): void {
+    this.intercept(coordinator, /session.(revoke|verify)/, () => LOST);
+    const wait = vi.spyOn(HolderNodes.prototype, 'mayStillPublish').mockResolvedValue(false);
+    onTestFinished(() => wait.mockRestore());
   }
 
   /** Ends a running node's broker epoch, and waits for its next one. */

@@ -6,6 +6,7 @@ import { StorageError } from '../../../../storage/index.ts';
 import { PacedClock } from '../../../helpers/clocks.ts';
 import { type Connected, connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
+import { eventually } from '../../../helpers/wait.ts';
 import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
 import { passwordOf } from '../security/credentials.ts';
 import { credentials } from '../security/fixture.ts';
@@ -140,13 +141,49 @@ describe('a client ID in a cluster', () => {
     await ping(next);
   });
 
-  it('is taken from an unreachable node, whose later writes are refused', async () => {
+  it('is taken from an unreachable node in the end, whose later writes are refused', async () => {
     const { id, topic, coordinator, first, second } = nodes.newClient();
     const previous = await nodes.connect(first, id);
     nodes.intercept(coordinator, /session.(revoke|verify)/, () => LOST);
-    expect((await nodes.connect(second, id)).connack.sessionPresent).toBe(true);
+    await expect(clock.fastForward(nodes.connect(second, id))).rejects.toThrow('the connection ended');
+    const next = await clock.fastForward(eventually(() => nodes.connect(second, id)));
+    expect(next.connack.sessionPresent).toBe(true);
     previous.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic, qos: 1 }] });
     expect(await previous.end()).toMatchObject(TAKEN_OVER);
+  });
+
+  it.each(KINDS)('is not taken from a %s connection whose publish is still on its way', async (_, fields) => {
+    const { id, topic, coordinator, first, second } = nodes.newClient();
+    const watcher = await nodes.watch(coordinator, topic);
+    const previous = await nodes.connect(first, id, fields);
+    const deliver = await new Promise<() => void>((onHeld) => {
+      nodes.intercept(first, /partition.append/, (send) => new Promise<void>(onHeld).then(send));
+      previous.send(publishPacket(topic, { payload: 'open', qos: 1, messageId: 1 }));
+    });
+    let attempts = 0;
+    nodes.intercept(coordinator, /session.revoke/, (send) => {
+      if (++attempts === 2) deliver();
+      return send();
+    });
+    await publishQos2(await nodes.connect(second, id, fields), topic, 'closed', 1);
+    deliver();
+    expect([await watcher.next(), await watcher.next()]).toEqual(['open', 'closed']);
+  });
+
+  it('does not publish through an evicted node that has yet to learn of the takeover', async () => {
+    const { id, topic, first, second } = nodes.newClient();
+    const previous = await nodes.connect(first, id, {});
+    const resumeWrites = nodes.intercept(first, /session.write/, () => LOST);
+    await nodes.evict(first);
+    const coordinator = nodes.hub(second).cluster.coordinatorOf('session', id);
+    nodes.intercept(coordinator, /session.(revoke|verify)/, () => LOST);
+    const watcher = await nodes.watch(second, topic);
+    await publishQos2(await nodes.connect(second, id, {}), topic, 'closed', 1);
+    previous.send(publishPacket(topic, { payload: 'open', qos: 1, messageId: 1 }));
+    expect(await watcher.rest()).toEqual(['closed']);
+    resumeWrites();
+    expect(await previous.end()).toMatchObject(TAKEN_OVER);
+    expect(await watcher.rest()).toEqual([]);
   });
 
   it('is not taken from an unreachable node that may still append its QoS 2 publishes', async () => {

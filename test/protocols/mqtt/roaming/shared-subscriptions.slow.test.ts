@@ -117,7 +117,7 @@ it('grants QoS 1 for QoS 2, and reassigns the message of a displaced connection'
     ],
   });
   expect((await displaced.expect('suback')).granted).toEqual([1, 2]);
-  site.intercept(sessionCoordinator, /session.(revoke|verify)/, () => LOST);
+  site.hideTakeovers(sessionCoordinator);
   // The reply to the session's periodic write would also report the takeover.
   site.intercept(unreachable, /session.write/, () => LOST);
   const resumed = await site.connect(sessionCoordinator, id);
