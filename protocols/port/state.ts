@@ -6,6 +6,11 @@ export interface StateRecord {
   readonly key: Buffer;
   /** Null for a tombstone. */
   readonly value: Buffer | null;
+  /**
+   * The arrival stamp of the record that caused this one. It is passed to `apply`.
+   * @internal
+   */
+  readonly stamp?: number | undefined;
 }
 
 /** Keyed state on a compacted topic. `apply` runs for each committed record in offset order, on replay and live. */
@@ -57,7 +62,14 @@ export interface StateTableOptions {
   readonly partitions?: number;
   /** In a cluster, every node applies and can read all partitions, and `onState` is not called. Only leaders write. */
   readonly isMirrored?: boolean;
-  apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
+  apply(
+    partition: number,
+    key: Buffer,
+    value: Buffer | null,
+    offset: number,
+    timestampMs: number,
+    stamp?: number,
+  ): void;
   /** Called when a partition has been replayed (`serving`), or is unloaded and its state must be dropped (`gone`). */
   onState?(partition: number, state: StatePartitionState): void;
 }

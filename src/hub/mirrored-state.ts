@@ -166,9 +166,16 @@ class PartitionMirror {
 
   #apply(range: RecordRange): void {
     const { partition, name } = this.handle;
-    forEachStateRecord(range, this.#appliedOffset, (key, value, offset, timestampMs) => {
+    forEachStateRecord(range, this.#appliedOffset, (key, value, offset, timestampMs, stamp) => {
       try {
-        this.#options.apply(partition, Buffer.from(key), value && Buffer.from(value), offset, timestampMs);
+        this.#options.apply(
+          partition,
+          Buffer.from(key),
+          value && Buffer.from(value),
+          offset,
+          timestampMs,
+          stamp,
+        );
       } catch (error) {
         this.#hub.log.error('state-record-refused', { table: name, offset, error });
       }

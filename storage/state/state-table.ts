@@ -15,6 +15,8 @@ export interface StateRecord {
   readonly key: Uint8Array;
   /** null = tombstone. */
   readonly value: Uint8Array | null;
+  /** Stored as a header, which a tombstone has too, and which releases up to 0.5.0 ignore. */
+  readonly stamp?: number | undefined;
 }
 
 /** The buffers are copies that the caller owns. */
@@ -23,7 +25,13 @@ interface StoredStateRecord {
   readonly value: Buffer | null;
 }
 
-type OnStateRecord = (key: Buffer, value: Buffer | null, offset: number, timestampMs: number) => void;
+type OnStateRecord = (
+  key: Buffer,
+  value: Buffer | null,
+  offset: number,
+  timestampMs: number,
+  stamp: number,
+) => void;
 
 export interface StateLog {
   readonly logStartOffset: number;
@@ -45,7 +53,14 @@ export interface StateTableOptions {
   readonly clock: Clock;
   readonly log: Logger;
   /** Applies one record to the owner's in-memory state. The callback may retain `key` and `value`. */
-  apply(partition: number, key: Buffer, value: Buffer | null, offset: number, timestampMs: number): void;
+  apply(
+    partition: number,
+    key: Buffer,
+    value: Buffer | null,
+    offset: number,
+    timestampMs: number,
+    stamp: number,
+  ): void;
   onState?(partition: number, state: StatePartitionState): void;
 }
 
@@ -53,6 +68,10 @@ const READ_BYTES = 1024 * 1024;
 /** A read always returns at least one complete batch, so this limit reads exactly one. */
 const SINGLE_BATCH_READ_BYTES = 1;
 const EMPTY = new Uint8Array(0);
+const STAMP_NAME = 'stamp';
+const STAMP_BYTES = 8;
+/** The header's name, followed by room for its value, a big-endian double. */
+const stampHeader = Buffer.alloc(STAMP_NAME.length + STAMP_BYTES, STAMP_NAME);
 
 export class StateTable {
   readonly #partitions: StatePartition[];
@@ -306,7 +325,7 @@ class StatePartition {
     }
     const { key, value } = copyRecord(cursor);
     try {
-      this.#options.apply(this.#partition, key, value, offset, timestampMs);
+      this.#options.apply(this.#partition, key, value, offset, timestampMs, stampOf(cursor));
     } catch (error) {
       // One undecodable record must not make the whole partition unavailable.
       this.#options.log.error('state-record-refused', { table: this.#name, offset, error });
@@ -358,9 +377,15 @@ export function forEachStateRecord(range: RecordRange, fromOffset: number, onRec
       const { bytes, keyStart, keyEnd, valueStart, valueEnd, offset } = cursor;
       if (offset < fromOffset || keyStart < 0) continue;
       const value = valueStart < 0 ? null : bytes.subarray(valueStart, valueEnd);
-      onRecord(bytes.subarray(keyStart, keyEnd), value, offset, cursor.timestampMs);
+      onRecord(bytes.subarray(keyStart, keyEnd), value, offset, cursor.timestampMs, stampOf(cursor));
     }
   }
+}
+
+/** Returns 0 if the record has no stamp. State records have no other header. */
+function stampOf(cursor: BatchCursor): number {
+  const hasStamp = cursor.nextHeader() && cursor.itemEnd - cursor.itemStart === STAMP_BYTES;
+  return hasStamp ? cursor.bytes.readDoubleBE(cursor.itemStart) : 0;
 }
 
 /** The log's caches reuse the range's buffer, so records that outlive it must be copied. */
@@ -377,8 +402,12 @@ export function writeStateRecords(
   records: readonly StateRecord[],
   timestampMs: number,
 ): void {
-  for (const { key, value } of records) {
-    writer.startRecord(timestampMs, key, 0, key.length, 0);
+  for (const { key, value, stamp } of records) {
+    writer.startRecord(timestampMs, key, 0, key.length, stamp ? 1 : 0);
+    if (stamp) {
+      const end = stampHeader.writeDoubleBE(stamp, STAMP_NAME.length);
+      writer.header(stampHeader, 0, STAMP_NAME.length, STAMP_NAME.length, end);
+    }
     if (value === null) writer.endRecord(EMPTY, -1, -1, null);
     else writer.endRecord(value, 0, value.length, null);
   }

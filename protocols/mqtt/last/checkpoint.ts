@@ -2,7 +2,8 @@
 //
 //   version = 1; routing; memory limit;
 //   sources (ID, topic ID, partition, position, batch epoch + 1, end of the omitted records);
-//   rows until the end (source ID, name, offset, timestamp + 1, payload size + 1, 1 and a user if it is in the reserve or 0)
+//   rows until the end (source ID, name, offset, timestamp + 1, payload size + 1, arrival stamp,
+//   1 and a user if it is in the reserve or 0)
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Topics } from '../../port/index.ts';
 import { openRecord } from '../state-records/log-positions.ts';
@@ -11,6 +12,8 @@ import type { LastValueIndex } from './last-value-index.ts';
 import type { Source } from './source.ts';
 
 const VERSION = 1;
+/** Follows the routing if the rows have stamps. Releases up to 0.5.0 then see another routing, and index the logs again. */
+const WITH_STAMPS = ' with stamps';
 const ROWS_PER_TURN = 4096;
 
 /** No records may be indexed until this resolves. */
@@ -19,7 +22,7 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
   const pieces: Buffer[] = [];
   let writer = new RecordWriter();
   writer.byte(VERSION);
-  writer.string(routing);
+  writer.string(routing + WITH_STAMPS);
   writer.integer(index.bytesMax);
   const sources = [...index.sources.values()].filter(({ position }) => position > 0);
   writer.integer(sources.length);
@@ -40,6 +43,7 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
     writer.integer(table.offsetOf(row));
     writer.integer(Math.min(Math.max(table.timestampOf(row) + 1, 0), Number.MAX_SAFE_INTEGER));
     writer.integer(table.valueBytesOf(row) + 1);
+    writer.integer(table.stampOf(row));
     const user = reserve.userOf(row);
     writer.byte(Number(user !== undefined));
     if (user !== undefined) writer.string(user);
@@ -58,7 +62,9 @@ export async function restoreCheckpoint(
   topics: Topics,
 ): Promise<void> {
   const { parser } = openRecord(checkpoint, VERSION);
-  if (parser.string() !== routing) return;
+  const storedRouting = parser.string();
+  const hasStamps = storedRouting === routing + WITH_STAMPS;
+  if (!hasStamps && storedRouting !== routing) return;
   const hasMoreMemory = parser.integer() < index.bytesMax;
   const sourceById = new Map<number, Source>();
   for (let remaining = parser.count(6); remaining > 0; remaining--) {
@@ -82,6 +88,7 @@ export async function restoreCheckpoint(
       offset: parser.integer(),
       timestampMs: parser.integer() - 1,
       valueBytes: parser.integer() - 1,
+      stamp: hasStamps ? parser.integer() : 0,
     };
     const user = parser.byte() === 1 ? parser.string() : undefined;
     if (source !== undefined && state.offset >= source.partition.logStartOffset)

@@ -10,6 +10,8 @@ const EARLIER_STATES_MAX = 100_000;
 export interface RowState {
   readonly offset: number;
   readonly timestampMs: number;
+  /** The arrival stamp, or 0. */
+  readonly stamp: number;
   /** −1 for a tombstone. */
   readonly valueBytes: number;
 }
@@ -86,6 +88,7 @@ function currentState(table: PositionTable, row: number): RowState {
   return {
     offset: table.offsetOf(row),
     timestampMs: table.timestampOf(row),
+    stamp: table.stampOf(row),
     valueBytes: table.valueBytesOf(row),
   };
 }

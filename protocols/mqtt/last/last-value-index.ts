@@ -107,6 +107,7 @@ export class LastValueIndex {
         cursor.offset,
         cursor.timestampMs,
         cursor.valueEnd < 0 ? -1 : cursor.valueEnd - cursor.valueStart,
+        cursor.arrivalStamp,
       );
     }
   }
@@ -118,7 +119,7 @@ export class LastValueIndex {
       return;
     }
     const row = this.table.add(source.id, name, 0, name.length);
-    this.table.set(row, state.offset, state.timestampMs, state.valueBytes);
+    this.table.set(row, state.offset, state.timestampMs, state.valueBytes, state.stamp);
     if (reserveUser !== undefined) this.reserve.take(row, name, reserveUser);
   }
 
@@ -175,23 +176,26 @@ export class LastValueIndex {
     return true;
   }
 
-  /** Offsets order the records of one partition, and timestamps those of different ones. */
+  /** Offsets order the records of one partition, and arrival stamps those of different ones. */
   #newest(topic: string, rows: readonly number[], { cut, allows }: Search): LastValue | undefined {
     let newest: LastValue | undefined;
+    let newestState: RowState | undefined;
     for (const row of rows) {
       const source = this.sourceOf(row);
       if (source === undefined || !allows(topic, source.partition.topic)) continue;
       const state = this.cuts.stateOf(this.table, row, source, cut);
       if (state === 'unknown') return undefined;
-      if (state === undefined || (newest !== undefined && this.#isOlder(state, newest))) continue;
+      if (state === undefined || (newestState !== undefined && this.#isOlder(state, newestState))) continue;
+      newestState = state;
       const { offset, timestampMs, valueBytes } = state;
       newest = { topic, partition: source.partition, offset, timestampMs, valueBytes };
     }
     return newest !== undefined && newest.valueBytes >= 0 ? newest : undefined;
   }
 
-  /** A timestamp in the future loses, or it would hide the other partitions' values until that time. */
-  #isOlder({ timestampMs }: RowState, { timestampMs: otherMs }: RowState): boolean {
+  /** Timestamps order a record without a stamp. One in the future loses, or it would hide the other values until then. */
+  #isOlder({ stamp, timestampMs }: RowState, { stamp: otherStamp, timestampMs: otherMs }: RowState): boolean {
+    if (stamp > 0 && otherStamp > 0) return stamp < otherStamp;
     const limitMs = this.#options.now() + CLOCK_SKEW_MS_MAX;
     const isAhead = timestampMs > limitMs;
     return isAhead === otherMs > limitMs ? timestampMs < otherMs : isAhead;
@@ -207,7 +211,7 @@ export class LastValueIndex {
       return 0;
     }
     const row = this.table.add(source.id, bytes, start, end);
-    this.table.set(row, -1, -1, -1);
+    this.table.set(row, -1, -1, -1, 0);
     if (user !== undefined) this.reserve.take(row, bytes.subarray(start, end), user);
     return row;
   }

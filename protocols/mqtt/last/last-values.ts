@@ -71,6 +71,7 @@ export class LastValues implements MqttLastValues {
     const { hub, options, mappings } = this.#options;
     const { rules, copiedHeaders, topicLevelsMax, clientEventsTopic, receiptsTopic, portableMessages } =
       mappings.settings;
+    const { revision } = mappings.routing;
     const settings = [
       rules.map((rule) => ({ ...rule, declaredAt: undefined })),
       copiedHeaders,
@@ -78,6 +79,7 @@ export class LastValues implements MqttLastValues {
       clientEventsTopic,
       ...(receiptsTopic === undefined ? [] : [{ receiptsTopic }]),
       ...(portableMessages ? [] : ['verbatim']),
+ ...(revision === undefined ? [] : [revision]),
     ];
     const routing = options.lastValues ? JSON.stringify(settings) : undefined;
     if (routing === this.#routing) return;

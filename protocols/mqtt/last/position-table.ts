@@ -3,19 +3,20 @@
 // sorted index serves searches.
 import { compareNames } from './name-order.ts';
 
-/** A row is two doubles followed by six 32-bit integers. Row 0 stands for none. */
-const ROW_DOUBLES = 5;
-const ROW_INTEGERS = 10;
+/** A row is three doubles followed by six 32-bit integers. Row 0 stands for none. */
+const ROW_DOUBLES = 6;
+const ROW_INTEGERS = 12;
 const OFFSET = 0;
 const TIMESTAMP = 1;
-const VALUE_BYTES = 4;
+const STAMP = 2;
+const VALUE_BYTES = 6;
 /** 0 in a free row. */
-const SOURCE = 5;
-const NAME_START = 6;
-const NAME_END = 7;
-const HASH = 8;
+const SOURCE = 7;
+const NAME_START = 8;
+const NAME_END = 9;
+const HASH = 10;
 /** The next row of the hash bucket, or of the free list. */
-const NEXT = 9;
+const NEXT = 11;
 
 const GROWTH = 1.25;
 const INITIAL_ROWS = 64;
@@ -23,7 +24,7 @@ const CHUNK_ROWS_MAX = 512;
 
 /** The memory of a row, including its part of both indexes and of the spare capacity. */
 export function rowBytes(nameBytes: number): number {
-  return 72 + Math.ceil(nameBytes * GROWTH);
+  return 82 + Math.ceil(nameBytes * GROWTH);
 }
 
 export class PositionTable {
@@ -57,6 +58,11 @@ export class PositionTable {
     return this.#doubles[row * ROW_DOUBLES + TIMESTAMP]!;
   }
 
+  /** The arrival stamp, or 0. */
+  stampOf(row: number): number {
+    return this.#doubles[row * ROW_DOUBLES + STAMP]!;
+  }
+
   /** −1 for a tombstone. */
   valueBytesOf(row: number): number {
     return this.#integers[row * ROW_INTEGERS + VALUE_BYTES]!;
@@ -84,7 +90,8 @@ export class PositionTable {
     return compareNames(this.names, this.nameStartOf(row), this.nameEndOf(row), name, start, end);
   }
 
-  set(row: number, offset: number, timestampMs: number, valueBytes: number): void {
+  set(row: number, offset: number, timestampMs: number, valueBytes: number, stamp: number): void {
+    this.#doubles[row * ROW_DOUBLES + STAMP] = stamp;
     this.#doubles[row * ROW_DOUBLES + OFFSET] = offset;
     this.#doubles[row * ROW_DOUBLES + TIMESTAMP] = timestampMs;
     this.#integers[row * ROW_INTEGERS + VALUE_BYTES] = valueBytes;

@@ -103,8 +103,8 @@ export class RetainedMessages {
   readonly #uncountedBatches = new Set<PublishBatch>();
   /** The most recent batch, which the next publish may join. */
   #batch: PublishBatch | undefined;
-  /** During recovery, each topic's latest change. The table shows neither a write in flight nor when it was cleared. */
-  #replayedChanges: Map<string, Pick<RetainedEntry, 'source' | 'timestampMs'>> | undefined;
+  /** During recovery, each topic's latest change, to order the records that have no arrival stamp. */
+  #replayedChanges: Map<string, Pick<RetainedEntry, 'source' | 'stamp' | 'timestampMs'>> | undefined;
   #sweepTimer: Timer | undefined;
   #closed = false;
 
@@ -307,8 +307,13 @@ export class RetainedMessages {
   async delete(topics: readonly string[]): Promise<number | AppendRejected> {
     const changes = topics
       .filter((topic) => this.#table.index.find(topic) !== undefined && !this.#table.isWriting(topic))
-      .map((topic) => ({ topic, value: null }));
+      .map((topic) => this.#deletionOf(topic));
     return (await this.#indexing.delete(changes)) ?? changes.length;
+  }
+
+  /** The stamp keeps an earlier message from taking the place of the deleted one. */
+  #deletionOf(topic: string): RetainedChange {
+    return { topic, value: null, stamp: this.find(topic)?.entry?.stamp };
   }
 
   /** Returns undefined if the message was removed or may be outdated. Rejects if the log cannot be read. */
@@ -349,14 +354,15 @@ export class RetainedMessages {
     message.read(cursor, match.encodedTopic, this.#hub.clock);
     if (!message.retain || !match.delivers || match.ignoresRetain) return undefined;
     const { topic } = match;
-    const { offset: sourceOffset } = cursor;
+    const { offset: sourceOffset, arrivalStamp: stamp } = cursor;
     const { receivedAtMs: timestampMs } = message;
-    if (this.#isAlreadyApplied(topic, sourceOffset, timestampMs, tailer)) return undefined;
-    this.#noteReplayed(topic, timestampMs, tailer);
+    if (this.#isAlreadyApplied(topic, cursor, timestampMs, tailer)) return undefined;
+    this.#noteReplayed(topic, stamp, timestampMs, tailer);
     const defersFlush = message.qos === 0 || tailer.partition.isFlushRelaxed === true;
     const isExpired = message.remainingMs <= 0 && this.#hub.clock.guard?.isCertain !== false;
     // An empty payload clears the topic [MQTT-3.3.1-6], and so does an expired message.
-    if (message.payloadStart === message.payloadEnd || isExpired) return { topic, value: null, defersFlush };
+    if (message.payloadStart === message.payloadEnd || isExpired)
+      return { topic, value: null, stamp, defersFlush };
     message.buildProperties(cursor);
     const { propertiesLength } = message;
     const properties =
@@ -387,33 +393,36 @@ export class RetainedMessages {
       payload,
     });
     // An update may stay in memory with its record as the durable copy, which a log with a relaxed flush can lose.
-    if (tailer.partition.isFlushRelaxed) return { topic, value, owner, defersFlush };
+    if (tailer.partition.isFlushRelaxed) return { topic, value, owner, stamp, defersFlush };
     const expiresAtMs =
       message.expiryAt < 0 ? Number.POSITIVE_INFINITY : timestampMs + message.expirySeconds * 1000;
-    return { topic, value, owner, defersFlush, source, sourceOffset, timestampMs, expiresAtMs };
+    return { topic, value, owner, stamp, defersFlush, source, sourceOffset, timestampMs, expiresAtMs };
   }
 
-  #noteReplayed(topic: string, timestampMs: number, { source }: RetainedTailer): void {
+  #noteReplayed(topic: string, stamp: number, timestampMs: number, { source }: RetainedTailer): void {
     const changes = this.#replayedChanges;
     if (changes !== undefined && (changes.size < REPLAYED_TOPICS_MAX || changes.has(topic)))
-      changes.set(topic, { source, timestampMs });
+      changes.set(topic, { source, stamp, timestampMs });
   }
 
   /** Whether recovery should skip this record, because the table already has it or a later message for its topic. */
   #isAlreadyApplied(
     topic: string,
-    offset: number,
+    { offset, arrivalStamp }: RecordCursor,
     timestampMs: number,
     { source, recoveryEnd }: RetainedTailer,
   ): boolean {
     if (offset >= recoveryEnd) return false;
     const { clock } = this.#hub;
-    const isLater = (stampMs: number) => correctedMs(clock, stampMs) > correctedMs(clock, timestampMs);
+    const isLater = (other: Pick<RetainedEntry, 'stamp' | 'timestampMs'>) =>
+      other.stamp > 0 && arrivalStamp > 0
+        ? other.stamp >= arrivalStamp
+        : correctedMs(clock, other.timestampMs) > correctedMs(clock, timestampMs);
     const replayed = this.#replayedChanges?.get(topic);
-    if (replayed !== undefined && replayed.source !== source && isLater(replayed.timestampMs)) return true;
+    if (replayed !== undefined && replayed.source !== source && isLater(replayed)) return true;
     const entry = this.#table.index.find(topic)?.entry;
     if (entry === undefined) return false;
-    return entry.source === source ? entry.sourceOffset >= offset : isLater(entry.timestampMs);
+    return entry.source === source ? entry.sourceOffset >= offset : isLater(entry);
   }
 
   /** Applies only to records from other protocols. MQTT publishes are checked before they are appended. */
@@ -436,7 +445,7 @@ export class RetainedMessages {
     for (const topic of this.#table.index.expired(this.#hub.clock)) {
       // A tombstone would land after the write in flight and delete the new message.
       if (this.#table.isWriting(topic) || !this.#table.leads(topic)) continue;
-      changes.push({ topic, value: null });
+      changes.push(this.#deletionOf(topic));
       if (changes.length === SWEEP_TOPICS_MAX) break;
     }
     // The next sweep retries a failure. Expired messages are never delivered.

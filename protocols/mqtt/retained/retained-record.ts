@@ -11,6 +11,8 @@
 //   properties    u32 + n  in MQTT 5 encoding, without subscription identifiers
 //   payload       the rest
 //
+// A message, tombstone or owner record has the arrival stamp of its source record as its `StateRecord.stamp`.
+//
 // Internal keys start with a zero byte, which an MQTT string cannot contain:
 //
 //   00 'p' topic ID 00 partition u32   tailer checkpoint: version u8, offset u48
@@ -153,6 +155,11 @@ export function decodeOwner({
     topic: key.toString('utf8', 2),
     owner: value?.[0] === VERSION ? value.toString('utf8', 1) : undefined,
   };
+}
+
+/** The MQTT topic of a message, tombstone or owner record. */
+export function topicOf(record: StateRecord): string {
+  return (isInternalKey(record.key) ? decodeOwner(record)?.topic : undefined) ?? record.key.toString('utf8');
 }
 
 export function positionKey({ topicId, partition }: SourcePartition): Buffer {

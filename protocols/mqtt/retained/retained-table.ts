@@ -5,6 +5,7 @@ import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../../storage/base/slabs.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Clock, Hub, StateRecord, StateTable } from '../../port/index.ts';
+import { ChangeOrder, type StampedChange } from './change-order.ts';
 import {
   decodeOwner,
   decodePosition,
@@ -15,6 +16,7 @@ import {
   MARKER_KEY,
   ownerRecord,
   type RetainedMessage,
+  topicOf,
 } from './retained-record.ts';
 import { RetainedSnapshots } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
@@ -40,8 +42,7 @@ const NOT_WRITTEN_BACK: AppendRejected = {
 };
 
 /** Sets a topic's retained message, or deletes it if `value` is null. */
-export interface RetainedChange {
-  readonly topic: string;
+export interface RetainedChange extends StampedChange {
   readonly value: Buffer | null;
   readonly owner?: Owner;
   /** Set if no acknowledgement promises that the change is durable. Recovery copies it from the log again. */
@@ -88,6 +89,7 @@ export class RetainedTable {
   readonly positions = new Map<SourcePartition, number>();
   /** Called when a state partition is unloaded or loaded again. */
   onPartitionState: ((partition: number, isServing: boolean) => void) | undefined;
+  readonly #order = new ChangeOrder(this.index);
   readonly #sources = new Map<string, SourcePartition>();
   readonly #cache: MessageCache;
   /** By state partition. */
@@ -132,7 +134,11 @@ export class RetainedTable {
     table.#table = await hub.stateTable({
       topic: RETAINED_TABLE,
       isMirrored: true,
-      apply: (partition, key, value, offset) => table.#apply(partition, key, value, offset),
+      apply: (partition, key, value, offset, _timestampMs, stamp = 0) =>
+        {
+// The source may be deleted and the time set back, but a new message must still replace this one.
+hub.arrivals.observe(stamp);
+table.#apply(partition, key, value, offset, stamp);},
       onState: (partition, state) => {
         if (state !== 'serving' && !table.#closed) table.#unloadPartition(partition);
         table.onPartitionState?.(partition, state === 'serving');
@@ -169,18 +175,16 @@ export class RetainedTable {
     this.#writesInFlight.dropIdle();
   }
 
-  /** Resolves when the changes are stored and indexed, or with the first failure. Never rejects. */
-  write(changes: readonly RetainedChange[], forward?: TableWriter): Promise<undefined | AppendRejected> {
+  /** Resolves when the changes are stored and indexed, or with the first failure. Skips outdated ones. Never rejects. */
+  write(offered: readonly RetainedChange[], forward?: TableWriter): Promise<undefined | AppendRejected> {
+    const changes = offered.filter((change) => !this.#order.isOutdated(change));
     const defersFlush = changes.every((change) => change.defersFlush);
     const writes = [...this.#byPartition(changes)].flatMap(([partition, records]) =>
       forward === undefined
         ? this.#writeBatches(partition, records, defersFlush)
         : forward(partition, records),
     );
-    return this.#trackWrites(
-      changes.map(({ topic }) => topic),
-      writes,
-    );
+    return this.#trackWrites(changes, writes);
   }
 
   /**
@@ -191,7 +195,7 @@ export class RetainedTable {
     const topic = this.index.find(update.topic);
     const replaced = topic?.entry;
     if (topic === undefined || replaced === undefined) return false;
-    const { source, sourceOffset, timestampMs, expiresAtMs, owner, value } = update;
+    const { source, sourceOffset, timestampMs, expiresAtMs, owner, value, stamp = 0 } = update;
     const { statePartition, stateOffset } = replaced;
     if (replaced.source !== source || replaced.sourceOffset >= sourceOffset || replaced.owner !== owner)
       return false;
@@ -209,6 +213,7 @@ export class RetainedTable {
       stateOffset,
       source,
       sourceOffset,
+      stamp,
       timestampMs,
       expiresAtMs,
       byteLength,
@@ -253,6 +258,7 @@ export class RetainedTable {
         append(byPartition, entry.statePartition, {
           key: Buffer.from(name),
           value: toBuffer(value),
+          stamp: entry.stamp,
         });
     }
     const writes = [...byPartition].flatMap(([partition, records]) =>
@@ -266,10 +272,12 @@ export class RetainedTable {
     return failure ?? (isIncomplete ? NOT_WRITTEN_BACK : undefined);
   }
 
-  /** Writes records that a node has forwarded. */
+  /** Writes records that a node has forwarded, apart from outdated ones. */
   writeAsLeader(partition: number, records: readonly StateRecord[]): Promise<undefined | AppendRejected> {
-    const topics = records.map(({ key }) => key.toString('utf8'));
-    return this.#trackWrites(topics, this.#writeBatches(partition, records, false));
+    const changes = records
+      .map((record) => ({ ...record, topic: topicOf(record) }))
+      .filter((change) => !this.#order.isOutdated(change));
+    return this.#trackWrites(changes, this.#writeBatches(partition, changes, false));
   }
 
   /** Whether all writes to the topic pass through this node. */
@@ -295,15 +303,17 @@ export class RetainedTable {
   }
 
   async #trackWrites(
-    topics: readonly string[],
+    changes: readonly StampedChange[],
     writes: readonly Promise<undefined | AppendRejected>[],
   ): Promise<undefined | AppendRejected> {
-    const counts = topics.map((topic) => this.#writesInFlight.add(topic));
+    const counts = changes.map(({ topic }) => this.#writesInFlight.add(topic));
+    this.#order.beginWrite(changes);
     const pending = Promise.all(writes);
     this.#pendingWrites.add(pending);
     const failures = await pending;
     this.#pendingWrites.delete(pending);
     this.#writesInFlight.remove(counts);
+    this.#order.endWrite(changes);
     return failures.find((failure) => failure !== undefined);
   }
 
@@ -409,23 +419,23 @@ export class RetainedTable {
 
   #byPartition(changes: readonly RetainedChange[]): Map<number, StateRecord[]> {
     const byPartition = new Map<number, StateRecord[]>();
-    for (const { topic, value, owner } of changes) {
+    for (const { topic, value, owner, stamp } of changes) {
       const partition = this.#openTable.partitionOf(topic);
       if (this.#hasOwners || owner !== undefined) {
         const storedOwner = this.index.find(topic)?.entry?.owner ?? this.#earlyOwners.get(topic);
         if (owner !== storedOwner || this.isWriting(topic))
-          append(byPartition, partition, ownerRecord(topic, owner));
+          append(byPartition, partition, { ...ownerRecord(topic, owner), stamp });
       }
-      append(byPartition, partition, { key: Buffer.from(topic), value });
+      append(byPartition, partition, { key: Buffer.from(topic), value, stamp });
     }
     return byPartition;
   }
 
-  #apply(partition: number, key: Buffer, value: Buffer | null, offset: number): void {
+  #apply(partition: number, key: Buffer, value: Buffer | null, offset: number, stamp: number): void {
     this.#updateStats(partition, key.length + (value?.length ?? 0), offset + 1);
     if (isInternalKey(key)) this.#applyInternal(key, value);
-    else if (value === null) this.#remove(key);
-    else this.#set(partition, key, value, offset);
+    else if (value === null) this.#remove(key, stamp);
+    else this.#set(partition, key, value, offset, stamp);
   }
 
   #updateStats(partition: number, byteLength: number, end: number): void {
@@ -436,7 +446,7 @@ export class RetainedTable {
     this.#logStats.set(partition, stats);
   }
 
-  #set(statePartition: number, key: Buffer, value: Buffer, stateOffset: number): void {
+  #set(statePartition: number, key: Buffer, value: Buffer, stateOffset: number, stamp: number): void {
     const message = decodeRetained(cacheSlabs.keep(value));
     if (message === undefined) throw new Error(`Cannot decode a retained message of ${value.length} bytes`);
     const topic = key.toString('utf8');
@@ -463,6 +473,7 @@ export class RetainedTable {
       stateOffset,
       source: hasSameSource ? replaced.source : this.internSource(topicId, partition),
       sourceOffset: message.sourceOffset,
+      stamp,
       timestampMs: message.timestampMs,
       expiresAtMs: deadlineMs,
       byteLength: key.length + value.length,
@@ -490,8 +501,9 @@ export class RetainedTable {
       this.#unwrittenBytes -= UNWRITTEN_OVERHEAD_BYTES + topic.entry!.byteLength;
   }
 
-  #remove(key: Buffer): void {
+  #remove(key: Buffer, stamp: number): void {
     const name = key.toString('utf8');
+    this.#order.onCleared(name, stamp);
     const topic = this.index.find(name);
     if (topic === undefined) return;
     this.snapshots.beforeClear(topic);

@@ -1,5 +1,5 @@
 // Tails one partition and copies its retained records (MQTT RETAIN, or the header `mqtt.retain: 1`) to the table.
-// Messages enter the table only this way, so log order decides which is retained, and recovery just resumes tailing.
+// Messages enter the table only this way, so recovery just resumes tailing.
 
 import { ATTRIBUTE } from '../../mapping/attribute-names.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';

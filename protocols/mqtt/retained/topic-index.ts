@@ -22,6 +22,8 @@ export interface RetainedEntry {
   readonly stateOffset: number;
   readonly source: SourcePartition;
   readonly sourceOffset: number;
+  /** Arrival stamp of the source record; 0 if unknown. */
+  readonly stamp: number;
   /** Timestamp of the source record. */
   readonly timestampMs: number;
   /** Milliseconds since the epoch; infinite without an expiry. */
