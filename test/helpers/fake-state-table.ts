@@ -39,8 +39,8 @@ export function openFakeStateTable(
   options: StateTableOptions,
   now: () => number,
 ): StateTable {
-  const apply = (partition: number, { key, value }: StateRecord, offset: number) =>
-    options.apply(partition, Buffer.from(key), value && Buffer.from(value), offset, now());
+  const apply = (partition: number, { key, value, stamp }: StateRecord, offset: number) =>
+    options.apply(partition, Buffer.from(key), value && Buffer.from(value), offset, now(), stamp);
   /** Records that are in the log, but not yet visible to reads. */
   const unflushed = new Set<StateRecord>();
   for (const [partition, records] of log.partitions.entries()) {
@@ -78,7 +78,8 @@ export function openFakeStateTable(
       if (rejection !== undefined) return rejection;
       const written = log.partitions[partition] as StateRecord[];
       const baseOffset = written.length;
-      const copies = records.map(({ key, value }) => ({
+      const copies = records.map(({ key, value, stamp }) => ({
+        stamp,
         key: Buffer.from(key),
         value: value && Buffer.from(value),
       }));

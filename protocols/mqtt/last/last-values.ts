@@ -79,7 +79,7 @@ export class LastValues implements MqttLastValues {
       clientEventsTopic,
       ...(receiptsTopic === undefined ? [] : [{ receiptsTopic }]),
       ...(portableMessages ? [] : ['verbatim']),
- ...(revision === undefined ? [] : [revision]),
+      ...(revision === undefined ? [] : [revision]),
     ];
     const routing = options.lastValues ? JSON.stringify(settings) : undefined;
     if (routing === this.#routing) return;

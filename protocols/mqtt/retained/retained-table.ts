@@ -134,11 +134,11 @@ export class RetainedTable {
     table.#table = await hub.stateTable({
       topic: RETAINED_TABLE,
       isMirrored: true,
-      apply: (partition, key, value, offset, _timestampMs, stamp = 0) =>
-        {
-// The source may be deleted and the time set back, but a new message must still replace this one.
-hub.arrivals.observe(stamp);
-table.#apply(partition, key, value, offset, stamp);},
+      apply: (partition, key, value, offset, _timestampMs, stamp = 0) => {
+        // The source may be deleted and the time set back, but a new message must still replace this one.
+        hub.arrivals.observe(stamp);
+        table.#apply(partition, key, value, offset, stamp);
+      },
       onState: (partition, state) => {
         if (state !== 'serving' && !table.#closed) table.#unloadPartition(partition);
         table.onPartitionState?.(partition, state === 'serving');

@@ -132,7 +132,7 @@ test('a value whose record compaction has removed is dropped', async () => {
   expect(await hub.values('a/+')).toEqual({ 'a/new': '2' });
 });
 
-test('timestamps decide between partitions, and offsets within one', async () => {
+test('the last arrival decides, whatever its partition and timestamp', async () => {
   const hub = await start();
   await hub.createTopic('a', 2);
   const producer = await hub.producer();
@@ -143,7 +143,7 @@ test('timestamps decide between partitions, and offsets within one', async () =>
     });
   await send(1, 1000, 'newer');
   await send(0, 60_000, 'older');
-  expect(await hub.values()).toEqual({ 'a/x': 'newer' });
+  expect(await hub.values()).toEqual({ 'a/x': 'older' });
   await send(1, 30_000, 'late');
   expect(await hub.values()).toEqual({ 'a/x': 'late' });
   await send(1, 0, null);
