@@ -1,6 +1,6 @@
 // Orders the changes of one MQTT topic by arrival stamp. Each partition has its own tailer, so an earlier record of one
 // partition can reach the table after a later record of another.
-import { SizedCache } from '../limits/sized-cache.ts';
+import { SizedCache } from '../../../storage/base/sized-cache.ts';
 import { stringBytes } from '../limits/strings.ts';
 import type { TopicIndex } from './topic-index.ts';
 
