@@ -67,6 +67,8 @@ export interface ListenerHandler {
   readonly addresses?: AddressCounts;
   /** Absent if connections are accepted even while memory is short. */
   readonly pressure?: MemoryPressure;
+  /** A client's new connection replaces its previous one. */
+  readonly hasTakeovers?: boolean;
   handshakeTimeoutMs?(): number;
   /** Present if clients connect over WebSocket. Called for each handshake. */
   readonly webSocketSettings?: (() => WebSocketSettings) | undefined;
@@ -158,8 +160,12 @@ export class Listener {
       // Before binding, because an I/O thread can accept a client while others are still starting.
       const tlsError = isFirst ? this.#tls.configure(this.#security.tls) : undefined;
       if (tlsError !== undefined) throw tlsError;
+      const isWebSocket = this.#handler.webSocketSettings !== undefined;
+      // An abandoned attempt never completes a TLS or WebSocket handshake, so it cannot displace a later one.
+      const keepsOrder =
+        this.#handler.hasTakeovers === true && !isWebSocket && this.#security.tls === undefined;
       const bound = await this.#source.bind(
-        { host, port: this.#port, socketOptions, isWebSocket: this.#handler.webSocketSettings !== undefined },
+        { host, port: this.#port, socketOptions, isWebSocket, keepsOrder },
         { onSocket: (socket) => this.#accept(socket), onError: (error) => this.#handler.onError(error) },
       );
       this.#port = bound.port;

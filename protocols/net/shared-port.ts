@@ -1,5 +1,7 @@
 // Several listening sockets on one port (SO_REUSEPORT). The kernel spreads new connections over them.
+
 import type { Socket } from 'node:net';
+import { bindSharedQueue } from './shared-queue.ts';
 import {
   type AcceptHandler,
   type BindOptions,
@@ -20,14 +22,13 @@ export const ACCEPTS_PER_TURN = HANDSHAKES_PER_TURN;
  */
 export const FLEET_SOCKETS: SocketSource<Socket> = {
   ...LOCAL_SOCKETS,
-  bind: (options, handler) =>
-    hasReusePort()
-      ? bindShared(
-          Array.from({ length: ACCEPTS_PER_TURN }, () => LOCAL_SOCKETS.bind),
-          options,
-          handler,
-        )
-      : LOCAL_SOCKETS.bind(options, handler),
+  bind(options, handler) {
+    if (options.keepsOrder && process.platform === 'linux')
+      return bindSharedQueue(ACCEPTS_PER_TURN, options, handler);
+    if (!hasReusePort()) return LOCAL_SOCKETS.bind(options, handler);
+    const binds = Array.from({ length: ACCEPTS_PER_TURN }, () => LOCAL_SOCKETS.bind);
+    return bindShared(binds, options, handler);
+  },
 };
 
 type Bind<S> = (options: BindOptions, handler: AcceptHandler<S>) => Promise<BoundPort>;

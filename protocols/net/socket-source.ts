@@ -1,5 +1,12 @@
 // The socket operations of a listener. They run on the main thread, as here, or on I/O threads (threads/).
-import { type AddressInfo, createServer, type ServerOpts, type Socket } from 'node:net';
+import {
+  type AddressInfo,
+  createServer,
+  type ListenOptions,
+  type Server,
+  type ServerOpts,
+  type Socket,
+} from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type ProxyHeader, readProxyHeader } from './proxy-protocol.ts';
 import type { HandshakeHandler, TlsHandshaker } from './tls-handshaker.ts';
@@ -38,6 +45,8 @@ export interface BindOptions {
   readonly socketOptions: ServerOpts;
   /** Every client will be upgraded to WebSocket. */
   readonly isWebSocket?: boolean;
+  /** Clients must be accepted in their order of arrival, which several accept queues would lose. */
+  readonly keepsOrder?: boolean;
   /** Shares the port with other listening sockets. */
   readonly reusePort?: boolean;
   /** Fails if the port is in use, even by another process with `reusePort`, which the kernel would allow. */
@@ -66,6 +75,25 @@ export interface SocketSource<S extends ClientSocket = ClientSocket> {
   startWebSocket(socket: S, settings: WebSocketSettings, handler: UpgradeHandler<ClientSocket>): void;
 }
 
+export async function listen(
+  target: ListenOptions | { readonly handle: object },
+  socketOptions: ServerOpts,
+  handler: AcceptHandler<Socket>,
+): Promise<Server> {
+  const server = createServer(socketOptions, (socket) => handler.onSocket(socket));
+  await new Promise<void>((resolve, reject) =>
+    server.once('error', reject).listen(target, ACCEPT_BACKLOG, resolve),
+  );
+  return server.on('error', (error) => handler.onError(error));
+}
+
+export function boundPortOf(server: Server): BoundPort {
+  return {
+    port: (server.address() as AddressInfo).port,
+    close: () => new Promise((resolve) => server.close(() => resolve())),
+  };
+}
+
 /** The sockets of the calling thread. */
 export const LOCAL_SOCKETS: SocketSource<Socket> = {
   async bind({ socketOptions, claimsPort, isWebSocket, ...address }, handler) {
@@ -80,15 +108,7 @@ export const LOCAL_SOCKETS: SocketSource<Socket> = {
       });
       await probe.close();
     }
-    const server = createServer(socketOptions, (socket) => handler.onSocket(socket));
-    await new Promise<void>((resolve, reject) =>
-      server.once('error', reject).listen({ ...address, backlog: ACCEPT_BACKLOG }, resolve),
-    );
-    server.on('error', (error) => handler.onError(error));
-    return {
-      port: (server.address() as AddressInfo).port,
-      close: () => new Promise((resolve) => server.close(() => resolve())),
-    };
+    return boundPortOf(await listen(address, socketOptions, handler));
   },
 
   readProxyHeader(socket, onResult) {

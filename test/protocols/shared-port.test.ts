@@ -1,4 +1,5 @@
 // Listeners with several sockets on one port.
+
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { expect, it, onTestFinished, vi } from 'vitest';
@@ -8,6 +9,7 @@ import {
   FLEET_SOCKETS,
   hasReusePort,
 } from '../../protocols/net/shared-port.ts';
+import { BACKLOG_MS } from '../../protocols/net/shared-queue.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 
 const ADDRESS = { host: '127.0.0.1', port: 0, socketOptions: {} };
@@ -54,3 +56,42 @@ it('closes the bound sockets if another cannot be bound', async () => {
   await expect(bindShared(binds, ADDRESS, { onSocket() {}, onError() {} })).rejects.toThrow('open files');
   expect(close).toHaveBeenCalledTimes(2);
 });
+
+it.runIf(process.platform === 'linux')(
+  'accepts a backlog in order, and several per turn (Linux only)',
+  async () => {
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += BACKLOG_MS));
+    onTestFinished(() => clock.mockRestore());
+    const accepted: unknown[] = [];
+    const onError = vi.fn();
+    const { port, close } = await FLEET_SOCKETS.bind(
+      { ...ADDRESS, keepsOrder: true },
+      {
+        onSocket(socket) {
+          accepted.push(socket.remotePort);
+          socket.destroy();
+        },
+        onError,
+      },
+    );
+    onTestFinished(close);
+    for (let mostPerTurn = 0; mostPerTurn < ACCEPTS_PER_TURN; accepted.length = 0) {
+      const clients = Array.from({ length: 24 }, () => connect(port, ADDRESS.host).resume());
+      const ports = Promise.all(
+        clients.map((client) => once(client, 'connect').then(() => client.localPort)),
+      );
+      while (accepted.length < clients.length) {
+        const before = accepted.length;
+        await nextTurn();
+        mostPerTurn = Math.max(mostPerTurn, accepted.length - before);
+      }
+      expect(accepted).toEqual(await ports);
+      expect(onError).not.toHaveBeenCalled();
+    }
+    await close();
+    await expect(once(connect(port, ADDRESS.host), 'connect')).rejects.toMatchObject({
+      code: 'ECONNREFUSED',
+    });
+  },
+);

@@ -69,6 +69,7 @@ export class MqttListener {
       log: context.log,
       socketOptions: { keepAlive: true, keepAliveInitialDelay: TCP_KEEP_ALIVE_MS },
       source: context.source ?? FLEET_SOCKETS,
+      hasTakeovers: true,
       addresses: context.addresses,
       pressure: context.pressure,
       handshakeTimeoutMs: () => context.options.connectTimeoutMs,

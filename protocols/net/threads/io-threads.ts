@@ -43,7 +43,7 @@ export class IoThreads implements SocketSource<ThreadSocket> {
   }
 
   async bind(options: BindOptions, handler: AcceptHandler<ThreadSocket>): Promise<BoundPort> {
-    if (this.#slots.length === 1 || !hasReusePort()) {
+    if (this.#slots.length === 1 || options.keepsOrder || !hasReusePort()) {
       const leastUsed = this.#slots.reduce((a, b) => (b.bindings.size < a.bindings.size ? b : a));
       return this.#bindOn(leastUsed, options, handler);
     }
