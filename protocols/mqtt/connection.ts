@@ -129,7 +129,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.slot = incoming.slot;
     this.authentication = new Authentication(context.hub, this, incoming.security);
     this.#throttle = new PublishThrottle(this, this.#continueReading);
-    this.output = new Output(socket, host.buffers, host.flushQueue);
+    this.output = new Output(socket, host.buffers, host.flushQueue, this);
     this.buffers = new ConnectionBuffers(this, context.budgets);
     this.#socket = socket;
     this.#isWebSocket = incoming.isWebSocket;
@@ -140,7 +140,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     socket.allowHalfOpen = true;
     socket.on('end', this.#continueReading);
     socket.on('drain', () => {
-      this.output.flush();
+      this.output.flushInTurn();
       this.onDrain();
     });
     if (incoming.isWebSocket)

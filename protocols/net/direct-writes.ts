@@ -1,7 +1,9 @@
 // Passes small writes to an idle TCP socket straight to the kernel. Node's stream creates a native request object for
 // each write, even though nearly all of them complete at once.
+
 import { writeSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { descriptorOf } from './socket-memory.ts';
 import type { ClientSocket } from './socket-source.ts';
 
 /** Above this size, the stream's overhead does not matter, and partial writes become likely. */
@@ -24,7 +26,7 @@ interface DirectSocket extends Socket, DirectWriter {
  */
 export function enableDirectWrites(socket: ClientSocket): void {
   if (Object.getPrototypeOf(socket) !== Socket.prototype) return;
-  const descriptor = (socket as { _handle?: { fd?: unknown } | null })._handle?.fd;
+  const descriptor = descriptorOf(socket as Socket);
   if (typeof descriptor !== 'number' || descriptor < 0) return;
   const direct = socket as DirectSocket;
   direct.descriptor = descriptor;

@@ -21,6 +21,7 @@ import {
 } from './connection-slots.ts';
 import { totalBytesWritten } from './direct-writes.ts';
 import { invalidatesConnections } from './security-change.ts';
+import { type BufferedSocket, inodeOf, type KernelQueues, SOCKET_MEMORY } from './socket-memory.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
 import { TlsReloader } from './tls-reloader.ts';
@@ -97,6 +98,8 @@ export class Listener {
   readonly #certified = new CertifiedConnections();
   /** Maps each TCP socket to the outermost TLS or WebSocket stream that wraps it, or else to itself. */
   readonly #sockets = new Map<ClientSocket, ClientSocket>();
+  /** The TLS socket of each TCP socket that has one. */
+  readonly #secureSockets = new WeakMap<ClientSocket, ClientSocket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
   readonly #pendingSockets = new Set<ClientSocket>();
   /** The address under which each socket counts in the per-address limit. */
@@ -170,6 +173,7 @@ export class Listener {
       );
       this.#port = bound.port;
       this.#boundPorts.push(bound);
+      SOCKET_MEMORY.listeners.add(this.#findBuffered);
     } catch (error) {
       if (isFirst) await this.stop();
       throw error;
@@ -232,6 +236,7 @@ export class Listener {
     this.#tls.stop();
     for (const socket of this.#pendingSockets) socket.destroy();
     await this.#stopped;
+    SOCKET_MEMORY.listeners.delete(this.#findBuffered);
   }
 
   /** Like {@link stop}, but calls `onTimeout` and destroys the remaining sockets after `timeoutMs`. */
@@ -243,6 +248,16 @@ export class Listener {
     await this.stop();
     timer.cancel();
   }
+
+  readonly #findBuffered = (queuesByInode: ReadonlyMap<number, KernelQueues>): BufferedSocket[] =>
+    [...this.#sockets.keys()].flatMap((tcp) => {
+      if (tcp.destroyed) return [];
+      const inode = inodeOf(this.#source.descriptorOf(tcp));
+      const queues = queuesByInode.get(inode);
+      if (queues === undefined) return [];
+      const reset = () => this.#source.reset(tcp, this.#secureSockets.get(tcp) ?? tcp);
+      return { ...queues, inode, listener: this.name, remoteAddress: this.#countedAddresses.get(tcp), reset };
+    });
 
   /** Destroys the socket unless the returned timer is cancelled within the handshake timeout. */
   #handshakeDeadline(socket: ClientSocket, onTimeout: (reason: string) => void): Timer {
@@ -378,6 +393,7 @@ export class Listener {
         this.#logUnusableCertificate(identity, remoteAddress);
         socket.allowHalfOpen = allowHalfOpen;
         this.#sockets.set(tcp, socket);
+        this.#secureSockets.set(tcp, socket);
         this.#upgradeIfWebSocket(tcp, socket, {
           ...peer,
           certificateName: name,

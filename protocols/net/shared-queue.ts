@@ -23,14 +23,14 @@ export async function bindSharedQueue(
   { host, port, socketOptions }: BindOptions,
   handler: AcceptHandler<Socket>,
 ): Promise<BoundPort> {
-  const copies: Promise<Server | void>[] = [];
+  const copies: Promise<Server | undefined>[] = [];
   let stopCopying: (() => Promise<void>) | undefined;
   const onError = (error: Error): void => handler.onError(error);
   const noteAccepted = watchBacklog(() => {
     if (!server.listening) return;
     try {
       stopCopying = copyHandle(server, descriptorCount - 1, onError, (handle) =>
-        copies.push(listen({ handle }, socketOptions, handler).catch(onError)),
+        copies.push(listen({ handle }, socketOptions, handler).catch((error) => void onError(error))),
       );
     } catch (error) {
       onError(error as Error);
@@ -44,7 +44,7 @@ export async function bindSharedQueue(
     onError,
   });
   const first = boundPortOf(server);
-  const closeCopy = (copy: Server | void) => copy && new Promise((resolve) => copy.close(resolve));
+  const closeCopy = (copy: Server | undefined) => copy && new Promise((resolve) => copy.close(resolve));
   return {
     port: first.port,
     async close() {

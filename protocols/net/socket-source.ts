@@ -1,4 +1,5 @@
 // The socket operations of a listener. They run on the main thread, as here, or on I/O threads (threads/).
+
 import {
   type AddressInfo,
   createServer,
@@ -9,6 +10,7 @@ import {
 } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { type ProxyHeader, readProxyHeader } from './proxy-protocol.ts';
+import { descriptorOf, resetSocket } from './socket-memory.ts';
 import type { HandshakeHandler, TlsHandshaker } from './tls-handshaker.ts';
 import { webSocketLibrary } from './websocket/library.ts';
 import { type UpgradeHandler, upgradeToWebSocket, type WebSocketSettings } from './websocket/upgrade.ts';
@@ -73,6 +75,9 @@ export interface SocketSource<S extends ClientSocket = ClientSocket> {
   readProxyHeader(socket: S, onResult: (result: ProxyResult) => void): void;
   startTls(socket: S, handshaker: TlsHandshaker, handler: HandshakeHandler<S>): void;
   startWebSocket(socket: S, settings: WebSocketSettings, handler: UpgradeHandler<ClientSocket>): void;
+  descriptorOf(socket: S): number | undefined;
+  /** See {@link resetSocket}. */
+  reset(socket: S, writer: S): void;
 }
 
 export async function listen(
@@ -129,4 +134,8 @@ export const LOCAL_SOCKETS: SocketSource<Socket> = {
   startTls: (socket, handshaker, handler) => handshaker.accept(socket, handler),
 
   startWebSocket: upgradeToWebSocket,
+
+  descriptorOf,
+
+  reset: resetSocket,
 };

@@ -1,6 +1,8 @@
 // The memory available to the process, from which default limits are derived.
+
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
+import { Cgroup } from './cgroup.ts';
 
 export interface AvailableMemory {
   /** Limit on the resident size of the process: heap, buffers and native memory. */
@@ -25,7 +27,8 @@ export function availableMemory(limitBytes?: number, host: HostMemory = hostMemo
 function hostMemory(): HostMemory {
   return {
     physicalBytes: totalmem(),
-    constrainedBytes: process.constrainedMemory(),
+    // Node ignores parent cgroups.
+    constrainedBytes: Math.min(process.constrainedMemory() || Infinity, new Cgroup().limitBytes),
     heapLimitBytes: getHeapStatistics().heap_size_limit,
   };
 }

@@ -1,6 +1,9 @@
 // Watches the memory of the process. Near its limit, it empties the caches and, if that is not enough, marks the memory as
 // short. A level of 1 is the threshold.
+import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
 import type { Hub, MetricSink, Service, Timer } from '../../protocols/port/index.ts';
+import type { CgroupUse } from '../config/cgroup.ts';
+import { SocketShedder } from './socket-shedder.ts';
 
 export const MEMORY_CHECK_MS = 250;
 const RESIDENT_SHARE_MAX = 0.9;
@@ -18,6 +21,8 @@ const COLLECTION_PAUSE_FACTOR = 20;
 const COLLECTION_PAUSE_MIN_MS = 1000;
 /** This level ends that pause, in which an arriving fleet could otherwise fill the rest of the memory. */
 const URGENT_LEVEL = 1.1;
+/** The cgroup is also checked whenever this share of its limit has been written to sockets. */
+const OUTPUT_SHARE_PER_CHECK = 1 / 64;
 
 export interface MemoryUse {
   readonly residentBytes: number;
@@ -28,6 +33,7 @@ export interface MemoryUse {
 
 export interface ProcessMemory {
   measure(): MemoryUse;
+  measureCgroup?(): CgroupUse | undefined;
   collectGarbage(): void;
 }
 
@@ -37,6 +43,8 @@ export class MemoryMonitor implements Service {
   readonly #hub: MonitoredHub;
   readonly #limitBytes: number;
   readonly #process: ProcessMemory | undefined;
+  readonly #shedder: SocketShedder;
+  #cgroup: CgroupUse | undefined;
   #timer: Timer | undefined;
   #pauseEndMs = Number.NEGATIVE_INFINITY;
 
@@ -45,23 +53,38 @@ export class MemoryMonitor implements Service {
     this.#hub = hub;
     this.#limitBytes = limitBytes;
     this.#process = process;
+    this.#shedder = new SocketShedder(hub, SOCKET_MEMORY);
   }
 
   async start(): Promise<void> {
     if (this.#process !== undefined) this.#schedule(this.#process);
+    if (this.#process?.measureCgroup?.() !== undefined) SOCKET_MEMORY.check = this.#checkSockets;
   }
 
   collect(sink: MetricSink): void {
     sink.add('memory_limit_bytes', this.#limitBytes);
     sink.add('memory_short', Number(this.#hub.memory.pressure.isShort));
+    sink.add('stalled_connections_closed_total', this.#shedder.closedCount);
   }
 
   close(): void {
     this.#timer?.cancel();
+    if (SOCKET_MEMORY.check !== this.#checkSockets) return;
+    SOCKET_MEMORY.check = undefined;
+    SOCKET_MEMORY.isOutputPaused = false;
   }
+
+  readonly #checkSockets = (): number => {
+    this.#cgroup = this.#process?.measureCgroup?.();
+    const { closedCount } = this.#shedder;
+    this.#shedder.check(this.#cgroup);
+    if (this.#shedder.closedCount > closedCount) this.#cgroup = this.#process?.measureCgroup?.();
+    return (this.#cgroup?.limitBytes ?? this.#limitBytes) * OUTPUT_SHARE_PER_CHECK;
+  };
 
   #schedule(process: ProcessMemory): void {
     this.#timer = this.#hub.clock.setTimer(MEMORY_CHECK_MS, () => {
+      this.#checkSockets();
       if (this.#isCollectionDue(process)) this.#reclaim(process);
       this.#schedule(process);
     });
@@ -84,19 +107,23 @@ export class MemoryMonitor implements Service {
     // Garbage must neither start a shortage nor prolong it, and a hub that refuses work may not collect by itself.
     process.collectGarbage();
     const use = process.measure();
+    this.#cgroup = process.measureCgroup?.();
     pressure.isShort = this.#levelOf(use) >= (wasShort ? RECOVERY_LEVEL : 1);
     if (!pressure.isShort) this.#hub.keepElsewhere(-this.#limitBytes);
-    if (pressure.isShort && !wasShort) log.warn('memory-short', { ...use, limitBytes: this.#limitBytes });
+    if (pressure.isShort && !wasShort)
+      log.warn('memory-short', { ...use, limitBytes: this.#limitBytes, cgroup: this.#cgroup });
     if (wasShort && !pressure.isShort) log.info('memory-back', use);
     const endMs = clock.monotonic();
     this.#pauseEndMs = endMs + Math.max(COLLECTION_PAUSE_MIN_MS, COLLECTION_PAUSE_FACTOR * (endMs - startMs));
   }
 
   #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes }: MemoryUse): number {
-    const processBytes = Math.min(
-      residentBytes / RESIDENT_SHARE_MAX,
-      (heapBytes + bufferBytes) / LIVE_SHARE_MIN,
+    const neededBytes = (heapBytes + bufferBytes) / LIVE_SHARE_MIN;
+    const { usedBytes = 0, outsideBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
+    return Math.max(
+      Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes,
+      Math.min(usedBytes / RESIDENT_SHARE_MAX, neededBytes + outsideBytes) / limitBytes,
+      heapBytes / HEAP_SHARE_MAX / heapBytesMax,
     );
-    return Math.max(processBytes / this.#limitBytes, heapBytes / HEAP_SHARE_MAX / heapBytesMax);
   }
 }

@@ -308,6 +308,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'topic-extended': 'Partitions were added to a topic.',
     'topic-files-not-deleted': "A deleted topic's files could not be removed. The next startup retries.",
     'memory-back': 'Memory is no longer short. New work is accepted.',
+    'stalled-connection-closed':
+      'A connection was reset, because socket buffers had nearly filled the memory of the cgroup.',
     'memory-short': 'The process is near its memory limit even without its caches. New work is refused.',
     'topic-unknown': 'A topic exists on disk but not in the metadata.',
   },

@@ -276,6 +276,9 @@ export const METRICS = {
   buffer_bytes: gauge('Buffer memory for records, requests and responses, by use', 'use'),
   buffer_bytes_max: gauge('Buffer memory limit, by use', 'use'),
   memory_limit_bytes: gauge('`server.memory_limit`, or else the detected memory'),
+  stalled_connections_closed_total: counter(
+    'Connections reset because socket buffers had nearly filled the memory of the cgroup',
+  ),
   memory_short: gauge('1 while new work is refused because the process is near its memory limit'),
   memory_budget_actions_total: counter(
     'Requests delayed, and connections paused or closed, by the memory budget',

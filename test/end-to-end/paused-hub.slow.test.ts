@@ -2,7 +2,7 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { it, onTestFinished } from 'vitest';
 import { Child } from '../helpers/child.ts';
 import { hubConfigText, OWN_PROGRAM, temporaryDirectory } from '../helpers/hub-process.ts';
 import { connectPacket } from '../helpers/mqtt-operations.ts';

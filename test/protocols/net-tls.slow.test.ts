@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import net from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,6 +9,7 @@ import tls from 'node:tls';
 import { Worker } from 'node:worker_threads';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Listener, type Peer } from '../../protocols/net/listener.ts';
+import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
 import { readTlsFiles, TlsFileError } from '../../protocols/net/tls-files.ts';
 import { HANDSHAKES_PER_TURN, TlsHandshaker } from '../../protocols/net/tls-handshaker.ts';
 import { TLS_POLL_MS } from '../../protocols/net/tls-reloader.ts';
@@ -492,3 +493,23 @@ describe('PEM files', () => {
     }
   });
 });
+
+test.runIf(process.platform === 'linux')(
+  'finds and resets a client that does not read (Linux only)',
+  async () => {
+    const { connect, connections, listener } = await listen();
+    const [stalled, other] = [await connect(), await connect()];
+    const ports = [listener.view.port, stalled.socket.localPort!];
+    const addresses = ports
+      .map((port) => `0100007F:${port.toString(16).toUpperCase().padStart(4, '0')}`)
+      .join(' ');
+    const isInKernel = async () => (await readFile('/proc/self/net/tcp', 'latin1')).includes(addresses);
+    stalled.socket.pause().write(Buffer.alloc(1024 * 1024));
+    await expect.poll(() => SOCKET_MEMORY.findBuffered()[0]?.sendBytes).toBeGreaterThan(256 * 1024);
+    expect(await isInKernel()).toBe(true);
+    SOCKET_MEMORY.findBuffered()[0]!.reset();
+    await connections(1);
+    await expect.poll(isInKernel).toBe(false);
+    await expectEcho(other.socket);
+  },
+);

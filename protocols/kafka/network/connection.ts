@@ -13,6 +13,7 @@ import { plainAddress } from '../../net/address-list.ts';
 import { readChunks } from '../../net/direct-reads.ts';
 import { enableDirectWrites } from '../../net/direct-writes.ts';
 import type { Peer } from '../../net/listener.ts';
+import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import type { ClientSocket } from '../../net/socket-source.ts';
 import type { TurnScheduler } from '../../net/turn-scheduler.ts';
 import type { Histogram, Hub, ListenerSecurity } from '../../port/index.ts';
@@ -524,7 +525,9 @@ export class Connection {
       return;
     }
     this.#responseQueue.splice(0, writtenCount);
-    if (writer.length > 0) this.#writeResponses();
+    const responseBytes = writer.length;
+    if (responseBytes > 0) this.#writeResponses();
+    SOCKET_MEMORY.noteOutput(responseBytes);
     if (this.#sentCallbacks.length > 0 && this.#socket.writableLength === 0)
       timers.setImmediate(() => this.#runSentCallbacks());
     const { failure } = this.#authentication;

@@ -1,7 +1,10 @@
 // Output buffering for one client. Packets produced in one event-loop iteration are coalesced into one write. A packet
 // shared by many clients is referenced instead of copied if nothing else is pending.
+
 import type { DirectWriter } from '../../net/direct-writes.ts';
+import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
+import { WritePacer } from './write-pacer.ts';
 
 /** Buffer size classes. The two larger ones are pooled. */
 const BUFFER_BYTES = [1024, 16 * 1024, 64 * 1024] as const;
@@ -21,6 +24,9 @@ const WINDOWED_BYTES_MAX = 1024;
 
 /** Holds the small packets that are their client's only output in an iteration, which then need no buffer of their own. */
 export const STAGING_BYTES = 256 * 1024;
+
+/** Less output, such as acknowledgements and commands, is sent even while the socket buffers are short of memory. */
+const PAUSED_BYTES_MIN = 4096;
 
 /** A buffer pool shared by all connections. */
 export class OutputBuffers {
@@ -80,6 +86,7 @@ export interface Sink extends Partial<DirectWriter> {
 export class FlushQueue {
   /** Allocated on first use. */
   staging: Buffer = EMPTY;
+  readonly pacer: WritePacer;
   #stagedBytes = 0;
   readonly #schedule: (flush: () => void) => void;
   #pendingOutputs: Output[] = [];
@@ -88,6 +95,7 @@ export class FlushQueue {
   /** @param schedule runs a function at the end of the current iteration. */
   constructor(schedule: (flush: () => void) => void) {
     this.#schedule = schedule;
+    this.pacer = new WritePacer(schedule);
   }
 
   /** Reserves space in `staging` until the next flush has ended. Returns its position, or −1 if there is none. */
@@ -124,6 +132,10 @@ export class Output {
   /** The position of the only pending packet if `bytes` is the queue's staging buffer, or else −1. */
   #stagedAt = -1;
   #isQueued = false;
+  #isAwaitingTurn = false;
+  /** Whether `#chunks` refers to a large payload. */
+  #hasReference = false;
+  readonly #owner: { onDrain(): void } | undefined;
   #closed = false;
   /** The buffer for the next packet; valid between `reserve` and `commit`. */
   bytes: Buffer = EMPTY;
@@ -142,7 +154,9 @@ export class Output {
   /** A packet encoded once for many clients, held by reference while it is the only pending output. */
   #sharedPacket: Buffer | undefined;
 
-  constructor(sink: Sink, buffers: OutputBuffers, queue: FlushQueue) {
+  /** @param owner is notified after a delayed write, for which the socket may emit no `drain` */
+  constructor(sink: Sink, buffers: OutputBuffers, queue: FlushQueue, owner?: { onDrain(): void }) {
+    this.#owner = owner;
     this.#sink = sink;
     this.#buffers = buffers;
     this.#queue = queue;
@@ -150,7 +164,11 @@ export class Output {
 
   /** Bytes not yet passed to the kernel. */
   get pendingBytes(): number {
-    return this.#writePosition + this.#chunkBytes + (this.#sharedPacket?.length ?? 0) + this.#sinkBytes();
+    return this.#unflushedBytes() + this.#sinkBytes();
+  }
+
+  #unflushedBytes(): number {
+    return this.#writePosition + this.#chunkBytes + (this.#sharedPacket?.length ?? 0);
   }
 
   /** With many clients, asking an idle socket would cost several CPU cache misses per packet. */
@@ -187,7 +205,7 @@ export class Output {
   /** Marks `length` reserved bytes as written. */
   commit(length: number): void {
     this.#writePosition += length;
-    if (this.#writePosition + this.#chunkBytes >= LARGE_CAPACITY) this.flush();
+    if (this.#writePosition + this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
     else this.#enqueue();
   }
 
@@ -251,7 +269,8 @@ export class Output {
     this.#finishChunk();
     this.#chunks.push({ bytes, onWritten: undefined });
     this.#chunkBytes += bytes.length;
-    if (this.#chunkBytes >= LARGE_CAPACITY) this.flush();
+    this.#hasReference = true;
+    if (this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
     else this.#enqueue();
   }
 
@@ -260,10 +279,43 @@ export class Output {
    * packet. The connection flushes when the socket drains.
    */
   flushUnlessBacklogged(): void {
-    if (this.#closed || this.#isSinkIdle || this.#sink.writableNeedDrain !== true) this.flush();
+    if (this.#closed || this.#isSinkIdle || this.#sink.writableNeedDrain !== true) this.flushInTurn();
+  }
+
+  /** Flushes now, unless the output is large and must wait for the {@link WritePacer}. */
+  flushInTurn(): void {
+    if (this.#isAwaitingTurn) return;
+    const bytes = this.#unflushedBytes();
+    if (bytes < PAUSED_BYTES_MIN || !this.#isPaced() || this.#queue.pacer.admit(this, bytes)) {
+      this.flush();
+      return;
+    }
+    this.#isAwaitingTurn = true;
+    this.#isQueued = true;
+  }
+
+  /** Copied packets have already taken most of their time, and delaying them would only keep their buffers in use. */
+  #isPaced(): boolean {
+    const isLarge = this.#hasReference || (this.#sharedPacket?.length ?? 0) > COPY_BYTES_MAX;
+    return isLarge || SOCKET_MEMORY.isOutputPaused;
+  }
+
+  onTurn(): number {
+    const bytes = this.#unflushedBytes();
+    this.#isAwaitingTurn = false;
+    this.flush();
+    if (!this.#closed) this.#owner?.onDrain();
+    return bytes;
   }
 
   flush(): void {
+    const bytes = this.#unflushedBytes();
+    this.#writePending();
+    SOCKET_MEMORY.noteOutput(bytes);
+  }
+
+  #writePending(): void {
+    this.#hasReference = false;
     this.#isQueued = false;
     if (this.#closed) {
       this.close();

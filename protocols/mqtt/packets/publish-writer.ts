@@ -113,9 +113,12 @@ export function encodePublish(
   packetId: number,
   identifiers: readonly number[],
   perClient: PerClientProperties,
+  omitsPayload = false,
 ): Buffer {
   const { payload, payloadStart, payloadEnd } = parts;
-  const packet = Buffer.allocUnsafe(packetLength(remainingLength));
+  const packet = Buffer.allocUnsafe(
+    packetLength(remainingLength) - (omitsPayload ? payloadEnd - payloadStart : 0),
+  );
   const at = writePublishHead(
     packet,
     0,
@@ -127,6 +130,6 @@ export function encodePublish(
     identifiers,
     perClient,
   );
-  copyBytes(payload, payloadStart, payloadEnd, packet, at);
+  if (!omitsPayload) copyBytes(payload, payloadStart, payloadEnd, packet, at);
   return packet;
 }

@@ -111,10 +111,13 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Sends the packet once all changes so far are on disk. */
-  hold(packet: Buffer): void {
+  hold(packet: Buffer, payload?: Buffer): void {
+    const wasHolding = this.isHolding;
     this.#heldPackets.push(packet);
-    this.#heldBytes += packet.length;
-    if (this.#heldPackets.length === 1) this.#storage.onHolding?.();
+    // A large payload is held by reference, and always released together with the start of its packet.
+    if (payload !== undefined) this.#heldPackets.push(payload);
+    this.#heldBytes += packet.length + (payload?.length ?? 0);
+    if (!wasHolding) this.#storage.onHolding?.();
     this.#schedule();
   }
 

@@ -149,7 +149,7 @@ export interface SessionPersistence {
   readonly received: ReceivedTracker;
   readonly isHolding: boolean;
   readonly heldBytes: number;
-  hold(packet: Buffer): void;
+  hold(packet: Buffer, payload?: Buffer): void;
   recordSent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void;
   readonly sentPositions: ReadonlyMap<number, SentPosition>;
   pubrecReceived(): void;
@@ -420,9 +420,21 @@ export class Session implements Recipient {
       return true;
     }
     const firstByte = publishFirstByte(qos, retain);
+    const isLarge = message.payloadEnd - message.payloadStart > COPY_BYTES_MAX;
     durable.hold(
-      encodePublish(firstByte, message, length, this.version, packetId, delivery.identifiers, perClient),
+      encodePublish(
+        firstByte,
+        message,
+        length,
+        this.version,
+        packetId,
+        delivery.identifiers,
+        perClient,
+        isLarge,
+      ),
+      isLarge ? message.payload.subarray(message.payloadStart, message.payloadEnd) : undefined,
     );
+    message.isReferenced ||= isLarge;
     return true;
   }
 

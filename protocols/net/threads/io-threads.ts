@@ -67,6 +67,14 @@ export class IoThreads implements SocketSource<ThreadSocket> {
     socket.startWebSocket(settings, handler);
   }
 
+  descriptorOf(socket: ThreadSocket): number | undefined {
+    return socket.threadDescriptor;
+  }
+
+  reset(socket: ThreadSocket): void {
+    socket.reset();
+  }
+
   async #bindOn(slot: Slot, options: BindOptions, handler: AcceptHandler<ThreadSocket>): Promise<BoundPort> {
     const binding: Binding = {
       options,

@@ -1,6 +1,8 @@
 // The entry point of an I/O thread. It owns listening and accepted sockets, and leaves limits and trust to the main thread.
+
 import type { Socket } from 'node:net';
 import { parentPort, workerData } from 'node:worker_threads';
+import { descriptorOf } from '../socket-memory.ts';
 import { type BindOptions, type BoundPort, LOCAL_SOCKETS } from '../socket-source.ts';
 import { TlsHandshaker } from '../tls-handshaker.ts';
 import { type Batch, type BatchHandler, BatchWriter, readBatch } from './batch.ts';
@@ -79,6 +81,6 @@ function accept(server: number, socket: Socket, origin: RelayOrigin): void {
     type: 'accepted',
     server,
     id: lastId,
-    endpoints: { remoteAddress, localAddress, localPort },
+    endpoints: { remoteAddress, localAddress, localPort, descriptor: descriptorOf(socket) },
   });
 }

@@ -26,10 +26,11 @@ export interface Endpoints {
   readonly remoteAddress: string | undefined;
   readonly localAddress: string | undefined;
   readonly localPort: number | undefined;
+  readonly descriptor: number | undefined;
 }
 
 export type SocketCommand = { readonly id: number } & (
-  | { readonly type: 'read-proxy-header' | 'start-tls' | 'end' | 'destroy' }
+  | { readonly type: 'read-proxy-header' | 'start-tls' | 'end' | 'destroy' | 'reset' }
   | { readonly type: 'start-websocket'; readonly settings: WebSocketSettings }
   /** Reads without forwarding, to notice a client that disconnects while it waits for admission. */
   | { readonly type: 'watch' }

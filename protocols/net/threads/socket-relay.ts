@@ -36,6 +36,7 @@ export class SocketRelay {
   readonly #id: number;
   readonly #context: RelayContext;
   readonly #origin: RelayOrigin;
+  readonly #tcp: Socket;
   /** Replaced by the TLS socket after a handshake. */
   #socket: Socket;
   /** Takes the socket's place after an upgrade. */
@@ -48,6 +49,7 @@ export class SocketRelay {
   /** @param socket accepted with `pauseOnConnect` */
   constructor(id: number, socket: Socket, context: RelayContext, origin: RelayOrigin) {
     this.#id = id;
+    this.#tcp = socket;
     this.#socket = socket;
     this.#context = context;
     this.#origin = origin;
@@ -99,6 +101,9 @@ export class SocketRelay {
         break;
       case 'end':
         socket.once('finish', () => this.#sendProgress('finished')).end();
+        break;
+      case 'reset':
+        LOCAL_SOCKETS.reset(this.#tcp, this.#socket);
         break;
       case 'destroy':
         socket.destroy();

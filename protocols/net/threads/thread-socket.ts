@@ -27,6 +27,8 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   readonly remoteAddress: string | undefined;
   readonly localAddress: string | undefined;
   readonly localPort: number | undefined;
+  /** Only for inspection. The thread may have closed it. */
+  readonly threadDescriptor: number | undefined;
   bytesRead = 0;
   /** Excludes TLS framing. WebSocket framing is added whenever the thread confirms output. */
   bytesWritten = 0;
@@ -59,6 +61,7 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     this.remoteAddress = endpoints.remoteAddress;
     this.localAddress = endpoints.localAddress;
     this.localPort = endpoints.localPort;
+    this.threadDescriptor = endpoints.descriptor;
   }
 
   /** Call after the listener has seen the socket. If nothing reads it yet, the thread watches for a disconnect. */
@@ -92,6 +95,11 @@ export class ThreadSocket extends Duplex implements ClientSocket {
       await new Promise<void>((resolve) => this.#polls.push(resolve));
     }
     await nextTurn();
+  }
+
+  reset(): void {
+    this.#commands.send({ type: 'reset', id: this.#id });
+    this.destroy();
   }
 
   destroySoon(): void {

@@ -1,6 +1,8 @@
 // Gives the memory monitor access to this process. It sets a V8 flag, so an embedded hub must not use it.
+
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { Cgroup } from '../../config/cgroup.ts';
 import type { ProcessMemory } from '../../hub/memory-monitor.ts';
 
 const MIB = 1024 * 1024;
@@ -17,6 +19,7 @@ function oldGenerationBytesMax(heapBytesMax: number): number {
 type Collector = (options?: { type: 'minor' }) => void;
 
 let gc: Collector | undefined;
+let cgroup: Cgroup | undefined;
 let residentBytes = 0;
 
 export const PROCESS_MEMORY: ProcessMemory = {
@@ -33,6 +36,11 @@ export const PROCESS_MEMORY: ProcessMemory = {
       heapBytesMax: oldGenerationBytesMax(heap_size_limit),
       bufferBytes: external_memory,
     };
+  },
+
+  measureCgroup() {
+    cgroup ??= new Cgroup();
+    return cgroup.measure();
   },
 
   collectGarbage() {

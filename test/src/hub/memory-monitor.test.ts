@@ -1,11 +1,11 @@
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { MEMORY_CHECK_MS, MemoryMonitor, type MemoryUse } from '../../../src/hub/memory-monitor.ts';
 import { createMemoryBudget } from '../../../storage/base/memory-budget.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 import { TestLog } from './test-log.ts';
 
 /** Runs the first check of a process with a limit of 1,000 bytes. */
-async function check(initial: Partial<MemoryUse>, cachedBytes = 0) {
+async function check(initial: Partial<MemoryUse> & { cgroup?: object }, cachedBytes = 0) {
   const clock = new TestClock();
   const log = new TestLog();
   const memory = createMemoryBudget(clock);
@@ -21,10 +21,13 @@ async function check(initial: Partial<MemoryUse>, cachedBytes = 0) {
   const keepElsewhere = (bytes: number) => {
     state.chargedBytes += bytes;
   };
-  await new MemoryMonitor({ clock, log, memory, keepElsewhere }, 1000, {
+  const monitor = new MemoryMonitor({ clock, log, memory, keepElsewhere }, 1000, {
     measure: () => use,
     collectGarbage,
-  }).start();
+    measureCgroup: () => use.cgroup && { limitBytes: 2000, socketBytes: 0, ...use.cgroup },
+  });
+  await monitor.start();
+  onTestFinished(() => monitor.close());
   clock.advance(MEMORY_CHECK_MS);
   return { clock, log, use, state, pressure: memory.pressure };
 }
@@ -33,6 +36,8 @@ it.each([
   ['plenty of memory', {}, false],
   ['a nearly full heap', { heapBytes: 360 }, true],
   ['many buffers', { residentBytes: 910, bufferBytes: 600 }, true],
+  ['a cgroup that others have filled', { cgroup: { usedBytes: 1980, outsideBytes: 1910 } }, true],
+  ['freed pages in a cgroup', { cgroup: { usedBytes: 1980, outsideBytes: 100 } }, false],
   ['freed pages that are still resident', { residentBytes: 990 }, false],
 ])('detects a shortage correctly with %s', async (_name, use, isShort) => {
   const { pressure, state } = await check(use);

@@ -1,0 +1,67 @@
+// Large output to real sockets. The cgroup is simulated from the kernel's queues.
+import { randomBytes } from 'node:crypto';
+import { expect, it, onTestFinished } from 'vitest';
+import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
+import { startHub } from '../helpers/hub.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
+import { withShippedSettings } from '../helpers/shipped-config.ts';
+
+const MIB = 1024 * 1024;
+
+async function start(options = {}) {
+  const directory = temporaryDirectory();
+  onTestFinished(directory.remove);
+  const hub = await startHub(directory.path, withShippedSettings(), options);
+  onTestFinished(hub.stop);
+  const subscribers = (count: number, qos: 0 | 1 | 2) =>
+    Promise.all(
+      Array.from({ length: count }, async () => {
+        const client = await connect(hub.mqttPort, { clean: false }, 4);
+        await subscribe(client, { topic: 'all/update', qos });
+        return client;
+      }),
+    );
+  return { hub, subscribers, sender: await connect(hub.mqttPort) };
+}
+
+it.runIf(process.platform === 'linux')(
+  'closes stalled subscribers before they fill the cgroup (Linux only)',
+  async () => {
+    const limitBytes = 64 * MIB;
+    let peakBytes = 0;
+    const processMemory = {
+      measure: () => ({ residentBytes: 0, heapBytes: 0, heapBytesMax: 1, bufferBytes: 0 }),
+      collectGarbage() {},
+      measureCgroup() {
+        const socketBytes = SOCKET_MEMORY.findBuffered().reduce((sum, { sendBytes }) => sum + sendBytes, 0);
+        const usedBytes = 42 * MIB + socketBytes;
+        peakBytes = Math.max(peakBytes, usedBytes);
+        return { limitBytes, usedBytes, socketBytes, outsideBytes: socketBytes };
+      },
+    };
+    const { hub, subscribers, sender } = await start({ processMemory });
+    const [reader, ...stalled] = await subscribers(17, 0);
+    for (const { socket } of stalled) socket.pause();
+    for (let count = 0; count < 32; count++) {
+      await publish(sender, 'all/update', { payload: Buffer.alloc(MIB / 16, count) });
+      expect((await reader!.expect('publish')).payload[0]).toBe(count);
+    }
+    expect(peakBytes).toBeLessThan(limitBytes);
+    const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
+    expect(metrics).toMatch(/^polylog_stalled_connections_closed_total [1-9]/m);
+  },
+);
+
+it.each([0, 1, 2] as const)(
+  'delivers a fan-out of several turns whole and in order at QoS %i',
+  async (qos) => {
+    const { subscribers, sender } = await start();
+    const devices = await subscribers(24, qos);
+    const payloads = [MIB / 2, 10, MIB / 2, MIB / 2].map((bytes) => randomBytes(bytes));
+    for (const payload of payloads) await publish(sender, 'all/update', { payload, qos });
+    for (const device of devices)
+      for (const payload of payloads)
+        expect(payload.equals((await device.expect('publish')).payload)).toBe(true);
+  },
+);
