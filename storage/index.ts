@@ -46,6 +46,7 @@ export type { MergeFailure } from './merging/merging.ts';
 export { openLogStore } from './open-store.ts';
 export type { PartitionLog } from './partition/partition-log.ts';
 export { sequenceAfter } from './producers/producer-state.ts';
+export { readLastRecord } from './recovery/last-record.ts';
 export type { ScrubStatus } from './repair/scrubber.ts';
 export {
   assertMetaKey,

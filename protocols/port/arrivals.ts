@@ -9,7 +9,10 @@ export interface Arrivals {
   advance(): void;
   /** Makes later stamps higher than a stored one. */
   observe(stamp: number): void;
-  /** The approximate time at which a stamp was issued. For a record of release 0.5.0, it is the start of the process. */
+  /**
+   * The hub's time when a stamp was issued, for use with `ageMs`. It is too late after some node's clock was ahead. For an
+   * MQTT publish that release 0.5.0 stored, it is the start of that process.
+   */
   timeOf(stamp: number): number;
 }
 

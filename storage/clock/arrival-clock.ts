@@ -1,5 +1,6 @@
 // A hybrid logical clock for arrival stamps: the hub's time, but above every stamp that the node has issued or seen.
 import type { Clock } from '../base/environment.ts';
+import { TOLERANCE_MS } from './corrections.ts';
 
 export const STAMPS_PER_MS = 2048;
 /** A later time is ignored, which leaves nine years of safe integers. */
@@ -11,18 +12,21 @@ const UNCONFIRMED_JUMP_MAX_MS = 300 * 24 * 3_600_000;
  * their messages, and below 1, so that the time catches up.
  */
 const RATE_WHILE_AHEAD = 0.99;
+/** The guarded clocks of a cluster differ by less, so a larger lead is left from a past error, and may shrink faster. */
+const FAR_AHEAD_MS = 2 * TOLERANCE_MS;
+const RATE_WHILE_FAR_AHEAD = 0.5;
 
 export class ArrivalClock {
   readonly #clock: Clock;
   #latest = 0;
-  /** The highest stamp that came from the time or from another source, and when it did. */
-  #anchor = 0;
-  #anchorMonotonicMs: number;
+  /** The time that stamps follow, as of `#monotonicMs`. */
+  #timeMs = 0;
+  #monotonicMs: number;
   #isShared = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#anchorMonotonicMs = clock.monotonic();
+    this.#monotonicMs = clock.monotonic();
   }
 
   /** No stamp issued or seen so far is higher, and no later one is lower. */
@@ -32,7 +36,7 @@ export class ArrivalClock {
 
   /** Issues `count` consecutive stamps above all earlier ones, and returns the first. */
   next(count = 1): number {
-    const stamp = Math.max(this.#latest + 1, this.#readTime());
+    const stamp = Math.max(this.#latest + 1, Math.floor(this.#readTimeMs() * STAMPS_PER_MS));
     this.#latest = stamp + count - 1;
     this.#isShared = false;
     return stamp;
@@ -55,29 +59,26 @@ export class ArrivalClock {
     if (typeof stamp !== 'number' || !Number.isSafeInteger(stamp) || stamp <= this.#latest) return;
     this.#latest = stamp;
     this.#isShared = false;
-    this.#raiseAnchor(stamp);
+    this.#timeMs = Math.max(this.#readTimeMs(), stamp / STAMPS_PER_MS);
   }
 
-  /** The approximate time at which a stamp was issued, even while stamps are ahead of the hub's time. */
+  /** The hub's time when a stamp was issued. It is too late if the stamps were ahead then. */
   timeOf(stamp: number): number {
-    return Math.round(this.#clock.now() - Math.max(0, this.#readTime() - stamp) / STAMPS_PER_MS);
+    return Math.min(this.#clock.now(), Math.floor(stamp / STAMPS_PER_MS));
   }
 
-  #readTime(): number {
+  #readTimeMs(): number {
     const nowMs = this.#clock.now();
-    const isLongJump = nowMs - this.#anchor / STAMPS_PER_MS > UNCONFIRMED_JUMP_MAX_MS;
-    const isWrong = nowMs > TIME_MAX_MS || (isLongJump && this.#clock.guard?.isCertain === false);
-    return this.#raiseAnchor(isWrong ? 0 : Math.floor(nowMs * STAMPS_PER_MS));
-  }
-
-  /** Returns the higher of `stamp` and the anchor's value by now. */
-  #raiseAnchor(stamp: number): number {
     const monotonicMs = this.#clock.monotonic();
-    const elapsedMs = (monotonicMs - this.#anchorMonotonicMs) * RATE_WHILE_AHEAD;
-    const running = this.#anchor + Math.floor(elapsedMs * STAMPS_PER_MS);
-    if (stamp <= running) return running;
-    this.#anchor = stamp;
-    this.#anchorMonotonicMs = monotonicMs;
-    return stamp;
+    const leadMs = this.#timeMs - nowMs;
+    const elapsedMs = monotonicMs - this.#monotonicMs;
+    const rate = leadMs + elapsedMs > FAR_AHEAD_MS ? RATE_WHILE_FAR_AHEAD : RATE_WHILE_AHEAD;
+    const { guard } = this.#clock;
+    const isLongJump =
+      -leadMs > UNCONFIRMED_JUMP_MAX_MS && (guard?.status().unconfirmedMs ?? 0) > UNCONFIRMED_JUMP_MAX_MS;
+    const isWrong = nowMs > TIME_MAX_MS || isLongJump;
+    this.#timeMs = Math.max(this.#timeMs + elapsedMs * rate, isWrong ? 0 : nowMs);
+    this.#monotonicMs = monotonicMs;
+    return this.#timeMs;
   }
 }

@@ -190,19 +190,42 @@ export class BatchWriter {
     return true;
   }
 
-  plainRecords({ baseTimestampMs, entries }: PlainRecords, count: number, shift: number): void {
+  plainRecords(table: PlainRecords, count: number, shift: number): void {
     assert(this.#recordAt < 0 && count > 0, 'plainRecords is called between records, with at least one');
+    const start = this.stamp === this.#storedStamp ? 0 : 1;
+    if (start > 0) this.#writeStampedRecord(table, shift);
+    if (count > start) this.#writePlainRecords(table, start, count, shift);
+  }
+
+  /** Writes the table's first record by the general path, which keeps the stamp out of the loop over the others. */
+  #writeStampedRecord({ baseTimestampMs, entries }: PlainRecords, shift: number): void {
+    const keyStart = entries[KEY_START]! + shift;
+    const keyEnd = entries[KEY_LENGTH]! < 0 ? -1 : keyStart + entries[KEY_LENGTH]!;
+    const valueStart = entries[VALUE_START]! + shift;
+    this.startRecord(baseTimestampMs + entries[TIMESTAMP_DELTA]!, this.#staged, keyStart, keyEnd, 0);
+    this.endRecord(this.#staged, valueStart, valueStart + entries[VALUE_LENGTH]!, null);
+  }
+
+  #writePlainRecords(
+    { baseTimestampMs, entries }: PlainRecords,
+    start: number,
+    count: number,
+    shift: number,
+  ): void {
     const last = (count - 1) * PLAIN_RECORD_FIELDS;
-    const sourceBytes = entries[last + VALUE_START]! + entries[last + VALUE_LENGTH]! - entries[KEY_START]!;
-    const requiredBytes = sourceBytes + count * RECORD_FIXED_BYTES_MAX + STAMP_BYTES_MAX;
+    const sourceBytes =
+      entries[last + VALUE_START]! +
+      entries[last + VALUE_LENGTH]! -
+      entries[start * PLAIN_RECORD_FIELDS + KEY_START]!;
+    const requiredBytes = sourceBytes + (count - start) * RECORD_FIXED_BYTES_MAX;
     if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
     const view = this.#view;
     const bytes = this.#bytes;
     const source = this.#staged;
-    const firstOffset = this.nextOffset;
+    const firstOffset = this.nextOffset - start;
     let at = this.#at | 0;
     let maxDelta = 0;
-    for (let index = 0; index < count; index++) {
+    for (let index = start; index < count; index++) {
       const entry = index * PLAIN_RECORD_FIELDS;
       const timestampDelta = entries[entry + TIMESTAMP_DELTA]!;
       const keyLength = entries[entry + KEY_LENGTH]!;
@@ -219,9 +242,7 @@ export class BatchWriter {
         at += keyLength;
       }
       at = writeArrayPrefix(bytes, view, at, 0);
-      const attributesLength = index === 0 ? this.#addStamp(at + 4, 0) : 0;
-      writeRecordLengths(view, recordAt, at, attributesLength, valueLength);
-      at += attributesLength;
+      writeRecordLengths(view, recordAt, at, 0, valueLength);
       this.#copy(source, valueStart, valueStart + valueLength, at + 8);
       at += 8 + valueLength;
       if (timestampDelta > maxDelta) maxDelta = timestampDelta;
@@ -231,7 +252,7 @@ export class BatchWriter {
       this.#maxTimestampMs = baseTimestampMs + maxDelta;
     this.#lastKey = undefined;
     this.#at = at;
-    this.#recordCount += count;
+    this.#recordCount += count - start;
   }
 
   header(source: Uint8Array, nameStart: number, nameEnd: number, valueStart: number, valueEnd: number): void {

@@ -141,6 +141,8 @@ export class Forwarder implements RoundMember {
     const next = this.#queue[this.#sentCount];
     if (next !== undefined && !isHeld(next)) return false;
     if (this.#queue.slice(0, this.#sentCount).some(({ reply }) => reply?.refused !== undefined)) return false;
+    // A retry may reach the leader after the lock request, so only its commit counts.
+    if (this.#failures > 0 && this.#sentCount > 0) return false;
     if (next?.round !== round) return true;
     return (
       this.#sentCount < BATCHES_IN_FLIGHT_MAX &&

@@ -1,7 +1,13 @@
 // One leader epoch of a partition on this node: the takeover, the leadership and the closing of the log.
+
 import { assert } from '../../../storage/base/assert.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
-import { type PartitionLog, type PartitionOptions, StorageError } from '../../../storage/index.ts';
+import {
+  type PartitionLog,
+  type PartitionOptions,
+  readLastRecord,
+  StorageError,
+} from '../../../storage/index.ts';
 import type { EpochDirectory } from '../../../storage/volume/index.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { PartitionRecord, VolumeMove } from '../metadata/records.ts';
@@ -150,6 +156,8 @@ export class Term {
       .takeOver({ ...options, activeEpoch, generation }, move);
     if (this.#hasEnded) return;
     this.#log = await host.store.openPartition({ ...options, epochDirectory: this.#directory.path });
+    // No replication has carried the previous leader's clock here.
+    this.#log.arrivals.observe((await readLastRecord(this.#log)).stamp);
     await this.#directory.propose();
   }
 

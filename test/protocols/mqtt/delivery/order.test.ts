@@ -108,6 +108,19 @@ describe('live delivery', () => {
     expect(client.payloads).toEqual(['0', '1', '2', '3']);
   });
 
+  it('waits only once for several partitions that make no progress', async () => {
+    const fixture = manualFixture();
+    const client = fixture.client('live');
+    fixture.subscribe(client, '#');
+    for (const topic of TOPICS) fixture.publish(topic, topic, topic);
+    fixture.partition('d').flush();
+    await settle();
+    expect(client.payloads).toEqual([]);
+    fixture.hub.clock.advance(STALL_MS);
+    await settle();
+    expect(client.payloads).toEqual(['d']);
+  });
+
   it('does not wait for a later publish', async () => {
     const fixture = manualFixture();
     const client = fixture.client('live');

@@ -1,0 +1,66 @@
+import { expect, it } from 'vitest';
+import { ArrivalClock, STAMPS_PER_MS } from '../../../storage/clock/arrival-clock.ts';
+import { GuardedClock } from '../../../storage/clock/guarded-clock.ts';
+import { TestClock } from '../../helpers/clocks.ts';
+
+const DAY_MS = 86_400_000;
+
+it('follows the time, and shares a stamp until it is advanced', () => {
+  const clock = new TestClock();
+  const arrivals = new ArrivalClock(clock);
+  const first = arrivals.shared();
+  expect(first).toBe(clock.now() * STAMPS_PER_MS);
+  expect(arrivals.shared()).toBe(first);
+  arrivals.advance();
+  expect([arrivals.shared(), arrivals.next(10), arrivals.shared()]).toEqual([
+    first + 1,
+    first + 2,
+    first + 12,
+  ]);
+});
+
+it('keeps pace with a peer whose clock is ahead, and returns to the time afterwards', () => {
+  const clock = new TestClock();
+  const arrivals = new ArrivalClock(clock);
+  const peerStamp = (clock.now() + 30_000) * STAMPS_PER_MS;
+  arrivals.observe(peerStamp);
+  clock.advance(250);
+  const stamp = arrivals.next();
+  expect((stamp - peerStamp) / STAMPS_PER_MS).toBeCloseTo(247.5);
+  expect(arrivals.timeOf(stamp)).toBe(clock.now());
+  clock.advance(3_600_000);
+  expect(arrivals.next()).toBe(clock.now() * STAMPS_PER_MS);
+});
+
+it('does not age earlier records when a peer was a month ahead, and recovers in two months', () => {
+  const clock = new TestClock();
+  const arrivals = new ArrivalClock(clock);
+  const stamp = arrivals.next();
+  arrivals.observe(stamp + 30 * DAY_MS * STAMPS_PER_MS);
+  expect(arrivals.timeOf(stamp)).toBe(clock.now());
+  for (let day = 0; day < 61; day++) {
+    clock.advance(DAY_MS);
+    arrivals.next();
+  }
+  expect(arrivals.latest).toBe(clock.now() * STAMPS_PER_MS);
+});
+
+it.each([
+  ['set back', -DAY_MS, false],
+  ['set to a wrong year', 3650 * DAY_MS, true],
+  ['set beyond the safe integers', 100_000 * DAY_MS, false],
+])('counts on when the clock is %s', (_name, jumpMs, isGuarded) => {
+  let nowMs = Date.UTC(2026, 0, 1);
+  const system = Object.assign(new TestClock(), { now: () => nowMs });
+  const clock = isGuarded ? new GuardedClock(system, { timeMs: system.now(), corrections: [] }) : system;
+  const arrivals = new ArrivalClock(clock);
+  const before = arrivals.next();
+  nowMs += jumpMs;
+  expect(arrivals.next()).toBe(before + 1);
+});
+
+it.each([undefined, null, '9', Number.NaN, 2 ** 60])('ignores %s from a peer', (value) => {
+  const arrivals = new ArrivalClock(new TestClock());
+  arrivals.observe(value);
+  expect(arrivals.latest).toBe(0);
+});
