@@ -33,13 +33,15 @@ COPY src/features/LIMITS.md src/features/
 COPY src/security/LIMITS.md src/security/
 COPY config config
 COPY config/deploy/container.toml /etc/polylog/polylog.toml
+# Group 0 may write, for platforms that run the image under an arbitrary UID.
 RUN ln -s /opt/polylog/dist/command/main.cjs /usr/local/bin/polylog \
-  && install -d -m 700 -o node -g node /var/lib/polylog /etc/polylog-secrets
+  && ln -s /opt/polylog/config/deploy/health-check.cjs /usr/local/bin/polylog-live \
+  && install -d -m 770 -o node -g 0 /var/lib/polylog /etc/polylog-secrets
 USER node
 VOLUME /var/lib/polylog
 EXPOSE 9093 19093 8883 8084 9643
 # The start period allows for a long crash recovery.
-HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog", "health", "--live"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog-live"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["polylog"]
 CMD ["start"]

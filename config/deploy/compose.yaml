@@ -3,6 +3,8 @@
 #   docker compose up --wait
 #   docker compose cp polylog:/etc/polylog-secrets/ca.pem .
 #   docker compose cp polylog:/etc/polylog-secrets/admin.password .
+#   docker compose cp polylog:/etc/polylog-secrets/ca.key . && docker compose exec polylog rm /etc/polylog-secrets/ca.key
+# Keep ca.key on another machine.
 # Kafka is at localhost:9093 from the host and polylog:19093 from other containers. MQTT is on port 8883 for both.
 # Ports are published on loopback only. For remote clients, use "9093:9093" and set POLYLOG_OUTSIDE to the
 # host:port that they connect to. Add that host to --host.

@@ -10,7 +10,7 @@ import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
 import { probeListen } from './listen-probe.ts';
 import type { LoadedConfig } from './load.ts';
-import { accessProblem } from './paths.ts';
+import { accessProblem, isUnresponsive } from './paths.ts';
 import { listeningPorts, lockHolder } from './processes.ts';
 import { listenersInFileOrder } from './resolve.ts';
 import type { Path } from './schema-tree.ts';
@@ -80,6 +80,10 @@ async function checkVolumes(config: LoadedConfig): Promise<ConfigIssue[]> {
   const issues: ConfigIssue[] = [];
   for (const [index, { name, path: root }] of logDirs.entries()) {
     const keyPath = ['volume', index, 'path'];
+    if (await isUnresponsive(root)) {
+      issues.push(issueAt(config, keyPath, `${root} does not respond`, 'check its mount'));
+      continue;
+    }
     const entries = await readdir(root).catch(() => undefined);
     if (entries === undefined)
       issues.push(
@@ -121,6 +125,8 @@ async function checkBackupDirectory(config: LoadedConfig): Promise<ConfigIssue[]
   } catch {
     return warning('is not a valid file URL', 'write a percent sign as %25');
   }
+  if (await isUnresponsive(directory))
+    return warning(`${directory} does not respond, so backups would fail`, 'check its mount');
   const problem = await accessProblem(directory);
   if (problem === 'missing')
     return warning(`${directory} does not exist, so backups would fail`, 'mount the disk and create it');

@@ -1,10 +1,13 @@
 // Checks that the directories and the certificates are usable before startup, so that errors can cite their lines.
+import { spawn } from 'node:child_process';
 import { access, constants, readFile, realpath, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { certificateErrors } from './certificate-checks.ts';
 import type { LoadedConfig } from './load.ts';
 import { mountProblems } from './mounts.ts';
 import { type ConfigIssue, type Source, sourceOf } from './sources.ts';
+
+export const MOUNT_TIMEOUT_MS = 5000;
 
 export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
   return [
@@ -95,4 +98,21 @@ export async function accessProblem(directory: string): Promise<string | undefin
     if (code === 'EACCES' || code === 'EPERM') return 'is not writable by this user';
     return `cannot be used: ${error instanceof Error ? error.message : String(error)}`;
   }
+}
+
+/** Asks in a child process, because a call that hangs on a mount would keep this one from exiting. */
+export function isUnresponsive(directory: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const child = spawn('ls', ['--', directory], { stdio: 'ignore' });
+    const timer = setTimeout(() => {
+      child.kill('SIGKILL');
+      child.unref();
+      resolve(true);
+    }, MOUNT_TIMEOUT_MS);
+    const onEnd = (): void => {
+      clearTimeout(timer);
+      resolve(false);
+    };
+    child.on('error', onEnd).on('exit', onEnd);
+  });
 }

@@ -1,9 +1,11 @@
 // Implements `Logger` with pino, as text or JSON. Repeated warnings and errors are rate-limited. Debug and info events
 // are not, because they are opt-in or rare.
+
 import { type Logger as PinoLogger, pino } from 'pino';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { LogConfig } from '../config/resolve.ts';
 import { loggerForEvent } from './events.ts';
+import { withPriority } from './journal.ts';
 import { type Level, type LevelClock, LogLevels } from './levels.ts';
 import { RepeatLimit } from './repeat-limit.ts';
 
@@ -22,6 +24,8 @@ export interface HubLogger extends Logger {
 
 export interface HubLoggerOptions extends LogConfig {
   readonly output: LogOutput;
+  /** Starts each line with its syslog priority. */
+  readonly hasPriorities?: boolean;
   /** A monotonic clock in milliseconds, replaceable in tests. */
   readonly now?: () => number;
   /** The clock that expires temporary levels, replaceable in tests. */
@@ -35,6 +39,11 @@ const REPEAT_EVENTS_MAX = 256;
 export async function createLogger(options: HubLoggerOptions): Promise<HubLogger> {
   const { format, output } = options;
   const formatLine = format === 'text' ? await textFormatter(output.isTTY === true) : (line: string) => line;
+  const write = (line: string): void => {
+    const text = escapeForTerminal(formatLine(line));
+    const level = options.hasPriorities && /^\{"level":"(\w+)"/.exec(line)?.[1];
+    output.write(level ? withPriority(level, text) : text);
+  };
   const logger = pino(
     {
       // LogLevels does the filtering, so pino must pass everything.
@@ -45,7 +54,7 @@ export async function createLogger(options: HubLoggerOptions): Promise<HubLogger
       formatters: { level: (label) => ({ level: label }) },
       serializers: { error: errorFields },
     },
-    { write: (line: string) => void output.write(escapeForTerminal(formatLine(line))) },
+    { write },
   );
   return new RateLimitedLogger(logger, options);
 }

@@ -35,9 +35,9 @@ function instructions(): [instruction: string, args: string][] {
 
 const isRoot = process.getuid?.() === 0;
 
-/** Drops privileges if running as root. */
+/** If running as root, changes to group 0 and a UID that owns nothing in the image. */
 function asNobody(argv: readonly string[]): readonly string[] {
-  const ids = [`--reuid=${NOBODY}`, `--regid=${NOBODY}`, '--clear-groups'];
+  const ids = [`--reuid=${NOBODY - 1}`, '--regid=0', '--clear-groups'];
   return isRoot ? ['setpriv', ...ids, ...argv] : argv;
 }
 
@@ -105,9 +105,9 @@ async function execute(instruction: string, args: string, stage: Stage, stages: 
     }
     case 'RUN': {
       const owner = isRoot ? `${NOBODY}` : `${process.getuid?.()}`;
-      const group = isRoot ? `${NOBODY}` : `${process.getgid?.()}`;
+      const group = isRoot ? '0' : `${process.getgid?.()}`;
       const command = args
-        .replace('-o node -g node', `-o ${owner} -g ${group}`)
+        .replace('-o node -g 0', `-o ${owner} -g ${group}`)
         .replace(/(?<=\s)\/(?=(?:etc|opt|usr|var)\/)/g, `${stage.root}/`);
       await run('/bin/sh', ['-c', command], {
         workingDirectory: inside('.'),

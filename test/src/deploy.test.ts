@@ -111,8 +111,10 @@ describe('Dockerfile', () => {
 
   it('runs valid commands as a non-root user with a data volume', async () => {
     const health = JSON.parse(/CMD (\[.*\])$/.exec(argumentsOf('HEALTHCHECK')[0]!)![1]!) as string[];
-    expect(health).toEqual(['polylog', 'health', '--live']);
-    expect(await isCommand(health.slice(1))).toBe(true);
+    expect(health).toEqual(['polylog-live']);
+    expect(argumentsOf('RUN').join()).toContain(
+      '/config/deploy/health-check.cjs /usr/local/bin/polylog-live',
+    );
     expect(JSON.parse(argumentsOf('ENTRYPOINT')[0]!)).toEqual(['polylog']);
     expect(await isCommand(JSON.parse(argumentsOf('CMD')[0]!) as string[])).toBe(true);
     expect([argumentsOf('USER'), argumentsOf('VOLUME'), argumentsOf('STOPSIGNAL')]).toEqual([
@@ -267,6 +269,13 @@ describe('polylog.service', () => {
     const [program, ...argv] = settingOf(key)!.split(' ');
     expect(program).toBe('/opt/polylog/node_modules/.bin/polylog');
     expect(await isCommand(argv)).toBe(true);
+  });
+
+  it('checks the configuration before it signals a reload', () => {
+    expect(unit.match(/(?<=^ExecReload=).*/gm)).toEqual([
+      settingOf('ExecStartPre'),
+      '/bin/kill -HUP $MAINPID',
+    ]);
   });
 
   it('sets readiness notification, a watchdog, and a sufficient stop timeout and file limit', () => {

@@ -1,4 +1,5 @@
 // `polylog check`: validates a configuration and checks it against the current machine.
+
 import { effectiveValues } from '../../config/effective.ts';
 import { checkMachine } from '../../config/host-checks.ts';
 import { jsonSchemaText } from '../../config/json-schema.ts';
@@ -6,6 +7,7 @@ import { type LoadedConfig, loadConfig } from '../../config/load.ts';
 import { checkPaths } from '../../config/paths.ts';
 import { printConfig } from '../../config/print.ts';
 import { type ConfigIssue, formatIssue, formatSource, sourceOf } from '../../config/sources.ts';
+import { reportAt } from '../../logging/journal.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type ConfigOptions, toLoadOptions } from './config-option.ts';
 
@@ -72,9 +74,9 @@ function printIssues(
   io: CliIo,
 ): void {
   if (output === 'table') {
-    for (const issue of errors) io.err(`${formatIssue(issue)}\n`);
+    for (const issue of errors) reportAt('error', io, `${formatIssue(issue)}\n`);
     for (const issue of warnings)
-      io.err(`${formatIssue({ ...issue, message: `warning: ${issue.message}` })}\n`);
+      reportAt('warn', io, `${formatIssue({ ...issue, message: `warning: ${issue.message}` })}\n`);
     return;
   }
   const entries = [

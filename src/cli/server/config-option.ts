@@ -7,6 +7,7 @@ import { type LoadedConfig, type LoadOptions, loadConfig } from '../../config/lo
 import { checkPaths } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
 import type { ConfigOrigin } from '../../lifecycle/last-config.ts';
+import { reportAt } from '../../logging/journal.ts';
 import { packageFile } from '../../package-files.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 
@@ -54,7 +55,7 @@ export async function configFromOptions(options: LoadOptions, io: CliIo): Promis
   const result = await loadConfig(options);
   const issues = result.issues ?? (await checkPaths(result.config));
   if (result.config && issues.length === 0) return result.config;
-  for (const issue of issues) io.err(`${formatIssue(issue)}\n`);
+  for (const issue of issues) reportAt('error', io, `${formatIssue(issue)}\n`);
   return undefined;
 }
 

@@ -6,6 +6,7 @@ import { Configuration } from '../../config/configuration.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import { formatIssue } from '../../config/sources.ts';
 import type { Broker, BrokerOptions } from '../../lifecycle/running-broker.ts';
+import { logsToJournal, reportAt } from '../../logging/journal.ts';
 import { createLogger, type HubLogger } from '../../logging/logger.ts';
 import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
@@ -33,7 +34,11 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   const options = toLoadOptions(flags, io);
   const config = await configFromOptions(options, io);
   if (!config) return EXIT.failed;
-  const log = await createLogger({ ...config.log, output: process.stderr });
+  const log = await createLogger({
+    ...config.log,
+    output: process.stderr,
+    hasPriorities: logsToJournal(io.environment),
+  });
   exitOnUncaughtError(log);
   limitYoungGeneration();
   limitOldGenerationGrowth();
@@ -56,6 +61,7 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   });
   process.on('SIGHUP', () => void configuration.reload());
   const controls = { configuration, levels: log.levels, isDemo: demo !== undefined };
+  const systemd = createSystemdNotifier(io.environment, log);
   const broker = await openBroker(config, log, controls, io, {
     onStopProgress: signals.extendDeadline,
     configOrigin: originOf(flags, config.file, io),
@@ -64,7 +70,6 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   brokerRef.broker = broker;
   const stopSimulation = await demo?.simulate(broker, log);
   announceReady(config, broker, log, io, demo);
-  const systemd = createSystemdNotifier(io.environment, log);
   systemd.ready();
   const cause = await Promise.race([
     signals.first.then((signal) => ({ signal })),
@@ -110,7 +115,7 @@ async function openBroker(
     const problem = startupProblem(error);
     if (!problem.isExpected) log.fatal('start-failed', { error });
     log.close();
-    io.err(`polylog: ${problem.line}\n`);
+    reportAt('error', io, `polylog: ${problem.line}\n`);
     return undefined;
   }
 }

@@ -1,26 +1,39 @@
 // Sends sd_notify readiness and watchdog messages. Node has no Unix datagram sockets, so this runs systemd-notify,
 // which requires `NotifyAccess=all` in the unit.
-import { execFile } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import type { Socket } from 'node:net';
 import type { Logger } from '../../../protocols/port/index.ts';
 import type { Environment } from '../../config/interpolation.ts';
 
-const PROGRAM = 'systemd-notify';
-const TIMEOUT_MS = 10_000;
+/** Ends with its input. systemd sends SIGTERM to every process of the unit, before the hub's last message. */
+const RELAY_SCRIPT = 'trap "" TERM HUP INT; while read -r states; do systemd-notify $states; done';
 
 interface SystemdNotifier {
   ready(): void;
   stopping(): void;
 }
 
-/** Returns a no-op unless NOTIFY_SOCKET is set. */
+/**
+ * Returns a no-op unless NOTIFY_SOCKET is set. Call before opening the data directory. Starting a process blocks the event
+ * loop until the child has closed its copies of the open files, and on NFS, each close can wait for the server.
+ */
 export function createSystemdNotifier(environment: Environment, log: Pick<Logger, 'warn'>): SystemdNotifier {
   if (environment['NOTIFY_SOCKET'] === undefined)
     return { ready: () => undefined, stopping: () => undefined };
-  const notify = (...states: string[]): void => {
-    execFile(PROGRAM, states, { timeout: TIMEOUT_MS }, (error) => {
-      if (error !== null) log.warn('notify-failed', { states, reason: error.message });
-    });
+  let relay: Socket | undefined;
+  const startRelay = (): void => {
+    const warn = (reason: unknown): void => log.warn('notify-failed', { reason: String(reason).trim() });
+    const child = spawn('/bin/sh', ['-c', RELAY_SCRIPT], { cwd: '/', stdio: ['pipe', 'ignore', 'pipe'] });
+    child.on('error', warn).unref();
+    // A child that could not be started may have no pipes.
+    (child.stderr as Socket | undefined)?.on('data', warn).unref();
+    relay = (child.stdin as Socket | undefined)?.on('error', warn).unref();
   };
+  const notify = (...states: string[]): void => {
+    if (!relay?.writable) startRelay();
+    relay?.write(`${states.join(' ')}\n`);
+  };
+  startRelay();
   let timer: NodeJS.Timeout | undefined;
   return {
     ready: () => {
@@ -31,6 +44,7 @@ export function createSystemdNotifier(environment: Environment, log: Pick<Logger
     stopping: () => {
       clearInterval(timer);
       notify('STOPPING=1', 'STATUS=stopping');
+      relay?.end();
     },
   };
 }

@@ -120,3 +120,11 @@ it('no level hides audit events', async () => {
   log.warn('jwks-refresh-failed');
   expect(events).toEqual(['audit-login', 'audit-changed', 'audit-denied']);
 });
+
+it.each(['text', 'json'] as const)('gives %s lines their priority in the journal', async (format) => {
+  const lines: string[] = [];
+  const output = { write: (line: string) => lines.push(line) };
+  const log = await createLogger({ format, level: 'debug', output, hasPriorities: true });
+  for (const level of ['debug', 'info', 'warn', 'error', 'fatal']) log[level]('started', { text: 'a\n<0>b' });
+  expect(lines.join('').match(/^.../gm)).toEqual(['<7>', '<6>', '<4>', '<3>', '<2>']);
+});

@@ -8,7 +8,7 @@ import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 const directory = temporaryDirectory();
 const callsFile = path.join(directory.path, 'calls');
 const program = path.join(directory.path, 'systemd-notify');
-writeFileSync(program, `#!/bin/sh\necho "$@" >> ${callsFile}\n`);
+writeFileSync(program, `#!/bin/sh\necho "$@" >> ${callsFile}\necho $PPID >> ${callsFile}.parents\n`);
 chmodSync(program, 0o755);
 vi.stubEnv('PATH', `${directory.path}:${process.env['PATH']}`);
 afterEach(() => writeFileSync(callsFile, ''));
@@ -22,11 +22,13 @@ it('sends READY, WATCHDOG and STOPPING', async () => {
     { warn: () => undefined },
   );
   systemd.ready();
-  // Each message has its own process, so they can arrive in any order.
   for (const line of ['READY=1 STATUS=serving', 'WATCHDOG=1'])
     await vi.waitFor(() => expect(lines()).toContain(line), { timeout: 10_000 });
   systemd.stopping();
   await vi.waitFor(() => expect(lines()).toContain('STOPPING=1 STATUS=stopping'), { timeout: 10_000 });
+  // Forking the hub for each message would block it while an NFS server is away.
+  const parents = new Set(readFileSync(`${callsFile}.parents`, 'utf8').trim().split('\n'));
+  expect([parents.size, parents.has(`${process.pid}`)]).toEqual([1, false]);
 });
 
 it('does nothing without NOTIFY_SOCKET', () => {
