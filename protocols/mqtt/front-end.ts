@@ -42,6 +42,7 @@ import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
+import { EndedSessions } from './outcomes/ended-sessions.ts';
 import { Outcomes } from './outcomes/outcomes.ts';
 import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
@@ -375,6 +376,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         retained.pending.take(clientId);
       },
       onProgress: () => this.#onStopProgress?.(),
+      ended: new EndedSessions({ hub, queues: dispatchers.queues, outcomes, devices, settings: options }),
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,

@@ -1,5 +1,7 @@
 // MQTT devices: connected clients, offline sessions and recently seen client IDs.
+
 import type { QueueSize } from './mqtt-inspector.ts';
+import type { Principal } from './security.ts';
 
 /**
  * - `client-disconnect`: the client sent DISCONNECT.
@@ -104,6 +106,28 @@ export interface DeviceDetail extends DeviceView {
   readonly refusals: readonly DeviceRefusal[];
 }
 
+/** A message to a device. The fields from its record are undefined if that cannot be read any more. */
+export interface DeviceDelivery {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly mqttTopic: string | undefined;
+  readonly timestampMs: number | undefined;
+  readonly receiptId: string | undefined;
+  readonly state: 'queued' | 'sent' | 'acknowledged' | 'dropped' | 'unknown';
+  /** Why the message was dropped, or will be under the current access rules. */
+  readonly reason: string | undefined;
+  /** When it reached its state, if a node remembers that. */
+  readonly stateAtMs: number | undefined;
+}
+
+export interface DeviceDeliveries {
+  /** Newest first. */
+  readonly items: readonly DeviceDelivery[];
+  /** Whether a node did not answer, or the log was not searched completely. */
+  readonly isPartial: boolean;
+}
+
 export type DeviceOrder = 'name' | 'queued' | 'reconnects' | 'dropped';
 
 export interface DeviceQuery {
@@ -136,4 +160,8 @@ export interface MqttDeviceAdmin {
   read(clientId: string): Promise<DeviceDetail | undefined>;
   /** Why some of this node's client events cannot be written now. */
   eventProblem(): string | undefined;
+  /** @internal */
+  receiptProblem(): string | undefined;
+  /** The recent messages to a device, on the topics that the caller may read. @internal */
+  deliveries(clientId: string, caller: Principal): Promise<DeviceDeliveries>;
 }

@@ -69,7 +69,8 @@ it("shows a device's queue, will, subscriptions, connections and messages", asyn
   await ui.sees(`User ${HTML} Address 127.0.0.1`, ui.card('Details'));
   await ui.sees(`Will plant/will${HTML}`, ui.card('Details'));
   await ui.sees(`plant/set${HTML} 1`, ui.card('Subscriptions'));
-  await ui.sees(`plant/state${HTML} ${HTML}`, ui.card('Recent messages'));
+  await ui.sees(`plant/state${HTML} ${HTML}`, ui.card('Messages from the device'));
+  await ui.sees(`plant/set${HTML} queued`, ui.card('Messages to the device'));
   await ui.click('Positions');
   await ui.sees('Queued 2', ui.card('Queued'));
   await ui.click('Device');

@@ -1,4 +1,5 @@
 // Admin API view of devices. A list is selected from memory, and only its page is read from the log or other nodes.
+
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
@@ -10,6 +11,7 @@ import type {
   MqttDeviceAdmin,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
 import { liveDevices } from './live-devices.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
@@ -109,8 +111,18 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
     return device && readDeviceDetail(context, sizes, device, live);
   }
 
-  directory.serve({ live: (query) => liveDevices(context, sizes, query), read: readCoordinated });
-  return { list, read: (clientId) => directory.read(clientId), eventProblem: () => devices.eventProblem };
+  directory.serve({
+    live: (query) => liveDevices(context, sizes, query),
+    read: readCoordinated,
+    deliveries: (clientId) => nodeDeliveries(context, clientId),
+  });
+  return {
+    list,
+    read: (clientId) => directory.read(clientId),
+    eventProblem: () => devices.eventProblem,
+    receiptProblem: () => context.outcomes.receiptProblem,
+    deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),
+  };
 }
 
 function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {

@@ -97,8 +97,9 @@ export class BacklogSender implements QueueConsumer {
     this.#limited = undefined;
   }
 
-  onUnselected({ source, offset }: QueueCursor, count: number): void {
-    this.#session.dropRange('offline', { source: source.partition, sourceOffset: offset }, count);
+  onUnselected({ source, offset, window }: QueueCursor, count: number): void {
+    const first = { source: source.partition, sourceOffset: window!.next(offset, 'all') };
+    this.#session.dropRange('offline', first, count);
   }
 
   onDeleted(

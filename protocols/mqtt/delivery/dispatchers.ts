@@ -149,6 +149,7 @@ export class Dispatchers {
         starts.set(dispatcher, start);
         first = Math.min(first, start);
       }
+      if (first < cursor) session.noteReplay(toLogPosition(dispatcher, cursor));
       session.lag?.rewind(dispatcher, first);
     }
     session.lag?.resume();

@@ -134,6 +134,14 @@ export class Devices {
     this.#stores.get(record.partition)?.noteChanged(clientId);
   }
 
+  /** Counts the messages that an offline session lost when it ended. */
+  noteDropped(clientId: string, count: number): void {
+    const record = this.history.records.get(clientId);
+    if (record === undefined || count === 0) return;
+    record.dropped += count;
+    this.#stores.get(record.partition)?.noteChanged(clientId);
+  }
+
   /** Stores all devices if a reload has asked for that, and announces the connected ones if it has changed the topic. */
   reconfigure(): void {
     const { history } = this;

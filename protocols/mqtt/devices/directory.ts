@@ -1,5 +1,8 @@
 // Access to the nodes that know a device. On a single node, every call is local.
-import type { DeviceDetail, DeviceRefusal, QueueSize } from '../../port/index.ts';
+
+import type { DeviceDetail, DeviceRefusal, Principal, QueueSize } from '../../port/index.ts';
+import type { RecentOutcome } from '../outcomes/recent-outcomes.ts';
+import type { SessionContents } from '../persistence/session-store.ts';
 import type { Activity } from './departure.ts';
 
 /** The state of an open connection, which only its node has. */
@@ -14,11 +17,23 @@ export type LiveQuery =
   | { readonly clientIds: readonly string[]; readonly withDetail?: boolean }
   | { readonly top: 'queued' | 'dropped' };
 
+export interface SessionPositions extends Pick<SessionContents, 'subscriptions' | 'cursors' | 'inFlight'> {
+  readonly owner: Principal | undefined;
+}
+
+/** One node's knowledge of the messages to a client. */
+export interface NodeDeliveries {
+  readonly recent: readonly RecentOutcome[];
+  /** Set on the node that has the connection. */
+  readonly connected?: SessionPositions;
+}
+
 /** The answers of this node. */
 export interface LocalDevices {
   live(query: LiveQuery): Promise<LiveDevice[]>;
   /** For a client ID that this node coordinates. */
   read(clientId: string): Promise<DeviceDetail | undefined>;
+  deliveries(clientId: string): NodeDeliveries;
 }
 
 export interface DeviceDirectory {
@@ -27,6 +42,8 @@ export interface DeviceDirectory {
   /** Leaves out the connections of nodes that do not answer. */
   live(query: LiveQuery): Promise<LiveDevice[]>;
   read(clientId: string): Promise<DeviceDetail | undefined>;
+  /** Asks every node, because the client may have used any. Undefined for a node that does not answer. */
+  deliveries(clientId: string): Promise<(NodeDeliveries | undefined)[]>;
   /** Adds a refusal to the device's history, if its coordinator can be reached. */
   refused(clientId: string, refusal: DeviceRefusal): void;
   close(): void;

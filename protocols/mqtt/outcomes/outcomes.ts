@@ -1,4 +1,5 @@
 // Records every outcome of a message for a client: in the counters, the log, the recent outcomes and as a receipt.
+
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Hub, MetricSink } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -6,6 +7,7 @@ import { EventTopic } from '../devices/event-topic.ts';
 import type { MqttOptions } from '../options.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Forwarder } from '../session/forwarder.ts';
+import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
 import { LOSSES, type LossReason, type Outcome } from './outcome.ts';
 import { INVALID_RECEIPT_ID, RECEIPT_ID_BYTES_MAX } from './receipt-request.ts';
@@ -20,7 +22,16 @@ export interface Recipient extends BlockHolder, ReceiptClient {
   /** A run of losses with one reason is logged as one warning. */
   lastWarning: LossReason | undefined;
   receipts: ReceiptWriter | undefined;
+  /** The sends that were remembered in this second. */
+  sendSecond: number;
+  sendCount: number;
+  /** By {@link topicPartitionKey}, the offsets below which a replay of an earlier connection continues. */
+  replayEnds: ReadonlyMap<string, LogPosition> | undefined;
 }
+
+/** Remembered sends per client and second. The entries of a faster stream would be overwritten at once. */
+const SENDS_MAX = 1000;
+const QOS0_SENDS_MAX = 32;
 
 interface Details {
   /** The number of messages, of which the origin is the first. */
@@ -68,8 +79,11 @@ export class Outcomes {
     if (log.debugEnabled === true) this.#logDebug(client, outcome, message, origin, packetId, details);
 
     const hasEntry = completes && this.recent.complete(client, packetId, outcome, clock);
-    if (!hasEntry && origin !== undefined)
-      this.recent.add(client, outcome, origin, completes ? 0 : packetId, origin.nowMs ?? clock.now());
+    if (!hasEntry && origin !== undefined) {
+      const nowMs = origin.nowMs ?? clock.now();
+      if (outcome !== 'sent' || remembersSend(client, packetId, nowMs))
+        this.recent.add(client, outcome, origin, completes ? 0 : packetId, nowMs);
+    }
 
     if (completes && client.receipts?.expects(packetId))
       client.receipts.complete(packetId, outcome, details?.detail);
@@ -112,8 +126,10 @@ export class Outcomes {
   }
 
   #receiptId(client: Recipient, message: MessageView, origin: Origin | undefined): string | undefined {
-    const mayAsk = origin !== undefined && origin.isReplay !== true && this.writesReceipts(client);
-    return mayAsk ? message.receiptId : undefined;
+    if (origin === undefined || origin.isReplay || !this.writesReceipts(client)) return undefined;
+    // An in-flight message has no log source, and knows whether it was replayed.
+    const replayEnd = origin.logSource && client.replayEnds?.get(topicPartitionKey(origin.source));
+    return replayEnd && origin.sourceOffset < replayEnd.offset ? undefined : message.receiptId;
   }
 
   #writerOf(client: Recipient): ReceiptWriter {
@@ -179,4 +195,15 @@ export class Outcomes {
   #positionOf({ source: { topicId, partition }, sourceOffset: offset }: Origin) {
     return { topic: this.#hub.topics.getById(topicId)?.name, partition, offset };
   }
+}
+
+function remembersSend(client: Recipient, packetId: number, nowMs: number): boolean {
+  const second = nowMs >> 10;
+  if (client.sendSecond !== second) {
+    client.sendSecond = second;
+    client.sendCount = 0;
+  }
+  if (client.sendCount >= (packetId === 0 ? QOS0_SENDS_MAX : SENDS_MAX)) return false;
+  client.sendCount++;
+  return true;
 }

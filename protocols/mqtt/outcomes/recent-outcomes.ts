@@ -10,10 +10,11 @@ import { OUTCOMES, type Outcome } from './outcome.ts';
 const MAIN_ENTRIES = 16;
 const MINOR_ENTRIES = 4;
 
-// The header: the block's serial number, and the next entry of each ring.
+// The header: the block's serial number, the next entry of each ring, and the number of packet IDs.
 const SERIAL = 0;
 const NEXT_MAIN = 4;
 const NEXT_MINOR = 5;
+const AWAITED = 6;
 /** The packet ID of each main entry that awaits an acknowledgement on the current connection; otherwise 0. */
 const PACKET_IDS = 8;
 const HEADER_BYTES = PACKET_IDS + 2 * MAIN_ENTRIES;
@@ -87,7 +88,7 @@ export class RecentOutcomes {
     } else {
       index = table.getUint8(blockAt + NEXT_MAIN);
       table.setUint8(blockAt + NEXT_MAIN, (index + 1) & (MAIN_ENTRIES - 1));
-      table.setUint16(blockAt + PACKET_IDS + 2 * index, packetId, true);
+      this.#setPacketId(blockAt, index, packetId);
       index += MINOR_ENTRIES;
     }
     const { topicId, partition } = origin.source;
@@ -104,12 +105,12 @@ export class RecentOutcomes {
 
   /** Replaces the outcome of an in-flight message. Returns false if it has no entry. */
   complete(client: BlockHolder, packetId: number, outcome: Outcome, clock: { now(): number }): boolean {
-    if (!this.#holds(client)) return false;
+    if (!this.#holds(client) || this.#table.getUint8(client.blockAt + AWAITED) === 0) return false;
     const table = this.#table;
     const { blockAt } = client;
     for (let index = 0; index < MAIN_ENTRIES; index++) {
       if (table.getUint16(blockAt + PACKET_IDS + 2 * index, true) !== packetId) continue;
-      table.setUint16(blockAt + PACKET_IDS + 2 * index, 0, true);
+      this.#setPacketId(blockAt, index, 0);
       const at = entryAt(blockAt, MINOR_ENTRIES + index);
       table.setUint8(at + STATE, codeOf(outcome));
       table.setFloat64(at + TIME, clock.now(), true);
@@ -120,7 +121,8 @@ export class RecentOutcomes {
 
   /** Call when a connection ends, because the next one may use its packet IDs for other messages. */
   forgetPacketIds(client: BlockHolder): void {
-    if (this.#holds(client)) this.#clear(client.blockAt + PACKET_IDS, 2 * MAIN_ENTRIES);
+    if (!this.#holds(client)) return;
+    for (let index = 0; index < MAIN_ENTRIES; index++) this.#setPacketId(client.blockAt, index, 0);
   }
 
   /** In no particular order. A message that was resent has several entries. */
@@ -181,13 +183,17 @@ export class RecentOutcomes {
     this.#nextVictim = (block + 1) % blocks.limit;
     this.#blockByKey.delete(this.#keys[block]!);
     blocks.release(this.#owners[block]);
-    this.#clear(block * BLOCK_BYTES, BLOCK_BYTES);
+    new Uint8Array(this.#table.buffer, block * BLOCK_BYTES, BLOCK_BYTES).fill(0);
     this.evictions++;
     return block;
   }
 
-  #clear(from: number, bytes: number): void {
-    for (let at = from; at < from + bytes; at += 8) this.#table.setFloat64(at, 0, true);
+  #setPacketId(blockAt: number, index: number, packetId: number): void {
+    const table = this.#table;
+    const at = blockAt + PACKET_IDS + 2 * index;
+    const change = (packetId === 0 ? 0 : 1) - (table.getUint16(at, true) === 0 ? 0 : 1);
+    table.setUint8(blockAt + AWAITED, table.getUint8(blockAt + AWAITED) + change);
+    table.setUint16(at, packetId, true);
   }
 }
 

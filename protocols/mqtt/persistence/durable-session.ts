@@ -8,10 +8,10 @@ import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { SentPosition, Session, SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
-import { type LogPosition, mergePositions } from '../state-records/log-positions.ts';
+import { byTopicPartition, type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
+import { type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
 import type { ReceivedState } from './received-state.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
@@ -80,6 +80,7 @@ export class DurableSession implements SessionPersistence {
     this.expirySeconds = stored.session.expirySeconds;
     this.will = stored.session.will;
     this.received = storage.received;
+    session.replayEnds = stored.delivery.replayEnds && byTopicPartition(stored.delivery.replayEnds);
     this.#storedStarts = stored.subscriptions.flatMap(({ starts }) => starts);
     for (const { packetId, topicId, partition, offset, retain, wantsReceipt } of stored.delivery.inFlight) {
       this.#positions.set(packetId, { topicId, partition, offset, retain, wantsReceipt });
@@ -309,12 +310,21 @@ export class DurableSession implements SessionPersistence {
     }
     const delivery: StoredDelivery = {
       cursors,
+      ...(this.#session.replayEnds && { replayEnds: this.#unfinishedReplays(this.#session.replayEnds) }),
       lastPacketId: this.#session.inFlight.lastPacketId,
       inFlight,
       lostToRetention: this.#session.lostToRetention,
       checkpoint,
     };
     return { delivery, ...(sharedSnapshot && { sharedSnapshot }), ...(base !== undefined && { base }) };
+  }
+
+  #unfinishedReplays(ends: Map<string, LogPosition>): LogPosition[] {
+    for (const [key, end] of ends) {
+      const source = this.#host.dispatchers.sourceOf(end);
+      if (source === undefined || sessionCursor(this.#session, source) >= end.offset) ends.delete(key);
+    }
+    return [...ends.values()];
   }
 
   #takeCursors(): CursorChange {

@@ -83,6 +83,8 @@ export interface SessionContents {
   /** A node of release 0.2.0 reports neither of these. */
   readonly inflight?: number;
   readonly will?: StoredWill | undefined;
+  readonly inFlight?: StoredDelivery['inFlight'];
+  readonly replayEnds?: StoredDelivery['replayEnds'];
 }
 
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
@@ -330,9 +332,17 @@ export class SessionStore {
     const stored = await this.read(clientId);
     if (stored === undefined) return undefined;
     const cursors = allCursors(stored);
-    const { lostToRetention = 0, inFlight } = stored.delivery;
+    const { lostToRetention = 0, inFlight, replayEnds } = stored.delivery;
     const { will } = stored.session;
-    return { subscriptions: stored.subscriptions, cursors, lostToRetention, inflight: inFlight.length, will };
+    return {
+      subscriptions: stored.subscriptions,
+      cursors,
+      lostToRetention,
+      inflight: inFlight.length,
+      inFlight,
+      replayEnds,
+      will,
+    };
   }
 
   /** Like {@link read}, for the session record alone. */

@@ -1,10 +1,12 @@
 // Sessions as the rest of the front end sees them, on a single node (standalone/) or in a cluster (cluster/sessions/).
+
 import type { AppendRejected } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Departure } from '../devices/departure.ts';
 import type { Devices } from '../devices/devices.ts';
 import type { Hooks } from '../hooks.ts';
 import type { MqttOptions } from '../options.ts';
+import type { EndedSessions } from '../outcomes/ended-sessions.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import type { Session } from '../session/session.ts';
 import type { RestoreOptions } from './restore-session.ts';
@@ -105,6 +107,7 @@ export interface SessionsOptions extends RestoreOptions {
   readonly clients: ReadonlyMap<string, SessionClient>;
   readonly devices: Devices;
   readonly counters: MqttCounters;
+  readonly ended: EndedSessions;
   readonly settings: MqttOptions;
   /** Discards a session's progress through retained messages. */
   forgetRetained(clientId: string): void;

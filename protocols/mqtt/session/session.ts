@@ -29,7 +29,7 @@ import {
 import { describeReason, isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
+import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Lag, type LogSource, type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
@@ -189,7 +189,11 @@ export class Session implements Recipient {
   /** Messages from and to the client on this connection. At QoS 1 and 2, only an acknowledged one is delivered. */
   published = 0;
   delivered = 0;
-  // Only outcomes/ changes these four.
+  /** The ends of unfinished replays. Only a persistent session on a hub with receipts has them. */
+  replayEnds: Map<string, LogPosition> | undefined;
+  // Only outcomes/ changes these six.
+  sendSecond = 0;
+  sendCount = 0;
   blockAt = 0;
   blockSerial = 0;
   lastWarning: LossReason | undefined;
@@ -332,6 +336,14 @@ export class Session implements Recipient {
   /** Call after adding a subscription, which the user may read, or after removing the last one. */
   releaseAccessHold(): void {
     this.#accessHold?.release();
+  }
+
+  /** Records that a replay has moved a cursor back from this position. */
+  noteReplay(end: LogPosition): void {
+    if (this.durable === undefined || !this.writesReceipts) return;
+    this.replayEnds ??= new Map();
+    const key = topicPartitionKey(end);
+    if (end.offset > (this.replayEnds.get(key)?.offset ?? 0)) this.replayEnds.set(key, end);
   }
 
   /** Records that a partition's cursor advanced without a delivery. */

@@ -1,7 +1,13 @@
 // The device directory of a single node.
 import type { DeviceDetail, DeviceRefusal } from '../../port/index.ts';
 import type { DeviceHistory } from '../devices/device-history.ts';
-import type { DeviceDirectory, LiveDevice, LiveQuery, LocalDevices } from '../devices/directory.ts';
+import type {
+  DeviceDirectory,
+  LiveDevice,
+  LiveQuery,
+  LocalDevices,
+  NodeDeliveries,
+} from '../devices/directory.ts';
 
 export class LocalDirectory implements DeviceDirectory {
   readonly #history: DeviceHistory;
@@ -21,6 +27,10 @@ export class LocalDirectory implements DeviceDirectory {
 
   read(clientId: string): Promise<DeviceDetail | undefined> {
     return this.#local.read(clientId);
+  }
+
+  async deliveries(clientId: string): Promise<NodeDeliveries[]> {
+    return [this.#local.deliveries(clientId)];
   }
 
   refused(clientId: string, refusal: DeviceRefusal): void {

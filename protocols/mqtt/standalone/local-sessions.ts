@@ -9,6 +9,7 @@ import type { AppendRejected, Hub } from '../../port/index.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { userOf } from '../devices/departure.ts';
 import { disconnectedByAdmin, MqttError, unavailableError } from '../errors.ts';
+import type { EndReason } from '../outcomes/ended-sessions.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { DurableSession } from '../persistence/durable-session.ts';
 import { OperationQueues } from '../persistence/operation-queues.ts';
@@ -188,7 +189,7 @@ export class LocalSessions implements Sessions {
       if (!this.store.index.has(clientId)) return false;
       this.#options.clients.get(clientId)?.fail(disconnectedByAdmin());
       await this.#finalWrites.get(clientId);
-      return (await this.#end(clientId)) ?? true;
+      return (await this.#end(clientId, 'session-deleted')) ?? true;
     });
   }
 
@@ -228,7 +229,7 @@ export class LocalSessions implements Sessions {
     checkOwner(this.#hub.access, principal, previous?.session.owner);
     const plan = planConnect(request, previous !== undefined);
     if (plan.storesSession) this.limits.checkRuleGrowth(principal, clientId);
-    if (plan.discards && (await this.#end(clientId)) !== undefined)
+    if (plan.discards && (await this.#end(clientId, 'clean-start')) !== undefined)
       throw unavailableError('The previous session could not be discarded');
     if (wills.isDue(clientId) && !(await wills.publishDue(clientId)))
       throw unavailableError('The will of the previous connection could not be stored');
@@ -258,7 +259,10 @@ export class LocalSessions implements Sessions {
       if (this.#hasDueWill(clientId)) await this.#runDue(clientId);
       return this.store.readForUpdate(clientId);
     }
-    await this.#end(clientId);
+    const failure = await this.#end(clientId, 'session-expired');
+    // A new session would overwrite the messages whose receipts are missing.
+    if (failure !== undefined && this.#hub.settings.receiptsTopic !== undefined)
+      throw unavailableError(failure.message);
     return undefined;
   }
 
@@ -350,8 +354,9 @@ export class LocalSessions implements Sessions {
       const [changes] = await Promise.all([storable, publishes?.settled(), durable.pendingWrite]);
       // The stored record still contains the will, so after a crash here the next start publishes it.
       await willWrite;
+      // With receipts, the session is stored and expires at once, which reports its remaining messages.
       const failure =
-        durable.expirySeconds === 0
+        durable.expirySeconds === 0 && !session.writesReceipts
           ? await this.#remove(clientId)
           : await this.store.write(clientId, { received: durable.received.snapshot(), ...changes });
       if (failure === undefined) return;
@@ -373,14 +378,15 @@ export class LocalSessions implements Sessions {
   }
 
   /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. */
-  async #end(clientId: string): Promise<AppendRejected | undefined> {
+  async #end(clientId: string, reason: EndReason): Promise<AppendRejected | undefined> {
     this.#assertDetached(clientId);
     if (this.store.index.deadlinesOf(clientId).willAtMs < Number.POSITIVE_INFINITY) {
       await this.#publishWill(clientId);
       // If the deletion fails, the retry must not publish the will again.
       this.store.index.clearWill(clientId);
     }
-    return this.#remove(clientId);
+    const message = await this.#options.ended.dropMessages(this.store, clientId, reason);
+    return message === undefined ? this.#remove(clientId) : { refused: 'storage', message };
   }
 
   async #remove(clientId: string): Promise<AppendRejected | undefined> {
@@ -420,7 +426,7 @@ export class LocalSessions implements Sessions {
     const { clock, log } = this.#hub;
     const { endAtMs, willAtMs } = this.store.index.deadlinesOf(clientId);
     if (endAtMs <= clock.now()) {
-      const failure = await this.#end(clientId);
+      const failure = await this.#end(clientId, 'session-expired');
       if (failure !== undefined)
         return log.error('mqtt-session-not-ended', { clientId, message: failure.message });
       this.#options.counters.sessionsExpired++;

@@ -23,6 +23,8 @@ import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
 const CURSORS_VERSION = 1;
 const DELIVERY_VERSION = 2;
+/** Added to the partition of a replay end, which is stored among the cursors. Older releases ignore unknown partitions. */
+const REPLAY_END_BIAS = 2 ** 30;
 
 export interface StoredCursors {
   /** The snapshot ID. Equal IDs mean equal positions, across all sessions. */
@@ -42,6 +44,8 @@ export interface StoredDelivery {
    * record is delivered from its beginning.
    */
   readonly cursors: readonly LogPosition[] | undefined;
+  /** The offsets at which unfinished replays end, so that they cause no receipts after a reconnect. */
+  readonly replayEnds?: readonly LogPosition[] | undefined;
   readonly lastPacketId: number;
   /** In original send order. */
   readonly inFlight: readonly StoredInFlight[];
@@ -87,7 +91,12 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   const writer = new RecordWriter();
   writer.byte(DELIVERY_VERSION);
   writer.byte(delivery.cursors === undefined ? 0 : 1);
-  if (delivery.cursors !== undefined) writePositions(writer, delivery.cursors);
+  const replayEnds = delivery.replayEnds?.map((end) => ({
+    ...end,
+    partition: end.partition + REPLAY_END_BIAS,
+  }));
+  if (delivery.cursors !== undefined)
+    writePositions(writer, replayEnds?.concat(delivery.cursors) ?? delivery.cursors);
   writer.integer(delivery.lastPacketId);
   const topicIds = [...new Set(delivery.inFlight.map(({ topicId }) => topicId))];
   const indexByTopicId = new Map(topicIds.map((topicId, index) => [topicId, index]));
@@ -125,6 +134,10 @@ export function summarizeDelivery(value: Buffer): {
   return { inFlightCount, checkpointId: parser.remaining > 0 ? parser.topicId() : undefined };
 }
 
+function isReplayEnd({ partition }: LogPosition): boolean {
+  return partition >= REPLAY_END_BIAS;
+}
+
 export function decodeDelivery(value: Buffer): StoredDelivery {
   const { parser } = openRecord(value, DELIVERY_VERSION);
   const cursors = parser.byte() === 0 ? undefined : readPositions(parser);
@@ -150,6 +163,12 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
   });
   return {
     cursors,
+    ...(cursors?.some(isReplayEnd) && {
+      cursors: cursors.filter((cursor) => !isReplayEnd(cursor)),
+      replayEnds: cursors
+        .filter(isReplayEnd)
+        .map((end) => ({ ...end, partition: end.partition - REPLAY_END_BIAS })),
+    }),
     lastPacketId,
     inFlight,
     ...(parser.remaining > 0 && { lostToRetention: parser.integer() }),

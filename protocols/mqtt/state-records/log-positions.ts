@@ -88,3 +88,7 @@ export function mergePositions(base: readonly LogPosition[], changed: readonly L
   for (const position of changed) merged.set(topicPartitionKey(position), position);
   return [...merged.values()];
 }
+
+export function byTopicPartition(positions: readonly LogPosition[]): Map<string, LogPosition> {
+  return new Map(positions.map((position) => [topicPartitionKey(position), position]));
+}

@@ -282,6 +282,9 @@ function* clientEvents({ target: { messaging } }: CheckContext): Generator<Probl
   const reason = messaging?.devices.eventProblem();
   if (reason !== undefined)
     yield warning('client-events-delayed', `client events cannot be written: ${reason}`, pageLink('devices'));
+  const receiptReason = messaging?.devices.receiptProblem();
+  if (receiptReason !== undefined)
+    yield warning('receipts-delayed', `receipts cannot be written: ${receiptReason}`, pageLink('devices'));
 }
 
 function* lastValues({ target: { messaging } }: CheckContext): Generator<Problem> {

@@ -1,6 +1,6 @@
-// The route that finds the messages that a device published recently.
+// The route that finds the recent messages from and to a device.
 import * as z from 'zod';
-import type { Partition, RecordCursor } from '../../../protocols/port/index.ts';
+import type { DeviceDelivery, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { textEncoding } from '../http/byte-text.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { ConcurrencyLimit, type RequestLimits } from '../http/request-limits.ts';
@@ -30,9 +30,30 @@ const messageSchema = z.strictObject({
   bytes: count.meta({ description: 'The full payload size.' }),
 });
 
+const deliverySchema = messageSchema.pick({ topic: true, partition: true, offset: true }).extend({
+  mqttTopic: z.string().nullable().meta({ description: 'null = the record cannot be read any more.' }),
+  timestampMs: milliseconds.nullable(),
+  receiptId: z.string().nullable().meta({ description: 'The `polylog.receipt` header.' }),
+  state: z.enum(['queued', 'sent', 'acknowledged', 'dropped', 'unknown']),
+  reason: z.string().nullable().meta({ description: 'Why the message was dropped.' }),
+  stateAtMs: milliseconds.nullable().meta({ description: 'When it reached its state; null = not known.' }),
+});
+
 const messagesSchema = z
-  .strictObject({ items: z.array(messageSchema), next: z.null() })
-  .meta({ id: 'MqttDeviceMessages', description: `Up to ${MESSAGES_MAX} messages, newest first.` });
+  .strictObject({
+    items: z.array(messageSchema).meta({ description: `Up to ${MESSAGES_MAX} messages from the device.` }),
+    next: z.null(),
+    deliveries: z.array(deliverySchema).meta({ description: 'Messages to the device.' }),
+    deliveriesPartial: z.boolean().meta({ description: 'Whether a node or a part of the log is left out.' }),
+  })
+  .meta({ id: 'MqttDeviceMessages', description: 'Recent messages, newest first.' });
+
+const messagesQuery = z.object({
+  direction: z
+    .enum(['from-device', 'to-device'])
+    .optional()
+    .meta({ description: 'Leaves the other list empty.' }),
+});
 
 type Message = z.output<typeof messageSchema>;
 
@@ -43,13 +64,14 @@ export function deviceMessagesRoute(server: HttpServer, target: AdminTarget, lim
     config: { role: 'viewer', errorCodes: ['not_found', 'too_many_requests', 'storage', 'not_ready'] },
     schema: {
       operationId: 'listMqttDeviceMessages',
-      summary: "Find a device's messages among the newest records, and around its last publish.",
+      summary: 'List the messages that a device published recently, and the state of those to it.',
       tags: ['mqtt'],
       params: clientParams,
+      querystring: messagesQuery,
       response: { 200: messagesSchema, ...errorResponses },
     },
     handler: async (request, reply) => {
-      const { principal, params } = request;
+      const { principal, params, query } = request;
       const messaging = requireMqttAdmin(target, principal, 'describe');
       const { lastPublished } = (await readDevice(messaging, params.client)) ?? {};
       const clientId = Buffer.from(params.client);
@@ -72,8 +94,7 @@ export function deviceMessagesRoute(server: HttpServer, target: AdminTarget, lim
         for (const [key] of newestFirst(found).slice(MESSAGES_MAX)) found.delete(key);
       };
       const reader = new RecordReader(hub, limits, request, reply.raw);
-      const release = scans.acquire(principal);
-      try {
+      const findPublished = async (): Promise<Message[]> => {
         const last =
           lastPublished && hub.topics.getById(lastPublished.topicId)?.partitions[lastPublished.partition];
         if (last !== undefined)
@@ -83,13 +104,35 @@ export function deviceMessagesRoute(server: HttpServer, target: AdminTarget, lim
           .flatMap(({ internal, partitions }) => (internal ? [] : partitions))
           .filter(({ logStartOffset, lastStableOffset }) => lastStableOffset > logStartOffset);
         await visitRecentRecords(hub, reader, partitions.slice(0, PARTITIONS_MAX), visit);
+        return newestFirst(found)
+          .slice(0, MESSAGES_MAX)
+          .map(([, message]) => message);
+      };
+      const release = scans.acquire(principal);
+      try {
+        const items = query.direction === 'to-device' ? [] : await findPublished();
+        const sent =
+          query.direction === 'from-device'
+            ? undefined
+            : await messaging.devices.deliveries(params.client, principal);
+        const deliveries = sent?.items.map(toDeliveryItem) ?? [];
+        return { items, next: null, deliveries, deliveriesPartial: sent?.isPartial ?? false };
       } finally {
         release();
       }
-      const items = newestFirst(found).map(([, message]) => message);
-      return { items: items.slice(0, MESSAGES_MAX), next: null };
     },
   });
+}
+
+function toDeliveryItem(delivery: DeviceDelivery): z.output<typeof deliverySchema> {
+  const {
+    mqttTopic = null,
+    timestampMs = null,
+    receiptId = null,
+    reason = null,
+    stateAtMs = null,
+  } = delivery;
+  return { ...delivery, mqttTopic, timestampMs, receiptId, reason, stateAtMs };
 }
 
 function newestFirst(messages: ReadonlyMap<string, Message>): [string, Message][] {

@@ -1,4 +1,5 @@
 import { Option } from 'commander';
+import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import {
   addAdminCommand,
@@ -27,6 +28,7 @@ interface Connection {
 interface DeviceItem extends Connection, QueueSize {
   readonly clientId: string;
   readonly connected: boolean;
+  readonly persistent: boolean;
   readonly lastSeenMs: number | null;
   readonly reconnects: number;
   readonly lastRefusal: { readonly reason: string } | null;
@@ -43,9 +45,21 @@ interface Device extends DeviceItem {
   readonly refusals: readonly { readonly atMs: number; readonly address: string; readonly reason: string }[];
 }
 
+interface Delivery {
+  readonly mqttTopic: string | null;
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+  readonly timestampMs: number | null;
+  readonly receiptId: string | null;
+  readonly state: string;
+  readonly reason: string | null;
+}
+
 type ListOptions = AdminOptions & Partial<Record<'search' | 'byUser' | 'address' | 'state' | 'sort', string>>;
 
 const PATH = '/api/v1/mqtt/devices';
+const FILTERS_SHOWN_MAX = 10;
 const RANKED_MAX = 100;
 /** Each request continues the search for the longest queues. */
 const RANKING_REQUESTS_MAX = 200;
@@ -66,6 +80,7 @@ Examples:
   polylog devices --state offline            which are down, since when, and why
   polylog devices --sort reconnects          the least stable first
   polylog devices show boiler-7
+  polylog devices messages boiler-7          what became of the commands to it
 `;
 
 export function addDeviceCommands(cli: CommandLine): void {
@@ -126,6 +141,61 @@ export function addDeviceCommands(cli: CommandLine): void {
         );
       }),
     );
+  addAdminCommand(devices, 'messages', 'list the recent messages to a device, and what became of each', [
+    'devices messages boiler-7',
+    'devices messages boiler-7 --output json | jq .state',
+  ])
+    .argument('<client>')
+    .action(
+      adminAction(cli, (admin, options: AdminOptions, id: string) => printMessages(cli, admin, options, id)),
+    );
+}
+
+async function printMessages(
+  { io }: CommandLine,
+  admin: AdminClient,
+  options: AdminOptions,
+  id: string,
+): Promise<void> {
+  const path = `${PATH}/${encodeURIComponent(id)}`;
+  const device = await admin.request<Device>('GET', path);
+  const { deliveries = [], deliveriesPartial = true } = await admin.request<{
+    deliveries?: Delivery[];
+    deliveriesPartial?: boolean;
+  }>('GET', `${path}/messages?direction=to-device`);
+  const headings = ['TIME', 'MQTT TOPIC', 'POSITION', 'STATE', 'REASON', 'RECEIPT ID'];
+  await printItems(io, options, deliveries.toReversed(), headings, (item) => [
+    formatTimestamp(item.timestampMs),
+    item.mqttTopic,
+    `${item.topic}:${item.partition}@${item.offset}`,
+    item.state,
+    item.reason,
+    item.receiptId,
+  ]);
+  if (options.output === 'table') io.out(`\n${describeReception(device)}`);
+  if (deliveriesPartial)
+    io.err(
+      'warning: the list is incomplete: a node did not answer, or the log was not searched completely\n',
+    );
+}
+
+/** The facts that explain a message that is not in the list. */
+function describeReception(device: Device): string {
+  const { connected, persistent, subscriptions, disconnectReason, warnings, lastRefusal } = device;
+  const reason = warnings.includes('refused') ? `refused: ${lastRefusal!.reason}` : disconnectReason;
+  const filters = subscriptions
+    .slice(0, FILTERS_SHOWN_MAX)
+    .map(({ filter, qos }) => `${filter} (QoS ${qos})`);
+  if (subscriptions.length > filters.length)
+    filters.push(`and ${subscriptions.length - filters.length} more`);
+  return [
+    connected ? 'The device is connected.' : `The device is offline (${reason}).`,
+    ...(persistent ? [] : ['It has no persistent session, so no message waits while it is offline.']),
+    `Subscriptions: ${filters.join(', ') || 'none'}`,
+    'To see the MQTT topic of a Kafka record: polylog mapping resolve TOPIC --key KEY',
+  ]
+    .map((line) => `${escapeControlCharacters(line)}\n`)
+    .join('');
 }
 
 async function rankedDevices({ io }: CommandLine, admin: AdminClient, path: string): Promise<DeviceItem[]> {

@@ -17,6 +17,7 @@ import {
   WARNINGS,
 } from './device.ts';
 import { DeviceActions } from './device-actions.tsx';
+import { DeviceDeliveries } from './device-deliveries.tsx';
 import { DeviceMessages } from './device-messages.tsx';
 
 interface Detail extends Device {
@@ -90,6 +91,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 <Table rows={device.refusals} columns={REFUSAL_COLUMNS} />
               </Card>
             )}
+            <DeviceDeliveries clientId={clientId} />
             <DeviceMessages clientId={clientId} />
           </>
         )}

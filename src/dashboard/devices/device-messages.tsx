@@ -34,14 +34,17 @@ const COLUMNS: Column<Message>[] = [
 ];
 
 export function DeviceMessages({ clientId }: { clientId: string }) {
-  const messages = useApi<Page<Message>>(path`mqtt/devices/${clientId}/messages`, POLL_MS);
+  const messages = useApi<Page<Message>>(
+    path`mqtt/devices/${clientId}/messages?direction=from-device`,
+    POLL_MS,
+  );
   const topics = [...new Set(messages.data?.items.map(({ mqttTopic }) => mqttTopic))].sort();
   const empty = (
     <Empty title="No recent messages">None were found among the newest records that you may read.</Empty>
   );
   return (
     <Card
-      title="Recent messages"
+      title="Messages from the device"
       actions={
         topics.length > 0 && (
           <a class="button" href={link('plots', { filter: topics.join('\n') })}>

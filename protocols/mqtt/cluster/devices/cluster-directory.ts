@@ -1,10 +1,17 @@
 // The device directory of a cluster. A device's history is on its coordinator, and its live state on its connection's node.
 import type { DeviceDetail, DeviceRefusal, Hub, MultiNode, StateTable, Timer } from '../../../port/index.ts';
 import type { DeviceHistory } from '../../devices/device-history.ts';
-import type { DeviceDirectory, LiveDevice, LiveQuery, LocalDevices } from '../../devices/directory.ts';
+import type {
+  DeviceDirectory,
+  LiveDevice,
+  LiveQuery,
+  LocalDevices,
+  NodeDeliveries,
+} from '../../devices/directory.ts';
 
 const LIVE_METHOD = 'mqtt.devices.live';
 const READ_METHOD = 'mqtt.devices.read';
+const DELIVERIES_METHOD = 'mqtt.devices.deliveries';
 const REFUSED_METHOD = 'mqtt.devices.refused';
 const LIVE_TIMEOUT_MS = 1000;
 const READ_TIMEOUT_MS = 5000;
@@ -46,6 +53,7 @@ export class ClusterDirectory implements DeviceDirectory {
     this.#stopListening.push(
       peers.handle(LIVE_METHOD, (query: LiveQuery) => local.live(query)),
       peers.handle(READ_METHOD, read),
+      peers.handle(DELIVERIES_METHOD, (clientId: string) => local.deliveries(clientId)),
       peers.handle(REFUSED_METHOD, (refusals: Refusals) => {
         for (const [clientId, refusal] of refusals)
           if (this.#coordinates(clientId))
@@ -85,6 +93,20 @@ export class ClusterDirectory implements DeviceDirectory {
       throw Object.assign(new Error('The session coordinator is unavailable'), { code: 'closed' });
     if (reply.error !== undefined) throw new Error(reply.error);
     return reply.device;
+  }
+
+  deliveries(clientId: string): Promise<(NodeDeliveries | undefined)[]> {
+    const { peers } = this.#multiNode;
+    const replies = this.#hub.cluster.nodes().map(async ({ nodeId }) => {
+      const result = await peers.request<string, NodeDeliveries>(
+        nodeId,
+        DELIVERIES_METHOD,
+        clientId,
+        READ_TIMEOUT_MS,
+      );
+      return result.failed === undefined ? result.reply : undefined;
+    });
+    return Promise.all(replies);
   }
 
   refused(clientId: string, refusal: DeviceRefusal): void {

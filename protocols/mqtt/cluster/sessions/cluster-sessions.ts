@@ -76,6 +76,7 @@ export class ClusterSessions implements Sessions {
         ...willContext,
         multiNode,
         onEnded: options.onEnded,
+        ended: options.ended,
         limits,
         cacheBytes: options.settings.sessionCacheBytesMax / hub.settings.statePartitions,
       },

@@ -130,7 +130,7 @@ export class Coordinator {
       if (!this.state.store.index.has(clientId)) return { existed };
       existed = true;
       const holder = this.state.holders.get(clientId);
-      if (holder === undefined) await this.#offline.end(clientId);
+      if (holder === undefined) await this.#offline.end(clientId, 'session-deleted');
       return holder ?? { existed };
     });
   }
@@ -183,7 +183,7 @@ export class Coordinator {
     const plan = planConnect(request, store.index.has(clientId));
     if (plan.storesSession) this.#options.limits.checkRuleGrowth(principal, clientId);
     const connect = async () => {
-      if (plan.discards) await this.#offline.end(clientId);
+      if (plan.discards) await this.#offline.end(clientId, 'clean-start');
       return this.#connect(request, from, await this.#offline.readComplete(clientId));
     };
     return plan.needsAdmission ? this.#options.limits.admit(principal, clientId, connect) : connect();

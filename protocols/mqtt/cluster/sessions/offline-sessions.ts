@@ -1,7 +1,9 @@
 // The coordinator's duties for client IDs without a connection: wills, expiry and completing QoS 2 state. Each step
 // follows from committed records, so the next coordinator continues it. Methods may throw RetryLater.
+
 import { ageMs } from '../../../../storage/base/wall-time.ts';
 import type { MultiNode, StateRecord } from '../../../port/index.ts';
+import type { EndedSessions, EndReason } from '../../outcomes/ended-sessions.ts';
 import { isWillOverdue, type WillTrigger } from '../../persistence/session-rules.ts';
 import { encodeChanges, type SessionChanges, type StoredRecords } from '../../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../../state-records/session-records.ts';
@@ -20,6 +22,7 @@ interface WillAttempt {
 export interface OfflineOptions extends WillContext {
   readonly multiNode: MultiNode;
   readonly scanner: PublishScanner;
+  readonly ended: EndedSessions;
   confirm(partition: number): Promise<boolean>;
   onEnded(clientId: string): void;
 }
@@ -52,7 +55,7 @@ export class OfflineSessions {
     const { endAtMs, willAtMs } = this.#state.store.index.deadlinesOf(clientId);
     if (endAtMs <= hub.clock.now()) {
       const endsWithConnection = this.#state.store.index.get(clientId)?.expirySeconds === 0;
-      await this.end(clientId, trigger);
+      await this.end(clientId, 'session-expired', trigger);
       if (endsWithConnection) return;
       counters.sessionsExpired++;
       hub.log.info('mqtt-session-expired', { clientId });
@@ -65,9 +68,11 @@ export class OfflineSessions {
   }
 
   /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. */
-  async end(clientId: string, trigger: WillTrigger = 'request'): Promise<void> {
+  async end(clientId: string, reason: EndReason, trigger: WillTrigger = 'request'): Promise<void> {
     const { store } = this.#state;
     if (!store.index.has(clientId)) return;
+    const problem = await this.#options.ended.dropMessages(store, clientId, reason);
+    if (problem !== undefined) throw new RetryLater(problem);
     const session = await store.readSession(clientId);
     const deletion = { session: null, ...store.removals(clientId) };
     await this.#publishSessionWill(clientId, session?.will, deletion, trigger);

@@ -1,0 +1,77 @@
+import { path } from '../api/client.ts';
+import { useApi } from '../api/hooks.ts';
+import type { Position } from '../api/types.ts';
+import { formatTime } from '../format/numbers.ts';
+import { recordLink } from '../records/query.ts';
+import { Badge, Card } from '../ui/layout.tsx';
+import { Empty, Loaded } from '../ui/states.tsx';
+import { type Column, Table } from '../ui/table.tsx';
+
+const POLL_MS = 5000;
+const TONES = {
+  queued: 'warning',
+  sent: undefined,
+  acknowledged: 'good',
+  dropped: 'bad',
+  unknown: undefined,
+} as const;
+
+interface Delivery extends Position {
+  mqttTopic: string | null;
+  timestampMs: number | null;
+  state: keyof typeof TONES;
+  reason: string | null;
+}
+
+const COLUMNS: Column<Delivery>[] = [
+  {
+    title: 'Topic',
+    class: 'mono fill',
+    cell: (delivery) =>
+      delivery.mqttTopic === null ? (
+        '(record unavailable)'
+      ) : (
+        <a class="row-link" href={recordLink(delivery)}>
+          {delivery.mqttTopic}
+        </a>
+      ),
+  },
+  {
+    title: 'State',
+    cell: ({ state, reason }) => (
+      <Badge tone={TONES[state]}>{reason === null ? state : `${state}: ${reason}`}</Badge>
+    ),
+  },
+  {
+    title: 'Position',
+    class: 'optional mono',
+    cell: ({ topic, partition, offset }) => `${topic}:${partition}@${offset}`,
+  },
+  {
+    title: 'Time',
+    class: 'optional muted',
+    cell: ({ timestampMs }) => timestampMs !== null && formatTime(timestampMs, 'ms'),
+  },
+];
+
+export function DeviceDeliveries({ clientId }: { clientId: string }) {
+  const messages = useApi<{ deliveries: Delivery[]; deliveriesPartial: boolean }>(
+    path`mqtt/devices/${clientId}/messages?direction=to-device`,
+    POLL_MS,
+  );
+  const empty = (
+    <Empty title="Nothing was sent">
+      No recent record that you may read matches the device's subscriptions.
+    </Empty>
+  );
+  return (
+    <Card
+      title="Messages to the device"
+      actions={messages.data?.deliveriesPartial && <Badge tone="warning">Incomplete</Badge>}
+    >
+      <Loaded resource={messages}>
+        {({ deliveries }) => <Table rows={deliveries} columns={COLUMNS} empty={empty} />}
+      </Loaded>
+    </Card>
+  );
+}
