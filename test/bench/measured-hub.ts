@@ -51,7 +51,7 @@ export class MeasuredHub {
 
   /** Waits until the hub is idle, then returns the CPU time in microseconds that `work` costs it. */
   async sample(work: () => Promise<void>): Promise<number> {
-    await this.whenQuiet();
+    await whenQuiet(this.#process.pid);
     const cpuBefore = cpuMicroseconds(this.#process.pid);
     await work();
     return cpuMicroseconds(this.#process.pid) - cpuBefore;
@@ -62,21 +62,21 @@ export class MeasuredHub {
     this.#process = await startHubProcess(this.#directory, CONFIG, []);
   }
 
-  /** Waits for background work to finish, for at most QUIET_WAIT_MS. */
-  async whenQuiet(): Promise<void> {
-    const untilMs = performance.now() + QUIET_WAIT_MS;
-    let before = cpuMicroseconds(this.#process.pid);
-    for (let quiet = 0; quiet < QUIET_STEPS && performance.now() < untilMs; ) {
-      await setTimeout(QUIET_STEP_MS);
-      const now = cpuMicroseconds(this.#process.pid);
-      quiet = now - before < QUIET_STEP_CPU_MICROSECONDS ? quiet + 1 : 0;
-      before = now;
-    }
-  }
-
   /** Kills the hub, since its data is discarded. */
   async close(): Promise<void> {
     await this.#process.kill();
+  }
+}
+
+/** Waits for background work to finish, for at most QUIET_WAIT_MS. */
+export async function whenQuiet(pid: number): Promise<void> {
+  const untilMs = performance.now() + QUIET_WAIT_MS;
+  let before = cpuMicroseconds(pid);
+  for (let quiet = 0; quiet < QUIET_STEPS && performance.now() < untilMs; ) {
+    await setTimeout(QUIET_STEP_MS);
+    const now = cpuMicroseconds(pid);
+    quiet = now - before < QUIET_STEP_CPU_MICROSECONDS ? quiet + 1 : 0;
+    before = now;
   }
 }
 

@@ -34,6 +34,7 @@ export const SUITES = {
     load: async () => [
       ...(await import('./mqtt-scenarios.ts')).mqttScenarios,
       ...(await import('./mqtt-catch-up.ts')).catchUpScenarios,
+      ...(await import('./topic-index-scenarios.ts')).topicIndexScenarios,
     ],
     hasBrokers: true,
   },
