@@ -6,7 +6,6 @@ import type { Mappings } from '../mapping/mappings.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
 import type { MqttCounters } from './counters.ts';
-import type { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { Devices } from './devices/devices.ts';
 import type { DeviceDirectory } from './devices/directory.ts';
@@ -48,7 +47,6 @@ export interface Context {
   /** Subscriptions of connected clients and of shared groups with a connected member. */
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
-  readonly indexer: BacklogIndexer;
   readonly devices: Devices;
   readonly outcomes: Outcomes;
   readonly directory: DeviceDirectory;

@@ -23,7 +23,6 @@ import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
 import { newCounters } from './counters.ts';
-import { BacklogIndexer } from './delivery/backlog-indexer.ts';
 import { Dispatchers } from './delivery/dispatchers.ts';
 import { Devices } from './devices/devices.ts';
 import type { DeviceDirectory } from './devices/directory.ts';
@@ -125,7 +124,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly #connections: Connections;
   #bridges: Bridges | undefined;
   #wills: Wills | undefined;
-  #indexer: BacklogIndexer | undefined;
   #stopListening: (() => void)[] | undefined;
   #cacheTimer: Timer | undefined;
   #onStopProgress: (() => void) | undefined;
@@ -193,7 +191,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const changesSysInterval = newOptions.sysIntervalMs !== this.#options.sysIntervalMs;
     Object.assign(this.#options, newOptions);
     if (changesRouting && this.#context !== undefined) this.#reroute(this.#context.routes);
-    this.#indexer?.reconfigure();
     this.#context?.lastValues.reconfigure();
     this.#context?.devices.reconfigure();
     if (changesSysInterval) this.#context?.sys.intervalChanged();
@@ -348,22 +345,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
       followBytesMax: options.followBytesMax,
       qos0LagMaxMs: () => options.qos0LagMaxMs,
     });
-    const indexer = new BacklogIndexer({
-      hub,
-      index: dispatchers.backlog,
-      reader: createReader(),
-      mappings,
-      routing: () => {
-        const { rules, copiedHeaders, topicLevelsMax, portableMessages } = mappings.settings;
-        return JSON.stringify([
-          rules,
-          copiedHeaders,
-          topicLevelsMax,
-          ...(portableMessages ? [] : ['verbatim']),
-        ]);
-      },
-    });
-    this.#indexer = indexer;
     const clients = new Map<string, Client>();
     const catchUpReader = createReader();
     const willContext = { hub, routes, retained, counters, hooks: this.#hooks };
@@ -381,7 +362,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       clients,
       dispatchers,
-      indexer,
       devices,
       counters,
       resumption: { hub, reader: catchUpReader, retained, routes },
@@ -442,7 +422,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
       }),
       tree,
       dispatchers,
-      indexer,
       devices,
       directory,
       outcomes,

@@ -2,7 +2,6 @@
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
-import { BacklogIndex } from '../backlog/backlog-index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
 import { Passes } from '../reader/passes.ts';
@@ -42,7 +41,6 @@ interface DispatchersOptions
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
 export class Dispatchers {
-  readonly backlog = new BacklogIndex();
   readonly turns = new WorkTurns();
   readonly queues: Queues;
   readonly cursorSources: CursorSources;

@@ -2,7 +2,6 @@
 
 import { assert } from '../../../storage/base/assert.ts';
 import type { Hub } from '../../port/index.ts';
-import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { Session } from '../session/session.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
@@ -13,7 +12,6 @@ import { ownCursors, type StoredRecords } from './session-store.ts';
 export interface RestoreOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
-  readonly indexer: BacklogIndexer;
   readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'turns'>;
 }
 

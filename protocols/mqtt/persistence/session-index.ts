@@ -3,7 +3,7 @@
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { correctedMs, messageTimeMs } from '../../../storage/base/wall-time.ts';
 import { extendPrincipal } from '../../access/principals.ts';
-import type { Clock, Principal } from '../../port/index.ts';
+import type { Clock, Principal, TopicIndex } from '../../port/index.ts';
 import { loginRuleBytes } from '../limits/login-rule-limits.ts';
 import { stringBytes } from '../limits/strings.ts';
 import { summarizeDelivery } from '../state-records/delivery-record.ts';
@@ -36,7 +36,7 @@ export interface SessionSummary {
 /** Array elements per subscription record in {@link IndexEntry.chunks}. */
 const CHUNK_FIELDS = 3;
 
-/** Measured memory of an offline session, and of each subscription in the backlog index. */
+/** Measured memory of an offline session, and an allowance for each of its subscriptions. */
 const SESSION_BYTES = 704;
 export const STORED_SUBSCRIPTION_BYTES = 128;
 const CLIENT_ID_COPIES = 3;
@@ -56,6 +56,8 @@ export class SessionIndex {
   readonly #startedAtMs: number;
   readonly #isDeleted: (owner: Principal | undefined) => boolean;
   readonly #entries = new Map<string, IndexEntry>();
+  #topicIndex: TopicIndex | undefined;
+  #stopIndexing: (() => void) | undefined;
 
   constructor(clock: Clock, isDeleted: (owner: Principal | undefined) => boolean) {
     this.#isDeleted = isDeleted;
@@ -65,6 +67,12 @@ export class SessionIndex {
 
   get size(): number {
     return this.#entries.size;
+  }
+
+  /** Keeps the topic index current while any session has a subscription. Undefined ends that. */
+  keepCurrent(topicIndex: TopicIndex | undefined): void {
+    this.#topicIndex = topicIndex;
+    this.#updateIndexing();
   }
 
   clientIds(): IterableIterator<string> {
@@ -139,6 +147,7 @@ export class SessionIndex {
     if (value === null) {
       this.#count(clientId, -1);
       this.#entries.delete(clientId);
+      this.#updateIndexing();
       return;
     }
     const { session, subscriptions } = decodeSession(value);
@@ -188,6 +197,16 @@ export class SessionIndex {
     this.sessions.take(owner, sign);
     this.subscriptions.take(owner, sign * subscriptionCount);
     this.bytes.take(owner, sign * (sessionBytes(clientId, subscriptionCount) + loginRuleBytes(entry.owner)));
+    if (sign > 0) this.#updateIndexing();
+  }
+
+  #updateIndexing(): void {
+    if (this.#topicIndex !== undefined && this.subscriptions.total > 0) {
+      this.#stopIndexing ??= this.#topicIndex.keepCurrent();
+      return;
+    }
+    this.#stopIndexing?.();
+    this.#stopIndexing = undefined;
   }
 
   #clearOffset(clientId: string, field: 'cursorsOffset' | 'deliveryOffset' | 'receivedOffset'): void {

@@ -1,9 +1,7 @@
 // Reads and writes persistent sessions in the state table, and keeps the session index up to date.
 
 import { isDeleted } from '../../access/principals.ts';
-import { isShared, stripSharePrefix } from '../../mapping/topic-filter.ts';
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
-import type { BacklogIndexer } from '../delivery/backlog-indexer.ts';
 import { type CursorBase, CursorBases } from '../state-records/cursor-base.ts';
 import type { StoredDelivery } from '../state-records/delivery-record.ts';
 import {
@@ -123,8 +121,7 @@ export class SessionStore {
   /** Device states by client ID in the order of their last write, kept until they are taken. */
   #loadedDevices: Map<string, Buffer> | undefined = new Map();
   #table: SessionTable | undefined;
-  readonly #indexer: BacklogIndexer | undefined;
-  #backlogIndexOffset = -1;
+  #hasBacklogIndex = false;
   /** See stamp-record.ts. */
   stampCeiling = 0;
 
@@ -180,42 +177,37 @@ export class SessionStore {
     write: (filter, changes) => this.#writeGroup(filter, changes),
   };
 
-  private constructor({ log, clock, users }: Hub, indexer: BacklogIndexer | undefined, cacheBytes: number) {
+  private constructor({ log, clock, users }: Hub, cacheBytes: number) {
     this.#cache = new RecordCache(cacheBytes);
     this.#bases = new CursorBases(cacheBytes);
-    this.#indexer = indexer;
     this.#log = log;
     this.index = new SessionIndex(clock, (owner) => isDeleted(users, owner));
   }
 
   /** Resolves when the state table has been replayed. */
-  static async open(hub: Hub, indexer?: BacklogIndexer, cacheBytes = 0): Promise<SessionStore> {
-    const store = new SessionStore(hub, indexer, cacheBytes);
+  static async open(hub: Hub, cacheBytes = 0): Promise<SessionStore> {
+    const store = new SessionStore(hub, cacheBytes);
     store.#table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
       apply: (partition, key, value, offset) => store.apply(partition, key, value, offset),
     });
     store.index.removeOrphans();
     hub.memory.pressure.caches.add(() => store.clearCaches());
-    if (indexer !== undefined) await store.#openIndexer(indexer);
+    if (store.#hasBacklogIndex) await store.#deleteBacklogIndex();
     return store;
   }
 
   /** Creates a store on a table that the caller has opened. The caller passes the table's records to {@link apply}. */
   static onTable(hub: Hub, table: SessionTable, cacheBytes: number): SessionStore {
-    const store = new SessionStore(hub, undefined, cacheBytes);
+    const store = new SessionStore(hub, cacheBytes);
     store.#table = table;
     return store;
   }
 
-  async #openIndexer(indexer: BacklogIndexer): Promise<void> {
-    const partition = this.#openTable.partitionOf('');
+  /** Releases up to 0.5.0 stored this record. The next start retries a failure. */
+  async #deleteBacklogIndex(): Promise<void> {
     const key = recordKey(RECORD_KIND.BACKLOG_INDEX, '');
-    const snapshot = await this.#readValue(partition, this.#backlogIndexOffset).catch((error: unknown) => {
-      this.#log.warn('mqtt-backlog-not-indexed', { error });
-      return undefined;
-    });
-    indexer.open(snapshot, (value) => this.#openTable.write(partition, [{ key, value }]));
+    await this.#openTable.write(this.#openTable.partitionOf(''), [{ key, value: null }]);
   }
 
   clearCaches(): void {
@@ -459,14 +451,13 @@ export class SessionStore {
         this.index.applySubscriptions(key, value, offset);
         const { number: chunkNumber, clientId } = decodeSubscriptionsKey(key);
         if (chunkNumber === 0) this.#cache.apply(clientId, 'subscriptions', value);
-        this.#indexer?.watch(key.toString('latin1'), value === null ? [] : topicFiltersOf(value));
         return;
       }
       case RECORD_KIND.CHECKPOINT:
         this.#sharedCheckpointsOf(partition).applyCheckpoint(id, value, offset);
         return;
       case RECORD_KIND.BACKLOG_INDEX:
-        this.#backlogIndexOffset = offset;
+        this.#hasBacklogIndex = value !== null;
         return;
       case RECORD_KIND.STAMP_CEILING:
         if (value !== null) this.stampCeiling = decodeStampCeiling(value);
@@ -551,15 +542,4 @@ export function encodeChanges(clientId: string, changes: SessionChanges): StateR
   add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
   add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
   return records;
-}
-
-export function topicFiltersOf(subscriptionsRecord: Buffer): string[] {
-  try {
-    return decodeSubscriptions(subscriptionsRecord).map(({ filter }) =>
-      isShared(filter) ? stripSharePrefix(filter) : filter,
-    );
-  } catch {
-    // The error is reported when the session is loaded. It must not fail the replay of other sessions.
-    return [];
-  }
 }

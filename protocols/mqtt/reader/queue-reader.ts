@@ -24,6 +24,8 @@ const PASS_BYTES = 4 * 1024 * 1024;
 /** A read has this size for each candidate among the next {@link NEARBY_OFFSETS}, so an isolated one costs one batch. */
 const READ_BYTES_MIN = 2048;
 const NEARBY_OFFSETS = 256;
+/** With more candidates nearby, a large batch is read whole. */
+const EXCERPT_CANDIDATES_MAX = 8;
 /** Records are scanned without the index if at least one in this many is known to match. */
 const SCANNED_RECORDS_PER_MATCH = 16;
 /** The work of one read, in the steps of limits/work-turns.ts. */
@@ -265,13 +267,16 @@ export class QueueReader {
 
   /** Opens the range at the cursor's candidate. Returns the number of bytes to charge to the pass. */
   async #read(cursor: QueueCursor): Promise<number> {
-    const { mappings, followBytesMax, turns } = this.#options;
+    const { hub, mappings, followBytesMax, turns } = this.#options;
     const { source, offset, window } = cursor;
     const { partition } = source;
     const nearby = window!.count(offset, offset + NEARBY_OFFSETS, this.#selectionIn(window!, cursor));
     const share = Math.max(READ_BYTES_MIN, Math.floor(PASS_BYTES / 2 / this.#merged.size));
     const maxBytes = Math.min(followBytesMax, share, Math.max(1, nearby) * READ_BYTES_MIN);
-    const range = await readCommitted(partition, offset, maxBytes, mappings);
+    const excerpt =
+      nearby <= EXCERPT_CANDIDATES_MAX ? hub.topicIndex.readExcerpt(partition, offset) : undefined;
+    const range: ReadResult =
+      (excerpt && (await excerpt)) ?? (await readCommitted(partition, offset, maxBytes, mappings));
     let bytes = READ_BYTES_MIN;
     if (range.refused === undefined && range.nextOffset > offset) {
       bytes = Math.max(bytes, range.end - range.start);

@@ -41,7 +41,7 @@ import { type ReleaseWill, Wills } from './wills.ts';
 const RETRY_DELAY_MS = 10_000;
 /** A share of the shutdown's 5 s. The next start writes the client events that remain. */
 const EVENTS_WAIT_MS = 1000;
-/** The start waits this long for the backlog index, which would otherwise compete with the returning clients. */
+/** The start waits this long for the topic index, which would otherwise compete with the returning clients. */
 const INDEX_WAIT_MS = 10_000;
 
 export class LocalSessions implements Sessions {
@@ -81,11 +81,8 @@ export class LocalSessions implements Sessions {
 
   /** Loads the stored sessions and runs crash recovery. */
   static async open(options: SessionsOptions, willContext: WillContext): Promise<LocalSessions> {
-    const store = await SessionStore.open(
-      options.hub,
-      options.indexer,
-      options.settings.sessionCacheBytesMax,
-    );
+    const store = await SessionStore.open(options.hub, options.settings.sessionCacheBytesMax);
+    store.index.keepCurrent(options.hub.topicIndex);
     const sessions = new LocalSessions(
       store,
       new Wills(willContext, store.wills, options.onProgress),
@@ -106,7 +103,7 @@ export class LocalSessions implements Sessions {
     await this.wills.recover();
     const withDueWill = [...index.clientIds()].filter((clientId) => this.#hasDueWill(clientId));
     await mapConcurrently(withDueWill, DUE_SESSIONS_MAX, (clientId) => this.#onTimer(clientId));
-    await this.#options.indexer.catchUp(INDEX_WAIT_MS);
+    await withDeadline(this.#hub.clock, INDEX_WAIT_MS, this.#hub.topicIndex.caughtUp());
     for (const clientId of index.clientIds()) this.#timers.schedule(clientId);
   }
 
@@ -194,7 +191,7 @@ export class LocalSessions implements Sessions {
   }
 
   async close(): Promise<void> {
-    const { devices, indexer, onProgress } = this.#options;
+    const { devices, onProgress } = this.#options;
     this.#timers.close();
     this.#connectedSessions.close();
     while (this.#finalWrites.size + this.#operations.pending.size > 0) {
@@ -204,7 +201,8 @@ export class LocalSessions implements Sessions {
     await withDeadline(this.#hub.clock, EVENTS_WAIT_MS, devices.settled());
     devices.close();
     onProgress();
-    await Promise.all([this.#qos2Recovery.close(), indexer.close()]);
+    this.store.index.keepCurrent(undefined);
+    await this.#qos2Recovery.close();
   }
 
   /** Disconnects the same user's previous connection with this client ID [MQTT-3.1.4-3]. */

@@ -13,7 +13,7 @@
 //   d  the last state of a device (device-state.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
-//   x  the backlog index, with an empty ID (backlog/index-snapshot.ts)
+//   x  the backlog index of releases up to 0.5.0, with an empty ID; deleted at the start
 //   y  the stamp ceiling, with an empty ID (stamp-record.ts)
 
 import { pack, unpack } from 'msgpackr/pack';

@@ -3,7 +3,6 @@
 
 import { delay, withDeadline } from '../../../../storage/base/timeout.ts';
 import type { AppendRejected, MultiNode, StateTable, TailerHandle } from '../../../port/index.ts';
-import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
 import type { Devices } from '../../devices/devices.ts';
 import { containsQos0Publish } from '../../packets/framing.ts';
 import { type IndexEntry, SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
@@ -15,8 +14,8 @@ import type { WillContext } from '../../system/will.ts';
 import { Attachments } from './attachments.ts';
 import { CoordinatorClient } from './coordinator-client.ts';
 import { Coordinators, type PartitionListener } from './coordinators.ts';
-import { followFilters } from './filter-follower.ts';
 import type { PeekedSession } from './messages.ts';
+import { followSessions } from './session-follower.ts';
 
 const DELIVERY_WAIT_MS = 1000;
 const DELIVERY_CHECK_MS = 5;
@@ -38,7 +37,6 @@ export class ClusterSessions implements Sessions {
   readonly multiNode: MultiNode;
   readonly #coordinators: Coordinators;
   readonly #client: CoordinatorClient;
-  readonly #indexer: BacklogIndexer;
   readonly #devices: Devices;
   readonly #followers: readonly TailerHandle[];
 
@@ -54,12 +52,10 @@ export class ClusterSessions implements Sessions {
     this.#coordinators = coordinators;
     this.#client = new CoordinatorClient(hub, multiNode, coordinators.table);
     this.#attachments = new Attachments(this.#client, options);
-    this.#indexer = options.indexer;
     this.#devices = options.devices;
-    // Each node has its own index, so it is not stored.
-    this.#indexer.open(undefined, () => Promise.resolve());
+    limits.stored.keepCurrent(hub.topicIndex);
     this.#followers = this.#client.partitions.map((partition) =>
-      followFilters(hub, partition, this.#indexer, limits.stored),
+      followSessions(hub, partition, limits.stored),
     );
   }
 
@@ -175,7 +171,7 @@ export class ClusterSessions implements Sessions {
     await withDeadline(this.#client.hub.clock, EVENTS_WAIT_MS, this.#devices.settled());
     this.#coordinators.close();
     for (const follower of this.#followers) follower.close();
-    await this.#indexer.close();
+    this.limits.stored.keepCurrent(undefined);
   }
 }
 

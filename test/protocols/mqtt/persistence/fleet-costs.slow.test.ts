@@ -1,7 +1,6 @@
 // The small form of the fleet benchmark: it counts the reads, writes and bytes that each device costs.
 
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { INDEX_DELAY_MS } from '../../../../protocols/mqtt/delivery/backlog-indexer.ts';
 import { Dispatcher } from '../../../../protocols/mqtt/delivery/dispatcher.ts';
 import { DUE_SESSIONS_MAX } from '../../../../protocols/mqtt/persistence/session-timers.ts';
 import { QueueSearch } from '../../../../protocols/mqtt/reader/queue-search.ts';
@@ -13,6 +12,7 @@ import {
 } from '../../../../protocols/mqtt/state-records/session-records.ts';
 import { RecordTopics } from '../../../../protocols/mqtt/subscriptions/record-topic.ts';
 import { SubscriptionTree } from '../../../../protocols/mqtt/subscriptions/subscription-tree.ts';
+import { INDEX_DELAY_MS } from '../../../../src/topic-index/follower.ts';
 import { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { type Connected, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { turns } from '../../../helpers/turns.ts';
@@ -74,8 +74,6 @@ async function serveFleet(unrelated: number) {
   };
   await fleet.sendUnrelated();
   await fleet.arrive(false);
-  // Enough for the first snapshot of the backlog index.
-  await hub.produce('plant', { value: 'x'.repeat(70_000) });
   await fleet.sendUnrelated();
   return fleet;
 }
@@ -139,7 +137,7 @@ describe.each([0, 1000])('a fleet beside %i unrelated partitions', (unrelated) =
   );
 });
 
-it('rebuilds a lost backlog index once, instead of scanning the log for every device', async () => {
+it('rebuilds an outdated topic index once, instead of scanning the log for every device', async () => {
   const fleet = await serveFleet(0);
   const { broker } = fleet;
   const readings = 500;

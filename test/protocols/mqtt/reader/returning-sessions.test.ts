@@ -1,6 +1,6 @@
 // What a returning session receives, and how much of the log that takes.
 import { expect, it, vi } from 'vitest';
-import { INDEX_DELAY_MS } from '../../../../protocols/mqtt/delivery/backlog-indexer.ts';
+import { INDEX_DELAY_MS } from '../../../../src/topic-index/follower.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import type { Connected } from '../../../helpers/mqtt-operations.ts';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';

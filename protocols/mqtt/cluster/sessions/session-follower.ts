@@ -1,41 +1,21 @@
-// Follows every stored session, because a session can resume on any node. Its filters go to this node's backlog indexer,
-// and it counts towards its user's limits.
+// Follows every stored session, because a session can resume on any node. It counts towards its user's limits, and
+// makes this node index its replicas.
 
 import type { Hub, Partition, RecordCursor, TailerHandle } from '../../../port/index.ts';
-import type { BacklogIndexer } from '../../delivery/backlog-indexer.ts';
 import type { SessionIndex } from '../../persistence/session-index.ts';
-import { topicFiltersOf } from '../../persistence/session-store.ts';
 import { RecordUnreadable } from '../../state-records/record-bytes.ts';
 import { idOfKey, RECORD_KIND } from '../../state-records/session-records.ts';
 
-export function followFilters(
-  hub: Hub,
-  partition: Partition,
-  indexer: BacklogIndexer,
-  sessions: SessionIndex,
-): TailerHandle {
+export function followSessions(hub: Hub, partition: Partition, sessions: SessionIndex): TailerHandle {
   const cursor = hub.cursor();
   return hub.follow(partition, {
     fromOffset: 0,
     visibility: 'highWatermark',
     onRange(range) {
       cursor.reset(range);
-      while (cursor.nextBatch())
-        while (cursor.nextRecord()) {
-          watchFilters(cursor, indexer);
-          countSession(cursor, sessions);
-        }
+      while (cursor.nextBatch()) while (cursor.nextRecord()) countSession(cursor, sessions);
     },
   });
-}
-
-function watchFilters(
-  { bytes, keyStart, keyEnd, valueStart, valueEnd }: RecordCursor,
-  indexer: BacklogIndexer,
-): void {
-  if (keyStart < 0 || bytes[keyStart] !== RECORD_KIND.SUBSCRIPTIONS) return;
-  const filters = valueStart < 0 ? [] : topicFiltersOf(bytes.subarray(valueStart, valueEnd));
-  indexer.watch(bytes.toString('latin1', keyStart, keyEnd), filters);
 }
 
 function countSession(
