@@ -9,6 +9,8 @@ const BATCH_RECORDS = 1024;
 export const INDEX_DELAY_MS = 200;
 /** If more of the log than this follows the last span, it is left to the lookups that need it. */
 const RESUMED_BYTES_MAX = 256 * 1024 * 1024;
+/** Less of the log than this is cheaper to index again at a start than to store at a stop. */
+export const SMALL_LOG_BYTES = 64 * 1024;
 const PARTITIONS_PER_TURN = 32;
 
 interface Followed {
@@ -59,11 +61,12 @@ export class Follower {
       if (this.#followed.has(partition)) continue;
       const followed: Followed = {
         partition,
-        position: partition.lastStableOffset,
+        position:
+          partition.byteSize < SMALL_LOG_BYTES ? partition.logStartOffset : partition.lastStableOffset,
         stopListening: partition.onAdvance(() => this.#schedule(followed)),
       };
       this.#followed.set(partition, followed);
-      if (followed.position > 0) this.#enqueue(followed);
+      if (partition.lastStableOffset > 0) this.#enqueue(followed);
     }
   }
 

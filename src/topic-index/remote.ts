@@ -28,6 +28,13 @@ interface Reply {
   readonly routing: string;
   readonly list: RunList | null;
   readonly hasExcerpts: boolean;
+  /** Of the whole requested range. */
+  readonly firstLevel: string | null;
+}
+
+interface KnownLevel extends Pick<Reply, 'from' | 'to' | 'routing'> {
+  readonly firstLevel: string;
+  readonly leaderEpoch: number;
 }
 
 interface LocalIndex {
@@ -45,6 +52,7 @@ export class RemoteIndex {
   readonly #nodes = new Map<number, { readonly requests: Semaphore; retryAtMs: number }>();
   /** The partitions in which a lookup has met large batches. */
   readonly #withExcerpts = new WeakSet<Partition>();
+  readonly #levels = new WeakMap<Partition, KnownLevel>();
 
   constructor(hub: IndexHost, peers: Peers, local: LocalIndex) {
     this.#hub = hub;
@@ -63,12 +71,23 @@ export class RemoteIndex {
   async find(partition: Partition, lookup: RemoteLookup): Promise<Candidates | undefined> {
     if (lookup.filters.reduce((total, { length }) => total + length, 0) > FILTER_CHARACTERS_MAX)
       return undefined;
+    const { leaderEpoch } = partition;
     const reply = await this.#ask<Reply>(partition, FIND, lookup);
     if (reply === undefined) return undefined;
-    const { from, to, list, routing, hasExcerpts } = reply;
+    const { from, to, list, routing, hasExcerpts, firstLevel } = reply;
+    if (firstLevel !== null && this.firstLevelOf(partition, lookup.from, lookup.to) === undefined)
+      this.#levels.set(partition, { from: lookup.from, to: lookup.to, firstLevel, routing, leaderEpoch });
     if (hasExcerpts) this.#withExcerpts.add(partition);
     const isUsable = list !== null && (!list.usesRouting || routing === this.#local.routing());
     return isUsable ? new RunWindow(list) : everyOffset(from, to);
+  }
+
+  /** Answers from an earlier lookup that included the range. */
+  firstLevelOf(partition: Partition, from: number, to: number): string | undefined {
+    const known = this.#levels.get(partition);
+    if (known?.leaderEpoch !== partition.leaderEpoch || known.routing !== this.#local.routing())
+      return undefined;
+    return known.from <= from && to <= known.to ? known.firstLevel : undefined;
   }
 
   readExcerpt(partition: Partition, offset: number): Promise<ReadRange | undefined> | undefined {
@@ -111,8 +130,17 @@ export class RemoteIndex {
     const found = await this.#local.find(partition, request);
     if (routing !== this.#local.routing()) return null;
     const { from, to } = found;
-    const hasExcerpts = this.#local.indexOf(partition)?.hasExcerptsAt(from) === true;
-    return { from, to, routing, hasExcerpts, list: found instanceof RunWindow ? found.list : null };
+    const index = this.#local.indexOf(partition);
+    const firstLevel = (index?.isValid ? index.firstLevelOf(request.from, request.to) : undefined) ?? null;
+    const hasExcerpts = index?.hasExcerptsAt(from) === true;
+    return {
+      from,
+      to,
+      routing,
+      hasExcerpts,
+      firstLevel,
+      list: found instanceof RunWindow ? found.list : null,
+    };
   }
 
   async #serveExcerpt(request: { offset: number } & PartitionId): Promise<ReadRange | null> {

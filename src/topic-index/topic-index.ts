@@ -15,7 +15,7 @@ import { sum } from '../../storage/base/sum.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
 import { errorCodeOf } from '../../storage/index.ts';
 import { type IndexHost, isRemote, type LocalPartition } from './context.ts';
-import { Follower } from './follower.ts';
+import { Follower, SMALL_LOG_BYTES } from './follower.ts';
 import { OpenSpanBudget } from './open-span-budget.ts';
 import { manifestName, PartitionIndex } from './partition-index.ts';
 import { IndexQuery, type QueryContext } from './query.ts';
@@ -26,8 +26,6 @@ import { StoredSpans } from './stored-spans.ts';
 const LOG_READS_MAX = 4;
 const RESULT_CACHE_BYTES = 8 * 1024 * 1024;
 export const SWEEP_INTERVAL_MS = 600_000;
-/** At a stop, a smaller open span is cheaper to build again than to store. */
-const STORED_LOG_BYTES_MIN = 64 * 1024;
 const CLOSE_WAIT_MS = 2000;
 
 export class HubTopicIndex implements TopicIndex {
@@ -92,6 +90,7 @@ export class HubTopicIndex implements TopicIndex {
   }
 
   firstLevelOf(partition: Partition, from: number, to: number): string | undefined {
+    if (isRemote(partition)) return this.#context.remote?.firstLevelOf(partition, from, to);
     const index = this.#partitions.get(partition);
     return index?.isValid ? index.firstLevelOf(from, to) : undefined;
   }
@@ -160,7 +159,7 @@ export class HubTopicIndex implements TopicIndex {
     this.#sweepTimer?.cancel();
     this.#follower?.close();
     for (const unsubscribe of this.#subscriptions) unsubscribe?.();
-    await withDeadline(clock, CLOSE_WAIT_MS, budget.storeAll(STORED_LOG_BYTES_MIN));
+    await withDeadline(clock, CLOSE_WAIT_MS, budget.storeAll(SMALL_LOG_BYTES));
     for (const partition of this.#partitions.keys()) this.#forget(partition);
     await store.close().catch((error: unknown) => this.#report(error));
   }

@@ -87,8 +87,8 @@ export class OpenRanges {
 
 /** Copies and releases a range, which would otherwise pin a much larger buffer of the store. */
 function detach(range: RecordRange): RecordRange {
-  const { nextOffset, aborted, committedOnly } = range;
+  const { nextOffset, aborted, committedOnly, inheritedStamp } = range;
   const bytes = Buffer.from(range.bytes.subarray(range.start, range.end));
   range.release?.();
-  return { bytes, start: 0, end: bytes.length, nextOffset, aborted, committedOnly };
+  return { bytes, start: 0, end: bytes.length, nextOffset, aborted, committedOnly, inheritedStamp };
 }

@@ -5,7 +5,7 @@ import { assert } from '../../../storage/base/assert.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
-import type { CandidateSelection, Hub } from '../../port/index.ts';
+import type { CandidateSelection, Hub, ReadResult } from '../../port/index.ts';
 import { StampHeap } from '../order/stamp-heap.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';

@@ -2,7 +2,6 @@
 // delivery.
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Clock, Partition, RecordCursor, RecordRange } from '../../port/index.ts';
-import type { QoS } from '../packets/publish.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
@@ -177,11 +176,6 @@ export class RecordReader implements Origin {
       if (view.getInt32(start + end - 4, true) !== view.getInt32(lastStart + end - 4, true)) return false;
     for (let at = from; at < end; at++) if (bytes[start + at] !== bytes[lastStart + at]) return false;
     return true;
-  }
-
-  readQos(match: Match<Session>): QoS {
-    this.read(match);
-    return this.message.qos;
   }
 
   /** Sends or drops the decoded message. Returns false if the session is blocked and the record must be retried. */

@@ -41,6 +41,8 @@ it('indexes on a follower, which keeps its index through a restart', async () =>
 it('asks the leader on a node without a replica', async () => {
   expect(await find(OTHER)).toEqual(EXPECTED);
   expect(readBytes(OTHER)).toBe(0);
+  await find(OTHER);
+  expect(hubOf(OTHER).topicIndex.firstLevelOf(partitionOf(OTHER), 0, MESSAGES.length)).toBe('site');
   const excerptOn = async (nodeId: number) =>
     recordsOf(hubOf(nodeId), await hubOf(nodeId).topicIndex.readExcerpt(partitionOf(nodeId), 1040));
   expect(await excerptOn(OTHER)).toEqual(await excerptOn(FOLLOWER));

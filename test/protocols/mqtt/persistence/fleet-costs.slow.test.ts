@@ -40,6 +40,7 @@ async function serveFleet(unrelated: number) {
     async sendUnrelated() {
       for (let index = 0; index < unrelated; index++) await hub.produce(`other${index}`, { value: 'order' });
       hub.clock.advance(INDEX_DELAY_MS);
+      await hub.topicIndex.caughtUp();
       await settle();
     },
     /** Two messages for each device. */

@@ -67,6 +67,14 @@ async function start(...settings: string[]) {
   return site;
 }
 
+it('keeps the arrival order of commands in the middle of large batches', async () => {
+  const site = await start();
+  await site.sleep();
+  const keys = numbers(1000, -500).map((device) => `cmd/d${device}/set`);
+  for (const [at, partition] of [2, 0, 2, 1, 0, 2].entries()) await site.produce(partition, keys, String(at));
+  await site.expectQueue(numbers(6));
+});
+
 it('does not count QoS 0 messages towards the limit', async () => {
   const site = await start('mqtt.queue_count_max=1000');
   await site.sleep();
