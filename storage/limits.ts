@@ -167,6 +167,8 @@ export const SCANS_MAX = 4;
 
 /** Segments up to this size are scanned instead of reindexed when an index entry is missing. */
 export const UNINDEXED_BYTES_MAX = 1024 * 1024;
+/** A segment of any size is reindexed once a read has had to skip this much more than the index interval. */
+export const SKIPPED_BYTES_MAX = 32 * 1024;
 
 /** Capacity reserved for a batch of unknown size. */
 export const BATCH_INITIAL_BYTES = 1024;

@@ -19,6 +19,7 @@ import {
   READ_AHEAD_BLOCK_BYTES,
   READ_BYTES_MIN,
   SCAN_BYTES,
+  SKIPPED_BYTES_MAX,
   THREAD_READ_LAG_BYTES_MIN,
   UNINDEXED_BYTES_MAX,
 } from '../limits.ts';
@@ -428,6 +429,8 @@ export class LogReader {
         status = block.verifyBatchAt(at);
       }
       if (status === 'good') {
+        if (position + at - start.position > this.#store.indexIntervalBytes + SKIPPED_BYTES_MAX)
+          this.#options.onBadIndex(segment, false);
         if (isSequential) this.#readAhead?.cacheAndPrefetch(block);
         if (block.batchEndAt(at) - at > Math.max(request.maxBytes, POOLED_BUFFER_BYTES_MAX)) {
           // The pool never reuses a buffer of this size, so its contents stay valid after release.

@@ -17,16 +17,16 @@ it.skipIf(!existsSync('/proc/self/io'))(
     };
     const fleet = new OfflineFleet(2000, 16);
     const first = await start();
-    await fleet.subscribe(first.mqttPort, 12);
+    await fleet.subscribe(first.mqttPort, 20);
     await fleet.publish(first.mqttPort, 8);
     await fleet.produce(first.kafkaPort, 8);
     await first.kill();
 
     const hub = await start();
-    // The last values and the index make up for the crash once.
+    // The last values and each partition's indexes make up for the crash once.
     await fetch(`${hub.adminUrl}/api/v1/mqtt/last-values?filter=none`);
-    await fleet.measure('return', hub, 1);
-    expect((await fleet.measure('return', hub, 11)).readKiB).toBeLessThan(32);
+    await fleet.measure('return', hub, 8);
+    expect((await fleet.measure('return', hub, 12)).readKiB).toBeLessThan(32);
     expect((await fleet.measure('replay', hub, 12)).readKiB).toBeLessThan(32);
   },
 );
