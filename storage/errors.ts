@@ -74,3 +74,13 @@ export function isOutOfDescriptors(error: unknown): boolean {
   if (code === 'EMFILE' || code === 'ENFILE') return true;
   return /: Too many open files( in system)?$/.test(error.message) || isOutOfDescriptors(error.cause);
 }
+
+export function ignoreMissing(error: unknown): undefined {
+  if (errorCodeOf(error) !== 'ENOENT') throw error;
+  return undefined;
+}
+
+export function ignoreBadSector(error: unknown): undefined {
+  if (errorCodeOf(error) !== 'EIO') throw error;
+  return undefined;
+}

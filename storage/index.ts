@@ -17,6 +17,8 @@ export { errorCodeOf, StorageError, type StorageErrorCode, toStorageError } from
 export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
+export { readLogEnds } from './files/log-ends.ts';
+export { listTopicDirectories } from './files/topic-directories.ts';
 export { hasTrialMark, removeTrialMark } from './files/trial-mark.ts';
 export { AbortedBatches } from './format/aborted-batches.ts';
 export { STAMP_BYTES_MAX } from './format/arrival-stamp.ts';

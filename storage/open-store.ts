@@ -154,6 +154,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     await Promise.all(opening);
     if (volume === undefined) await placement.open();
     if (journalContents !== undefined) await journal.replay(journalContents);
+    await journal.replaySetAside();
     const scheduler = new FlushScheduler();
     const pendingWrites = new LruList<PendingWrite>();
     logDirs.main.overwritesInPlace = await overwriteCheck;

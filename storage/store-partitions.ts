@@ -212,6 +212,7 @@ export class StorePartitions {
     if (!scan?.names.length || failure !== undefined || journal.isRetaining(options))
       await journal.release(options);
     const directoryScan = scan ?? { names: [], manifest: undefined };
+    const { floor = 0, bound = 0 } = this.#store.logEnds?.get(options) ?? {};
     const recovered = await recoverLog(
       this.#store,
       directory,
@@ -220,7 +221,7 @@ export class StorePartitions {
       leaderEpoch,
       failure,
       options.replica,
-      this.#store.logEnds?.get(options),
+      { floor, bound, journaledOffset: journal.setAsideEndOffset(options) },
     );
     this.#failures.delete(directory);
     return PartitionLog.open(this.#contextAt(directory), { ...options, directory }, recovered);

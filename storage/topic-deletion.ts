@@ -38,7 +38,7 @@ export class TopicDeletion {
     try {
       await this.#deletions.run(() => this.#abandon(partitions));
       await this.#deleteFiles(topic, topicId);
-      store.journal.discardTopic(topicId);
+      await store.journal.discardTopic(topicId);
       store.logEnds?.deleteTopic(topicId);
       await indexRemoval.remove([...logIds, ...partitions.map(({ logId }) => logId)]);
     } catch (error) {

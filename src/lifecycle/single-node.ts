@@ -20,6 +20,7 @@ import {
   nodeFileSystem,
   openLogStore,
   openMetaStore,
+  StorageError,
 } from '../../storage/index.ts';
 import { Backups } from '../backup/backups.ts';
 import { TRIAL_NOTICE, withoutOutputs } from '../backup/outputs.ts';
@@ -28,6 +29,7 @@ import { mappingSettingsOf } from '../config/mapping-settings.ts';
 import { isSecured } from '../config/security-mode.ts';
 import { type LocalHub, openHub } from '../hub/hub.ts';
 import { readTopicEntry, TOPIC_PREFIX } from '../hub/topics/meta-records.ts';
+import { missingTopicsProblem } from '../hub/topics/missing-topics.ts';
 import { checkForLostMeta } from '../hub/topics/topic-store.ts';
 import { type MappingRules, warnOfOpenedHistory } from '../security/rules/opened-history.ts';
 import { openSecurity } from '../security/security.ts';
@@ -47,6 +49,7 @@ export async function openSingleNode(
     directory: dataDirectory,
     onOwned: async () => {
       openedMetaStore ??= await openCheckedMetaStore(config, environment.log);
+      await requireTopicDirectories(openedMetaStore, dataDirectory);
       if (origin) await checkLastConfig(openedMetaStore, config, origin, environment.log);
     },
     partitionCounts: async () => {
@@ -176,6 +179,17 @@ async function openCheckedMetaStore(config: BrokerConfig, log: Logger): Promise<
       .catch((error: Error) => log.warn('meta-not-restricted', { directory, reason: error.message }));
   }
   return metaStore;
+}
+
+async function requireTopicDirectories(metaStore: MetaStore, dataDirectory: string): Promise<void> {
+  const live = (await metaStore.list(TOPIC_PREFIX))
+    .map(readTopicEntry)
+    .filter(({ record }) => record.state === 'live');
+  const problem = await missingTopicsProblem(
+    dataDirectory,
+    new Map(live.map(({ name, record }) => [name, record])),
+  );
+  if (problem !== undefined) throw new StorageError('data-directory', problem);
 }
 
 function hubSettingsOf({ topics, declaredTopics, listeners }: BrokerConfig) {

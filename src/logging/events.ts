@@ -336,6 +336,9 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'journal.failed':
       'A journal write or checkpoint failed. Partitions flush separately until a retry succeeds.',
     'journal.replayed': 'The journal was copied into the segments after an unclean stop.',
+    'journal.set-aside':
+      'Journal entries fit no segment. They are kept in set-aside/journal/, and tried again at each start.',
+    'log.segment-superseded': 'A merged or compacted segment covers this file, which is kept as a .cut file.',
     'log.background-failed': "A log's background task failed.",
     'clock.file-unreadable': 'clock.json is damaged and will be rewritten.',
     'clock.not-saved': 'clock.json could not be written. The write is retried.',

@@ -7,7 +7,7 @@
 import { link } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { assert } from '../base/assert.ts';
-import { StorageError, toStorageError } from '../errors.ts';
+import { ignoreMissing, StorageError, toStorageError } from '../errors.ts';
 import {
   COMPACTION_CHECKPOINT_FILE,
   DELETED_DIRECTORY,
@@ -17,7 +17,6 @@ import {
 import type { FormatFeature } from '../files/format-features.ts';
 import { encodeJsonFile, readWholeFile } from '../files/metadata-file.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
-import { ignoreMissing } from '../journal/replay.ts';
 import type { LogStore } from '../log-store.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { hasMergedEpochs } from '../segments/leader-epochs.ts';

@@ -1,6 +1,6 @@
 // Reads a compressed segment at the positions of its uncompressed form. A damaged block reads as filler, so the batches
 // in it fail their checksums, and readers, the scrubber and repairs treat them like any other damage.
-import { errorCodeOf } from '../errors.ts';
+import { ignoreBadSector } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { BATCH_MARK, BATCH_MARK_AT } from '../format/frame.ts';
 import type { BlockCache } from './block-cache.ts';
@@ -148,9 +148,4 @@ export class CompressedFile implements OpenFile {
 async function readBytes(file: OpenFile, length: number, position: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafeSlow(length);
   return bytes.subarray(0, await file.read(bytes, 0, length, position));
-}
-
-function ignoreBadSector(error: unknown): undefined {
-  if (errorCodeOf(error) !== 'EIO') throw error;
-  return undefined;
 }

@@ -13,7 +13,7 @@ export const JOURNAL_DIRECTORY = 'journal';
 export const TOPICS_DIRECTORY = 'topics';
 /** Deleted topics are atomically moved here, by topic id, and removed in the background. */
 export const DELETED_DIRECTORY = 'deleted';
-/** Quarantine for topic directories with an unexpected topic id. Never read or deleted. */
+/** Quarantine for topic directories with an unexpected topic id, and for journal entries that fit no segment. */
 export const QUARANTINE_DIRECTORY = 'set-aside';
 export const TOPIC_FILE = 'topic.json';
 export const MANIFEST_FILE = 'manifest.json';

@@ -5,7 +5,7 @@ import { assert } from '../base/assert.ts';
 import { CoalescedWork } from '../base/coalesced-work.ts';
 import type { Logger } from '../base/environment.ts';
 import { Semaphore } from '../base/semaphore.ts';
-import { errorCodeOf } from '../errors.ts';
+import { errorCodeOf, ignoreMissing } from '../errors.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
 import { RENAMES_MAX } from '../limits.ts';
 import {
@@ -82,10 +82,8 @@ export class TopicDirectories {
     return this.#layout.version;
   }
 
-  async names(): Promise<readonly string[]> {
-    return (await this.#fileSystem.readdir(join(this.#dataDirectory, TOPICS_DIRECTORY))).map(
-      topicOfDirectoryName,
-    );
+  names(): Promise<readonly string[]> {
+    return listTopicDirectories(this.#fileSystem, this.#dataDirectory);
   }
 
   /** The partition's directory. For a new topic the path is only reserved once {@link ensure} is called. */
@@ -222,6 +220,12 @@ export class TopicDirectories {
         this.#log.warn('topic.not-removed', { path, error, code: errorCodeOf(error) });
       });
   }
+}
+
+/** The names of the topics that have a directory. */
+export async function listTopicDirectories(fileSystem: FileSystem, dataDirectory: string): Promise<string[]> {
+  const names = await fileSystem.readdir(join(dataDirectory, TOPICS_DIRECTORY)).catch(ignoreMissing);
+  return (names ?? []).map(topicOfDirectoryName);
 }
 
 /** Returns undefined if the directory's `topic.json` is missing or corrupt. @throws StorageError format */

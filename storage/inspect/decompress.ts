@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { CompressedHeader } from '../compressed/compressed-format.ts';
 import { statSegment } from '../compressed/either-form.ts';
 import { expandSegment } from '../compressed/expand.ts';
-import { toStorageError } from '../errors.ts';
+import { ignoreMissing, toStorageError } from '../errors.ts';
 import { readNodeIdentity, writeIdentity } from '../files/data-directory.ts';
 import {
   isCleanedFileName,
@@ -17,7 +17,6 @@ import type { FileSystem } from '../files/file-system.ts';
 import type { FormatFeature } from '../files/format-features.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { JOURNAL_FORMAT_VERSION } from '../journal/journal.ts';
-import { ignoreMissing } from '../journal/replay.ts';
 
 export interface CompressedSegment extends Pick<CompressedHeader, 'byteSize' | 'fileBytes' | 'mtimeMs'> {
   readonly path: string;

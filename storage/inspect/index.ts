@@ -1,7 +1,7 @@
 // The offline tools behind `polylog log`.
 export { statSegment } from '../compressed/either-form.ts';
 export { readNodeIdentity } from '../files/data-directory.ts';
-export { readLogEnds } from '../files/log-ends.ts';
+export { logEndOf, readLogEnds, type StoredLogEnds } from '../files/log-ends.ts';
 export {
   type CompressedSegment,
   decompressLog,

@@ -2,17 +2,13 @@
 
 import { join } from 'node:path';
 import { decompressedView } from '../compressed/either-form.ts';
-import { errorCodeOf, toStorageError } from '../errors.ts';
+import { errorCodeOf, ignoreMissing, toStorageError } from '../errors.ts';
 import { JOURNAL_DIRECTORY, TOPICS_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
-import type { Extent } from '../journal/journal-format.ts';
-import {
-  applyPatch,
-  type JournalContents,
-  mergeExtents,
-  readJournal,
-  segmentPathOf,
-} from '../journal/replay.ts';
+import { type Extent, mergeExtents, type SegmentPatch } from '../journal/journal-format.ts';
+import { applyPatch, type JournalContents, readJournal } from '../journal/replay.ts';
+import { planReplay, type UnplacedRun } from '../journal/replay-plan.ts';
+import { readSetAside, removeSetAside, setAside } from '../journal/set-aside.ts';
 import { missingDirectory } from '../log-dirs/log-dir.ts';
 import { StoredPlacement } from '../log-dirs/stored-placement.ts';
 
@@ -20,6 +16,11 @@ export interface JournalView {
   /** Shows segment files as they will be after replay. For reading only. */
   readonly fileSystem: FileSystem;
   readonly corruptBlocks: JournalContents['corruptBlocks'];
+  /** The entries that replay cannot place, each with its segment's path. `keptAs` is set if it is already set aside. */
+  readonly unplaced: readonly (UnplacedRun & {
+    readonly path: string;
+    readonly keptAs: string | undefined;
+  })[];
 }
 
 /** Loads the journal without changing any file. @throws StorageError format, io */
@@ -27,16 +28,26 @@ export async function viewWithJournal(
   fileSystem: FileSystem,
   dataDirectory: string | undefined,
 ): Promise<JournalView> {
-  if (dataDirectory === undefined) return { fileSystem, corruptBlocks: [] };
+  if (dataDirectory === undefined) return { fileSystem, corruptBlocks: [], unplaced: [] };
   try {
     const { patches = [], corruptBlocks = [] } = (await readJournal(fileSystem, dataDirectory)) ?? {};
     const extentsByPath = new Map<string, readonly Extent[]>();
     const placement = await StoredPlacement.read(fileSystem, dataDirectory);
-    for (const { target, extents } of patches) {
-      const root = placement.rootOf(target);
-      const path = root && (await segmentPathOf(fileSystem, root, target));
-      if (path !== undefined) extentsByPath.set(path, mergeExtents(extents));
-    }
+    const unplaced: JournalView['unplaced'][number][] = [];
+    const add = async (patch: SegmentPatch, keptAs?: string): Promise<void> => {
+      const root = placement.rootOf(patch.target);
+      if (root === undefined) return;
+      const allowsHoles = corruptBlocks.length > 0 && keptAs === undefined;
+      // A running hub may delete the segment meanwhile.
+      const plan = await planReplay(fileSystem, root, patch, allowsHoles).catch(ignoreMissing);
+      if (plan === undefined) return;
+      const { path, writes } = plan;
+      if (writes.length > 0)
+        extentsByPath.set(path, mergeExtents([...(extentsByPath.get(path) ?? []), ...writes]));
+      for (const run of plan.unplaced) unplaced.push({ ...run, path, keptAs });
+    };
+    for (const patch of patches) await add(patch);
+    for await (const patch of readSetAside(fileSystem, dataDirectory)) await add(patch, patch.path);
     // A running hub may compress a segment after its entries were read.
     return {
       fileSystem: overlayFileSystem(
@@ -44,6 +55,7 @@ export async function viewWithJournal(
         extentsByPath,
       ),
       corruptBlocks,
+      unplaced,
     };
   } catch (error) {
     throw toStorageError(error, `reading the journal of ${dataDirectory}`);
@@ -55,20 +67,26 @@ export async function emptyJournal(fileSystem: FileSystem, dataDirectory: string
   const directory = join(dataDirectory, JOURNAL_DIRECTORY);
   try {
     const contents = await readJournal(fileSystem, dataDirectory);
-    if (contents === undefined) return;
     const placement = await StoredPlacement.read(fileSystem, dataDirectory);
-    for (const patch of contents.patches) {
+    for (const patch of contents?.patches ?? []) {
       const { target } = patch;
       const root = placement.requireRootOf(target);
-      // Replay takes a missing segment for a deleted one, but this directory may yet be restored.
+      // The hub keeps such a partition offline until its directory is restored.
       if (root !== dataDirectory) {
         const path = join(root, TOPICS_DIRECTORY, target.topicDirectory, String(target.partition));
         await fileSystem.stat(path).catch((error: unknown) => {
           throw errorCodeOf(error) === 'ENOENT' ? missingDirectory(path) : error;
         });
       }
-      await applyPatch(fileSystem, root, patch);
+      const { unplaced } = await applyPatch(fileSystem, root, patch, Boolean(contents?.corruptBlocks.length));
+      for (const run of unplaced) await setAside(fileSystem, dataDirectory, target, run);
     }
+    for await (const patch of readSetAside(fileSystem, dataDirectory)) {
+      const root = placement.rootOf(patch.target);
+      if (root !== undefined && (await applyPatch(fileSystem, root, patch)).unplaced.length === 0)
+        await removeSetAside(fileSystem, patch.path);
+    }
+    if (contents === undefined) return;
     for (const name of contents.fileNames) await fileSystem.unlink(join(directory, name));
     await fileSystem.syncDirectory(directory);
   } catch (error) {

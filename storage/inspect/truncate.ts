@@ -3,7 +3,7 @@
 // Index rows and checkpoints that refer to the removed range go first, then the segments, newest first. A crash at any
 // point therefore leaves a log that opens.
 
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { decompressedView } from '../compressed/either-form.ts';
 import { expandSegment } from '../compressed/expand.ts';
@@ -16,8 +16,10 @@ import {
   parseSegmentFileName,
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { clearFloor } from '../files/log-ends.ts';
 import { readCheckpoint, readManifest, writeCheckpoint, writeManifest } from '../files/manifest.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
+import { readTopicId } from '../files/topic-directories.ts';
 import { batchBaseOffsetAt, batchLastOffsetAt } from '../format/frame.ts';
 import type { IndexDatabase } from '../indexes/database.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
@@ -97,12 +99,16 @@ export async function truncateLog(
   fileSystem: FileSystem,
   plan: TruncationPlan,
   index: { readonly database: IndexDatabase; readonly logId: number } | undefined,
+  dataDirectory = join(plan.directory, '../../..'),
 ): Promise<void> {
   const { directory, shortened, removed } = plan;
   try {
     if (shortened !== undefined) await expandSegment(fileSystem, shortened.segment.path, 'keep');
     if (index !== undefined) await dropIndexRows(plan, new OffsetIndex(index.database, index.logId));
     await index?.database.sync?.();
+    const topicId = await readTopicId(fileSystem, dirname(directory));
+    if (topicId !== undefined)
+      await clearFloor(fileSystem, dataDirectory, { topicId, partition: Number(basename(directory)) });
     await rewindCheckpoints(fileSystem, plan);
     for (const { path } of [...removed].reverse()) {
       await fileSystem.rename(path, join(directory, cutFileName(basename(path), 0)));

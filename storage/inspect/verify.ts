@@ -11,6 +11,7 @@ import {
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { recordedStartOffset } from '../recovery/lost-segments.ts';
+import { findSuperseded } from '../recovery/superseded-segments.ts';
 import { laterEpochsOf, readLeaderEpochs } from '../segments/leader-epochs.ts';
 import type { Findings, InspectionTotals } from './findings.ts';
 import { checkOrphanedRows, type InspectedIndex, SegmentIndexCheck } from './verify-index.ts';
@@ -41,6 +42,8 @@ interface VerifyLogOptions {
   readonly index: InspectedIndex | undefined;
   /** Whether the topic is compacted, which makes offset gaps legal. Undefined if its config is unavailable. */
   readonly compacts: boolean | undefined;
+  /** An offset that the log has reached, according to files outside its directory. */
+  readonly reachedOffset?: number | undefined;
   /** Reports the cumulative segment bytes read, including those already in `totals`. */
   readonly onRead?: (bytes: number) => void;
 }
@@ -106,6 +109,14 @@ class LogCheck {
     if (checkpoint !== undefined) checkCheckpoint(directory, checkpoint, bounds, startOffset, findings);
     await checkLeaderEpochs(fileSystem, directory, names, bounds, findings);
     const endOffset = Math.max(bounds.endOffset ?? 0, startOffset);
+    const { reachedOffset = 0 } = this.#options;
+    if (
+      !bounds.isCorrupt &&
+      Math.max(endOffset, manifest?.highWatermark ?? 0, manifest?.usedEndOffset ?? 0) < reachedOffset
+    ) {
+      const message = `the log had reached offset ${reachedOffset}, so these files are an older copy; the next start skips the missing offsets`;
+      findings.error('records-missing', { path: directory, offset: endOffset }, message);
+    }
     checkCleanedOffset(directory, cleanedOffset, endOffset, findings);
     const hasAllBatches = !this.#wasCompacted && !bounds.isCorrupt && !manifest?.gaps?.length;
     this.#snapshot?.finish(startOffset, endOffset, hasAllBatches);
@@ -138,7 +149,16 @@ class LogCheck {
           'empty segment; the next start removes it unless its offsets are missing',
         );
     }
-    return segments.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
+    segments.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
+    if (this.#isMerging) return segments;
+    const named = segments.map((segment) => ({ ...segment, name: basename(segment.path) }));
+    const superseded = new Set(await findSuperseded(fileSystem, directory, named));
+    for (const { path } of superseded) {
+      const message =
+        'a merged or compacted segment overlaps this file; the next start keeps it as a .cut file';
+      this.#findings.warning('left-over', { path }, message);
+    }
+    return named.filter((segment) => !superseded.has(segment));
   }
 
   /** Without a valid leader-epochs.json, any epoch up to the next segment's may have been merged into a segment. */

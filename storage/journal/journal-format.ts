@@ -178,3 +178,18 @@ function decodeEntries(block: Buffer, patches: Map<string, SegmentPatch>): boole
   }
   return true;
 }
+
+/** Copies the extents into as few as possible, in file order. */
+export function mergeExtents(extents: readonly Extent[]): Extent[] {
+  const runs: { position: number; end: number; parts: Buffer[] }[] = [];
+  for (const { position, bytes } of extents.toSorted((a, b) => a.position - b.position)) {
+    const run = runs.at(-1);
+    const end = position + bytes.length;
+    if (run === undefined || position > run.end) runs.push({ position, end, parts: [bytes] });
+    else if (end > run.end) {
+      run.parts.push(position === run.end ? bytes : bytes.subarray(run.end - position));
+      run.end = end;
+    }
+  }
+  return runs.map(({ position, parts }) => ({ position, bytes: Buffer.concat(parts) }));
+}

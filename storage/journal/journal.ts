@@ -7,7 +7,7 @@ import { CoalescedWork } from '../base/coalesced-work.ts';
 import { mapConcurrently } from '../base/concurrently.ts';
 import type { Clock, Logger, Random, Timer } from '../base/environment.ts';
 import { withDeadline } from '../base/timeout.ts';
-import { StorageError, toStorageError } from '../errors.ts';
+import { ignoreMissing, StorageError, toStorageError } from '../errors.ts';
 import { JOURNAL_DIRECTORY, journalFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import { makeDirectory } from '../files/metadata-file.ts';
@@ -19,8 +19,15 @@ import {
 } from '../limits.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import { JournalFile } from './journal-file.ts';
-import { type BlockWriter, blockOfPatch, type PartitionId, type SegmentPatch } from './journal-format.ts';
-import { applyPatch, ignoreMissing, type JournalContents, mergeExtents, readJournal } from './replay.ts';
+import {
+  type BlockWriter,
+  blockOfPatch,
+  mergeExtents,
+  type PartitionId,
+  type SegmentPatch,
+} from './journal-format.ts';
+import { applyPatch, type JournalContents, readJournal } from './replay.ts';
+import { readSetAside, removeSetAside, setAside } from './set-aside.ts';
 
 export const JOURNAL_FORMAT_VERSION = 3;
 
@@ -61,6 +68,8 @@ export class Journal {
   #isRecyclingDue = false;
   /** Acknowledged bytes that could not be written to their segments. They count against the journal's size. */
   readonly #retainedPatches = new Set<SegmentPatch>();
+  /** The runs in `set-aside/journal/`, by topic id. */
+  readonly #setAside = new Map<string, { partition: number; endOffset: number; path: string }[]>();
   #fileNumber = 0;
   #mayHaveEntries = false;
   #isDirectoryPrepared = false;
@@ -124,10 +133,31 @@ export class Journal {
     for (const { path, position } of corruptBlocks) log.error('journal.damaged', { path, position });
     await mapConcurrently(patches, JOURNAL_REPLAYS_MAX, (patch) =>
       // Opening the log tries again and reports the error.
-      this.#apply(patch).catch(() => this.retain(patch)),
+      this.#apply(patch, corruptBlocks.length > 0).catch(() => this.retain(patch)),
     );
     log.info('journal.replayed', { segments: patches.length - this.#retainedPatches.size });
     await this.#tryCheckpoint();
+  }
+
+  /** Replays the entries that were set aside, if their segments have returned. Call it before any log opens. */
+  async replaySetAside(): Promise<void> {
+    const { fileSystem, dataDirectory, rootOf, log } = this.#options;
+    for await (const patch of readSetAside(fileSystem, dataDirectory)) {
+      const { target, path } = patch;
+      try {
+        const [run] = (await applyPatch(fileSystem, await rootOf(target), patch)).unplaced;
+        if (run === undefined) await removeSetAside(fileSystem, path);
+        else this.#noteSetAside(target, run.endOffset, path);
+      } catch (error) {
+        log.warn('journal.set-aside', { keptAs: path, error });
+      }
+    }
+  }
+
+  /** The end of the partition's entries that are set aside, or 0. Readers may have seen them. */
+  setAsideEndOffset({ topicId, partition }: PartitionId): number {
+    const runs = this.#setAside.get(topicId) ?? [];
+    return runs.reduce((end, run) => (run.partition === partition ? Math.max(end, run.endOffset) : end), 0);
   }
 
   append(file: JournalFile, block: BlockWriter): Promise<void> {
@@ -180,12 +210,15 @@ export class Journal {
       throw new StorageError('io', `the journal still has entries of ${topicId}-${partition}`);
   }
 
-  /** Frees a deleted topic's entries in the background. Replay already ignores them. */
-  discardTopic(topicId: string): void {
+  /** Frees a deleted topic's entries, those in the journal's files in the background. */
+  async discardTopic(topicId: string): Promise<void> {
     for (const patch of this.#retainedPatches) {
       if (patch.target.topicId === topicId) this.#retainedPatches.delete(patch);
     }
     if (!this.#isClosed && this.#files.some((file) => file.hasTopic(topicId))) void this.#tryCheckpoint();
+    for (const { path } of this.#setAside.get(topicId) ?? [])
+      await removeSetAside(this.#options.fileSystem, path);
+    this.#setAside.delete(topicId);
   }
 
   /** Starts a checkpoint unless one is running. */
@@ -203,11 +236,24 @@ export class Journal {
     this.#mayHaveEntries = this.#files.length > 0;
   }
 
-  async #apply(patch: SegmentPatch): Promise<void> {
-    const { fileSystem, rootOf } = this.#options;
-    await applyPatch(fileSystem, await rootOf(patch.target), patch);
-    // On a volume that was unmounted meanwhile, the segment would have looked deleted.
-    await rootOf(patch.target);
+  async #apply(patch: SegmentPatch, allowsHoles = false): Promise<void> {
+    const { fileSystem, dataDirectory, rootOf, log } = this.#options;
+    const { target } = patch;
+    const { path, unplaced } = await applyPatch(fileSystem, await rootOf(target), patch, allowsHoles);
+    // On a volume that was unmounted meanwhile, the segment would have looked missing.
+    await rootOf(target);
+    for (const run of unplaced) {
+      const { offset, endOffset, reason } = run;
+      const keptAs = await setAside(fileSystem, dataDirectory, target, run);
+      this.#noteSetAside(target, endOffset, keptAs);
+      log.warn('journal.set-aside', { path, offset, endOffset, reason, keptAs });
+    }
+  }
+
+  #noteSetAside({ topicId, partition }: PartitionId, endOffset: number, path: string): void {
+    const runs = this.#setAside.get(topicId) ?? [];
+    runs.push({ partition, endOffset, path });
+    this.#setAside.set(topicId, runs);
   }
 
   #retainedPatchesOf({ topicId, partition }: PartitionId): SegmentPatch[] {

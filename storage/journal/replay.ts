@@ -1,17 +1,11 @@
 // Reads the journal and copies its entries into the segment files. Replay is idempotent and never creates a file.
 import { join } from 'node:path';
-import { errorCodeOf, StorageError } from '../errors.ts';
-import {
-  isJournalFileName,
-  JOURNAL_DIRECTORY,
-  segmentFileName,
-  TOPICS_DIRECTORY,
-} from '../files/file-names.ts';
+import { ignoreMissing, StorageError } from '../errors.ts';
+import { isJournalFileName, JOURNAL_DIRECTORY } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
-import { openIfExists } from '../files/metadata-file.ts';
-import { readTopicId } from '../files/topic-directories.ts';
 import { JOURNAL_FILE_BYTES_MAX } from '../limits.ts';
-import { decodeJournalFile, type Extent, type JournalTarget, type SegmentPatch } from './journal-format.ts';
+import { decodeJournalFile, type SegmentPatch } from './journal-format.ts';
+import { planReplay, type ReplayPlan } from './replay-plan.ts';
 
 export interface JournalContents {
   readonly fileNames: readonly string[];
@@ -42,11 +36,6 @@ export async function readJournal(
   return { fileNames, patches: [...patches.values()], corruptBlocks };
 }
 
-export function ignoreMissing(error: unknown): undefined {
-  if (errorCodeOf(error) !== 'ENOENT') throw error;
-  return undefined;
-}
-
 async function readFile(fileSystem: FileSystem, path: string): Promise<Buffer> {
   const { size } = await fileSystem.stat(path);
   if (size > JOURNAL_FILE_BYTES_MAX) {
@@ -64,48 +53,21 @@ async function readFile(fileSystem: FileSystem, path: string): Promise<Buffer> {
   }
 }
 
-/** Returns undefined if the topic's directory now belongs to another topic id. */
-export async function segmentPathOf(
-  fileSystem: FileSystem,
-  root: string,
-  target: JournalTarget,
-): Promise<string | undefined> {
-  const directory = join(root, TOPICS_DIRECTORY, target.topicDirectory);
-  const topicId = await readTopicId(fileSystem, directory);
-  if (topicId !== undefined && topicId !== target.topicId) return undefined;
-  return join(directory, String(target.partition), segmentFileName(target.leaderEpoch, target.baseOffset));
-}
-
-/** Writes a patch to its segment and flushes it. @param root the log directory that holds the partition */
+/** Writes and flushes the runs that belong in the segment. The caller must keep the others. See {@link planReplay}. */
 export async function applyPatch(
   fileSystem: FileSystem,
   root: string,
-  { target, extents }: SegmentPatch,
-): Promise<void> {
-  const path = await segmentPathOf(fileSystem, root, target);
-  // A segment file is durable before its first entry is journaled, so a missing one was deleted.
-  const file = path === undefined ? undefined : await openIfExists(fileSystem, path, 'write');
-  if (file === undefined) return;
+  patch: SegmentPatch,
+  allowsHoles = false,
+): Promise<ReplayPlan> {
+  const plan = await planReplay(fileSystem, root, patch, allowsHoles);
+  if (plan.writes.length === 0) return plan;
+  const file = await fileSystem.open(plan.path, 'write');
   try {
-    for (const { position, bytes } of mergeExtents(extents))
-      await file.write(bytes, 0, bytes.length, position);
+    for (const { position, bytes } of plan.writes) await file.write(bytes, 0, bytes.length, position);
     await file.datasync();
   } finally {
     await file.close();
   }
-}
-
-/** Copies the extents into as few as possible, in file order. */
-export function mergeExtents(extents: readonly Extent[]): Extent[] {
-  const runs: { position: number; end: number; parts: Buffer[] }[] = [];
-  for (const { position, bytes } of extents.toSorted((a, b) => a.position - b.position)) {
-    const run = runs.at(-1);
-    const end = position + bytes.length;
-    if (run === undefined || position > run.end) runs.push({ position, end, parts: [bytes] });
-    else if (end > run.end) {
-      run.parts.push(position === run.end ? bytes : bytes.subarray(run.end - position));
-      run.end = end;
-    }
-  }
-  return runs.map(({ position, parts }) => ({ position, bytes: Buffer.concat(parts) }));
+  return plan;
 }

@@ -11,6 +11,8 @@ interface LossyLog extends LogIdentity {
   readonly name: string;
   readonly logStartOffset: number;
   readonly logEndOffset: number;
+  readonly flushedOffset: number;
+  readonly isSoleCopy: boolean;
   onLossesChanged(): void;
 }
 
@@ -83,12 +85,21 @@ export class LogLosses {
   onAcknowledged(offset: number): void {
     if (offset <= this.#raiseAtOffset) return;
     this.#raiseAtOffset = offset + UNKNOWN_END_MARGIN / 2;
-    this.#store.logEnds?.set(this.#log, offset + UNKNOWN_END_MARGIN);
+    this.#store.logEnds?.set(this.#log, offset + UNKNOWN_END_MARGIN, this.#floor);
   }
 
   /** Call only before the first append, or after the last. */
   noteExactEnd(): void {
-    this.#store.logEnds?.set(this.#log, Math.max(this.#log.logEndOffset, this.usedEndOffset));
+    const { logEnds } = this.#store;
+    const endOffset = Math.max(this.#log.logEndOffset, this.usedEndOffset);
+    // An older copy of a replica can be opened before it is known to be the only one.
+    if (logEnds !== undefined && logEnds.get(this.#log).floor <= endOffset)
+      logEnds.set(this.#log, endOffset, this.#floor);
+  }
+
+  /** A log with other replicas may be truncated, and gets a lost tail from them. */
+  get #floor(): number {
+    return this.#log.isSoleCopy ? this.#log.flushedOffset : 0;
   }
 
   #newGap({ offset, endOffset }: OffsetRange): RecordedGap {

@@ -1,20 +1,22 @@
 // Recovers a partition from its files. A segment is flushed before its successor is created, so only the newest one can
 // have a torn tail (see tail-recovery.ts).
 
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { assert } from '../base/assert.ts';
 import { mapConcurrently } from '../base/concurrently.ts';
 import { type SegmentStatus, statSegment } from '../compressed/either-form.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import {
   CHECKPOINT_FILE,
+  cutFileName,
   MANIFEST_FILE,
   parseCutFileName,
   parseSegmentFileName,
 } from '../files/file-names.ts';
+import type { LogEnd } from '../files/log-ends.ts';
 import { type Manifest, type RecoveryCheckpoint, readCheckpoint, readManifest } from '../files/manifest.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
-import { SEGMENT_PROBES_MAX } from '../limits.ts';
+import { SEGMENT_PROBES_MAX, UNKNOWN_END_MARGIN } from '../limits.ts';
 import type { ProducerStates } from '../producers/producer-states.ts';
 import { epochStarts, laterEpochsOf } from '../segments/leader-epochs.ts';
 import { Segment } from '../segments/segment.ts';
@@ -28,6 +30,7 @@ import {
   removeStartMarkers,
 } from './orphaned-files.ts';
 import { ProducerRecovery, type SegmentFile } from './producer-recovery.ts';
+import { findSuperseded, storedEndOffset } from './superseded-segments.ts';
 import { recoverNewestSegment, startOfScan, type TailResult } from './tail-recovery.ts';
 
 export interface RecoveredLog {
@@ -77,6 +80,12 @@ export interface ReplicaOptions {
   readonly isSoleCopy?: boolean;
 }
 
+/** The facts about a log's end that are stored outside its directory. */
+interface KnownEnd extends LogEnd {
+  /** The end of the journal entries that replay could not place. */
+  readonly journaledOffset: number;
+}
+
 export interface DirectoryScan {
   readonly names: readonly string[];
   /** Undefined if missing or corrupt. */
@@ -101,7 +110,6 @@ export function highestLeaderEpoch({ names, manifest }: DirectoryScan): number {
 
 /**
  * A `leaderEpoch` below the one on disk is rejected before any segment is modified.
- * @param endBound no record had this offset or a higher one. It is known from outside the directory.
  * @throws StorageError fenced-epoch, format, corrupt, io
  */
 export async function recoverLog(
@@ -112,7 +120,7 @@ export async function recoverLog(
   leaderEpoch: number,
   failure: LogFailure | undefined,
   replica?: ReplicaOptions,
-  endBound = 0,
+  knownEnd: KnownEnd = { floor: 0, bound: 0, journaledOffset: 0 },
 ): Promise<RecoveredLog> {
   const { fileSystem, log } = store;
   const names = await finishMerges(store, directory, listedNames);
@@ -179,10 +187,7 @@ export async function recoverLog(
   const isSoleCopy = replica?.isSoleCopy ?? true;
   // A survey does not say whether other replicas exist, and must not take a lost log for the longest.
   const isKnownSoleCopy = replica?.isSoleCopy ?? replica === undefined;
-  const isWhollyLost = isKnownSoleCopy && manifest === undefined && newest === undefined && endBound > 0;
-  const durableOffset = isWhollyLost
-    ? endBound
-    : Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
+  const durableOffset = Math.max(manifest?.highWatermark ?? 0, checkpoint?.logEndOffset ?? 0);
   let tailResult: TailResult | undefined;
   if (newest === undefined) {
     await producers.begin(startOffset);
@@ -230,13 +235,27 @@ export async function recoverLog(
   const scannedEnd = tailResult?.endOffset ?? 0;
   /** Covers the offsets of a lost tail, so that they are a reported gap and are not reused. */
   let extended: Segment | undefined;
-  const hasLostTail = durableOffset > Math.max(scannedEnd, startOffset) && tailResult?.corrupt === undefined;
+  const accountedOffset = Math.max(
+    durableOffset,
+    scannedEnd,
+    startOffset,
+    tailResult?.cutEndOffset ?? 0,
+    manifest?.usedEndOffset ?? 0,
+  );
+  const reachedOffset = Math.max(knownEnd.floor, knownEnd.journaledOffset);
+  // The files are lost or an older copy, so readers may have seen any offset below the bound.
+  const isOutdated =
+    isKnownSoleCopy &&
+    (accountedOffset < reachedOffset ||
+      (manifest === undefined && newest === undefined && knownEnd.bound > 0));
+  const usedOffset = isOutdated ? Math.max(durableOffset, reachedOffset, knownEnd.bound) : durableOffset;
+  const hasLostTail = usedOffset > Math.max(scannedEnd, startOffset) && tailResult?.corrupt === undefined;
   // Another replica supplies a lost tail.
-  if (hasLostTail && isSoleCopy && (manifest !== undefined || segments.length > 0 || isWhollyLost)) {
-    log.error('log.records-missing', { directory, logEndOffset: scannedEnd, highWatermark: durableOffset });
+  if (hasLostTail && isSoleCopy && (manifest !== undefined || segments.length > 0 || isOutdated)) {
+    log.error('log.records-missing', { directory, logEndOffset: scannedEnd, highWatermark: usedOffset });
     if (segments.length === 0)
       segments.push(await createEmptySegment(store, directory, diskLeaderEpoch, startOffset));
-    segments.at(-1)!.endOffset = durableOffset;
+    segments.at(-1)!.endOffset = usedOffset;
     extended = segments.at(-1);
   }
   const oldest =
@@ -255,6 +274,16 @@ export async function recoverLog(
     log.error('log.records-missing', { directory, logEndOffset, highWatermark });
   }
   await removeOldCutFiles(store, directory, names, segments[0]?.baseOffset ?? logStartOffset);
+  const incomplete: Segment[] = [];
+  for (const segment of segments) {
+    const mayEndInSkip = isSoleCopy && segment.endOffset - segment.baseOffset >= UNKNOWN_END_MARGIN / 2;
+    if (
+      segment === extended ||
+      isIncomplete(segment) ||
+      (mayEndInSkip && (await endsEarly(store, directory, segment)))
+    )
+      incomplete.push(segment);
+  }
   const last = segments.at(-1);
   const checkpointAtEnd =
     last === undefined ||
@@ -272,10 +301,23 @@ export async function recoverLog(
     cutEndOffset: isSoleCopy ? tailResult?.cutEndOffset : undefined,
     producers: await producers.finish(logEndOffset),
     damaged: segments.filter(({ baseOffset }) => producers.damagedBases.has(baseOffset)),
-    incomplete: segments.filter((segment) => segment === extended || isIncomplete(segment)),
+    incomplete,
     producersRebuilt: producers.isRebuilt,
     epochsRebuilt,
   };
+}
+
+/** Without this check, lag and record counts would include a skip until a reader has reached it. */
+async function endsEarly(
+  { fileSystem }: StoreContext,
+  directory: string,
+  segment: Segment,
+): Promise<boolean> {
+  const endOffset = await storedEndOffset(fileSystem, directory, {
+    ...segment,
+    name: basename(segment.path),
+  });
+  return endOffset !== undefined && endOffset < segment.endOffset;
 }
 
 /** Whether the file holds a tail that an earlier recovery cut, and the log has not grown since. */
@@ -353,7 +395,7 @@ async function classifySegmentFiles(
   // Tail recovery must know the form of its file, and the last file may be empty.
   const newestNames = segmentNames.toSorted().slice(-2);
   const indexedSizes = await indexedSizesOf(store, logId, segmentNames);
-  const files = await mapConcurrently(
+  const listed = await mapConcurrently(
     segmentNames,
     SEGMENT_PROBES_MAX,
     async (name): Promise<SegmentFile> => {
@@ -369,7 +411,8 @@ async function classifySegmentFiles(
       return { name, leaderEpoch, baseOffset, byteSize, mtimeMs, compressed };
     },
   );
-  files.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
+  listed.sort((a, b) => a.baseOffset - b.baseOffset || a.leaderEpoch - b.leaderEpoch);
+  const files = store.volume ? listed : await retireSuperseded(store, directory, listed, indexedSizes);
   const nonEmpty = files.filter(({ byteSize }) => byteSize > 0);
   const empty = files.filter(({ byteSize }) => byteSize === 0);
   const conflictIndex = nonEmpty.findIndex((file, index) => {
@@ -383,6 +426,33 @@ async function classifySegmentFiles(
   const endOffset = nonEmpty[conflictIndex]!.baseOffset; // found above
   const validCount = nonEmpty.findIndex(({ baseOffset }) => baseOffset >= endOffset);
   return { files: nonEmpty.slice(0, validCount), empty, conflicting: nonEmpty.slice(validCount) };
+}
+
+/** Returns the remaining files. */
+async function retireSuperseded(
+  { fileSystem, log }: StoreContext,
+  directory: string,
+  files: readonly SegmentFile[],
+  indexedSizes: ReadonlyMap<string, number | undefined>,
+): Promise<readonly SegmentFile[]> {
+  const superseded = new Set(
+    await findSuperseded(
+      fileSystem,
+      directory,
+      files,
+      ({ name, byteSize }) => indexedSizes.get(name) === byteSize,
+    ),
+  );
+  if (superseded.size === 0) return files;
+  // A killed process may not have flushed the result's name.
+  await fileSystem.syncDirectory(directory);
+  for (const { name } of superseded) {
+    const keptAs = cutFileName(name, 0);
+    await fileSystem.rename(join(directory, name), join(directory, keptAs));
+    await fileSystem.syncDirectory(directory);
+    log.warn('log.segment-superseded', { directory, segment: name, keptAs });
+  }
+  return files.filter((file) => !superseded.has(file));
 }
 
 /** The uncompressed sizes that the index has for the segments before the newest, by name. */

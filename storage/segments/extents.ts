@@ -60,6 +60,20 @@ export function flushedPartOf(segment: Segment): FilePart {
   };
 }
 
+/** A file whose offsets and leader epochs are unknown. */
+export function wholeFile(byteSize: number): FilePart {
+  const unlimited = Number.MAX_SAFE_INTEGER;
+  return {
+    leaderEpoch: 0,
+    lastEpoch: unlimited,
+    offset: 0,
+    endOffset: unlimited,
+    position: 0,
+    endPosition: byteSize,
+    isPartial: true,
+  };
+}
+
 /** Yields extents without gaps between their offsets. @throws StorageError format; file system errors except EIO */
 export async function* readExtents(source: Readable, part: FilePart): AsyncGenerator<Extent, void> {
   const file = withUnreadableZeroed(source);

@@ -3,8 +3,12 @@
 import type { DirtyRange } from '../cache/tail-cache.ts';
 import type { DirtyLog, Journal } from '../journal/journal.ts';
 import type { JournalFile } from '../journal/journal-file.ts';
-import { encodeTarget, type JournalTarget, type SegmentPatch } from '../journal/journal-format.ts';
-import { mergeExtents } from '../journal/replay.ts';
+import {
+  encodeTarget,
+  type JournalTarget,
+  mergeExtents,
+  type SegmentPatch,
+} from '../journal/journal-format.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreCounters } from '../store-counters.ts';
 import { type InFlightWrite, LazyOutcome } from './write-group.ts';

@@ -46,7 +46,7 @@ export function truncate(location: LogLocation, options: TruncateOptions, io: Cl
         // Reading `interrupted` installs a SIGINT handler, so Ctrl-C cannot stop the truncation halfway.
         void io.interrupted;
         if (dataDirectory !== undefined) await emptyJournal(nodeFileSystem, dataDirectory);
-        await truncateLog(nodeFileSystem, plan, logIndex);
+        await truncateLog(nodeFileSystem, plan, logIndex, dataDirectory);
       }
       printPlan(plan, options, io);
     } finally {

@@ -1,4 +1,5 @@
 // `polylog log verify`. Holds the data directory lock unless --no-index is given.
+
 import path from 'node:path';
 import {
   type DirectoryLock,
@@ -18,11 +19,14 @@ import {
   type InspectedLog,
   type InspectionTarget,
   type InspectionTotals,
+  logEndOf,
   openInspectedIndex,
   readLogEnds,
+  type StoredLogEnds,
   verifyLog,
   viewWithJournal,
 } from '../../../storage/inspect/index.ts';
+import { missingTopicsProblem } from '../../hub/topics/missing-topics.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { LogProgress, totalSegmentBytes } from './progress.ts';
 import { displayPath, type LogLocation, withLogTarget } from './target.ts';
@@ -52,13 +56,27 @@ export function verify(location: LogLocation, options: VerifyOptions, io: CliIo)
     const totals = emptyInspectionTotals();
     const { lock, index, topics } = await openDatabases(target, options, findings, io);
     try {
-      const { fileSystem, corruptBlocks } = await viewWithJournal(
+      const { fileSystem, corruptBlocks, unplaced } = await viewWithJournal(
         target.volumeView ?? nodeFileSystem,
         target.dataDirectory,
       );
       for (const block of corruptBlocks)
         findings.error('damaged', block, 'corrupt journal block; its records may be lost');
-      await verifyTarget(target, { fileSystem, index, topics, progress }, findings, totals);
+      const directories = new Set(target.logs.map(({ directory }) => directory));
+      for (const run of unplaced) {
+        if (target.kind !== 'data' && !directories.has(path.dirname(run.path))) continue;
+        const outcome =
+          run.keptAs === undefined
+            ? 'the next start sets them aside'
+            : `they are kept in ${displayPath(run.keptAs, io)}`;
+        findings.warning(
+          'left-over',
+          run,
+          `the journal's offsets ${run.offset} to ${run.endOffset - 1} cannot be replayed, because ${run.reason}; ${outcome}`,
+        );
+      }
+      const logEnds = topics && (await readLogEnds(nodeFileSystem, target.dataDirectory!)); // topics come from there
+      await verifyTarget(target, { fileSystem, index, topics, logEnds, progress }, findings, totals);
     } finally {
       progress.clear();
       await index?.close();
@@ -77,6 +95,7 @@ interface Databases {
 
 interface VerifyContext extends Databases {
   readonly fileSystem: FileSystem;
+  readonly logEnds: StoredLogEnds | undefined;
   readonly progress: LogProgress;
 }
 
@@ -149,12 +168,14 @@ async function verifyTarget(
 
 async function verifyPartition(
   log: InspectedLog,
-  { index, topics, progress, fileSystem }: VerifyContext,
+  { index, topics, logEnds, progress, fileSystem }: VerifyContext,
   findings: Findings,
   totals: InspectionTotals,
 ): Promise<void> {
   const logId = findLogId(topics, log);
+  const { topicId = '' } = topics?.get(log.topic ?? '') ?? {};
   const options = {
+    reachedOffset: logEnds && logEndOf(logEnds, { topicId, partition: log.partition ?? -1 }).floor,
     fileSystem,
     directory: log.directory,
     index: index !== undefined && logId !== undefined ? { database: index, logId } : undefined,
@@ -171,6 +192,9 @@ async function checkPartitionsMatchMetadata(
   findings: Findings,
 ): Promise<void> {
   const logEnds = await readLogEnds(nodeFileSystem, dataDirectory);
+  const problem = await missingTopicsProblem(dataDirectory, topics);
+  if (problem !== undefined)
+    findings.error('records-missing', { path: dataDirectory }, `the hub will not start: ${problem}`);
   const partitionsOnDisk = new Map(
     logs.map(({ topic, partition, directory }) => [`${topic}:${partition}`, directory]),
   );
@@ -182,7 +206,7 @@ async function checkPartitionsMatchMetadata(
       if (partitionsOnDisk.delete(`${name}:${partition}`) || offline.has(`${name}:${partition}`)) continue;
       const place = { path: path.join(directory, `${partition}`) };
       const missing = `${name}:${partition} is in meta/ but not on disk`;
-      if ((logEnds.get(topicId)?.[partition] ?? 0) > 0)
+      if (logEndOf(logEnds, { topicId, partition }).bound > 0)
         findings.error(
           'records-missing',
           place,
