@@ -16,6 +16,7 @@ export type { CompactionFailure } from './compaction/compaction.ts';
 export { errorCodeOf, StorageError, type StorageErrorCode, toStorageError } from './errors.ts';
 export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
+export { refuseForeignDirectory } from './files/directory-owner.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
 export { readLogEnds } from './files/log-ends.ts';
 export { listTopicDirectories } from './files/topic-directories.ts';

@@ -38,10 +38,12 @@ export const READ_ERROR_CONFIRM_MS = 30_000;
 export const MANIFEST_REFRESH_MS = 10 * 60_000;
 /** Offsets that a log skips if it has lost its end, and only an earlier end is known. */
 export const UNKNOWN_END_MARGIN = 1_000_000_000;
-/** Gaps in one manifest. Beyond this, the oldest is forgotten. */
+/** Gaps in one manifest. Beyond this, the smallest of the older half is forgotten. */
 export const RECORDED_GAPS_MAX = 64;
 /** How long a recorded gap is reported. Nothing can bring its records back, and a compacted log never deletes it. */
 export const GAP_REPORT_MS = 7 * 24 * 3_600_000;
+/** How long damage that retention never deletes waits for an intact copy of its file. */
+export const DAMAGE_KEPT_MS = 7 * 24 * 3_600_000;
 /** The search for the transactions that were open at a gap ends after this many bytes without a transactional batch. */
 export const GAP_LOOK_BEHIND_BYTES = 256 * 1024 * 1024;
 
@@ -297,6 +299,11 @@ export const SCAN_BLOCK_CACHE_BYTES_MAX = 1024 * 1024 + 1024;
 
 /** Interval at which each pool volume's identity file is read. */
 export const LOG_DIR_CHECK_INTERVAL_MS = 5000;
+/** Time between checks for removed or replaced files. */
+export const FILE_WATCH_INTERVAL_MS = 3000;
+/** Logs without new records that one such check covers. Any others take turns. */
+export const FILE_WATCH_IDLE_LOGS_MAX = 256;
+export const FILE_WATCH_CHECKS_MAX = 2;
 export const MOVE_BLOCK_BYTES = 256 * 1024;
 /** A move closes the log after a pass that wrote at most this much, or after MOVE_LIVE_PASSES_MAX passes. */
 export const MOVE_REMAINDER_BYTES = 8 * 1024 * 1024;

@@ -20,6 +20,7 @@ import {
   POOL_BYTES_MAX,
   READ_AHEAD_BYTES_MAX,
 } from './limits.ts';
+import { FileWatch } from './log-dirs/file-watch.ts';
 import type { LocalPlacement } from './log-dirs/local-placement.ts';
 import { DEFAULT_LOG_DIR } from './log-dirs/log-dir.ts';
 import type { LogDirs } from './log-dirs/log-dirs.ts';
@@ -61,6 +62,7 @@ export class LogStore {
   readonly #partitions: StorePartitions;
   readonly #deletion: TopicDeletion;
   readonly #maintenance: StoreMaintenance;
+  readonly #fileWatch: FileWatch | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(
@@ -95,6 +97,7 @@ export class LogStore {
     this.#deletion = new TopicDeletion({ store, topics, placement, mover: this.mover, indexRemoval });
     this.#maintenance = new StoreMaintenance(store, directory, maintenance, () => this.#partitions.opened());
     this.compression = this.#maintenance.compression;
+    if (store.fence.isActive) this.#fileWatch = new FileWatch(store, () => this.#partitions.opened());
   }
 
   /**
@@ -246,8 +249,10 @@ export class LogStore {
   }
 
   async #close(): Promise<void> {
-    const { fileSystem, index, files, journal, journalWriter, clock } = this.#store;
+    const { fileSystem, index, files, journal, journalWriter, clock, fence } = this.#store;
     this.#partitions.stopOpening();
+    this.#fileWatch?.stop();
+    if (fence.isActive) await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, fence.check());
     // A log that hangs in maintenance or recovery must not keep the others from flushing and closing.
     const maintenanceStopped = Promise.all([this.mover.close(), this.#maintenance.stop()]);
     await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, maintenanceStopped);
@@ -275,8 +280,10 @@ export class LogStore {
         Math.max(this.#topics.layoutVersion, journal.formatVersion),
       );
     } catch (error) {
-      throw toStorageError(error, `closing ${this.#directory}`);
+      // The fence has logged its error, and leaves nothing to save.
+      if (error !== fence.error) throw toStorageError(error, `closing ${this.#directory}`);
     } finally {
+      await fence.close();
       await index.close().finally(() => this.#lock?.close());
     }
     if (failedClose !== undefined) throw toStorageError(failedClose.reason, `closing ${this.#directory}`);

@@ -13,7 +13,7 @@ import { toStorageError } from './errors.ts';
 import { loadNodeIdentity, prepareDirectory, writeIdentity } from './files/data-directory.ts';
 import { withDescriptorLimit } from './files/descriptor-budget.ts';
 import { DiskProgress } from './files/disk-progress.ts';
-import { INDEX_DIRECTORY } from './files/file-names.ts';
+import { INDEX_DIRECTORY, META_DIRECTORY, TOPICS_DIRECTORY } from './files/file-names.ts';
 import { nodeFileSystem } from './files/file-system.ts';
 import { withFlushMeter } from './files/flush-meter.ts';
 import { FormatFeatures } from './files/format-features.ts';
@@ -34,6 +34,7 @@ import {
   SCANS_MAX,
   VOLUME_CHECKPOINT_BYTES_MAX,
 } from './limits.ts';
+import { DirectoryFence } from './log-dirs/directory-fence.ts';
 import { LocalPlacement } from './log-dirs/local-placement.ts';
 import { LogDirs } from './log-dirs/log-dirs.ts';
 import { loadOrRebuildPlacement } from './log-dirs/placement-rebuild.ts';
@@ -53,7 +54,9 @@ import type { PendingWrite } from './write/write-group.ts';
 
 /** @throws StorageError locked, data-directory, format, io */
 export async function openLogStore(options: LogStoreOptions): Promise<LogStore> {
-  const { directory, log, volume, fileSystem: localFileSystem = nodeFileSystem } = options;
+  const { directory, log, volume, fileSystem: baseFileSystem = nodeFileSystem } = options;
+  const fence = new DirectoryFence(directory, log);
+  const localFileSystem = options.index === undefined ? fence.guard(baseFileSystem) : baseFileSystem;
   const { clock, random, flushTimeoutMs = STORE_DEFAULTS.flushTimeoutMs } = options;
   const counters = newCounters();
   const logDirs = new LogDirs(
@@ -83,6 +86,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   let { index } = options;
   let openedPlacement: LocalPlacement | undefined;
   try {
+    if (lock !== undefined) await fence.pin('.');
     const pool = new BufferPool(POOL_BYTES_MAX);
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const segmentFiles = new SegmentFiles(files);
@@ -152,6 +156,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const opening = [topics.open(), disk.open()];
     await Promise.allSettled(opening); // leave nothing in flight if one fails
     await Promise.all(opening);
+    if (fence.isActive && volume === undefined) await fence.pin(TOPICS_DIRECTORY);
+    if (fence.isActive && !identity.isClusterMember) await fence.pin(META_DIRECTORY);
     if (volume === undefined) await placement.open();
     if (journalContents !== undefined) await journal.replay(journalContents);
     await journal.replaySetAside();
@@ -173,6 +179,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       fileSystem,
       logEnds: volume ? undefined : await LogEnds.load({ fileSystem, clock, log }, directory),
       logDirs,
+      fence,
       features,
       volume,
       disk,
@@ -246,6 +253,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     await logDirs.close();
     await openedPlacement?.close();
     await index?.close();
+    await fence.close();
     await lock?.close();
     throw toStorageError(error, `opening ${directory}`);
   }

@@ -17,6 +17,7 @@ import type { OpenFiles } from './files/open-files.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
 import type { Journal } from './journal/journal.ts';
+import type { DirectoryFence } from './log-dirs/directory-fence.ts';
 import type { LogDirs } from './log-dirs/log-dirs.ts';
 import type { RemovalGuards } from './partition/removal-guards.ts';
 import type { ProducerBudget } from './producers/budget.ts';
@@ -36,6 +37,7 @@ export interface StoreContext {
   readonly features: FormatFeatures;
   readonly volume?: SharedVolume | undefined;
   readonly logDirs: LogDirs;
+  readonly fence: DirectoryFence;
   /** Undefined on a shared volume, where other nodes extend the logs. */
   readonly logEnds?: LogEnds | undefined;
   /** The data directory's free space. A log on a pool volume gets a context with that volume's instead. */

@@ -6,6 +6,7 @@ import { COMPACTION_LAG_CHECKS, MAINTENANCE_PAUSE_MS } from './limits.ts';
 import { Maintenance } from './maintenance.ts';
 import { type MergeFailure, Merging } from './merging/merging.ts';
 import type { PartitionLog } from './partition/partition-log.ts';
+import { DamageExpiry } from './repair/damage-expiry.ts';
 import { Scrubber, type ScrubOptions, type ScrubStatus } from './repair/scrubber.ts';
 import { DescriptorSweep } from './segments/descriptor-sweep.ts';
 import type { StoreContext } from './store-context.ts';
@@ -48,6 +49,7 @@ export class StoreMaintenance {
     store.logDirs.onLimitChanged = () => this.#maintenance.request();
     this.#compaction = new Compaction(store, settings, (...job) => compression.compressNow(...job));
     this.#merging = new Merging(store, settings.bytesPerSecond, (...job) => compression.compressNow(...job));
+    const damageExpiry = new DamageExpiry(store, directory, settings.bytesPerSecond, logs);
     const descriptors = new DescriptorSweep(store.files, store.clock);
     this.#maintenance = new Maintenance({
       clock: store.clock,
@@ -63,7 +65,10 @@ export class StoreMaintenance {
         descriptors.runIfDue(logs());
       },
       limitSize: (logs, stopped) => this.#limitSizes(logs, stopped),
-      compact: (logs, stopped) => this.#compaction.run(logs, stopped),
+      compact: async (logs, stopped) => {
+        await this.#compaction.run(logs, stopped);
+        await damageExpiry.run(logs, stopped);
+      },
       merge: (logs, stopped) => this.#merging.run(logs, stopped),
       compress: (logs, stopped) => compression.run(logs, stopped),
     });

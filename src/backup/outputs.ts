@@ -7,7 +7,7 @@ import type { BackupDescription } from './format.ts';
 export const OUTPUTS_KEY = 'backup-outputs';
 
 export const TRIAL_NOTICE =
-  'This hub was restored as a trial, so it runs no bridge, sink or backup. To end the trial, stop the hub and run `polylog backups end-trial DIRECTORY`.';
+  'This hub was restored as a trial, so it runs no bridge, sink or backup, and retention deletes nothing. To end the trial, stop the hub and run `polylog backups end-trial DIRECTORY`.';
 
 type Metadata = BackupDescription['metadata'];
 

@@ -401,6 +401,8 @@ export class LocalHub implements Hub {
 
   /** Reasons why the hub is not ready; empty if it is. */
   faults(): readonly string[] {
+    const { error } = this.#store.context.fence;
+    if (error !== undefined) return [error.message];
     const problems = this.logDirs.faults();
     if (this.#store.isDiskSpaceLow)
       problems.push('appends are rejected: free disk space is below the reserve');

@@ -140,7 +140,7 @@ export class HubPartition implements Partition {
   }
 
   get lostRanges(): Partition['lostRanges'] {
-    return this.log?.losses.stored.gaps;
+    return this.log?.losses.unreadable;
   }
 
   get hasKnownEnd(): boolean {

@@ -331,6 +331,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'retention-size-exceeded': 'The logs exceed `retention_size`, and this node cannot delete the excess.',
     'disk-space-unknown': 'Free disk space could not be determined.',
     'index.damaged': 'The index database is corrupt and will be rebuilt from the logs.',
+    'data-directory.changed':
+      'The data directory was removed, replaced or mounted over. The hub writes nothing until it is restarted.',
     'journal.damaged':
       'A journal block is corrupt. Partitions that needed it are truncated at the missing records.',
     'journal.failed':

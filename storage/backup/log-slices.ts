@@ -152,7 +152,7 @@ export class LogSlices {
       byteSize: log.byteSize,
       compacts: log.config.compacts,
       hasDamage: log.damagedSegments.length > 0 || log.losses.reported.length > 0,
-      lostRanges: log.losses.stored.gaps,
+      lostRanges: log.losses.lost,
       producers: snapshot && {
         base64: snapshot.bytes.toString('base64'),
         stableOffset: snapshot.stableOffset,

@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { parseClockRecord, writeClockRecord } from '../clock/clock-file.ts';
 import { StorageError } from '../errors.ts';
 import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/data-directory.ts';
+import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { asFields, encodeJsonFile, isOffset, readJsonFile, removeIfExists } from '../files/metadata-file.ts';
@@ -56,6 +57,7 @@ export class RestoreTarget {
     directory: string,
     volumes: ReadonlyMap<string, string> = new Map(),
   ): Promise<RestoreTarget> {
+    for (const path of [directory, ...volumes.values()]) await refuseForeignDirectory(path);
     const pool = await RestoredPool.open(volumes);
     await prepareDirectory(nodeFileSystem, directory);
     if (!(await RestoreTarget.isEmpty(directory)))

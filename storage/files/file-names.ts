@@ -5,9 +5,11 @@ export const REPLICAS_FILE = 'replicas.json';
 export const CLOCK_FILE = 'clock.json';
 export const LOG_ENDS_FILE = 'log-ends.json';
 export const SCRUB_FILE = 'scrub.json';
+export const DAMAGE_FILE = 'damage.json';
 export const PLACEMENT_FILE = 'volumes.json';
 /** In the root of a pool volume. */
 export const LOG_DIR_IDENTITY_FILE = 'pool-volume.json';
+export const META_DIRECTORY = 'meta';
 export const INDEX_DIRECTORY = 'index';
 export const JOURNAL_DIRECTORY = 'journal';
 export const TOPICS_DIRECTORY = 'topics';

@@ -10,7 +10,7 @@ import { asFields, type Durability, isOffset, readJsonFile, writeJsonFile } from
 
 /** Offsets whose records are lost. Empty batches cover them, or will at the next append. */
 export interface RecordedGap extends OffsetRange {
-  /** When the loss was found. */
+  /** When the loss was found. 0 if the offsets were only skipped. */
   readonly atMs: number;
 }
 

@@ -57,6 +57,11 @@ export class OpenFiles {
     }
   }
 
+  /** Whether {@link with} would use a cached descriptor. */
+  has(path: string): boolean {
+    return this.#entries.has(path);
+  }
+
   /** Like {@link with}, for a caller that only reads. It also works after the kernel has remounted a local disk read-only. */
   async read<Result>(path: string, use: (file: OpenFile) => Promise<Result>): Promise<Result> {
     const lease = this.lease(path, undefined, 'shared');

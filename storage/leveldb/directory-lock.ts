@@ -7,6 +7,7 @@
 //   descriptor of that file, for example when it copies the directory, so it is taken second.
 //
 // Release 0.1.0 takes neither. LevelDB's own locks in `meta/` and `index/` exclude it.
+
 import { once } from 'node:events';
 import { constants, existsSync } from 'node:fs';
 import { open, readdir, rm, stat } from 'node:fs/promises';
@@ -14,7 +15,9 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { NativeModuleError } from '../base/native-module.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
+import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
+import { inodeOf } from '../files/pinned-directory.ts';
 import { lockedError } from './errors.ts';
 import { LevelHandle } from './handle.ts';
 
@@ -34,7 +37,7 @@ export interface DirectoryLock {
 /**
  * Locks an existing data directory until the lock is closed.
  * @param holder a `tool` does not create `lock/`, because it may run as a different user than the hub
- * @throws StorageError locked, disk-full, io
+ * @throws StorageError locked, data-directory, disk-full, io
  */
 export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): Promise<DirectoryLock> {
   const resources: ({ close(): unknown } | undefined)[] = [];
@@ -42,8 +45,8 @@ export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): 
     while (resources.length > 0) await resources.pop()?.close();
   };
   try {
-    const { dev, ino } = await stat(directory, { bigint: true });
-    const inode = `${dev}:${ino}`;
+    const inode = inodeOf(await stat(directory, { bigint: true }));
+    if (holder === 'tool') await refuseForeignDirectory(directory);
     if (lockedInodes.has(inode)) {
       throw new StorageError('locked', `this process has the data directory open already (${directory})`);
     }

@@ -2,11 +2,15 @@
 //
 // After a failed append LevelDB keeps writing after the partial record, and its next recovery drops those
 // acknowledged writes. After a failed sync or compaction it rejects every write. Reopening fixes both.
+//
+// LevelDB creates and deletes files by path, so it would destroy another database that is mounted or moved there.
+
 import { join } from 'node:path';
 import type { ClassicLevel, DatabaseOptions } from 'classic-level';
 import { StorageError } from '../errors.ts';
 import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
 import { removeIfExists, writeWholeFile } from '../files/metadata-file.ts';
+import { PinnedDirectory } from '../files/pinned-directory.ts';
 import { fromLevelError } from './errors.ts';
 import { planCleanup } from './garbage.ts';
 import { loadClassicLevel } from './library.ts';
@@ -14,6 +18,8 @@ import { loadClassicLevel } from './library.ts';
 /** Free space a reopen needs besides the rewritten logs and manifest. */
 const REOPEN_MARGIN_BYTES = 64 * 1024;
 
+/** Many reads can start a compaction, so reads verify the directory too, but at most this often. */
+const READ_VERIFY_INTERVAL_MS = 1000;
 const WRITES_PER_CLEANUP_CHECK = 32;
 /** Every key sorts between these two. */
 const ALL_KEYS = [Buffer.of(0), Buffer.of(0xff, 0xff)] as const;
@@ -30,6 +36,8 @@ export class LevelHandle<K, V> {
   /** `read-only`: a write failed. `unavailable`: a reopen is running or has failed. */
   #state: 'writable' | 'read-only' | 'unavailable' | 'closed' = 'writable';
   #writeCount = 0;
+  #pin: PinnedDirectory | undefined;
+  #verifiedAtMs = 0;
 
   private constructor(level: ClassicLevel<K, V>, fileSystem: FileSystem) {
     this.#level = level;
@@ -43,7 +51,13 @@ export class LevelHandle<K, V> {
   ): Promise<LevelHandle<K, V>> {
     const level = new (await loadClassicLevel())<K, V>(directory, options);
     const handle = new LevelHandle(level, fileSystem);
-    await handle.#run(() => level.open());
+    await handle.#run(async () => {
+      await level.open();
+      handle.#pin = await PinnedDirectory.open(directory).catch(async (error: unknown) => {
+        await level.close();
+        throw error;
+      });
+    });
     return handle;
   }
 
@@ -54,7 +68,9 @@ export class LevelHandle<K, V> {
         return operation(level);
       });
     }
-    const read = this.#run(operation).finally(() => this.#reads.delete(read));
+    const isDue = performance.now() - this.#verifiedAtMs > READ_VERIFY_INTERVAL_MS;
+    const verified: typeof operation = (level) => this.#verifyDirectory().then(() => operation(level));
+    const read = this.#run(isDue ? verified : operation).finally(() => this.#reads.delete(read));
     this.#reads.add(read);
     return read;
   }
@@ -62,6 +78,7 @@ export class LevelHandle<K, V> {
   /** A rejected write may still take effect when the database is next opened. */
   write(operation: Operation<K, V, void>): Promise<void> {
     const written = this.#enqueue(async (level) => {
+      await this.#verifyDirectory();
       if (this.#state === 'read-only') await this.#checkDisk();
       if (this.#state !== 'writable') await this.#reopen();
       try {
@@ -80,9 +97,10 @@ export class LevelHandle<K, V> {
 
   async close(): Promise<void> {
     if (this.#state === 'closed') return;
-    await this.#enqueue((level) => {
+    await this.#enqueue(async (level) => {
       this.#state = 'closed';
-      return level.close();
+      await Promise.allSettled(this.#reads);
+      await level.close().finally(() => this.#pin?.close());
     });
   }
 
@@ -101,8 +119,20 @@ export class LevelHandle<K, V> {
     }
   }
 
+  async #verifyDirectory(): Promise<void> {
+    if ((await this.#pin?.change()) === 'replaced') {
+      this.#verifiedAtMs = Number.NEGATIVE_INFINITY;
+      throw new StorageError(
+        'offline',
+        `${this.#level.location} is no longer the directory that the hub opened; restart the hub`,
+      );
+    }
+    this.#verifiedAtMs = performance.now();
+  }
+
   async #cleanUp(): Promise<void> {
     if (this.#state !== 'writable') return;
+    await this.#verifyDirectory();
     const level = this.#level;
     const cleanup = await planCleanup(
       this.#fileSystem,
@@ -143,6 +173,7 @@ export class LevelHandle<K, V> {
     this.#state = 'unavailable';
     await Promise.allSettled(this.#reads);
     await this.#level.close();
+    await this.#verifyDirectory();
     await this.#level.open({ createIfMissing: false });
     this.#state = 'writable';
   }

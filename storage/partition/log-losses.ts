@@ -1,10 +1,12 @@
 // Records the offsets whose records a log has lost for good, and keeps new records from using them again.
+
 import { isDeepStrictEqual } from 'node:util';
 import type { LogIdentity, OffsetRange } from '../base/log-types.ts';
 import { ageMs } from '../base/wall-time.ts';
 import type { Losses, RecordedGap } from '../files/manifest.ts';
 import { GAP_REPORT_MS, RECORDED_GAPS_MAX, UNKNOWN_END_MARGIN } from '../limits.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
+import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 
 interface LossyLog extends LogIdentity {
@@ -13,16 +15,21 @@ interface LossyLog extends LogIdentity {
   readonly logEndOffset: number;
   readonly flushedOffset: number;
   readonly isSoleCopy: boolean;
+  readonly damagedSegments: readonly Segment[];
   onLossesChanged(): void;
 }
 
 const NO_LOSSES: Losses = {};
+/** The time of a gap that was skipped as a precaution. No record is known to be lost, so it is never reported. */
+const SKIPPED_AT_MS = 0;
 
 export class LogLosses {
   /** Replaced on every change. */
   stored = NO_LOSSES;
   /** The next record gets at least this offset. */
   usedEndOffset: number;
+  /** Set once a segment has been found damaged. */
+  mayHaveDamage = false;
   readonly #store: StoreContext;
   readonly #log: LossyLog;
   /** The bound in log-ends.json is raised when the log passes this offset. */
@@ -51,9 +58,22 @@ export class LogLosses {
     return this.stored === NO_LOSSES;
   }
 
+  /** The recorded gaps and the damage that readers skip. Ascending and disjoint. */
+  get unreadable(): readonly OffsetRange[] | undefined {
+    const { gaps } = this.stored;
+    if (!this.mayHaveDamage || !this.#log.isSoleCopy) return gaps;
+    const damaged = this.#log.damagedSegments.flatMap(({ damage }) => damage?.ranges ?? []);
+    return joinGaps([...(gaps ?? []), ...damaged.map((range) => ({ ...range, atMs: SKIPPED_AT_MS }))]);
+  }
+
+  /** The gaps in which records were lost. */
+  get lost(): readonly RecordedGap[] | undefined {
+    return this.stored.gaps?.filter(({ atMs }) => atMs !== SKIPPED_AT_MS);
+  }
+
   /** The gaps that are recent enough to be a problem. */
   get reported(): readonly RecordedGap[] {
-    return (this.stored.gaps ?? []).filter(
+    return (this.lost ?? []).filter(
       ({ endOffset, atMs }) =>
         endOffset > this.#log.logStartOffset && ageMs(this.#store.clock, atMs) < GAP_REPORT_MS,
     );
@@ -61,6 +81,11 @@ export class LogLosses {
 
   record(range: OffsetRange): void {
     this.merge({ gaps: [this.#newGap(range)], lossOffset: range.offset });
+  }
+
+  /** Keeps offsets that an empty batch covers out of lag and record counts. */
+  recordSkip(range: OffsetRange): void {
+    this.merge({ gaps: [{ ...range, atMs: SKIPPED_AT_MS }] });
   }
 
   /** Gives up the offsets from the log end to `endOffset`. The next append skips them. */
@@ -108,7 +133,7 @@ export class LogLosses {
   }
 }
 
-function normalized(gaps: readonly RecordedGap[], lossOffset: number): Losses {
+function joinGaps(gaps: readonly RecordedGap[]): RecordedGap[] {
   const joined: RecordedGap[] = [];
   for (const gap of gaps.toSorted((a, b) => a.offset - b.offset)) {
     const first = (joined.at(-1)?.endOffset ?? -1) >= gap.offset ? joined.pop()! : gap;
@@ -118,6 +143,15 @@ function normalized(gaps: readonly RecordedGap[], lossOffset: number): Losses {
       atMs: Math.max(first.atMs, gap.atMs),
     });
   }
-  if (joined.length > 0) return { gaps: joined.slice(-RECORDED_GAPS_MAX), lossOffset };
+  return joined;
+}
+
+function normalized(gaps: readonly RecordedGap[], lossOffset: number): Losses {
+  const joined = joinGaps(gaps);
+  while (joined.length > RECORDED_GAPS_MAX) {
+    const sizes = joined.slice(0, RECORDED_GAPS_MAX / 2).map(({ offset, endOffset }) => endOffset - offset);
+    joined.splice(sizes.indexOf(Math.min(...sizes)), 1);
+  }
+  if (joined.length > 0) return { gaps: joined, lossOffset };
   return lossOffset > 0 ? { lossOffset } : NO_LOSSES;
 }

@@ -136,6 +136,8 @@ export class LogRetention {
   }
 
   get #appliesRetention(): boolean {
+    // A trial's configuration may lack the retention settings of the original hub.
+    if (this.#store.features.listed.includes('trial')) return false;
     return this.#appender.config.deletes && this.#log.partition.replica?.isLeader !== false;
   }
 

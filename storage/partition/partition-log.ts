@@ -276,6 +276,7 @@ export class PartitionLog implements FlusherHost {
   reportDamage(segment: Segment, error: StorageError): void {
     if (segment.damage !== undefined || segment.isRemoved) return;
     segment.damage = {};
+    this.losses.mayHaveDamage = true;
     this.#store.log.error('log.damaged', { log: this.name, error });
     if (this.isSoleCopy && this.isOpen)
       this.#context.background.add('locating damage', this.reads.gaps.locateReported(segment));
@@ -285,6 +286,11 @@ export class PartitionLog implements FlusherHost {
   /** Whether the log's device completes a durable write. */
   async probeDevice(): Promise<boolean> {
     return this.#state.isWritable && this.#metadata.rewriteManifest();
+  }
+
+  /** Rejects appends until the log is reopened, because its files were removed or replaced. @internal */
+  fail(error: StorageError): void {
+    if (this.isOpen) this.#flusher.failInPlace(error);
   }
 
   /** Rejects appends until the segment is deleted. */
@@ -355,6 +361,7 @@ export class PartitionLog implements FlusherHost {
     if (endOffset <= offset || !this.#state.isWritable) return false;
     for (const batch of emptyBatches({ offset, endOffset }, leaderEpoch))
       this.#appender.appendCopy(batch, viewOf(batch), 0, false);
+    this.losses.recordSkip({ offset, endOffset });
     this.#store.log.warn('log.offsets-skipped', { log: this.name, offset, endOffset });
     this.replica?.onSealed?.();
     void this.flush(); // a failure sets `failed`

@@ -132,7 +132,7 @@ export class DamageGaps {
    */
   async locate(segment: Segment, error: unknown): Promise<boolean> {
     const code = errorCodeOf(error);
-    if (code === 'ENOENT') return this.#locateMissing(segment);
+    if (code === 'ENOENT') return this.locateMissing(segment);
     if (code !== 'corrupt' && code !== 'EIO' && !(error instanceof UnexpectedEofError)) return false;
     return this.#sharedScan(segment);
   }
@@ -198,7 +198,7 @@ export class DamageGaps {
   }
 
   /** The file is lost only if its directory is still there: a volume may be unmounted, or taken over by another node. */
-  async #locateMissing(segment: Segment): Promise<boolean> {
+  async locateMissing(segment: Segment): Promise<boolean> {
     const { fileSystem, volume } = this.#store;
     const { path, baseOffset: offset, endOffset, byteSize } = segment;
     if (volume !== undefined || !path.endsWith('.log') || segment.flushedBytes < byteSize) return false;

@@ -1,5 +1,6 @@
 // Verifies the flushed data of all open logs periodically and at a limited rate. It only reports damage to the log, whose
 // owner repairs it if there is another replica.
+
 import { basename } from 'node:path';
 import type { Timer } from '../base/environment.ts';
 import type { OffsetRange } from '../base/log-types.ts';
@@ -8,6 +9,7 @@ import type { PartitionLog } from '../partition/partition-log.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
+import { outlastsRetention } from './damage-expiry.ts';
 import { readScrubState, type ScrubPosition, type ScrubState, writeScrubState } from './scrub-state.ts';
 import { verifySegment } from './verification.ts';
 
@@ -32,6 +34,8 @@ interface Gap extends OffsetRange {
 interface UnreadableGap extends Gap {
   /** Set if no file has any bytes for these offsets. */
   readonly isMissing?: true;
+  /** Set if the hub will give these offsets up, because retention would never delete them. @internal */
+  readonly outlastsRetention?: true;
 }
 
 export interface ScrubStatus {
@@ -219,6 +223,7 @@ function gapsOf({
   topic,
   partition,
   isSoleCopy,
+  config,
   damagedSegments,
   logStartOffset,
 }: PartitionLog): UnreadableGap[] {
@@ -231,6 +236,7 @@ function gapsOf({
       partition,
       offset: Math.max(offset, logStartOffset),
       endOffset,
+      ...(outlastsRetention(config) && { outlastsRetention: true }),
       ...(position === endPosition && { isMissing: true }),
     }));
 }

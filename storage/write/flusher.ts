@@ -400,6 +400,12 @@ export class Flusher implements JournalClient {
     return true;
   }
 
+  /** Fails the log without a rollback, because its paths may now name other files. */
+  failInPlace(error: StorageError): void {
+    this.abandon();
+    this.#fail(error);
+  }
+
   /** Called on deletion, so that late completions do not touch new files with the same names. */
   abandon(): void {
     this.#isAbandoned = true;

@@ -185,13 +185,15 @@ function* storage({ target }: CheckContext): Generator<Problem> {
 }
 
 function* unreadableRecords({ target, principal }: CheckContext): Generator<Problem> {
-  for (const { topic, partition, offset, endOffset, isMissing } of target.scrubStatus().gaps) {
+  for (const { topic, partition, offset, endOffset, isMissing, outlastsRetention } of target.scrubStatus()
+    .gaps) {
     if (!target.hub.access.allows(principal, 'describe', 'topic', topic)) continue;
     // The dashboard capitalises the first letter, so the topic name must not come first.
     const message =
       `partition ${topic}-${partition}: offsets ${offset} to ${endOffset - 1} are ${isMissing ? 'missing' : 'damaged'}, and readers skip them. ` +
-      'Stop the hub and restore the segment file, wait for retention, ' +
-      `or delete all records before offset ${endOffset}, including the intact ones`;
+      (outlastsRetention
+        ? 'Stop the hub and restore the segment file. Otherwise the hub gives them up seven days after it found the damage'
+        : `Stop the hub and restore the segment file, wait for retention, or delete all records before offset ${endOffset}, including the intact ones`);
     yield error('records-unreadable', message, pageLink('overview'));
   }
 }

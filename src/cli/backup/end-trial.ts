@@ -26,7 +26,7 @@ export async function endTrial(directory: string, io: CliIo): Promise<number> {
     return EXIT.failed;
   }
   io.out(
-    `Ended the trial. From its next start, the hub in ${directory} runs its bridges, sinks and backup.\n`,
+    `Ended the trial. From its next start, the hub in ${directory} runs its bridges, sinks and backup, and applies retention.\n`,
   );
   return EXIT.done;
 }

@@ -8,6 +8,7 @@ import {
   isMemberDirectory,
   lockDirectory,
   nodeFileSystem,
+  refuseForeignDirectory,
   StorageError,
 } from '../../../storage/index.ts';
 import {
@@ -113,6 +114,7 @@ async function openDatabases(
     findings.error(code, { path: file }, error.message);
     return undefined;
   };
+  await refuseForeignDirectory(dataDirectory);
   let lock: DirectoryLock | undefined;
   let index: IndexDatabase | undefined;
   try {

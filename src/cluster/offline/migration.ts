@@ -16,6 +16,7 @@ import {
   type MetaEntry,
   type NodeIdentity,
   openMetaStore,
+  refuseForeignDirectory,
 } from '../../../storage/index.ts';
 import {
   MetadataRevisionFile,
@@ -75,6 +76,7 @@ export async function migrateToCluster(
   const { sharedDirectory } = config.cluster;
   const volume =
     sharedDirectory === undefined ? undefined : new SharedVolume(sharedDirectory, log, fileSystem);
+  await refuseForeignDirectory(directory);
   const lock = await lockDirectory(directory, 'hub');
   try {
     const identity = await requireIdentity(context);

@@ -1,6 +1,12 @@
 // The inputs of a command that works on a stopped node's data directory.
+
 import type { Clock, Logger, Random } from '../../../protocols/port/index.ts';
-import { type FileSystem, type LogStore, openLogStore } from '../../../storage/index.ts';
+import {
+  type FileSystem,
+  type LogStore,
+  openLogStore,
+  refuseForeignDirectory,
+} from '../../../storage/index.ts';
 import type { ClusterStore } from '../etcd/cluster-store.ts';
 import type { MemberConfig } from '../metadata/initialize.ts';
 import type { OnProgress } from './exclusive-writer.ts';
@@ -22,6 +28,7 @@ export async function withStore<Result>(
   use: (store: LogStore) => Promise<Result>,
 ): Promise<Result> {
   const { dataDirectory: directory, nodeId, storage } = config;
+  await refuseForeignDirectory(directory);
   const store = await openLogStore({
     ...storage,
     // Without the shared volume, the store would take its pool for local disks.

@@ -18,6 +18,8 @@ export interface Cursor {
   readonly isReset?: true;
   /** Identifies the last restore of the hub after which the target's cursor was checked. */
   readonly restore?: number;
+  /** Set while the log has grown since a start, and the target has not been reached: its cursor cannot validly be higher. */
+  readonly targetMax?: number;
 }
 
 export type CursorChange = readonly [

@@ -70,6 +70,8 @@ export class PartitionCopier {
    * grown past it meanwhile. A cluster has no such bound, because the previous owner may still be writing.
    */
   #targetOffsetMax = Number.POSITIVE_INFINITY;
+  /** Whether the hub's cursor includes `#targetOffsetMax`, which the next start could not derive from a longer log. */
+  #storesTargetMax: boolean;
   #cursorWriteDueMs = 0;
   /** The end of the log at the last read. Once the cursor reaches it, the partition has caught up. */
   #seenEndOffset = 0;
@@ -88,6 +90,8 @@ export class PartitionCopier {
     this.#restore = cursor.restore ?? 0;
     if (context.hub.cluster.multiNode === undefined && partition.openError === undefined)
       this.#targetOffsetMax = partition.highWatermark;
+    this.#targetOffsetMax = Math.min(this.#targetOffsetMax, cursor.targetMax ?? this.#targetOffsetMax);
+    this.#storesTargetMax = cursor.targetMax !== undefined;
     const { hub, options, writer } = context;
     // A cursor stored without its start has sent everything that the log holds, unless it started at the end.
     const assumedStart = options.from === 'latest' ? cursor.offset : partition.logStartOffset;
@@ -109,6 +113,7 @@ export class PartitionCopier {
       start: this.#startOffset,
       ...(this.#isReset && { isReset: true }),
       ...(this.#restore > 0 && { restore: this.#restore }),
+      ...(this.#storesTargetMax && { targetMax: this.#targetOffsetMax }),
     };
   }
 
@@ -145,6 +150,7 @@ export class PartitionCopier {
   /** Resolves when the sink stops or the topic is deleted. Never rejects. */
   async run(): Promise<void> {
     const { attempts, status } = this.#context;
+    const unsubscribe = this.partition.onAdvance(() => this.#keepTargetMax());
     for (let failures = 0; !this.#hasEnded; ) {
       try {
         await attempts.run(() => this.#takeTurn(), this.partition.topic);
@@ -157,7 +163,16 @@ export class PartitionCopier {
         if (!this.#hasEnded) await this.#awaitRetry(error, ++failures);
       }
     }
+    unsubscribe();
     if (this.partition.deleted) status.recover(this);
+  }
+
+  #keepTargetMax(): void {
+    if (this.#storesTargetMax || this.partition.highWatermark <= this.#targetOffsetMax) return;
+    if (this.#context.writer.cursors === undefined || this.#hasEnded) return;
+    this.#storesTargetMax = true;
+    this.#context.onMoved(this);
+    this.#context.storeCursors().catch(() => {}); // scheduled again after a failure
   }
 
   async #awaitRetry(error: unknown, failures: number): Promise<void> {
@@ -270,7 +285,11 @@ export class PartitionCopier {
       this.#warnOfLostTail(storedOffset);
       await this.#jumpTo(writer, this.#offset);
     } else this.#moveTo(writer, storedOffset);
-    if (this.#isReset || (writer.cursor !== undefined && Number.isFinite(restoredEnd)))
+    if (
+      this.#isReset ||
+      this.#storesTargetMax ||
+      (writer.cursor !== undefined && Number.isFinite(restoredEnd))
+    )
       await this.#storeCorrection();
     this.#targetOffsetMax = Number.POSITIVE_INFINITY;
     this.#writer = writer;
@@ -287,9 +306,12 @@ export class PartitionCopier {
     return Math.max(this.#offset, restore.endOffsets.get(topicId)?.[partition] ?? 0);
   }
 
-  /** Nothing is sent until the hub has stored that a reset or a restore is applied, or a crash would apply it twice. */
+  /** Nothing is sent until the hub has stored that a reset, a restore or a bound is applied, or a crash would apply it twice. */
   async #storeCorrection(): Promise<void> {
     const [isReset, restore] = [this.#isReset, this.#restore];
+    const [storesTargetMax, targetOffsetMax] = [this.#storesTargetMax, this.#targetOffsetMax];
+    this.#storesTargetMax = false;
+    this.#targetOffsetMax = Number.POSITIVE_INFINITY;
     this.#isReset = false;
     this.#restore = this.#context.hub.settings.restore?.skipped ?? 0;
     this.#context.onMoved(this);
@@ -298,6 +320,8 @@ export class PartitionCopier {
     } catch (error) {
       this.#isReset = isReset;
       this.#restore = restore;
+      this.#storesTargetMax = storesTargetMax;
+      this.#targetOffsetMax = targetOffsetMax;
       throw error;
     }
   }

@@ -1,0 +1,49 @@
+// Remembers which directory a path named when it was opened. A mount or a rename can make the path lead elsewhere.
+import { stat } from 'node:fs/promises';
+import { errorCodeOf } from '../errors.ts';
+import { nodeFileSystem, type OpenFile } from './file-system.ts';
+
+export class PinnedDirectory {
+  readonly path: string;
+  /** Prevents reuse of the inode number if the directory is deleted. */
+  readonly #handle: OpenFile;
+  readonly #inode: string | undefined;
+  #closing: Promise<void> | undefined;
+
+  private constructor(path: string, handle: OpenFile, inode: string | undefined) {
+    this.path = path;
+    this.#handle = handle;
+    this.#inode = inode;
+  }
+
+  static async open(path: string): Promise<PinnedDirectory> {
+    const inode = await inodeAt(path);
+    return new PinnedDirectory(path, await nodeFileSystem.open(path, 'read'), inode);
+  }
+
+  /** Undefined while the path names the same directory. @throws file system errors */
+  async change(): Promise<'removed' | 'replaced' | undefined> {
+    const inode = await inodeAt(this.path);
+    if (inode === undefined) return 'removed';
+    return inode === this.#inode ? undefined : 'replaced';
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#handle.close();
+    return this.#closing;
+  }
+}
+
+export function inodeOf({ dev, ino }: { readonly dev: bigint; readonly ino: bigint }): string {
+  return `${dev}:${ino}`;
+}
+
+/** Undefined if nothing has that path. */
+export async function inodeAt(path: string): Promise<string | undefined> {
+  try {
+    return inodeOf(await stat(path, { bigint: true }));
+  } catch (error) {
+    if (errorCodeOf(error) === 'ENOENT' || errorCodeOf(error) === 'ENOTDIR') return undefined;
+    throw error;
+  }
+}

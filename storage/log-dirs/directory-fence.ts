@@ -1,0 +1,87 @@
+// Ends all access to the data directory once its path leads elsewhere, as after a late mount. Writes through an open
+// descriptor cannot reach another disk, so only the calls that take a path are checked.
+import { join, sep } from 'node:path';
+import type { Logger } from '../base/environment.ts';
+import { ignoreMissing, StorageError } from '../errors.ts';
+import type { FileSystem } from '../files/file-system.ts';
+import { PinnedDirectory } from '../files/pinned-directory.ts';
+
+export class DirectoryFence {
+  /** Final, because the hub's memory describes the directory that it opened. */
+  error: StorageError | undefined;
+  onFenced: ((error: StorageError) => void) | undefined;
+  readonly #directory: string;
+  readonly #log: Logger;
+  /** The data directory comes first. */
+  #pins: PinnedDirectory[] = [];
+
+  constructor(directory: string, log: Logger) {
+    this.#directory = directory;
+    this.#log = log;
+  }
+
+  /** False on a simulated file system. */
+  get isActive(): boolean {
+    return this.#pins.length > 0;
+  }
+
+  /** Watches a directory, if it exists. @param name relative to the data directory */
+  async pin(name: string): Promise<void> {
+    const pin = await PinnedDirectory.open(join(this.#directory, name)).catch(ignoreMissing);
+    if (pin !== undefined) this.#pins.push(pin);
+  }
+
+  /** Never rejects, because an I/O error says nothing about a directory's identity. */
+  async check(): Promise<void> {
+    for (const pin of this.#pins) await this.#verify(pin).catch(() => {});
+  }
+
+  guard(inner: FileSystem): FileSystem {
+    const pinOf = (path: string) => this.#pins.findLast((pin) => (path + sep).startsWith(pin.path + sep));
+    const reading = <Result>(path: string, call: () => Promise<Result>): Promise<Result> =>
+      this.error !== undefined && pinOf(path) !== undefined ? Promise.reject(this.error) : call();
+    const writing = <Result>(path: string, call: () => Promise<Result>): Promise<Result> => {
+      const pin = pinOf(path);
+      return pin === undefined ? call() : this.#verify(pin).then(call);
+    };
+    return {
+      open: (path, mode, ...flags) =>
+        (mode === 'read' ? reading : writing)(path, () => inner.open(path, mode, ...flags)),
+      readdir: (path) => reading(path, () => inner.readdir(path)),
+      stat: (path) => reading(path, () => inner.stat(path)),
+      syncDirectory: (path) => reading(path, () => inner.syncDirectory(path)),
+      mkdir: (path, mode) => writing(path, () => inner.mkdir(path, mode)),
+      rename: (from, to) => writing(from, () => inner.rename(from, to)),
+      unlink: (path) => writing(path, () => inner.unlink(path)),
+      removeTree: (path) => writing(path, () => inner.removeTree(path)),
+      setModifiedAt: (path, atMs) => writing(path, async () => inner.setModifiedAt?.(path, atMs)),
+      checkWritable: (path) => inner.checkWritable(path),
+      freeBytes: (path) => inner.freeBytes(path),
+      totalBytes: (path) => inner.totalBytes(path),
+      overwritesInPlace: (path) => inner.overwritesInPlace(path),
+    };
+  }
+
+  async close(): Promise<void> {
+    this.onFenced = undefined;
+    for (const pin of this.#pins) await pin.close();
+  }
+
+  async #verify(pin: PinnedDirectory): Promise<void> {
+    const change = this.error === undefined ? await pin.change() : undefined;
+    if (change !== undefined && this.error === undefined) {
+      const { path } = pin;
+      const cause =
+        change === 'removed'
+          ? 'was removed, moved or unmounted'
+          : 'is no longer the directory that the hub opened';
+      this.error = new StorageError(
+        'offline',
+        `${path} ${cause}, so the hub has stopped writing; put the right directory there, and restart the hub`,
+      );
+      this.#log.error('data-directory.changed', { path, change });
+      this.onFenced?.(this.error);
+    }
+    if (this.error !== undefined) throw this.error;
+  }
+}
