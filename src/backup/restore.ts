@@ -54,7 +54,7 @@ export async function restoreInto(
   const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
   try {
     const { description, logDirectories } = await writeLogs(target);
-    await verifyLogs(logDirectories, options);
+    await verifyLogs(target, logDirectories, options);
     const userTopics = userTopicIds(description);
     const logEnds = await target.endLogs((topic) =>
       userTopics.has(topic) ? (options.skippedOffsets ?? 0) : 0,
@@ -75,7 +75,11 @@ export async function restoreInto(
   }
 }
 
-async function verifyLogs(directories: Iterable<string>, options: RestoreOptions): Promise<void> {
+async function verifyLogs(
+  target: RestoreTarget,
+  directories: Iterable<string>,
+  options: RestoreOptions,
+): Promise<void> {
   const totals = emptyInspectionTotals();
   const onRead = (bytes: number) => options.onVerifying?.(bytes);
   for (const directory of directories) {
@@ -85,7 +89,14 @@ async function verifyLogs(directories: Iterable<string>, options: RestoreOptions
     });
     // Any topic may have been compacted under an earlier configuration.
     await verifyLog(
-      { fileSystem: nodeFileSystem, directory, index: undefined, compacts: true, onRead },
+      {
+        fileSystem: nodeFileSystem,
+        directory,
+        index: undefined,
+        compacts: true,
+        onRead,
+        onGap: (range) => target.addGap(directory, range),
+      },
       findings,
       totals,
     );

@@ -3,12 +3,14 @@
 
 import fs from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import type { OffsetRange } from '../base/log-types.ts';
 import { parseClockRecord, writeClockRecord } from '../clock/clock-file.ts';
 import { StorageError } from '../errors.ts';
 import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/data-directory.ts';
 import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
+import { parseLosses, type RecordedGap, SKIPPED_AT_MS } from '../files/manifest.ts';
 import { asFields, encodeJsonFile, isOffset, readJsonFile, removeIfExists } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { removeTrialMark, writeTrialMark } from '../files/trial-mark.ts';
@@ -35,6 +37,8 @@ export class RestoreTarget {
   readonly #lock: DirectoryLock | undefined;
   readonly #createdDirectories = new Set<string>();
   readonly #manifests: { readonly topic: string; readonly partition: number; readonly path: string }[] = [];
+  /** By log directory. */
+  readonly #gaps = new Map<string, RecordedGap[]>();
 
   private constructor(directory: string, lock: DirectoryLock | undefined, pool: RestoredPool) {
     this.pool = pool;
@@ -102,6 +106,13 @@ export class RestoreTarget {
     return destination;
   }
 
+  /** Keeps a range without records out of the log's lag and record counts. Call it before {@link endLogs}. */
+  addGap(logDirectory: string, range: OffsetRange): void {
+    const gaps = this.#gaps.get(logDirectory) ?? [];
+    gaps.push({ ...range, atMs: SKIPPED_AT_MS });
+    this.#gaps.set(logDirectory, gaps);
+  }
+
   /**
    * Notes in each log that the records after its end are lost, which the archive of an earlier release does not.
    * Returns the ends by topic and partition.
@@ -114,8 +125,10 @@ export class RestoreTarget {
       const { highWatermark: endOffset, usedEndOffset = endOffset } = manifest;
       if (!isOffset(endOffset) || !isOffset(usedEndOffset)) continue;
       const skipped = skippedOffsets(topic);
+      const gaps = this.#gaps.get(dirname(path));
       const ended = {
         ...manifest,
+        ...(gaps && { gaps: [...(parseLosses(manifest).gaps ?? []), ...gaps] }),
         lossOffset: endOffset,
         ...(skipped > 0 && { usedEndOffset: usedEndOffset + skipped }),
       };

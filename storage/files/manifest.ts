@@ -8,9 +8,12 @@ import { CHECKPOINT_FILE, MANIFEST_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
 import { asFields, type Durability, isOffset, readJsonFile, writeJsonFile } from './metadata-file.ts';
 
+/** The time of a gap in which no record is known to be lost. It is never reported. */
+export const SKIPPED_AT_MS = 0;
+
 /** Offsets whose records are lost. Empty batches cover them, or will at the next append. */
 export interface RecordedGap extends OffsetRange {
-  /** When the loss was found. 0 if the offsets were only skipped. */
+  /** When the loss was found, or {@link SKIPPED_AT_MS}. */
   readonly atMs: number;
 }
 

@@ -12,6 +12,8 @@ import {
   BATCH_METADATA_BYTES,
   BATCH_VERSION_AT,
   batchChecksum,
+  batchMaxTimestampAt,
+  batchRecordCountAt,
   FORMAT_VERSION,
   FRAME_METADATA_LEN_AT,
   FRAME_TOTAL_LEN_AT,
@@ -21,6 +23,15 @@ import {
 
 /** Kafka's last offset delta is an int32. */
 const OFFSET_COUNT_MAX = 2 ** 31 - 1;
+
+/** Whether an empty batch stands for lost or skipped offsets. One of a single offset may only mark an epoch or an end. */
+export function isGapBatchAt(view: DataView, at: number): boolean {
+  return (
+    batchRecordCountAt(view, at) === 0 &&
+    batchMaxTimestampAt(view, at) < 0 &&
+    view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT) > 0
+  );
+}
 
 /** Covers a range of any length with empty batches. */
 export function* emptyBatches(

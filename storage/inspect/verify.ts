@@ -1,6 +1,7 @@
 // Verifies one partition's segments, metadata files and index. Read-only.
 
 import { basename, join } from 'node:path';
+import type { OffsetRange } from '../base/log-types.ts';
 import { decompressedView } from '../compressed/either-form.ts';
 import { toStorageError } from '../errors.ts';
 import {
@@ -10,6 +11,7 @@ import {
   parseSegmentFileName,
 } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { BATCH_FRAME_BYTES } from '../format/frame.ts';
 import { recordedStartOffset } from '../recovery/lost-segments.ts';
 import { findSuperseded } from '../recovery/superseded-segments.ts';
 import { laterEpochsOf, readLeaderEpochs } from '../segments/leader-epochs.ts';
@@ -44,6 +46,8 @@ interface VerifyLogOptions {
   readonly compacts: boolean | undefined;
   /** An offset that the log has reached, according to files outside its directory. */
   readonly reachedOffset?: number | undefined;
+  /** Reports each batch that covers several offsets and has no record or producer. */
+  readonly onGap?: (range: OffsetRange) => void;
   /** Reports the cumulative segment bytes read, including those already in `totals`. */
   readonly onRead?: (bytes: number) => void;
 }
@@ -240,6 +244,9 @@ class LogCheck {
           this.#transactions.onBatch(segment.path, batch);
         }
         onBatch(batch);
+        const { baseOffset: offset, endOffset, position, endPosition, producerId } = batch;
+        if (endPosition - position === BATCH_FRAME_BYTES && endOffset > offset + 1 && producerId < 0)
+          this.#options.onGap?.({ offset, endOffset });
         onRead?.(totals.bytes + batch.endPosition);
       },
     };

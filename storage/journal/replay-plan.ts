@@ -17,7 +17,7 @@ import {
   viewOf,
 } from '../format/frame.ts';
 import { readExtents, wholeFile } from '../segments/extents.ts';
-import { endOffsetAt } from '../segments/last-batch.ts';
+import { batchEndingAt } from '../segments/last-batch.ts';
 import { type Extent, type JournalTarget, mergeExtents, type SegmentPatch } from './journal-format.ts';
 
 /** Adjacent batches. */
@@ -132,7 +132,7 @@ async function nextBaseOffsetOf(
 async function continuesFile(file: OpenFile, run: Run, stored: Buffer): Promise<boolean> {
   const { bytes } = run;
   for (let at = 0; at < stored.length; at++) if (stored[at] !== 0 && stored[at] !== bytes[at]) return false;
-  return (await endOffsetAt(file, run.position).catch(ignoreBadSector)) === run.offset;
+  return (await batchEndingAt(file, run.position).catch(ignoreBadSector))?.endOffset === run.offset;
 }
 
 /** Whether every intact batch of the file would stay intact and in offset order. */

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { LogIdentity, OffsetRange } from '../base/log-types.ts';
 import { ageMs } from '../base/wall-time.ts';
-import type { Losses, RecordedGap } from '../files/manifest.ts';
+import { type Losses, type RecordedGap, SKIPPED_AT_MS } from '../files/manifest.ts';
 import { GAP_REPORT_MS, RECORDED_GAPS_MAX, UNKNOWN_END_MARGIN } from '../limits.ts';
 import type { RecoveredLog } from '../recovery/recovery.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -20,8 +20,6 @@ interface LossyLog extends LogIdentity {
 }
 
 const NO_LOSSES: Losses = {};
-/** The time of a gap that was skipped as a precaution. No record is known to be lost, so it is never reported. */
-const SKIPPED_AT_MS = 0;
 
 export class LogLosses {
   /** Replaced on every change. */

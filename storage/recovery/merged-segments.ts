@@ -1,8 +1,10 @@
 // Recovers what merging adds to a log: an interrupted merge, and the leader epochs that start inside a segment.
+
 import { join } from 'node:path';
 import { statSegment } from '../compressed/either-form.ts';
 import { errorCodeOf } from '../errors.ts';
 import { LEADER_EPOCHS_FILE, parseMergeMarkerName, parseSegmentFileName } from '../files/file-names.ts';
+import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import {
   BATCH_LEADER_EPOCH_AT,
   batchBaseOffsetAt,
@@ -12,11 +14,13 @@ import {
 } from '../format/frame.ts';
 import { MULTI_EPOCH_BYTES_MAX } from '../limits.ts';
 import { type FilePart, readFileExtents } from '../segments/extents.ts';
+import { lastBatchOf } from '../segments/last-batch.ts';
 import {
   type EpochStart,
   hasMergedEpochs,
   laterEpochsOf,
   readLeaderEpochs,
+  type StoredEpochs,
 } from '../segments/leader-epochs.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { SegmentFile } from './producer-recovery.ts';
@@ -64,6 +68,7 @@ interface EpochRecovery {
   /** No batch has a higher epoch. */
   readonly leaderEpoch: number;
   readonly isReplica: boolean;
+  readonly checkpoint: RecoveryCheckpoint | undefined;
 }
 
 /** Adds the later epochs to the merged files. `isRebuilt` is set if leader-epochs.json must be written again. */
@@ -77,8 +82,15 @@ export async function recoverMergedEpochs(
   // On a shared volume, another node may have merged the log.
   const mayBeMerged = isListed || (volume !== undefined && features.allows('merged-epochs'));
   const isRead = names.includes(LEADER_EPOCHS_FILE) && recovery.files.length > 0;
-  const stored = isRead ? await readLeaderEpochs(fileSystem, directory) : undefined;
-  const isRebuilt = stored === undefined && mayBeMerged && recovery.files.length > 0;
+  const read = isRead ? await readLeaderEpochs(fileSystem, directory) : undefined;
+  // A replica does not write the file for every epoch.
+  const isOutdated =
+    read !== undefined &&
+    !recovery.isReplica &&
+    volume === undefined &&
+    (predates(read, recovery.files) || (await endsInUnlistedEpoch(store, recovery, read, isListed)));
+  const stored = isOutdated ? undefined : read;
+  const isRebuilt = stored === undefined && (mayBeMerged || isOutdated) && recovery.files.length > 0;
   if (!isRebuilt && !stored?.isMerged) return { files: recovery.files, isRebuilt };
   const files: SegmentFile[] = [];
   for (const [index, file] of recovery.files.entries()) {
@@ -104,6 +116,34 @@ export async function recoverMergedEpochs(
   if (!isListed && features.allows('merged-epochs') && hasMergedEpochs(files))
     await features.require('merged-epochs');
   return { files, isRebuilt };
+}
+
+/** Whether the file may be older than a merge, whose later epochs would then be taken for damage. */
+function predates({ starts, isMerged }: StoredEpochs, files: readonly SegmentFile[]): boolean {
+  const [first, newest] = [files[0]!, files.at(-1)!]; // the file is read only if there are segments
+  if (newest.leaderEpoch > (starts.at(-1)?.[0] ?? -1)) return true;
+  const baseOffsets = new Set(files.map(({ baseOffset }) => baseOffset));
+  return (
+    !isMerged &&
+    starts.some(
+      ([epoch, offset]) => epoch > first.leaderEpoch && offset > first.baseOffset && !baseOffsets.has(offset),
+    )
+  );
+}
+
+/** A merged segment is the newest if its successors are lost. No file name then shows its later epochs. */
+async function endsInUnlistedEpoch(
+  { fileSystem }: StoreContext,
+  { directory, files, checkpoint, leaderEpoch }: EpochRecovery,
+  { starts }: StoredEpochs,
+  hasMerged: boolean,
+): Promise<boolean> {
+  const { name, baseOffset, byteSize } = files.at(-1)!; // as in `predates`
+  const listedEpoch = starts.at(-1)?.[0] ?? 0;
+  const epochMax = hasMerged ? leaderEpoch : leaderEpoch - 1;
+  const isCheckpointed = checkpoint?.segmentBase === baseOffset && checkpoint.bytePosition === byteSize;
+  if (isCheckpointed || listedEpoch >= epochMax || byteSize > MULTI_EPOCH_BYTES_MAX) return false;
+  return ((await lastBatchOf(fileSystem, join(directory, name), byteSize))?.leaderEpoch ?? 0) > listedEpoch;
 }
 
 async function scanEpochs(

@@ -136,6 +136,7 @@ export async function recoverLog(
     directory,
     names,
     files: named,
+    checkpoint,
     leaderEpoch,
     isReplica: replica !== undefined,
   });

@@ -1,22 +1,20 @@
 // Finds the sources of a merge or compaction that are still beside its result, as in a copy that was updated without
 // deleting files. A segment ends where the next file begins, so an outdated source would hide the result's records.
+
 import { join } from 'node:path';
 import { mapConcurrently } from '../base/concurrently.ts';
-import { openSegment } from '../compressed/either-form.ts';
-import { ignoreBadSector } from '../errors.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { isGapBatchAt } from '../format/empty-batch.ts';
 import {
   BATCH_LEADER_EPOCH_AT,
   batchBaseOffsetAt,
   batchByteLengthAt,
   batchLastOffsetAt,
-  batchMaxTimestampAt,
-  batchRecordCountAt,
   viewOf,
 } from '../format/frame.ts';
 import { SEGMENT_PROBES_MAX } from '../limits.ts';
 import { readFileExtents, wholeFile } from '../segments/extents.ts';
-import { endOffsetAt } from '../segments/last-batch.ts';
+import { lastBatchOf } from '../segments/last-batch.ts';
 import type { SegmentFile } from './producer-recovery.ts';
 
 type NamedFile = Pick<SegmentFile, 'name' | 'leaderEpoch' | 'baseOffset' | 'byteSize' | 'compressed'>;
@@ -54,13 +52,7 @@ export async function storedEndOffset(
   { name, byteSize, compressed }: NamedFile,
 ): Promise<number | undefined> {
   if (compressed !== undefined || byteSize === 0) return compressed?.endOffset;
-  const file = await openSegment(fileSystem, join(directory, name)).catch(ignoreBadSector);
-  return (
-    file &&
-    endOffsetAt(file, byteSize)
-      .catch(ignoreBadSector)
-      .finally(() => file.close())
-  );
+  return (await lastBatchOf(fileSystem, join(directory, name), byteSize))?.endOffset;
 }
 
 async function supersedes(
@@ -81,9 +73,10 @@ async function supersedes(
       scannedEnd = batchLastOffsetAt(view, at) + 1;
       lastEpoch = view.getUint32(at + BATCH_LEADER_EPOCH_AT);
       // A file inside a gap has returned with the lost records.
-      const isGap =
-        batchRecordCountAt(view, at) === 0 && batchMaxTimestampAt(view, at) < 0 && scannedEnd > offset + 1;
-      if (isGap && sources.some(({ baseOffset }) => offset <= baseOffset && baseOffset < scannedEnd))
+      if (
+        isGapBatchAt(view, at) &&
+        sources.some(({ baseOffset }) => offset <= baseOffset && baseOffset < scannedEnd)
+      )
         return false;
     }
   }

@@ -81,7 +81,9 @@ export class DamageExpiry {
         await log.reads.gaps.locateReported(segment);
       if (segment.damage === undefined) continue;
       const atMs =
-        typeof storedMs === 'number' && ageMs(clock, storedMs) >= 0 ? storedMs : Math.floor(clock.now());
+        typeof storedMs === 'number' && storedMs < clock.now() + DAMAGE_KEPT_MS
+          ? storedMs
+          : Math.floor(clock.now());
       if (ageMs(clock, atMs) < DAMAGE_KEPT_MS) times[segment.baseOffset] = atMs;
       else await this.#giveUp(log, segment);
     }

@@ -41,7 +41,7 @@ export type IntactBatches = Batches &
 /** A replica that was copied from a purged log is clean up to the purged offset, even without a checkpoint. */
 export async function compactionStateOf(store: StoreContext, log: PartitionLog): Promise<CompactionState> {
   const { cleanedOffset } = await readCompactionCheckpoint(store.fileSystem, log.directory);
-  const { purgedOffset } = log.replica!;
+  const purgedOffset = log.replica?.purgedOffset ?? 0;
   return { cleanedOffset: Math.max(cleanedOffset, purgedOffset), purgedOffset };
 }
 

@@ -1,5 +1,5 @@
-// Replaces a damaged segment of an open replica with a copy in which the damaged ranges come from other replicas. The
-// original is untouched until the copy is complete and durable, and is then replaced as in a compaction.
+// Replaces a damaged segment of an open log with a copy in which the damaged ranges come from other replicas, or are gaps.
+// The original is untouched until the copy is complete and durable, and is then replaced as in a compaction.
 
 import { join } from 'node:path';
 import type { OffsetRange } from '../base/log-types.ts';

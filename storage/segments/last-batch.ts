@@ -1,7 +1,11 @@
 // Finds the batch that ends at a position, without scanning the segment from its start.
-import type { OpenFile } from '../files/file-system.ts';
+import type { EpochEnd } from '../base/log-types.ts';
+import { openSegment } from '../compressed/either-form.ts';
+import { ignoreBadSector } from '../errors.ts';
+import type { FileSystem, OpenFile } from '../files/file-system.ts';
 import {
   BATCH_FRAME_BYTES,
+  BATCH_LEADER_EPOCH_AT,
   BATCH_MARK,
   BATCH_MARK_AT,
   batchByteLengthAt,
@@ -14,10 +18,10 @@ import { BATCH_BYTES_MAX } from '../limits.ts';
 const FIRST_READ_BYTES = 4096;
 
 /**
- * The end offset of the intact batch that ends at `position`, or undefined. A record's value can imitate a batch, so the
+ * Describes the intact batch that ends at `position`, if there is one. A record's value can imitate a batch, so the
  * result alone must never justify a deletion.
  */
-export async function endOffsetAt(file: OpenFile, position: number): Promise<number | undefined> {
+export async function batchEndingAt(file: OpenFile, position: number): Promise<EpochEnd | undefined> {
   const lengthMax = Math.min(position, BATCH_BYTES_MAX);
   for (let length = 0; length < lengthMax; ) {
     length = Math.min(lengthMax, length * 16 || FIRST_READ_BYTES);
@@ -26,8 +30,25 @@ export async function endOffsetAt(file: OpenFile, position: number): Promise<num
     const view = viewOf(bytes);
     for (let at = 0; at <= length - BATCH_FRAME_BYTES; at++) {
       if (bytes[at + BATCH_MARK_AT] !== BATCH_MARK || batchByteLengthAt(view, at) !== length - at) continue;
-      return verifyBatch(bytes, view, at, length) === 'good' ? batchLastOffsetAt(view, at) + 1 : undefined;
+      if (verifyBatch(bytes, view, at, length) !== 'good') return undefined;
+      return {
+        leaderEpoch: view.getUint32(at + BATCH_LEADER_EPOCH_AT),
+        endOffset: batchLastOffsetAt(view, at) + 1,
+      };
     }
   }
   return undefined;
+}
+
+/** Undefined if the segment's last batch is damaged or unreadable. */
+export async function lastBatchOf(
+  fileSystem: FileSystem,
+  path: string,
+  byteSize: number,
+): Promise<EpochEnd | undefined> {
+  const file = await openSegment(fileSystem, path).catch(ignoreBadSector);
+  if (file === undefined) return undefined;
+  return batchEndingAt(file, byteSize)
+    .catch(ignoreBadSector)
+    .finally(() => file.close());
 }
