@@ -244,10 +244,12 @@ export async function recoverLog(
     manifest?.usedEndOffset ?? 0,
   );
   const reachedOffset = Math.max(knownEnd.floor, knownEnd.journaledOffset);
+  const isSkippedAnyway =
+    accountedOffset + (manifest?.unflushedMax ?? 0) >= Math.max(reachedOffset, knownEnd.bound);
   // The files are lost or an older copy, so readers may have seen any offset below the bound.
   const isOutdated =
     isKnownSoleCopy &&
-    (accountedOffset < reachedOffset ||
+    ((accountedOffset < reachedOffset && !isSkippedAnyway) ||
       (manifest === undefined && newest === undefined && knownEnd.bound > 0));
   const usedOffset = isOutdated ? Math.max(durableOffset, reachedOffset, knownEnd.bound) : durableOffset;
   const hasLostTail = usedOffset > Math.max(scannedEnd, startOffset) && tailResult?.corrupt === undefined;

@@ -686,6 +686,8 @@ class Program {
     if (offset > log.logStartOffset && isIntact && !this.#compacting && !this.#producing) {
       const fileSystem = this.#files.process();
       const plan = await planTruncation(fileSystem, `${DIRECTORY}/topics/${tracked.topic}/0`, offset);
+      // The tool expects a stopped store, and clears only the stored floor.
+      this.#fixture!.store.context.logEnds!.set(log, log.logEndOffset);
       await truncateLog(fileSystem, plan, { database: this.#index, logId: tracked.logId });
       this.trace.push(`truncate at ${plan.endOffset}`);
       tracked.records = tracked.records.slice(0, plan.endOffset);
@@ -870,7 +872,7 @@ class Program {
   }
 
   get #journalFiles(): string[] {
-    return this.#files.paths().filter((path) => path.endsWith('.journal'));
+    return this.#files.paths().filter((path) => path.startsWith(`${DIRECTORY}/journal/`));
   }
 
   get #compressedFiles(): string[] {
