@@ -369,7 +369,7 @@ export class Dispatchers {
     this.#running = false;
     for (const dispatcher of this.#dispatchers.values()) dispatcher.close();
     this.#dispatchers.clear();
-    this.#snapshots.clear();
+    this.#snapshots.noteStopped();
     this.#backlogSources.reset();
   }
 
@@ -393,7 +393,7 @@ export class Dispatchers {
   #add(partition: Partition, fromOffset: number): void {
     const dispatcher = new Dispatcher(partition, fromOffset, this.#options);
     this.#dispatchers.set(partition, dispatcher);
-    this.#snapshots.noteMoved(dispatcher);
+    this.#snapshots.noteStarted(dispatcher, this.#options.hub.topicIndex);
     this.#backlogSources.noteAdded();
   }
 }

@@ -1,6 +1,7 @@
 // A snapshot of all dispatcher positions. Live sessions have the same cursors, so they share it.
 
-import type { LogSource } from '../subscriptions/log-source.ts';
+import type { Partition, TopicIndex } from '../../port/index.ts';
+import { ANY_LEVEL, type LogSource } from '../subscriptions/log-source.ts';
 import { SourcesByLevel } from '../subscriptions/sources-by-level.ts';
 import { encodeCursors } from './delivery-record.ts';
 import type { LogPosition } from './log-positions.ts';
@@ -24,6 +25,8 @@ export class PositionSnapshots {
   readonly #movedByLevel = new SourcesByLevel<LogSource>();
   #latest: PositionSnapshot | undefined;
   #takenAtMs = 0;
+  /** The positions in the latest snapshot. */
+  readonly #offsets = new Map<Partition, number>();
   /** A dispatcher reports only the start and the end of a range, and sessions can be stored in between. */
   #lastMoved: LogSource | undefined;
   #lastPosition = 0;
@@ -34,6 +37,22 @@ export class PositionSnapshots {
   constructor(sources: ReadonlyMap<unknown, LogSource>, newId: () => string) {
     this.#sources = sources;
     this.#newId = newId;
+  }
+
+  /** Dispatchers stop with the last subscription. The snapshot outlives them, so that devices that take turns share it. */
+  noteStopped(): void {
+    this.#lastMoved = undefined;
+    this.moved.clear();
+    this.#movedByLevel.clear();
+  }
+
+  noteStarted(source: LogSource, index: TopicIndex): void {
+    const { partition, position } = source;
+    const offset = this.#offsets.get(partition) ?? 0;
+    if (this.#latest === undefined || offset === position) return;
+    this.noteMoved(source);
+    const level = offset < position ? index.firstLevelOf(partition, offset, position) : undefined;
+    this.#movedByLevel.add(level ?? ANY_LEVEL, source);
   }
 
   noteMoved(source: LogSource): void {
@@ -63,8 +82,11 @@ export class PositionSnapshots {
       this.#takenAtMs = nowMs;
       const id = this.#newId();
       const positions: LogPosition[] = [];
-      for (const source of this.#sources.values())
-        if (source.position > 0) positions.push(toLogPosition(source, source.position));
+      for (const source of this.#sources.values()) {
+        if (source.position === 0) continue;
+        positions.push(toLogPosition(source, source.position));
+        this.#offsets.set(source.partition, source.position);
+      }
       this.#latest = { id, encoded: encodeCursors({ id, positions }) };
     }
     return { snapshot: this.#latest, moved };
@@ -72,6 +94,7 @@ export class PositionSnapshots {
 
   clear(): void {
     this.#latest = undefined;
+    this.#offsets.clear();
     this.moved.clear();
     this.#movedByLevel.clear();
   }

@@ -19,7 +19,7 @@ import { turns } from '../../../helpers/turns.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { settle } from '../delivery/delivery-fixture.ts';
 import { type Serving, serve } from '../front-end-fixture.ts';
-import { crash, message, PERSISTENT, ping, recordCount, stateLogOf } from './sessions-fixture.ts';
+import { crash, leave, message, PERSISTENT, ping, recordCount, stateLogOf } from './sessions-fixture.ts';
 
 const DEVICES = 40;
 const NAMES = Array.from({ length: DEVICES }, (_, index) => `d${index}`);
@@ -222,6 +222,24 @@ it.each([100, 1000])(
     }
   },
 );
+
+it('shares a checkpoint between devices that are never connected together', async () => {
+  const { broker, vanish } = await serveFleet(100);
+  await vanish();
+  const costs = await count(broker, async () => {
+    for (const name of NAMES) {
+      await broker.hub.produce('cmd', { key: `cmd/${name}`, value: 'too early' });
+      const device = await broker.client(5, { clientId: `own-${name}`, ...PERSISTENT });
+      await subscribe(device, `cmd/${name}`);
+      await leave(device);
+      await settle();
+    }
+  });
+  expect(costs.checkpoints).toBeLessThanOrEqual(stateLogOf(broker).partitions.length);
+  await broker.hub.produce('cmd', { key: 'cmd/d7', value: 'queued' });
+  const device = await broker.client(5, { clientId: 'own-d7', ...PERSISTENT });
+  expect(String((await message(device)).payload)).toBe('queued');
+});
 
 it('deletes the checkpoints that sessions have left behind', async () => {
   const fleet = await serveFleet(100);
