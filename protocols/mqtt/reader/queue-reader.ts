@@ -67,6 +67,7 @@ export interface QueueConsumer {
 
 /** `preceded`: another partition may have an earlier message. `costly`: matching must wait for the user's turn. */
 type Stop = 'preceded' | 'refused' | 'costly' | Promise<boolean>;
+type Offer = Stop | 'taken' | 'unrelated';
 
 export class QueueReader {
   readonly #subscriber: QueueOwner;
@@ -318,10 +319,16 @@ export class QueueReader {
 
   #offerRange(cursor: QueueCursor, { range, reader: record }: OpenRange, stampMax: number): Stop | undefined {
     const end = Math.min(cursor.end, range.nextOffset);
+    let followsMatch = false;
     try {
       while (cursor.offset < end && record.next(cursor.offset) && record.offset < end) {
         cursor.offset = record.offset;
-        const result = this.#offer(cursor, record, stampMax);
+        // Where partitions alternate, asking first saves matching each record twice.
+        const result: Offer =
+          followsMatch && isPreceded(cursor, record.stamp, stampMax)
+            ? 'preceded'
+            : this.#offer(cursor, record, stampMax);
+        followsMatch = result === 'taken';
         if (result === 'unrelated') {
           cursor.offset++;
           // One batch can hold the commands of a whole fleet.
@@ -347,7 +354,7 @@ export class QueueReader {
       : this.#options.hub.arrivals.timeOf(stamp);
   }
 
-  #offer(cursor: QueueCursor, record: RecordReader, stampMax: number): Stop | 'taken' | 'unrelated' {
+  #offer(cursor: QueueCursor, record: RecordReader, stampMax: number): Offer {
     const { source, offset } = cursor;
     try {
       const match = this.#matcher.topicOf(record, source, offset < cursor.offlineEnd);
@@ -356,8 +363,7 @@ export class QueueReader {
       if (delivery === 'costly') return delivery;
       const { stamp } = record;
       this.#isStamped = stamp > 0;
-      if (stamp > 0) cursor.stamp = stamp;
-      if (stamp > stampMax) return 'preceded';
+      if (isPreceded(cursor, stamp, stampMax)) return 'preceded';
       record.read(match);
       record.isReplay = offset < cursor.replayEnd;
       const wait = this.#wait;
@@ -373,4 +379,10 @@ export class QueueReader {
       return 'taken';
     }
   }
+}
+
+/** Also makes the stamp of the cursor's record, if it has one, the cursor's lower bound. */
+function isPreceded(cursor: QueueCursor, stamp: number, stampMax: number): boolean {
+  if (stamp > 0) cursor.stamp = stamp;
+  return stamp > stampMax;
 }
