@@ -10,7 +10,9 @@ const PORTION_BYTES = 8192;
 const CHECK_INTERVAL_MS = 25;
 /** A client that had to wait keeps its allowance for this long, in which it reads its message from the log. */
 const RESERVATION_MS = 200;
-/** While clients wait, one whose output has not moved for this long is disconnected, if its user has no room left. */
+/** Beyond this share of the budget, a user's clients get more only when they have read their earlier output. */
+const BACKLOG_SHARE = 0.75;
+/** While clients wait, one whose output has not moved for this long is disconnected, if its user is short of room. */
 export const STALLED_OUTPUT_MS = 30_000;
 
 export interface OutputHolder {
@@ -75,6 +77,8 @@ export class OutputBudget {
     const previous = this.#charges.get(holder);
     const owner = previous === undefined ? holder.owner : previous.owner;
     const added = Math.max(0, this.#chargeFor(heldBytes) - (previous?.bytes ?? 0));
+    const usesReserve = added > 0 && this.#share.heldBy(owner) + added > BACKLOG_SHARE * this.#share.limit;
+    if (usesReserve && holder.heldOutputBytes() > FREE_OUTPUT_BYTES) return undefined;
     if (!this.#share.tryTake(owner, added)) return undefined;
     const charge = previous ?? { owner, bytes: 0, lastHeldBytes: 0, movedAtMs: 0, reservedUntilMs: 0 };
     charge.bytes += added;
@@ -92,6 +96,12 @@ export class OutputBudget {
     if (bytes === 0) this.#charges.delete(holder);
   }
 
+  #isShortOfRoom({ owner, bytes }: Charge): boolean {
+    return (
+      this.#share.heldBy(owner) > this.#share.limit / 2 || this.#share.refusal(owner, bytes) !== undefined
+    );
+  }
+
   #check(): void {
     const nowMs = this.#clock.monotonic();
     for (const [holder, charge] of this.#charges) {
@@ -100,7 +110,7 @@ export class OutputBudget {
       charge.lastHeldBytes = heldBytes;
       if (nowMs >= charge.reservedUntilMs) this.#shrink(holder, charge, heldBytes);
       const isStalled = this.#waiting.size > 0 && nowMs - charge.movedAtMs >= STALLED_OUTPUT_MS;
-      if (isStalled && this.#share.refusal(charge.owner, charge.bytes)) holder.onOutputStalled();
+      if (isStalled && this.#isShortOfRoom(charge)) holder.onOutputStalled();
     }
     for (const [holder, bytes] of [...this.#waiting]) {
       const charge = this.#waiting.has(holder)

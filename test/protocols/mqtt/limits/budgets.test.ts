@@ -62,7 +62,7 @@ describe('the output budget', () => {
       if (budget.grow(holder, bytes)) holder.held = bytes;
       return holder;
     };
-    return { clock, events, hold };
+    return { clock, events, hold, budget };
   }
 
   it('makes a greedy user wait until its output has drained, and admits another user meanwhile', () => {
@@ -85,6 +85,18 @@ describe('the output budget', () => {
     hold('greedy', 'third', 420 * KIB);
     clock.advance(100);
     expect(events).toEqual(['first stalled', 'third resumes']);
+  });
+
+  it('keeps room for a client that reads, while others of the same user do not', () => {
+    const { clock, events, hold, budget } = fixture();
+    for (const name of ['a', 'b', 'c']) {
+      const stalled = hold('fleet', name, 8 * KIB);
+      while (stalled.held < 400 * KIB && budget.grow(stalled, stalled.held + 8 * KIB))
+        stalled.held += 8 * KIB;
+    }
+    expect(hold('fleet', 'reader', 64 * KIB).held).toBe(64 * KIB);
+    clock.advance(STALLED_OUTPUT_MS + 100);
+    expect(events[0]).toBe('a stalled');
   });
 
   it('delivers and resends large messages to more clients than fit at once', async () => {
