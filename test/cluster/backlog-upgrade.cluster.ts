@@ -1,0 +1,57 @@
+// Sessions with backlogs from the last release, while its nodes are upgraded one by one.
+import { beforeAll, expect, it } from 'vitest';
+import { OWN_PROGRAM } from '../helpers/hub-process.ts';
+import { oneNode, threeProcesses } from '../order/sites.ts';
+import { Twins } from '../order/twins.ts';
+import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
+
+let released: string;
+beforeAll(async () => {
+  released = await releasedProgram(LAST_RELEASE);
+}, 600_000);
+
+it.each([
+  ['one node', oneNode],
+  ['three nodes', threeProcesses],
+])('sessions lose and repeat nothing at the upgrade of %s', { timeout: 600_000 }, async (_, open) => {
+  const twins = await Twins.start(() => open('', released), 1);
+  const { site, history, senders, choices } = twins;
+  const [offline, caughtUp, roaming, stalled] = twins.pairs.map(({ device }) => device);
+  await offline.leave();
+  await twins.traffic();
+  await expect.poll(() => history.missing(twins.pairs[1].filters, caughtUp.received)).toEqual([]);
+  await Promise.all([caughtUp.leave(), roaming.leave(), stalled.leave()]);
+  for (const isAborted of [true, false]) {
+    await senders.beginTransaction(choices);
+    await twins.traffic();
+    await senders.endTransaction(isAborted);
+  }
+  // This one leaves in the middle of its backlog, with messages in flight.
+  stalled.receiveMaximum = 3;
+  const count = stalled.received.length;
+  const connecting = stalled.connect();
+  stalled.stall();
+  await connecting;
+  await stalled.take(count + 1);
+  await stalled.leave();
+
+  for (let node = 0; node < site.size; node++) {
+    await twins.restart(node, 'SIGTERM', { program: OWN_PROGRAM });
+    // In a cluster, each release reads a session that the other has written.
+    for (const next of [node, node + 1]) {
+      await twins.traffic(3);
+      await roaming.connect(next);
+      await twins.traffic(3);
+      await roaming.leave();
+    }
+  }
+  history.orderedFromMs = performance.now();
+  await twins.traffic();
+
+  expect(await twins.violations()).toEqual([]);
+  for (const { received } of [offline, caughtUp]) {
+    const resent = new Set(history.sent.filter(({ wasResent }) => wasResent).map(({ payload }) => payload));
+    const payloads = received.map(({ payload }) => payload).filter((payload) => !resent.has(payload));
+    expect(payloads).toEqual([...new Set(payloads)]);
+  }
+});
