@@ -69,6 +69,7 @@ export class ArrivalClock {
 
   #readTimeMs(): number {
     const nowMs = this.#clock.now();
+    if (nowMs === this.#timeMs) return nowMs;
     const monotonicMs = this.#clock.monotonic();
     const leadMs = this.#timeMs - nowMs;
     const elapsedMs = monotonicMs - this.#monotonicMs;
