@@ -462,7 +462,7 @@ describe('mappings', () => {
       'an unknown capture',
       `${LISTENER}${rule('match = "a/{b}"\nkey = "{c}"')}`,
       [
-        'polylog.toml:7: mapping[0].key: {c} is not captured by match (available: {b}, {mqttTopic}, {clientId})',
+        'polylog.toml:7: mapping[0].key: {c} is not captured by match (available: {b}, {mqttTopic}, {clientId}, {user})',
       ],
     ],
     [
