@@ -42,6 +42,7 @@ interface Details {
 export class Outcomes {
   readonly recent: RecentOutcomes;
   readonly #hub: Hub;
+  readonly #log: Hub['log'];
   readonly #counters: MqttCounters;
   readonly #receipts: ReceiptHost;
 
@@ -51,6 +52,7 @@ export class Outcomes {
     limits: Pick<MqttOptions, 'outcomeBytesMax' | 'receiptBytesMax'>,
   ) {
     this.#hub = hub;
+    this.#log = hub.log;
     this.#counters = counters;
     this.recent = new RecentOutcomes(limits.outcomeBytesMax);
     const topic = new EventTopic(hub, 'receiptsTopic');
@@ -69,6 +71,27 @@ export class Outcomes {
     origin: Origin | undefined,
     packetId: number,
     details?: Details,
+  ): void {
+    // A QoS 0 stream is only counted. This method stays small, so that the fan-out loop can inline it.
+    if (
+      packetId === 0 &&
+      outcome === 'sent' &&
+      client.sendCount >= QOS0_SENDS_MAX &&
+      client.sendSecond === secondOf(origin?.nowMs ?? 0) &&
+      message?.hasHeaders === false &&
+      this.#log.debugEnabled !== true
+    )
+      client.delivered++;
+    else this.#record(client, outcome, message, origin, packetId, details);
+  }
+
+  #record(
+    client: Recipient,
+    outcome: Outcome,
+    message: MessageView | undefined,
+    origin: Origin | undefined,
+    packetId: number,
+    details: Details | undefined,
   ): void {
     const { clock, log } = this.#hub;
     const completes = packetId !== 0 && outcome !== 'sent';
@@ -197,8 +220,13 @@ export class Outcomes {
   }
 }
 
+/** Numbers the intervals of 1,024 ms, as a small integer. */
+function secondOf(timeMs: number): number {
+  return timeMs >> 10;
+}
+
 function remembersSend(client: Recipient, packetId: number, nowMs: number): boolean {
-  const second = nowMs >> 10;
+  const second = secondOf(nowMs);
   if (client.sendSecond !== second) {
     client.sendSecond = second;
     client.sendCount = 0;
