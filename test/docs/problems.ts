@@ -24,6 +24,7 @@ const CONDITIONS: Record<string, string> = {
   'jwks-failing': 'The last attempt to load the JWT keys failed. The previous keys stay in use',
   'mapping-key-unmatched':
     'In the last hour, the key of a record did not fit the `out` rule of its topic, so the record missed its device',
+  'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
   'receipts-delayed': '[Receipts](../reference/outcomes.md#limits-and-failures) cannot be written now',
   'reload-refused': 'The last reload failed. Correct the file and reload again',
   'client-events-delayed': '[Client events](../operations/devices.md#client-events) cannot be written now',
