@@ -55,7 +55,7 @@ export const startPythonWithMqtt = (script: string, args: readonly string[], tim
 async function prepare({ directory, packages }: Environment): Promise<string | undefined> {
   if (!(await isInstalled('python3'))) return 'python3 is not installed';
   return ensureCached(directory, async (partial) => {
-    const venv = await new Child('python3', ['-m', 'venv', partial]).finished;
+    const venv = await new Child('python3', ['-m', 'venv', partial], { timeoutMs: 300_000 }).finished;
     if (venv.code !== 0) return `python3 -m venv failed: ${lastLine(venv.stdout, venv.stderr)}`;
     const pip = ['-m', 'pip', 'install', '--quiet', '--disable-pip-version-check', ...packages];
     const installed = await new Child(interpreterOf(partial), pip, { timeoutMs: 300_000 }).finished;

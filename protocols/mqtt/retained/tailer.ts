@@ -180,7 +180,8 @@ export class RetainedTailer {
     if (lastStableOffset < highWatermark && this.#canLookAhead())
       this.#lookAheadTailer ??= this.#startTailer(
         'highWatermark',
-        Math.max(lastStableOffset, this.#position, this.#lookAheadOffset),
+        // Not the last stable offset: the main tailer may be below it, and skips what look-ahead has passed.
+        Math.max(this.#position, this.#lookAheadOffset),
       );
   }
 

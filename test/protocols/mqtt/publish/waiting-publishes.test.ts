@@ -173,3 +173,15 @@ it('closes, and retries nothing more, if a retry may have been stored', async ()
   retry();
   expect([a.logEndOffset, b.logEndOffset, counters.publishesWaiting]).toEqual([0, 0, 0]);
 });
+
+it('closes instead of retrying under a new broker epoch, because the client may have moved', async () => {
+  const { hub, a, device, publish, retry } = await start();
+  await publish('a', 1);
+  a.rejection = undefined;
+  hub.cluster.multiNode = { dataPlane: { brokerEpoch: 2 } };
+  hub.clock.advance(100);
+  hub.cluster.multiNode = undefined;
+  expect(await device.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x89 }]);
+  retry();
+  expect(a.logEndOffset).toBe(0);
+});
