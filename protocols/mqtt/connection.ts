@@ -541,6 +541,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #disconnectPacket(reasonCode: number, reason: string): Buffer | undefined {
     const session = this.session;
     if (session?.version !== 5) return undefined;
+    // libmosquitto reconnects after a lost connection, but not after a DISCONNECT.
+    if (reasonCode === REASON.SERVER_BUSY && !session.principal.inProcess) return undefined;
     const packet = encodeDisconnect(reasonCode, reason);
     return packet.length <= session.packetBytesMax ? packet : encodeDisconnect(reasonCode);
   }

@@ -162,7 +162,7 @@ test('a node that is evicted without etcd serves no user from its cache', async 
   ]);
   await expect(kafka.fetch(TOPIC, 0, 0)).rejects.toThrow('closed');
   expect(await tail.text()).toContain('event: end');
-  expect(await mqtt.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x89 }]);
+  expect(await mqtt.end()).toEqual([]);
   expect(await (await sendConnect(three, 'leaver')).end()).toEqual([]);
 
   await restore();

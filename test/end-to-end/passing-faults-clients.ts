@@ -137,7 +137,11 @@ function mqttWriter(
 ) {
   return async (site: Site, name: string): Promise<Write> => {
     const client = await device(site, name, version);
-    return (value, number) => client.publishAsync(topicOf(number), value, { qos: 1, ...options });
+    return (value, number) =>
+      client.publishAsync(topicOf(number), value, { qos: 1, ...options }).catch((error) => {
+        // PUBCOMP has this code for a repeated PUBREL, which is no error during recovery (section 3.7.2.1).
+        if (error.code !== 0x92) throw error;
+      });
   };
 }
 

@@ -80,9 +80,7 @@ it.each([4, 5] as const)(
     );
     await device.expect('pingresp');
     clock.skip(10_000);
-    expect(await device.end()).toMatchObject(
-      protocolVersion === 5 ? [{ cmd: 'disconnect', reasonCode: 0x89 }] : [],
-    );
+    expect(await device.end()).toMatchObject([]);
   },
 );
 

@@ -56,7 +56,8 @@ function hasCause({ outages }: Environment, connection: ClientConnection, publis
   const { nodeId, openedAtMs, leftAtMs, closedAtMs, reasonCode } = connection;
   if (outages.wasLost(nodeId, openedAtMs, publishedByMs)) return true;
   if (reasonCode === REASON.SERVER_SHUTTING_DOWN) return true;
-  if (reasonCode === REASON.SERVER_BUSY && closedAtMs - openedAtMs >= COORDINATOR_WAIT_MS) return true;
+  const isClosedSilently = reasonCode === undefined && Number.isFinite(closedAtMs) && closedAtMs <= leftAtMs;
+  if (isClosedSilently && closedAtMs - openedAtMs >= COORDINATOR_WAIT_MS) return true;
   if (publishedByMs < leftAtMs) return false;
   if (!connection.hasSentDisconnect) return true;
   // The next connection took over before the DISCONNECT was read or committed.

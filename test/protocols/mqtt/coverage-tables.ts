@@ -138,8 +138,8 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     notes: 'Only if a hook chooses it; see [Temporary refusals](#temporary-refusals)',
   },
   SERVER_BUSY: {
-    sentIn: 'DISCONNECT',
-    notes: 'A [temporary fault](temporary-faults.md). Reconnect, and repeat the unanswered packets',
+    sentIn: 'CONNACK',
+    notes: 'Only if a hook chooses it; see [Temporary faults](temporary-faults.md)',
   },
   SERVER_SHUTTING_DOWN: {
     sentIn: 'DISCONNECT',

@@ -44,6 +44,6 @@ it.each([
     hub.clock.advance(1000);
   }
   hub.clock.advance(10_000);
-  expect(await device.end()).toMatchObject([{ cmd: 'disconnect', reasonCode: 0x89 }]);
+  expect(await device.end()).toEqual([]);
   expect(partition.logEndOffset).toBe(packet.cmd === 'publish' ? 1 : 0);
 });

@@ -363,7 +363,7 @@ describe('after the loss of a node', () => {
 
 describe('a write of unknown outcome', () => {
   it.each([
-    [5, [{ cmd: 'disconnect', reasonCode: 0x89 }]],
+    [5, []],
     [4, []],
   ] as const)(
     'closes a version %i connection without acknowledging later publishes',
@@ -414,7 +414,7 @@ describe('an isolated node', () => {
       network.block(other, first);
     }
     expect(await watcher.next()).toBe('will');
-    expect(await clock.fastForward(client.end())).toMatchObject([{ reasonCode: 0x89 }]);
+    expect(await clock.fastForward(client.end())).toEqual([]);
     await expect(clock.fastForward(nodes.connect(first, id))).rejects.toThrow('the connection ended');
     const { messaging } = nodes.cluster.node(first).broker;
     expect(await messaging!.subscribe(inProcessPrincipal('test'), topic, undefined)).toMatchObject({
