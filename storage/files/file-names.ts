@@ -103,6 +103,11 @@ export function cutFileName(segmentName: string, position: number): string {
   return `${segmentName}.${position}.cut`;
 }
 
+/** The original of a segment whose damage was given up. Unlike a `.cut` file, it stays until an operator deletes it. */
+export function damagedFileName(segmentName: string, foundAtMs: number): string {
+  return `${segmentName}.at-${foundAtMs}.damaged`;
+}
+
 /** The file that preserves batches which a replica removed to match its leader. `segmentName` names the first of them. */
 export function replicaCutFileName(segmentName: string, timeMs: number): string {
   return `${segmentName}.at-${Math.floor(timeMs)}.cut`;

@@ -342,7 +342,7 @@ export async function repeatTruncation(
 export async function backUpRange(
   store: Pick<StoreContext, 'fileSystem'>,
   path: string,
-  handle: OpenFile,
+  handle: Pick<OpenFile, 'read'>,
   position: number,
   length: number,
 ): Promise<void> {

@@ -1,13 +1,16 @@
 // Gives up damaged records that no replica has and no retention will delete, after a period in which an operator can
-// restore the file. They become a recorded gap, and their bytes are kept in a `.cut` file.
-import { join } from 'node:path';
+// restore the file. They become a recorded gap, and the original file is kept, because no operator chose this.
+import { basename, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { ageMs } from '../base/wall-time.ts';
-import { DAMAGE_FILE } from '../files/file-names.ts';
+import { ignoreMissing, StorageError } from '../errors.ts';
+import { DAMAGE_FILE, damagedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import { asFields, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
 import { DAMAGE_KEPT_MS } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
+import { backUpRange } from '../recovery/tail-recovery.ts';
+import { withUnreadableZeroed } from '../segments/extents.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import { Throttle } from '../throttle.ts';
@@ -51,9 +54,7 @@ export class DamageExpiry {
         if (!log.isSoleCopy || !log.isRepairable || !outlastsRetention(log.config)) continue;
         this.#found ??= await this.#load();
         if (!log.losses.mayHaveDamage && !this.#found.has(keyOf(log))) continue;
-        await this.#review(log, this.#found).catch((error: unknown) => {
-          if (log.isOpen) logger.warn('log.not-maintained', { log: log.name, error });
-        });
+        await this.#review(log, this.#found).catch((error: unknown) => this.#warn(log, error));
       }
       if (!this.#isChanged) return;
       const open = new Set(this.#allLogs().map(keyOf));
@@ -84,8 +85,9 @@ export class DamageExpiry {
         typeof storedMs === 'number' && storedMs < clock.now() + DAMAGE_KEPT_MS
           ? storedMs
           : Math.floor(clock.now());
-      if (ageMs(clock, atMs) < DAMAGE_KEPT_MS) times[segment.baseOffset] = atMs;
-      else await this.#giveUp(log, segment);
+      if (ageMs(clock, atMs) >= DAMAGE_KEPT_MS)
+        await this.#giveUp(log, segment, atMs).catch((error: unknown) => this.#warn(log, error));
+      if (!segment.isRemoved) times[segment.baseOffset] = atMs;
     }
     if (isDeepStrictEqual(times, before)) return;
     if (Object.keys(times).length > 0) found.set(keyOf(log), times);
@@ -93,8 +95,23 @@ export class DamageExpiry {
     this.#isChanged = true;
   }
 
-  async #giveUp(log: PartitionLog, segment: Segment): Promise<void> {
+  #warn(log: PartitionLog, error: unknown): void {
+    if (log.isOpen) this.#store.log.warn('log.not-maintained', { log: log.name, error });
+  }
+
+  async #giveUp(log: PartitionLog, segment: Segment, foundAtMs: number): Promise<void> {
     const store = this.#store;
+    if (await this.#hasReturnedFiles(log, segment))
+      throw new StorageError(
+        'busy',
+        `files were put back into ${log.directory}; restart the hub to read them`,
+      );
+    const bytes = segment.byteSize + segment.diskBytes;
+    if (!(await log.compacted.disk.hasSpaceFor(bytes)))
+      throw new StorageError(
+        'disk-full',
+        `giving up the damage in ${segment.path} needs ${bytes} free bytes`,
+      );
     await store.rewrites.run(log.directory, () =>
       repairSegment({
         store,
@@ -103,8 +120,32 @@ export class DamageExpiry {
         sources: [],
         throttle: this.#throttle,
         lostEndOf: async ({ endOffset }) => endOffset,
+        keepOriginal: () => this.#keepOriginal(log, segment, foundAtMs),
       }),
     );
+  }
+
+  /** Whether the directory has more bytes for the segment's offsets than when the log was opened. */
+  async #hasReturnedFiles(log: PartitionLog, segment: Segment): Promise<boolean> {
+    const { fileSystem } = this.#store;
+    const status = await fileSystem.stat(segment.path).catch(ignoreMissing);
+    if (log.isClosed(segment) && (status?.size ?? 0) > segment.diskBytes) return true;
+    return (await fileSystem.readdir(log.directory)).some((name) => {
+      const offset = parseSegmentFileName(name)?.baseOffset ?? -1;
+      return offset >= segment.baseOffset && offset < segment.endOffset && name !== basename(segment.path);
+    });
+  }
+
+  /** Copies the stored form, because a damaged block of a compressed segment reads as filler. */
+  async #keepOriginal({ directory }: PartitionLog, { path }: Segment, foundAtMs: number): Promise<void> {
+    const { fileSystem, files } = this.#store;
+    const { size } = await fileSystem.stat(path);
+    if (size === 0) return;
+    const keptAs = join(directory, damagedFileName(basename(path), foundAtMs));
+    // A cached descriptor may belong to a file that has been replaced.
+    files.drop(path);
+    await files.read(path, (file) => backUpRange(this.#store, keptAs, withUnreadableZeroed(file), 0, size));
+    await fileSystem.syncDirectory(directory);
   }
 }
 

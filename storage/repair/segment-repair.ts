@@ -28,6 +28,8 @@ interface Repair {
   readonly throttle: Throttle;
   /** The offset up to which no other replica has the range. Undefined if that is uncertain. */
   readonly lostEndOf?: (wanted: WantedRange) => Promise<number | undefined>;
+  /** Runs instead of {@link keepDamagedBytes}. A rejection leaves the segment unchanged. */
+  readonly keepOriginal?: () => Promise<void>;
 }
 
 /**
@@ -131,7 +133,7 @@ async function rewrite(repair: Repair, copier: RangeCopier): Promise<void> {
     const appendedAtMs = times?.appendedAtMs ?? (await modifiedAtMs(store, segment));
     const replacement = await file.finish([segment], appendedAtMs);
     ensureCurrent(repair);
-    if (copier.gaps.length > 0) await keepDamagedBytes(repair);
+    if (copier.gaps.length > 0) await (repair.keepOriginal?.() ?? keepDamagedBytes(repair));
     for (const gap of copier.gaps) log.losses.record(gap);
     for (const losses of copier.sourceLosses.values()) log.losses.merge(losses);
     // This also stores the losses.

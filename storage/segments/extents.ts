@@ -189,7 +189,7 @@ async function* candidatePositions(file: Readable, start: number, end: number): 
 }
 
 /** Bad sectors and missing bytes read as zeros, so that they count as damage. */
-function withUnreadableZeroed(file: Readable): Readable {
+export function withUnreadableZeroed(file: Readable): Readable {
   const read: OpenFile['read'] = async (into, at, length, position) => {
     try {
       into.fill(0, at + (await file.read(into, at, length, position)), at + length);
