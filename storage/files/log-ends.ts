@@ -82,7 +82,7 @@ export class LogEnds {
   readonly #path: string;
   readonly #ends: StoredLogEnds;
   #isChanged = false;
-  /** Whether a stored bound is too low. One that is too high can wait for the next write. */
+  /** Whether a stored bound is too low, or a floor too high. Other changes can wait for the next write. */
   #isRaised = false;
   #isClosed = false;
   #writing: Promise<void> | undefined;
@@ -114,7 +114,7 @@ export class LogEnds {
     if (floor !== previous.floor) setOffset(this.#ends.floors, log, floor);
     this.#isChanged = true;
     // The floor reaches the previous bound when a log skips to it.
-    this.#isRaised ||= bound > previous.bound || floor >= previous.bound;
+    this.#isRaised ||= bound > previous.bound || floor >= previous.bound || floor < previous.floor;
     this.#writeIfRaised();
   }
 

@@ -23,6 +23,7 @@ import { readTopicId } from '../files/topic-directories.ts';
 import { batchBaseOffsetAt, batchLastOffsetAt } from '../format/frame.ts';
 import type { IndexDatabase } from '../indexes/database.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
+import { cutSetAside } from '../journal/set-aside.ts';
 import { readProducerSnapshot } from '../producers/snapshot.ts';
 import { backUpRange } from '../recovery/tail-recovery.ts';
 import { epochStarts, readLeaderEpochs, writeLeaderEpochs } from '../segments/leader-epochs.ts';
@@ -107,8 +108,11 @@ export async function truncateLog(
     if (index !== undefined) await dropIndexRows(plan, new OffsetIndex(index.database, index.logId));
     await index?.database.sync?.();
     const topicId = await readTopicId(fileSystem, dirname(directory));
-    if (topicId !== undefined)
-      await clearFloor(fileSystem, dataDirectory, { topicId, partition: Number(basename(directory)) });
+    if (topicId !== undefined) {
+      const id = { topicId, partition: Number(basename(directory)) };
+      await clearFloor(fileSystem, dataDirectory, id);
+      await cutSetAside(fileSystem, dataDirectory, id, plan.endOffset);
+    }
     await rewindCheckpoints(fileSystem, plan);
     for (const { path } of [...removed].reverse()) {
       await fileSystem.rename(path, join(directory, cutFileName(basename(path), 0)));

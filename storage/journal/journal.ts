@@ -27,7 +27,7 @@ import {
   type SegmentPatch,
 } from './journal-format.ts';
 import { applyPatch, type JournalContents, readJournal } from './replay.ts';
-import { readSetAside, removeSetAside, setAside } from './set-aside.ts';
+import { cutSetAside, readSetAside, removeSetAside, setAside } from './set-aside.ts';
 
 export const JOURNAL_FORMAT_VERSION = 3;
 
@@ -143,12 +143,13 @@ export class Journal {
   async replaySetAside(): Promise<void> {
     const { fileSystem, dataDirectory, rootOf, log } = this.#options;
     for await (const patch of readSetAside(fileSystem, dataDirectory)) {
-      const { target, path } = patch;
+      const { target, path, endOffset } = patch;
       try {
         const [run] = (await applyPatch(fileSystem, await rootOf(target), patch)).unplaced;
         if (run === undefined) await removeSetAside(fileSystem, path);
-        else this.#noteSetAside(target, run.endOffset, path);
+        else this.#noteSetAside(target, endOffset, path);
       } catch (error) {
+        this.#noteSetAside(target, endOffset, path);
         log.warn('journal.set-aside', { keptAs: path, error });
       }
     }
@@ -158,6 +159,17 @@ export class Journal {
   setAsideEndOffset({ topicId, partition }: PartitionId): number {
     const runs = this.#setAside.get(topicId) ?? [];
     return runs.reduce((end, run) => (run.partition === partition ? Math.max(end, run.endOffset) : end), 0);
+  }
+
+  /** Ends the replay of the set-aside entries above `offset`. Call it after {@link release}, before a truncation. */
+  async cutSetAside(id: PartitionId, offset: number): Promise<void> {
+    if (this.setAsideEndOffset(id) <= offset) return;
+    await cutSetAside(this.#options.fileSystem, this.#options.dataDirectory, id, offset);
+    const runs = this.#setAside.get(id.topicId) ?? [];
+    this.#setAside.set(
+      id.topicId,
+      runs.filter((run) => run.partition !== id.partition || run.endOffset <= offset),
+    );
   }
 
   append(file: JournalFile, block: BlockWriter): Promise<void> {

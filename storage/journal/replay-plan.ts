@@ -91,7 +91,7 @@ export async function planReplay(
   return { path, writes, unplaced };
 }
 
-function toRun({ position, bytes }: Extent): Run {
+export function toRun({ position, bytes }: Extent): Run {
   let [offset, endOffset] = [0, 0];
   for (const batch of batchesOf({ position, bytes })) {
     if (batch.position === position) offset = batch.offset;

@@ -19,11 +19,14 @@ import {
   type Extent,
   encodeTarget,
   type JournalTarget,
+  type PartitionId,
   type SegmentPatch,
 } from './journal-format.ts';
+import { toRun } from './replay-plan.ts';
 
 export interface SetAsidePatch extends SegmentPatch {
   readonly path: string;
+  readonly endOffset: number;
 }
 
 /** Durable and idempotent. Returns the file's path. */
@@ -58,7 +61,25 @@ export async function* readSetAside(
     const bytes = await readWholeFile(fileSystem, path, JOURNAL_FILE_BYTES_MAX);
     if (bytes !== undefined) decodeJournalFile(name, bytes, patches);
     // A file with several targets was put here by hand, and must not be removed when one of them is placed.
-    if (patches.size === 1) for (const patch of patches.values()) yield { ...patch, path };
+    if (patches.size !== 1) continue;
+    for (const patch of patches.values()) {
+      const endOffset = patch.extents.reduce((end, extent) => Math.max(end, toRun(extent).endOffset), 0);
+      yield { ...patch, path, endOffset };
+    }
+  }
+}
+
+/** Renames a partition's runs that end above `offset` to `.cut`, because replaying them would undo a truncation. */
+export async function cutSetAside(
+  fileSystem: FileSystem,
+  dataDirectory: string,
+  { topicId, partition }: PartitionId,
+  offset: number,
+): Promise<void> {
+  for await (const { target, path, endOffset } of readSetAside(fileSystem, dataDirectory)) {
+    if (target.topicId !== topicId || target.partition !== partition || endOffset <= offset) continue;
+    await fileSystem.rename(path, `${path}.cut`);
+    await fileSystem.syncDirectory(dirname(path));
   }
 }
 

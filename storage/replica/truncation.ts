@@ -76,6 +76,7 @@ export async function truncateReplica(
   }
   // Rows that reappeared after a power failure could describe other batches at the same positions.
   await context.index.sync?.();
+  await forgetEndAbove(context, name, endOffset);
   await rewindMetadata(fileSystem, directory, endOffset, end);
   const nowMs = context.clock.now();
   const keptAs = await removeSegments(context, directory, last?.baseOffset ?? -1, { fromOffset: 0, nowMs });
@@ -124,9 +125,10 @@ export async function deleteReplica(store: LogStore, name: ReplicaName): Promise
     await clearLogs(index, name.logId, name.logId);
     await index.sync?.();
     await store.deletePlacedPartition(name);
-    return journal.release(name);
+    await journal.release(name);
+    return journal.cutSetAside(name, 0);
   }
-  if (!(await replicaExists(store, name))) return;
+  if (!(await replicaExists(store, name))) return journal.cutSetAside(name, 0);
   const directory = directoryOf(store, name);
   await removeRecords(store, name, Number.POSITIVE_INFINITY);
   await fileSystem.removeTree(directory);
@@ -143,8 +145,20 @@ async function removeRecords(store: LogStore, name: ReplicaName, fromOffset: num
   await context.journal.release(name);
   await clearLogs(context.index, name.logId, name.logId);
   await context.index.sync?.();
+  await forgetEndAbove(context, name, 0);
   await rewindMetadata(context.fileSystem, directory, 0, undefined);
   return removeSegments(context, directory, -1, { fromOffset, nowMs: context.clock.now() });
+}
+
+/** Recovery would otherwise restore the removed batches, or take the shorter log for an older copy. */
+async function forgetEndAbove(
+  { journal, logEnds }: StoreContext,
+  name: ReplicaName,
+  offset: number,
+): Promise<void> {
+  if (logEnds !== undefined && logEnds.get(name).floor > offset)
+    logEnds.set(name, logEnds.get(name).bound, 0);
+  await journal.cutSetAside(name, offset);
 }
 
 /** Finds the end of the segment's last batch that lies entirely below `offset`. */
