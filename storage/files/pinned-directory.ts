@@ -1,5 +1,7 @@
 // Remembers which directory a path named when it was opened. A mount or a rename can make the path lead elsewhere.
-import { stat } from 'node:fs/promises';
+import { fstat } from 'node:fs';
+import fs from 'node:fs/promises';
+import { promisify } from 'node:util';
 import { errorCodeOf } from '../errors.ts';
 import { nodeFileSystem, type OpenFile } from './file-system.ts';
 
@@ -25,7 +27,10 @@ export class PinnedDirectory {
   async change(): Promise<'removed' | 'replaced' | undefined> {
     const inode = await inodeAt(this.path);
     if (inode === undefined) return 'removed';
-    return inode === this.#inode ? undefined : 'replaced';
+    if (inode === this.#inode) return undefined;
+    // Overlay and FUSE file systems may renumber a directory. The open handle then has the new number too.
+    const opened = this.#closing ? undefined : await inodeOfOpen(this.#handle).catch(() => undefined);
+    return inode === opened ? undefined : 'replaced';
   }
 
   close(): Promise<void> {
@@ -38,10 +43,15 @@ export function inodeOf({ dev, ino }: { readonly dev: bigint; readonly ino: bigi
   return `${dev}:${ino}`;
 }
 
+/** Undefined if the file has no descriptor. */
+export async function inodeOfOpen({ descriptor }: OpenFile): Promise<string | undefined> {
+  return descriptor === undefined ? undefined : inodeOf(await promisify(fstat)(descriptor, { bigint: true }));
+}
+
 /** Undefined if nothing has that path. */
 export async function inodeAt(path: string): Promise<string | undefined> {
   try {
-    return inodeOf(await stat(path, { bigint: true }));
+    return inodeOf(await fs.stat(path, { bigint: true }));
   } catch (error) {
     if (errorCodeOf(error) === 'ENOENT' || errorCodeOf(error) === 'ENOTDIR') return undefined;
     throw error;

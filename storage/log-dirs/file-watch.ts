@@ -1,18 +1,16 @@
 // Notices files that were removed or replaced under open logs. A write to a deleted file succeeds, so no flush would.
 // An unchanged partition costs one stat of its directory, which the kernel answers from memory.
-import { fstat } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { basename } from 'node:path';
-import { promisify } from 'node:util';
-import { CoalescedWork } from '../base/coalesced-work.ts';
 import { mapConcurrently } from '../base/concurrently.ts';
 import { ignoreMissing, StorageError } from '../errors.ts';
 import { MANIFEST_FILE, parseSegmentFileName } from '../files/file-names.ts';
-import { inodeAt, inodeOf } from '../files/pinned-directory.ts';
+import { inodeAt, inodeOfOpen } from '../files/pinned-directory.ts';
 import { FILE_WATCH_CHECKS_MAX, FILE_WATCH_IDLE_LOGS_MAX, FILE_WATCH_INTERVAL_MS } from '../limits.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
+import type { LogDir } from './log-dir.ts';
 
 interface LastCheck {
   readonly logEndOffset: number;
@@ -24,10 +22,11 @@ interface LastCheck {
 export class FileWatch {
   readonly #store: StoreContext;
   readonly #logs: () => readonly PartitionLog[];
-  readonly #checks = new CoalescedWork(() => this.#checkAll());
+  /** The directories with a check in flight. A volume that hangs must not delay the checks of the others. */
+  readonly #busy = new Set<LogDir>();
+  readonly #rounds = new WeakMap<LogDir, number>();
   readonly #lastChecks = new WeakMap<PartitionLog, LastCheck>();
   readonly #timer: NodeJS.Timeout;
-  #round = 0;
 
   constructor(store: StoreContext, logs: () => readonly PartitionLog[]) {
     this.#store = store;
@@ -40,33 +39,37 @@ export class FileWatch {
   }
 
   /** Never rejects. */
-  check(): Promise<void> {
-    return this.#checks.run();
+  async check(): Promise<void> {
+    const checks = this.#store.logDirs.list().map(async (dir) => {
+      if (this.#busy.has(dir)) return;
+      const round = this.#rounds.get(dir) ?? 0;
+      this.#rounds.set(dir, round + 1);
+      this.#busy.add(dir);
+      await this.#checkDirectory(dir, round).finally(() => this.#busy.delete(dir));
+    });
+    await Promise.all(checks);
   }
 
   stop(): void {
     clearInterval(this.#timer);
   }
 
-  async #checkAll(): Promise<void> {
+  async #checkDirectory(dir: LogDir, round: number): Promise<void> {
     const { fence, volume, logDirs } = this.#store;
     await fence.check();
     // On a shared volume, other nodes move the files, and each epoch has a fence of its own.
     if (fence.error !== undefined || volume !== undefined) return;
     const logs = this.#logs();
     const rounds = Math.ceil(logs.length / FILE_WATCH_IDLE_LOGS_MAX);
-    const round = this.#round++ % rounds;
     const due = logs.filter(
       (log, index) =>
-        index % rounds === round || this.#lastChecks.get(log)?.logEndOffset !== log.logEndOffset,
+        (index % rounds === round % rounds || this.#lastChecks.get(log)?.logEndOffset !== log.logEndOffset) &&
+        logDirs.containing(log.directory) === dir,
     );
-    for (const dir of logDirs.list()) {
-      const held = due.filter(({ directory }) => logDirs.containing(directory) === dir);
-      // A pool volume may hang or be unmounted, which its own check handles.
-      if (held.length === 0 || !(await this.#isOnline(dir.config.name))) continue;
-      // Reads and writes report I/O errors. The next round checks the log again.
-      await mapConcurrently(held, FILE_WATCH_CHECKS_MAX, (log) => this.#checkLog(log).catch(() => {}));
-    }
+    // A pool volume may be unmounted, which its own check handles.
+    if (due.length === 0 || !(await this.#isOnline(dir.config.name))) return;
+    // Reads and writes report I/O errors. The next round checks the log again.
+    await mapConcurrently(due, FILE_WATCH_CHECKS_MAX, (log) => this.#checkLog(log).catch(() => {}));
   }
 
   #isOnline(name: string): Promise<boolean> {
@@ -114,9 +117,9 @@ export class FileWatch {
     const { files } = this.#store;
     const isActive = () => log.isOpen && !log.isClosed(segment);
     if (!isActive() || !files.has(segment.path)) return false;
-    return files.with(segment.path, async ({ descriptor }) => {
-      if (descriptor === undefined) return false;
-      const opened = inodeOf(await promisify(fstat)(descriptor, { bigint: true }));
+    return files.with(segment.path, async (file) => {
+      const opened = await inodeOfOpen(file);
+      if (opened === undefined) return false;
       return opened !== ((await inodeAt(segment.path)) ?? opened) && isActive();
     });
   }

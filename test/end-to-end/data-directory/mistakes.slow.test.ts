@@ -9,6 +9,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
+import fs from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { lagFrom } from '../../../protocols/records/lag.ts';
@@ -184,7 +185,10 @@ it("refuses to write as root into another user's directory", async () => {
   const home = newDirectory();
   if (process.geteuid!() === 0)
     for (const path of [home, join(site.data, 'node.json')]) chownSync(path, 4321, 4321);
-  else spyOn(process, 'geteuid').mockReturnValue(0);
+  else {
+    spyOn(process, 'geteuid').mockReturnValue(0);
+    spyOn(fs, 'lstat').mockResolvedValue({ uid: 0 });
+  }
   const contents = contentsOf(site.data);
   const commands = [
     'verify data',
@@ -204,6 +208,10 @@ it("refuses to write as root into another user's directory", async () => {
     });
   await succeed('log verify data --no-index', site.directory);
   expect([contentsOf(site.data), filesOf(home), existsSync(`${home}/data`)]).toEqual([contents, [], false]);
+
+  // As on NFS with root_squash.
+  spyOn(fs, 'lstat').mockResolvedValue(await fs.stat(home));
+  await succeed('log verify data', site.directory);
 });
 
 it('deletes nothing by retention until a trial has ended', async () => {
@@ -303,7 +311,7 @@ it('ends the problem of a flipped bit in a superseded offset commit, across rest
   expect(await problemsAfter(GAP_REPORT_MS)).toBe('');
   await site.stop();
   expect((await inspect(site.data)).errors).toEqual([]);
-  expect(filesOf(log.directory).filter((name) => name.endsWith('.cut'))).toHaveLength(1);
+  expect(filesOf(log.directory).filter((name) => name.endsWith('.damaged'))).toHaveLength(1);
 });
 
 it('gives up the lost directory of a compacted topic, which is then compacted again', async () => {

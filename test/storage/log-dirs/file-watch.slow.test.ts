@@ -1,0 +1,73 @@
+import fs from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, it, vi } from 'vitest';
+import { PinnedDirectory } from '../../../storage/files/pinned-directory.ts';
+import { FileWatch } from '../../../storage/log-dirs/file-watch.ts';
+import { PARTITIONS, Site } from '../../end-to-end/data-directory/site.ts';
+import { logConfig, openStore, PARTITION, withDirectory } from '../../helpers/store-fixture.ts';
+import { WAIT } from '../../helpers/volume-pool.ts';
+
+it('raises no alarm during rolls, retention, compaction and compression', async () => {
+  const site = await new Site().start();
+  const configs = {
+    compressed: {},
+    compacted: { 'cleanup.policy': 'compact' },
+    deleted: { 'retention.bytes': '1', 'flush.messages': '1000' },
+  };
+  for (const [name, config] of Object.entries(configs)) await site.create(name, config);
+  const logs = Object.keys(configs).flatMap((name) => PARTITIONS.map((at) => site.log(name, at)));
+  const watch = new FileWatch(site.store.context, () => logs);
+  watch.stop();
+  let isDone = false;
+  const checking = (async () => {
+    while (!isDone) await watch.check();
+  })();
+  try {
+    for (let round = 0; round < 4; round++) {
+      for (const name of Object.keys(configs)) await (await site.write(name, 2, 200)).roll(name);
+      await site.store.maintain();
+    }
+  } finally {
+    isDone = true;
+    await checking;
+  }
+  expect(site.log('compressed').segments[0]!.compressed).toBeDefined();
+  expect(site.log('compacted').compactionCount).toBeGreaterThan(0);
+  expect(site.log('deleted').logStartOffset).toBeGreaterThan(0);
+  expect(logs.filter((log) => log.failed || log.losses.mayHaveDamage).map(({ name }) => name)).toEqual([]);
+});
+
+it('checks the data directory while a pool volume hangs', () =>
+  withDirectory(async (root) => {
+    const path = join(root, 'cold');
+    await fs.mkdir(path);
+    const { store } = await openStore({
+      directory: join(root, 'data'),
+      logDirs: [{ name: 'cold', path, isDefault: false, isCordoned: false, reserveBytes: 1 }],
+    });
+    const local = await store.openPartition(PARTITION);
+    const config = logConfig({ volumes: ['cold'] });
+    const cold = await store.openPartition({
+      ...PARTITION,
+      partition: 1,
+      logId: PARTITION.logId + 1,
+      config,
+    });
+    const verified = vi
+      .spyOn(store.logDirs, 'verified')
+      .mockImplementation(async (name) => (name === 'cold' ? new Promise(() => {}) : store.logDirs.main));
+    const watch = new FileWatch(store.context, () => [local, cold]);
+    watch.stop();
+    void watch.check();
+    await expect.poll(() => verified.mock.calls, WAIT).toContainEqual(['cold']);
+    await fs.rename(local.directory, join(root, 'away'));
+    await expect.poll(() => watch.check().then(() => local.failed?.message), WAIT).toContain('was removed');
+    await store.close();
+  }));
+
+it('does not take a renumbered directory for another one', () =>
+  withDirectory(async (directory) => {
+    const stat = vi.spyOn(fs, 'stat').mockResolvedValueOnce({ dev: 1n, ino: 1n });
+    const pin = await PinnedDirectory.open(directory).finally(() => stat.mockRestore());
+    expect(await pin.change().finally(() => pin.close())).toBeUndefined();
+  }));
