@@ -57,6 +57,12 @@ export class IndexFilter {
     return this.terms.length === 0 || (this.terms.length === 1 && this.prefix === kafkaTopic);
   }
 
+  /** Whether every topic with this first level matches. */
+  matchesAllOf(level: string | undefined): boolean {
+    if (level === undefined || level === ANY_LEVEL) return false;
+    return this.text === '#' ? level[0] !== '$' : this.prefix === level && this.text === `${level}/#`;
+  }
+
   mayStartWith(level: string | undefined): boolean {
     const own = firstLevelOf(this.text);
     return own === level || own === ANY_LEVEL || level === ANY_LEVEL;

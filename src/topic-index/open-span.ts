@@ -1,6 +1,6 @@
 // The index of a range of offsets while it is being collected in memory.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
-import { GAP_TOPIC, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
+import { GAP_TOPIC, KIND, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
 import {
   COMPARISONS_MAX,
   commonLevel,
@@ -27,6 +27,9 @@ const NO_TOPICS: readonly number[] = [];
 /** So few comparisons are cheaper than a search by terms. */
 const DIRECT_COMPARISONS_MAX = 32;
 
+/** Guesses of a topic's ID by the hash of its bytes, which save creating its string. All spans share and verify them. */
+const guessedIds = new Uint16Array(2 ** 17);
+
 export class OpenSpan {
   readonly from: number;
   to: number;
@@ -36,8 +39,11 @@ export class OpenSpan {
   usesRouting = false;
   firstLevel: string | undefined;
   runCount = 0;
+  /** See `StoredSpan.queuedCount`. */
+  queuedCount = 0;
   /** The read or write in progress, which all lookups that need it share. Never rejects. */
   work: Promise<void> | undefined;
+  #lastId = 0;
   readonly #tables: Entry[] = [];
   readonly #ids = new Map<string, number>();
   readonly #topics: string[] = [];
@@ -86,6 +92,19 @@ export class OpenSpan {
     return this.#tables[partitionPoint(this.#tables.length, (at) => this.#tables[at]![0] <= key) - 1]?.[1];
   }
 
+  idOfBytes(bytes: Buffer, start: number, end: number): number {
+    if (this.#isTopic(this.#lastId, bytes, start, end)) return this.#lastId;
+    let hash = 0;
+    for (let at = start; at < end; at++) hash = (hash * 31 + bytes[at]!) | 0;
+    const slot = Math.imul(hash, 0x9e3779b1) >>> 15;
+    const guess = guessedIds[slot]!;
+    this.#lastId = this.#isTopic(guess, bytes, start, end)
+      ? guess
+      : this.idOf(bytes.toString('latin1', start, end));
+    guessedIds[slot] = this.#lastId;
+    return this.#lastId;
+  }
+
   idOf(topic: string): number {
     let id = this.#ids.get(topic);
     if (id === undefined) {
@@ -100,6 +119,7 @@ export class OpenSpan {
 
   /** Runs must be added in offset order. */
   add(id: number, offset: number, length: number, kind: number): void {
+    if (kind === KIND.QUEUED || kind === KIND.RULE_QOS) this.queuedCount += length;
     let runs = this.#runs;
     const start = offset - this.from;
     const last = this.#lastRuns[id]!;
@@ -145,11 +165,11 @@ export class OpenSpan {
   /** In key order. */
   *entries(): Generator<Entry> {
     const runs = this.#runs;
+    const chunk = new ChunkWriter(this.runCount);
     const positions: number[] = [];
     for (const topic of [...this.#topics].sort()) {
       for (let at = this.#lastRuns[this.#ids.get(topic)!]!; at >= 0; at = runs[at + PREVIOUS]!)
         positions.push(at);
-      const chunk = new ChunkWriter();
       for (let at = positions.pop(); at !== undefined; at = positions.pop())
         chunk.add(this.from + runs[at + START]!, runs[at + SIZE]! >>> 3, runs[at + SIZE]! & 7);
       yield [topic, chunk.finish()];
@@ -170,6 +190,15 @@ export class OpenSpan {
       }
     }
     return matching;
+  }
+
+  #isTopic(id: number, bytes: Buffer, start: number, end: number): boolean {
+    if (id >= this.#topics.length) return false;
+    const topic = this.#topics[id]!;
+    if (end - start !== topic.length) return false;
+    for (let at = topic.length - 1; at >= 0; at--)
+      if (bytes[start + at] !== topic.charCodeAt(at)) return false;
+    return true;
   }
 
   #collect(at: number, collector: RunCollector): void {

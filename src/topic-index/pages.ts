@@ -6,6 +6,7 @@ import { type IndexFilter, matchesAny, TABLE_PREFIX, termsOf } from './filter.ts
 
 const PAGE_BYTES = 4096;
 export const PAGES_PER_TURN = 32;
+const RUN_BYTES_MAX = 9;
 const BLOOM_BYTES = 256;
 /** Each probe uses eleven of a term's thirty bits. */
 const BLOOM_SHIFTS = [0, 10, 19];
@@ -59,21 +60,34 @@ export class RowReader {
   }
 }
 
-/** Encodes one topic's runs, which must be added in offset order. */
+/** Encodes the runs of one topic after another. They must be added in offset order. */
 export class ChunkWriter {
-  #start = -1;
+  readonly #bytes: Buffer;
+  #length = 0;
+  #start = 0;
   #end = 0;
-  #tokens = '';
+
+  constructor(runsMax: number) {
+    this.#bytes = Buffer.allocUnsafe(runsMax * RUN_BYTES_MAX);
+  }
 
   add(offset: number, length: number, kind: number): void {
-    if (this.#start < 0) this.#start = this.#end = offset;
-    const token = (offset - this.#end) * 16 + kind * 2;
-    this.#tokens += length === 1 ? varint(token) : varint(token + 1) + varint(length);
+    if (this.#length === 0) this.#start = this.#end = offset;
+    this.#write((offset - this.#end) * 16 + kind * 2 + (length === 1 ? 0 : 1));
+    if (length !== 1) this.#write(length);
     this.#end = offset + length;
   }
 
   finish(): string {
-    return varint(this.#start) + varint(this.#end - this.#start) + varint(this.#tokens.length) + this.#tokens;
+    const runs = this.#bytes.toString('latin1', 0, this.#length);
+    this.#length = 0;
+    return varint(this.#start) + varint(this.#end - this.#start) + varint(runs.length) + runs;
+  }
+
+  #write(value: number): void {
+    let rest = value;
+    for (; rest >= 128; rest >>>= 7) this.#bytes[this.#length++] = rest | 128;
+    this.#bytes[this.#length++] = rest;
   }
 }
 

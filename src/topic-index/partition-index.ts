@@ -367,6 +367,7 @@ export class PartitionIndex {
       hasGaps: group.some(({ hasGaps }) => hasGaps),
       logBytes: sum(group, ({ logBytes }) => logBytes),
       runCount: sum(group, ({ runCount }) => runCount),
+      queuedCount: sum(group, ({ queuedCount }) => queuedCount),
       pageCount: rows.pages.length,
       bytes: sum(rows.pages, ({ length }) => length),
     };

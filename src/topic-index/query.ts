@@ -1,7 +1,7 @@
 // Answers the lookups of one set of filters: from a span, by building one, through the leader, or by advising a scan.
 import type { Candidates, Partition, TopicQuery } from '../../protocols/port/index.ts';
 import type { SizedCache } from '../../storage/base/sized-cache.ts';
-import { everyOffset, type Lookup, RunCollector, type RunSelector, RunWindow } from './candidates.ts';
+import { everyOffset, KIND, type Lookup, RunCollector, type RunSelector, RunWindow } from './candidates.ts';
 import { type IndexContext, isRemote } from './context.ts';
 import { IndexFilter } from './filter.ts';
 import { OpenSpan } from './open-span.ts';
@@ -132,9 +132,15 @@ export class IndexQuery implements TopicQuery {
       lookup.to - lookup.from > WINDOW_RUNS_MAX ? results.get(this.#resultKey(index)) : undefined;
     if (cached?.index === index && cached.window.from <= offset && offset < cached.window.to)
       return cached.window.slice(lookup, WINDOW_RUNS_MAX);
-    const collector = new RunCollector(lookup.from, lookup.to, this.#selectorFor(index.partition));
+    const selector = this.#selectorFor(index.partition);
+    const collector = new RunCollector(lookup.from, lookup.to, selector);
     const finish = (isComplete: boolean) =>
       isComplete ? this.#bound(index, collector.finish(span.usesRouting), lookup) : scan(lookup);
+    const isUniform = span.queuedCount === span.to - span.from && selector.hasRuleQos0 === undefined;
+    if (isUniform && this.#filters.some((filter) => filter.matchesAllOf(span.firstLevel))) {
+      collector.add('', span.from, span.queuedCount, KIND.QUEUED);
+      return finish(true);
+    }
     if (span instanceof OpenSpan) {
       const isComplete = span.search(this.#filters, collector);
       budget.update(span);

@@ -25,8 +25,6 @@ export class RangeIndexer {
   readonly #name: KafkaTopicName;
   readonly #record: RecordTopic;
   readonly #cursor = new BatchCursor();
-  #lastTopic = GAP_TOPIC;
-  #lastId = -1;
 
   constructor(span: OpenSpan, mappings: Mappings, name: KafkaTopicName) {
     this.#span = span;
@@ -79,31 +77,19 @@ export class RangeIndexer {
       const record = this.#record.read(cursor, this.#name);
       const isPublish = record.by === 'publish';
       if (!isPublish) span.usesRouting = true;
-      if (!this.#isLastTopic(record)) {
-        this.#lastTopic = record.bytes.toString('latin1', record.start, record.end);
-        this.#lastId = span.idOf(this.#lastTopic);
-      }
-      if (isPublish || !this.#addUnderBothTopics())
-        span.add(this.#lastId, cursor.offset, 1, flags | this.#readKind(isPublish));
+      const id = span.idOfBytes(record.bytes, record.start, record.end);
+      const legacyId = isPublish ? id : (this.#legacyId() ?? id);
+      span.add(id, cursor.offset, 1, legacyId === id ? flags | this.#readKind(isPublish) : KIND.UNCERTAIN);
+      if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
     }
   }
 
-  /** Returns false unless the record is from release 0.5.0 or earlier, which gave it another MQTT topic. */
-  #addUnderBothTopics(): boolean {
+  /** Defined if the record is from release 0.5.0 or earlier, which may have given it another MQTT topic. */
+  #legacyId(): number | undefined {
     const { legacy } = this.#name;
-    if (legacy === undefined || this.#cursor.arrivalStamp > 0) return false;
-    const record = this.#record.read(this.#cursor, legacy);
-    if (this.#isLastTopic(record)) return false;
-    const legacyId = this.#span.idOf(record.bytes.toString('latin1', record.start, record.end));
-    for (const id of [this.#lastId, legacyId]) this.#span.add(id, this.#cursor.offset, 1, KIND.UNCERTAIN);
-    return true;
-  }
-
-  #isLastTopic({ bytes, start, end }: RecordTopic): boolean {
-    const last = this.#lastTopic;
-    if (end - start !== last.length || this.#lastId < 0) return false;
-    for (let at = last.length - 1; at >= 0; at--) if (bytes[start + at] !== last.charCodeAt(at)) return false;
-    return true;
+    if (legacy === undefined || this.#cursor.arrivalStamp > 0) return undefined;
+    const { bytes, start, end } = this.#record.read(this.#cursor, legacy);
+    return this.#span.idOfBytes(bytes, start, end);
   }
 
   #readKind(isPublish: boolean): number {

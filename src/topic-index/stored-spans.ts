@@ -41,6 +41,8 @@ export interface StoredSpan {
   readonly hasTables: boolean;
   readonly logBytes: number;
   readonly runCount: number;
+  /** The committed records that do not state a QoS of 0. */
+  readonly queuedCount: number;
   readonly pageCount: number;
   readonly bytes: number;
 }

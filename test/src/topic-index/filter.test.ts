@@ -18,6 +18,7 @@ it('matches as delivery does, and rules out no match by its prefix or terms', ()
     for (const topic of topics) {
       const key = Buffer.from(topic).toString('latin1');
       const isMatch = filter.matches(`x${key}/x`, 1, 1 + key.length);
+      if (!isMatch && filter.matchesAllOf(firstLevelOf(key))) wrong.push([text, topic]);
       const isReached = () =>
         key >= filter.prefix &&
         !filter.endsBefore(key) &&
