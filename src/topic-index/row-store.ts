@@ -25,7 +25,12 @@ export function databaseOf({ context, directory }: LogStore): DatabaseSource {
   const exists = async () => (await fileSystem.readdir(directory)).includes(TOPIC_INDEX_DIRECTORY);
   return {
     exists,
-    open: (onCorrupt) => openLevelIndex(path, onCorrupt),
+    async open(onCorrupt) {
+      // LevelDB bypasses the file system that refuses a replaced data directory.
+      await context.fence.check();
+      if (context.fence.error !== undefined) throw context.fence.error;
+      return openLevelIndex(path, onCorrupt);
+    },
     remove: async () => ((await exists()) ? fileSystem.removeTree(path) : undefined),
   };
 }
