@@ -9,6 +9,9 @@ const COMMAND_BYTES = 64;
 const IN_FLIGHT = 200;
 const KAFKA_BATCH_RECORDS = 5000;
 
+/** The Kafka batches have a fixed, old timestamp. */
+export const NO_RETENTION = '[topics.config]\n"retention.ms" = -1\n';
+
 const topicOf = (device: number) => `site/s${device % 100}/d${device}/cmd`;
 
 /** The devices take turns with these shapes. */

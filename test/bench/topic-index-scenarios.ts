@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { LONG_LEASES, ProcessCluster } from '../cluster/harness/process-cluster.ts';
 import { type HubProcess, hubConfigText, startConfiguredHub } from '../helpers/hub-process.ts';
 import { whenQuiet } from './measured-hub.ts';
-import { OfflineFleet } from './offline-fleet.ts';
+import { NO_RETENTION, OfflineFleet } from './offline-fleet.ts';
 import type { Probe } from './probe.ts';
 import { peakResidentMiB } from './process-usage.ts';
 import type { Result } from './scenario.ts';
@@ -24,7 +24,7 @@ limits = { connections = ${MQTT_LIMITS.connections}, connect_rate = 0 }
 
 async function withHub<Value>(directory: string, use: (hub: HubProcess) => Promise<Value>, toml = '') {
   const config = join(directory, 'polylog.toml');
-  const text = hubConfigText(join(directory, 'data'), MQTT_LISTENER + toml, ['kafka', 'http']);
+  const text = hubConfigText(join(directory, 'data'), MQTT_LISTENER + NO_RETENTION + toml, ['kafka', 'http']);
   mkdirSync(directory, { recursive: true });
   writeFileSync(config, text.replace('[server]\n', '[server]\nmemory_limit = "1GiB"\n'));
   const hub = await startConfiguredHub(directory, config);

@@ -1,7 +1,7 @@
 // The small form of test/bench/topic-index-scenarios.ts. A scan would read about 300 KiB for each message.
 import { existsSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
-import { OfflineFleet } from '../bench/offline-fleet.ts';
+import { NO_RETENTION, OfflineFleet } from '../bench/offline-fleet.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 
@@ -11,7 +11,10 @@ it.skipIf(!existsSync('/proc/self/io'))(
     const directory = temporaryDirectory();
     onTestFinished(directory.remove);
     const start = async () => {
-      const hub = await startHubProcess(directory.path, withShippedSettings('[topics]\npartitions = 3\n'));
+      const hub = await startHubProcess(
+        directory.path,
+        withShippedSettings(`[topics]\npartitions = 3\n${NO_RETENTION}`),
+      );
       onTestFinished(() => hub.kill());
       return hub;
     };
