@@ -1,6 +1,6 @@
 // A hybrid logical clock for arrival stamps: the hub's time, but above every stamp that the node has issued or seen.
 import type { Clock } from '../base/environment.ts';
-import { TOLERANCE_MS } from './corrections.ts';
+import { TOLERANCE_MS, UNSAVED_MS } from './corrections.ts';
 
 export const STAMPS_PER_MS = 2048;
 /** A later time is ignored, which leaves nine years of safe integers. */
@@ -16,6 +16,13 @@ const RATE_WHILE_AHEAD = 0.99;
 const FAR_AHEAD_MS = 2 * TOLERANCE_MS;
 const RATE_WHILE_FAR_AHEAD = 0.5;
 
+/** Stamps that did not follow a long jump of the hub's time, and so understate it. */
+export interface LaggingStamps {
+  readonly afterStamp: number;
+  /** All of them were issued before this time. */
+  readonly untilMs: number;
+}
+
 export class ArrivalClock {
   readonly #clock: Clock;
   #latest = 0;
@@ -23,6 +30,7 @@ export class ArrivalClock {
   #timeMs = 0;
   #monotonicMs: number;
   #isShared = false;
+  #lagging: LaggingStamps | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -32,6 +40,16 @@ export class ArrivalClock {
   /** No stamp issued or seen so far is higher, and no later one is lower. */
   get latest(): number {
     return this.#latest;
+  }
+
+  /** For `clock.json`. */
+  get lagging(): LaggingStamps | undefined {
+    this.#readTimeMs();
+    return this.#lagging;
+  }
+
+  set lagging(stored: LaggingStamps | undefined) {
+    this.#lagging = stored;
   }
 
   /** Issues `count` consecutive stamps above all earlier ones, and returns the first. */
@@ -62,9 +80,11 @@ export class ArrivalClock {
     this.#timeMs = Math.max(this.#readTimeMs(), stamp / STAMPS_PER_MS);
   }
 
-  /** The hub's time when a stamp was issued. It is too late if the stamps were ahead then. */
+  /** The hub's time when a stamp was issued. If the stamps did not follow that time, the result is too late. */
   timeOf(stamp: number): number {
-    return Math.min(this.#clock.now(), Math.floor(stamp / STAMPS_PER_MS));
+    const { lagging } = this;
+    const earliestMs = lagging !== undefined && stamp > lagging.afterStamp ? lagging.untilMs : 0;
+    return Math.min(this.#clock.now(), Math.max(earliestMs, Math.floor(stamp / STAMPS_PER_MS)));
   }
 
   #readTimeMs(): number {
@@ -78,6 +98,11 @@ export class ArrivalClock {
     const isLongJump =
       -leadMs > UNCONFIRMED_JUMP_MAX_MS && (guard?.status().unconfirmedMs ?? 0) > UNCONFIRMED_JUMP_MAX_MS;
     const isWrong = nowMs > TIME_MAX_MS || isLongJump;
+    const isUndone =
+      this.#lagging !== undefined && this.#lagging.untilMs - nowMs > UNCONFIRMED_JUMP_MAX_MS / 2;
+    if (isWrong)
+      this.#lagging = { afterStamp: this.#lagging?.afterStamp ?? this.#latest, untilMs: nowMs + UNSAVED_MS };
+    else if (isUndone) this.#lagging = undefined;
     this.#timeMs = Math.max(this.#timeMs + elapsedMs * rate, isWrong ? 0 : nowMs);
     this.#monotonicMs = monotonicMs;
     return this.#timeMs;

@@ -46,8 +46,9 @@ export function writeClockRecord(
 
 /** Undefined if `content` is not a valid record. */
 export function parseClockRecord(content: unknown): ClockRecord | undefined {
-  const { timeMs, provisionalFromMs, lastBehind, corrections, messages, arrivalStamp } =
+  const { timeMs, provisionalFromMs, lastBehind, corrections, messages, arrivalStamp, laggingStamps } =
     asFields(content) ?? {};
+  const { afterStamp, untilMs } = asFields(laggingStamps) ?? {};
   const { systemMs, stampMs } = asFields(lastBehind) ?? {};
   if (!isTime(timeMs) || !areCorrections(corrections)) return undefined;
   return {
@@ -57,6 +58,7 @@ export function parseClockRecord(content: unknown): ClockRecord | undefined {
     corrections,
     messages: parseTimeline(messages),
     ...(typeof arrivalStamp === 'number' && { arrivalStamp }),
+    ...(typeof afterStamp === 'number' && isTime(untilMs) && { laggingStamps: { afterStamp, untilMs } }),
   };
 }
 

@@ -36,6 +36,7 @@ export class ClockKeeper {
     this.#context = context;
     this.#directory = directory;
     context.arrivals.observe(clock.storedArrivalStamp);
+    context.arrivals.lagging = clock.storedLaggingStamps;
   }
 
   get record(): ClockRecord {
@@ -91,8 +92,12 @@ export class ClockKeeper {
     this.#isWriteWaiting = false;
     this.#savedAtMonotonicMs = this.#clock.monotonic();
     try {
-      const arrivalStamp = this.#context.arrivals.latest || undefined;
-      await writeClockRecord(fileSystem, this.#directory, { ...this.#clock.record, arrivalStamp });
+      const { latest, lagging } = this.#context.arrivals;
+      await writeClockRecord(fileSystem, this.#directory, {
+        ...this.#clock.record,
+        arrivalStamp: latest || undefined,
+        laggingStamps: lagging,
+      });
       this.#hasFailed = false;
     } catch (error) {
       if (!this.#hasFailed) log.warn('clock.not-saved', { error });

@@ -2,6 +2,7 @@
 // README.md in this folder has the rules. It does no I/O; clock-keeper.ts stores its record.
 import type { Clock, ClockGuard, ClockReport, ClockState, ClockStatus, Timer } from '../base/environment.ts';
 import { EARLIEST_MS } from '../base/wall-time.ts';
+import type { LaggingStamps } from './arrival-clock.ts';
 import {
   applyCorrections,
   type Correction,
@@ -41,12 +42,16 @@ export interface ClockRecord {
   readonly messages?: TimelineRecord | undefined;
   /** @internal The highest arrival stamp so far. Absent up to release 0.5.0. */
   readonly arrivalStamp?: number | undefined;
+  /** @internal */
+  readonly laggingStamps?: LaggingStamps | undefined;
 }
 
 export class GuardedClock implements Clock, ClockGuard {
   readonly guard: ClockGuard = this;
   /** @internal */
   readonly storedArrivalStamp: number | undefined;
+  /** @internal */
+  readonly storedLaggingStamps: LaggingStamps | undefined;
   readonly #system: Clock;
   readonly #peers = new PeerClocks();
   readonly #listeners = new Set<() => void>();
@@ -72,6 +77,7 @@ export class GuardedClock implements Clock, ClockGuard {
   constructor(system: Clock, stored: ClockRecord) {
     this.#system = system;
     this.storedArrivalStamp = stored.arrivalStamp;
+    this.storedLaggingStamps = stored.laggingStamps;
     this.#corrections = stored.corrections;
     this.#storedTimeMs = stored.timeMs;
     this.#messages = new MessageTimeline(

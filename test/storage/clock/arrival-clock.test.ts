@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { ArrivalClock, STAMPS_PER_MS } from '../../../storage/clock/arrival-clock.ts';
+import { parseClockRecord } from '../../../storage/clock/clock-file.ts';
 import { GuardedClock } from '../../../storage/clock/guarded-clock.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 
@@ -57,6 +58,26 @@ it.each([
   const before = arrivals.next();
   nowMs += jumpMs;
   expect(arrivals.next()).toBe(before + 1);
+});
+
+it.each(['accepted', 'undone'])('does not age the stamps of a long jump that is then %s', (outcome) => {
+  const startMs = Date.UTC(2026, 0, 1);
+  let nowMs = startMs;
+  const system = Object.assign(new TestClock(), { now: () => nowMs });
+  const clock = new GuardedClock(system, { timeMs: nowMs, corrections: [] });
+  const arrivals = new ArrivalClock(clock);
+  const before = arrivals.next();
+  nowMs += 400 * DAY_MS;
+  const during = arrivals.next();
+  expect([arrivals.timeOf(before), arrivals.timeOf(during)]).toEqual([startMs, nowMs]);
+  if (outcome === 'accepted') clock.accept();
+  else nowMs = startMs;
+  const restarted = new ArrivalClock(clock);
+  restarted.lagging = parseClockRecord({ ...clock.record, laggingStamps: arrivals.lagging })!.laggingStamps;
+  expect(restarted.timeOf(during)).toBe(nowMs);
+  nowMs += 2 * DAY_MS;
+  system.advance(2 * DAY_MS);
+  expect(restarted.timeOf(during)).toBeLessThan(nowMs - DAY_MS);
 });
 
 it.each([undefined, null, '9', Number.NaN, 2 ** 60])('ignores %s from a peer', (value) => {
