@@ -48,6 +48,8 @@ export class Dispatcher implements LogSource {
   firstLevel: string | undefined;
   /** `firstLevel` describes the records from this offset on. */
   firstLevelFrom: number;
+  /** The offset of the last record that had a recipient. */
+  matchedOffset = -1;
   #lastTopic: string | undefined;
   readonly #kafkaTopic: string;
   readonly #hub: Hub;
@@ -362,6 +364,7 @@ export class Dispatcher implements LogSource {
     this.#steps += this.#tree.steps - initialSteps;
     const { deferred } = match;
     if (deliveries.length === 0 && deferred === undefined) return undefined;
+    this.matchedOffset = offset;
     const { stamp } = reader;
     if (stamp !== this.#admittedStamp && stamp > 0) {
       const turn = this.#order.admit(this.#ordered, stamp);

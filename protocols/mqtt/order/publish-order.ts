@@ -4,7 +4,7 @@ import { ARRIVAL_MARKS_MAX, type ArrivalMark, type ArrivalSync } from '../../por
 import type { Hub, Partition, Timer } from '../../port/index.ts';
 import { StampedItem, StampHeap } from './stamp-heap.ts';
 
-/** A partition that delays others and makes no progress for this long is ignored until it does. */
+/** A partition that delays others is ignored after this long without progress, or behind records without a recipient. */
 export const STALL_MS = 5000;
 /** Shorter, because a partition of a cluster stalls whenever one of its replicas fails. */
 export const CLUSTER_STALL_MS = 2000;
@@ -12,6 +12,7 @@ export const CLUSTER_STALL_MS = 2000;
 interface DispatchProgress {
   readonly position: number;
   readonly readableEnd: number;
+  readonly matchedOffset: number;
 }
 
 /** One partition's place in the order. */
@@ -25,6 +26,8 @@ export class OrderedPartition extends StampedItem {
   readonly marks: ArrivalMark[] = [];
   /** The dispatcher position at which the partition failed or stalled; −1 if it has not. */
   stalledAt = -1;
+  /** Set while the dispatcher is far behind, and finds no recipient. */
+  isFlooded = false;
   /** Set while the dispatcher waits for other partitions. */
   wake: (() => void) | undefined;
   stopListening: (() => void) | undefined;
@@ -36,7 +39,7 @@ export class OrderedPartition extends StampedItem {
 }
 
 export class PublishOrder {
-  /** The number of times that delivery has stopped waiting for a partition that made no progress. */
+  /** The number of times that delivery has stopped waiting for a stalled or flooded partition. */
   stallCount = 0;
   readonly #hub: Hub;
   /** Undefined on a single node. */
@@ -71,6 +74,7 @@ export class PublishOrder {
   attach(partition: Partition, dispatcher: DispatchProgress): OrderedPartition {
     const ordered = this.#orderedPartition(partition);
     ordered.dispatcher = dispatcher;
+    ordered.isFlooded = false;
     if (this.#sync === undefined)
       ordered.stopListening = partition.onArrival((mark) => {
         if (mark !== undefined) addMark(ordered, mark);
@@ -122,6 +126,7 @@ export class PublishOrder {
   /** Returns undefined if the partition's next record may be dispatched now, or else a promise to wait for. */
   admit(ordered: OrderedPartition, stamp: number): Promise<void> | undefined {
     ordered.stamp = stamp;
+    ordered.isFlooded = false;
     this.#active.set(ordered);
     if (!this.hasPendingBefore(stamp)) return undefined;
     this.#active.delete(ordered);
@@ -147,6 +152,7 @@ export class PublishOrder {
   update(ordered: OrderedPartition, passedStamp = 0): void {
     if (ordered.wake !== undefined) return;
     const { marks, dispatcher } = ordered;
+    ordered.isFlooded &&= dispatcher !== undefined && dispatcher.position < dispatcher.readableEnd;
     if (dispatcher !== undefined && this.#delaysOthers(ordered)) {
       ordered.stamp = Math.max(ordered.stamp, passedStamp);
       while (marks.length > 0 && marks[0]!.offset <= dispatcher.position)
@@ -191,21 +197,29 @@ export class PublishOrder {
   /** One timer covers all partitions, so that those of a failed disk or node delay delivery only once. */
   #watchForStall(): void {
     if (this.#stallTimer !== undefined || this.#active.size === 0 || !this.hasWaiters) return;
-    const watched = this.#active.items.map((ordered) => ({ ordered, at: ordered.dispatcher?.position }));
+    const watched = this.#active.items.map((ordered) => ({
+      ordered,
+      at: ordered.dispatcher?.position ?? 0,
+      end: ordered.dispatcher?.readableEnd ?? 0,
+    }));
     this.#stallTimer = this.#hub.clock.setTimer(this.#sync ? CLUSTER_STALL_MS : STALL_MS, () => {
-      const stalled = watched.filter(
-        ({ ordered, at }) => ordered.heapIndex >= 0 && !ordered.wake && ordered.dispatcher?.position === at,
-      );
-      this.stallCount += stalled.length;
-      for (const { ordered } of stalled) this.markStalled(ordered);
+      const delaying = watched.filter(({ ordered }) => ordered.heapIndex >= 0 && !ordered.wake);
+      for (const { ordered, at, end } of delaying) {
+        const { position, matchedOffset } = ordered.dispatcher!; // `detach` removes a partition from its heap
+        if (position === at) ordered.stalledAt = at;
+        else if (position < end && matchedOffset < at) ordered.isFlooded = true;
+        else continue;
+        this.stallCount++;
+        this.update(ordered);
+      }
       this.#stallTimer = undefined;
       this.#watchForStall();
     });
   }
 
   /** Whether the partition has records that its dispatcher can be expected to send soon. */
-  #delaysOthers({ dispatcher, partition, reportedEnd, stalledAt }: OrderedPartition): boolean {
-    if (dispatcher === undefined) return false;
+  #delaysOthers({ dispatcher, partition, reportedEnd, stalledAt, isFlooded }: OrderedPartition): boolean {
+    if (dispatcher === undefined || isFlooded) return false;
     const { position } = dispatcher;
     if (position === stalledAt || position >= (this.#sync ? reportedEnd : partition.pendingEnd)) return false;
     const isBehindTransaction = position < partition.highWatermark && position >= dispatcher.readableEnd;

@@ -2,6 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';
 import { STALL_MS } from '../../../../protocols/mqtt/order/publish-order.ts';
+import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { DeliveryFixture, settle } from './delivery-fixture.ts';
@@ -119,6 +120,46 @@ describe('live delivery', () => {
     fixture.hub.clock.advance(STALL_MS);
     await settle();
     expect(client.payloads).toEqual(['d']);
+  });
+
+  it.each([
+    ['overtakes a flood that has no recipient', 'other', ['quiet']],
+    ['waits for a flood that has a recipient', 'to/busy', []],
+  ])('%s', async (_name, topic, delivered) => {
+    const fixture = manualFixture();
+    const client = fixture.client('live');
+    fixture.subscribe(client, 'to/#');
+    const busy = fixture.partition('busy');
+    const reads = new Semaphore(1);
+    await reads.acquire();
+    const read = busy.read.bind(busy);
+    const slowRead = vi.spyOn(busy, 'read').mockImplementation(async (options) => {
+      await reads.acquire();
+      return read(options);
+    });
+    for (let batch = 0; batch < 10; batch++) {
+      fixture.publish('busy', topic, 'x'.repeat(600));
+      busy.flush();
+    }
+    fixture.publish('quiet', 'to/quiet', 'quiet');
+    fixture.partition('quiet').flush();
+    await settle();
+    reads.release();
+    await settle();
+    expect(client.payloads).not.toContain('quiet');
+    fixture.hub.clock.advance(STALL_MS);
+    await settle();
+    expect(client.payloads.filter((payload) => payload === 'quiet')).toEqual(delivered);
+
+    slowRead.mockRestore();
+    reads.release();
+    await untilTrue(() => fixture.dispatchers.sourceOf(busy)!.position === 10);
+    for (const name of ['busy', 'quiet']) fixture.publish(name, `to/${name}`, `next ${name}`);
+    for (const name of ['quiet', 'busy']) {
+      fixture.partition(name).flush();
+      await settle();
+    }
+    expect(client.payloads.slice(-3)).toEqual(['quiet', 'next busy', 'next quiet']);
   });
 
   it('does not wait for a later publish', async () => {
