@@ -1,6 +1,7 @@
 // Appends the messages of one remote connection to the log, and acknowledges them in order once they are stored.
 
 import type { AppendRejected, Published } from '../../port/index.ts';
+import { DELAY_TOPIC } from '../../records/delay-topic.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
@@ -35,7 +36,7 @@ export class Inbound {
   #isStopped = false;
 
   constructor(options: InboundOptions) {
-    this.#options = options;
+    this.#options = { ...options, author: { ...options.author } };
   }
 
   /** Stops appending. Resolves when the appended messages are acknowledged or have failed. */
@@ -84,7 +85,11 @@ export class Inbound {
     )
       return crossing.refuse(packet, 'User properties exceed the limit');
     const outcome = await publishDirectly(context, author, message);
-    if (outcome.reasonCode === undefined) return outcome;
+    if (outcome.reasonCode === undefined) {
+      if (outcome.offset >= 0 && outcome.partition.topic !== DELAY_TOPIC)
+        author.lastPublishedTo = outcome.partition;
+      return outcome;
+    }
     // The remote broker also keeps its messages until an operator has made room for their topic.
     if (outcome.isRetriable || outcome.isTopicRefused)
       throw new Error(`Cannot store a message: ${outcome.message}`);
@@ -93,7 +98,7 @@ export class Inbound {
   }
 
   async #acknowledge(packet: Message, appended: Appended | undefined): Promise<void> {
-    const { context, crossing, remote } = this.#options;
+    const { context, author, crossing, remote } = this.#options;
     const result = await appended?.allWritten;
     if (result?.refused !== undefined) {
       if (isRetriableAppend(result.refused)) throw new Error(`Cannot store a message: ${result.message}`);
@@ -104,7 +109,7 @@ export class Inbound {
       context.counters.publishesStored++;
       context.counters.publishBytesReceived += packet.payload.length;
     }
-    this.#unstoredCount--;
+    if (--this.#unstoredCount === 0) author.lastPublishedTo = undefined;
     this.#unstoredBytes -= packet.payload.length;
     // QoS 2 comes only from a session inherited from another client.
     if (packet.packetId !== 0)

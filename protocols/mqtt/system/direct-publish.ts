@@ -37,6 +37,8 @@ export interface Author {
   readonly clientId: string;
   readonly principal: Principal;
   readonly isWill?: boolean;
+  /** The partition of the author's previous message, if that may be uncommitted. */
+  lastPublishedTo?: Partition | undefined;
 }
 
 interface DirectlyPublished {
@@ -177,6 +179,8 @@ function publishTo(
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
   const record = buildRecord(hub, author, message, route, chosenMs, { delayId, schemaId: verdict?.schemaId });
   hub.arrivals.advance();
+  if (author.lastPublishedTo !== undefined && author.lastPublishedTo !== partition)
+    hub.cluster.multiNode?.dataPlane.orderNextAfter(author.lastPublishedTo);
   // The caller has charged the topic, the properties and the payload.
   const sentBytes = route.key.length + bytes.length - message.properties.userPropertyBytes;
   chargeAddedFields(hub.quotas, author.principal, record.key.length + record.attributes.length - sentBytes);

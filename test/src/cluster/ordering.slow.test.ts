@@ -148,6 +148,28 @@ it('delivers the other partitions in order while a leader is silent, and waits f
   expect(await take(4)).toEqual([...'abcd']);
 });
 
+it('orders the first publishes after a silent link has failed and returned', async () => {
+  const [take, publish] = await Promise.all([subscriber(2), publisher(1)]);
+  let fail!: (result: object) => void;
+  intercept(
+    1,
+    (to, method) =>
+      to === 3 &&
+      method === ORDER_METHOD.LOCK &&
+      new Promise((resolve) => {
+        fail = resolve;
+      }),
+  );
+  await Promise.all([publish(2, 'a'), publish(3, 'b')]);
+  await take(2);
+  vi.restoreAllMocks();
+  fail({ failed: 'timeout', message: '' });
+  await publish(3, 'returned');
+  await take(1);
+  await Promise.all([publish(1, 'a'), publish(3, 'b'), publish(2, 'c'), publish(3, 'd'), publish(1, 'e')]);
+  expect(await take(5)).toEqual([...'abcde']);
+});
+
 it('asks a node of an earlier release only once', async () => {
   const [take, publish] = await Promise.all([subscriber(2), publisher(2)]);
   const refuse = vi.fn(async () => ({ failed: 'unknown-method', message: '' }));
