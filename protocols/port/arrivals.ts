@@ -1,5 +1,4 @@
 // The order in which records arrive, across partitions and protocols. See `RecordCursor.arrivalStamp`.
-import type { Partition } from './partition.ts';
 
 /** This node's source of arrival stamps. */
 export interface Arrivals {
@@ -10,7 +9,7 @@ export interface Arrivals {
   /** Makes later stamps higher than a stored one. */
   observe(stamp: number): void;
   /**
-   * The hub's time when a stamp was issued, for use with `ageMs`. It is too late after some node's clock was ahead. For an
+   * The hub's time when a stamp was issued, for use with `ageMs`. It can be too late after a wrong clock. For an
    * MQTT publish that release 0.5.0 stored, it is the start of that process.
    */
   timeOf(stamp: number): number;
@@ -24,16 +23,6 @@ export interface ArrivalMark {
 
 /** Marks kept per partition. Forgetting one only makes a lower bound less exact. */
 export const ARRIVAL_MARKS_MAX = 8;
-
-/** A leader's report of the records that it has appended, whether or not they are committed. */
-export type ArrivalListener = (
-  partition: Partition,
-  report: {
-    readonly leaderEpoch: number;
-    readonly endOffset: number;
-    readonly marks: readonly ArrivalMark[];
-  },
-) => void;
 
 /** Collects the leaders' reports in a cluster. */
 export interface ArrivalSync {

@@ -1,5 +1,5 @@
 // Reaching partitions that other nodes lead. No promise rejects.
-import type { ArrivalListener, ArrivalSync } from './arrivals.ts';
+import type { ArrivalMark, ArrivalSync } from './arrivals.ts';
 import type { AppendRejected, Partition, Published } from './partition.ts';
 import type { RecordCursor, RecordWriter } from './records.ts';
 
@@ -64,3 +64,13 @@ export interface DataPlane {
     timeoutMs: number,
   ): Promise<Reply | undefined>;
 }
+
+/** A leader's report of the records that it has appended, whether or not they are committed. */
+export type ArrivalListener = (
+  partition: Partition,
+  report: {
+    readonly leaderEpoch: number;
+    readonly endOffset: number;
+    readonly marks: readonly ArrivalMark[];
+  },
+) => void;

@@ -86,7 +86,7 @@ export const METRICS = {
     'Bridged messages that got the time of arrival, because their own was out of range',
   ),
   mqtt_order_stalls_total: counter(
-    'Times that delivery stopped waiting for the earlier records of a stalled partition',
+    'Times that delivery stopped waiting for the earlier records of a stalled or flooded partition',
   ),
   mqtt_bridge_connected: gauge('1 if the bridge is connected to its remote broker', 'bridge'),
   mqtt_bridge_queued: gauge('Messages that the bridge has yet to send; at times an upper bound', 'bridge'),

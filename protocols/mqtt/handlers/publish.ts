@@ -16,6 +16,7 @@ import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../limits/client-caches.ts';
+import { orderNextPublish } from '../order/next-publish.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
@@ -426,14 +427,9 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
       ? publishAttributes(client, route, { bytes, values: properties })
       : cachedAttributes(client, route);
   record.offset = -1;
-  if (partition !== client.session.lastPublishedTo) orderAfterPrevious(client);
-}
-
-/** Orders the next append after the client's earlier publishes. */
-function orderAfterPrevious({ session, publishes, context: { hub } }: ConnectedClient): void {
-  hub.arrivals.advance();
-  if (session.lastPublishedTo !== undefined && !publishes.isEmpty)
-    hub.cluster.multiNode?.dataPlane.orderNextAfter(session.lastPublishedTo);
+  const { lastPublishedTo } = client.session;
+  if (partition !== lastPublishedTo)
+    orderNextPublish(client.context.hub, client.publishes.isEmpty ? undefined : lastPublishedTo);
 }
 
 function publishAttributes(

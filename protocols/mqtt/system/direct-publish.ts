@@ -15,6 +15,7 @@ import type {
 } from '../../port/index.ts';
 import { chargeAddedFields } from '../../writes/quota.ts';
 import type { MqttCounters } from '../counters.ts';
+import { orderNextPublish } from '../order/next-publish.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
@@ -178,9 +179,7 @@ function publishTo(
   if (verdict !== undefined) hub.validation.count(route.validatedTopic!, 'valid', 1);
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
   const record = buildRecord(hub, author, message, route, chosenMs, { delayId, schemaId: verdict?.schemaId });
-  hub.arrivals.advance();
-  if (author.lastPublishedTo !== undefined && author.lastPublishedTo !== partition)
-    hub.cluster.multiNode?.dataPlane.orderNextAfter(author.lastPublishedTo);
+  orderNextPublish(hub, author.lastPublishedTo === partition ? undefined : author.lastPublishedTo);
   // The caller has charged the topic, the properties and the payload.
   const sentBytes = route.key.length + bytes.length - message.properties.userPropertyBytes;
   chargeAddedFields(hub.quotas, author.principal, record.key.length + record.attributes.length - sentBytes);

@@ -1,6 +1,7 @@
 // Implements the port's `DataPlane`: gives every partition's handle a proxy for its leader, and keeps the proxies in step
 // with the metadata.
-import type { ArrivalListener, ArrivalSync } from '../../../protocols/port/arrivals.ts';
+import type { ArrivalSync } from '../../../protocols/port/arrivals.ts';
+import type { ArrivalListener } from '../../../protocols/port/data-plane.ts';
 import type {
   AppendRejected,
   DataPlane,
@@ -16,9 +17,6 @@ import type { HubPartition } from '../../hub/partition.ts';
 import type { HubTopics } from '../../hub/topics/topics.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
-import { ArrivalFeed } from '../ordering/arrival-feed.ts';
-import { LeaderReports } from '../ordering/arrival-sync.ts';
-import { Rounds } from '../ordering/rounds.ts';
 import type { ForwardingContext } from './context.ts';
 import type { AtomicBatchOptions, ProducerIdSource } from './forwarder.ts';
 import { LeaderService } from './leader-service.ts';
@@ -27,6 +25,9 @@ import { METHOD, type OffsetReport, type OffsetsReply, type OffsetsRequest } fro
 import { OffsetFeed } from './offset-feed.ts';
 import { OffsetRefresh } from './offset-refresh.ts';
 import { OffsetSource } from './offset-source.ts';
+import { ArrivalFeed } from './ordering/arrival-feed.ts';
+import { LeaderReports } from './ordering/arrival-sync.ts';
+import { Rounds } from './ordering/rounds.ts';
 import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
 import { RangeCache } from './range-cache.ts';
 import { SendQueue } from './send-queue.ts';

@@ -14,7 +14,6 @@ import { DetachedBatch, StorageError, sequenceAfter } from '../../../storage/ind
 import { toAppendRejection } from '../../hub/storage-errors.ts';
 import { FORWARDING_ID_MIN } from '../metadata/producer-ids.ts';
 import { NO_LEADER } from '../metadata/records.ts';
-import type { Round, RoundMember, Rounds } from '../ordering/rounds.ts';
 import type { ForwardingContext } from './context.ts';
 import type { LeaderRoute } from './leader-route.ts';
 import {
@@ -27,6 +26,7 @@ import {
   retryDelayMs,
 } from './limits.ts';
 import { type AppendReply, type AppendRequest, METHOD } from './messages.ts';
+import type { Round, RoundMember, Rounds } from './ordering/rounds.ts';
 
 type Result = Published | AppendRejected;
 type Fill = (writer: RecordWriter) => void;

@@ -5,14 +5,6 @@ import type { PeerIdentity } from '../../../protocols/port/index.ts';
 import { copyBatch, STAMP_BYTES_MAX } from '../../../storage/index.ts';
 import type { LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
-import { AppendLock } from '../ordering/append-lock.ts';
-import type { ArrivalFeed } from '../ordering/arrival-feed.ts';
-import {
-  type LockRequest,
-  ORDER_METHOD,
-  type ReportRequest,
-  type UnlockRequest,
-} from '../ordering/messages.ts';
 import type { ForwardingContext } from './context.ts';
 import { FORWARD_TIMEOUT_MS, LEADER_TIMEOUT_MS, READ_BYTES_MAX } from './limits.ts';
 import {
@@ -28,6 +20,14 @@ import {
   type Reported,
 } from './messages.ts';
 import { reportOf } from './offset-feed.ts';
+import { AppendLock } from './ordering/append-lock.ts';
+import type { ArrivalFeed } from './ordering/arrival-feed.ts';
+import {
+  type LockRequest,
+  ORDER_METHOD,
+  type ReportRequest,
+  type UnlockRequest,
+} from './ordering/messages.ts';
 
 const QUERIES: readonly LeaderQuery[] = [
   'offsetForTime',

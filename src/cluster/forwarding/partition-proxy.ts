@@ -13,7 +13,6 @@ import type {
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { LeaderProxy, LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
-import type { Rounds } from '../ordering/rounds.ts';
 import type { ForwardingContext } from './context.ts';
 import { type AtomicBatchOptions, Forwarder, type ProducerIdSource } from './forwarder.ts';
 import { LeaderRoute } from './leader-route.ts';
@@ -27,6 +26,7 @@ import {
   type ReadRequest,
   type Reported,
 } from './messages.ts';
+import type { Rounds } from './ordering/rounds.ts';
 import type { RangeCache } from './range-cache.ts';
 
 export interface ProxyServices {

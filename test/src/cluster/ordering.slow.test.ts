@@ -1,21 +1,29 @@
 // Live order across leaders. Each topic has one replica, so that only the ordering protocol connects the nodes.
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import { ORDER_METHOD } from '../../../src/cluster/ordering/messages.ts';
+import { ORDER_METHOD } from '../../../src/cluster/forwarding/ordering/messages.ts';
+import { bridgeTo, LISTENER } from '../../end-to-end/bridge-fixture.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
+import { type MockConnection, startMockBroker } from '../../helpers/mock-broker.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 
 const NODES = [1, 2, 3];
 let cluster: TestCluster;
+let remote: Awaited<ReturnType<typeof startMockBroker>>;
+const bridgeLinks = new Queue<MockConnection>();
 const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
 const peersOf = (nodeId: number) => hubOf(nodeId).cluster.multiNode!.peers;
 const partitionOn = (nodeId: number) => hubOf(nodeId).topics.get(`t${nodeId}`)!.partitions[0]!;
 const numbers = (count: number) => Array.from({ length: count }, (_, index) => index);
 
 beforeAll(async () => {
-  cluster = await startCluster({
-    toml: '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n',
+  remote = await startMockBroker({
+    subscribe(filters, link) {
+      bridgeLinks.push(link);
+      return filters.map(() => 1);
+    },
   });
+  cluster = await startCluster({ toml: LISTENER + bridgeTo(remote.port, 'in = ["+/x"]') });
   for (const id of NODES)
     await hubOf(1).topics.create({
       name: `t${id}`,
@@ -27,7 +35,7 @@ beforeAll(async () => {
   await cluster.settled();
 });
 afterEach(() => void vi.restoreAllMocks());
-afterAll(() => cluster.stop());
+afterAll(() => cluster.stop().finally(remote.close));
 
 async function connect(nodeId: number) {
   const client = await mqttJsOn(cluster.node(nodeId).mqttPort, 5);
@@ -81,6 +89,21 @@ it('keeps the order of connections that send bursts through all nodes at once', 
         numbers(200).map((index) => `${id}:${index}`),
       );
   }
+});
+
+it('keeps the order of a burst that arrives over a bridge', async () => {
+  const [take, link] = await Promise.all([subscriber(3), bridgeLinks.next()]);
+  for (const index of numbers(30))
+    link.send({
+      cmd: 'publish',
+      topic: `t${1 + (index % 3)}/x`,
+      payload: `${index}`,
+      qos: 1,
+      messageId: index + 1,
+      dup: false,
+      retain: false,
+    });
+  expect(await take(30)).toEqual(numbers(30).map(String));
 });
 
 it('waits for an earlier publish that its leader refused at first', async () => {

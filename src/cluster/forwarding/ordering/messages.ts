@@ -1,5 +1,5 @@
 // The requests that keep the order of arrival. Release 0.5.0 answers them with `unknown-method`.
-import type { Addressed } from '../forwarding/messages.ts';
+import type { Addressed } from '../messages.ts';
 
 export const ORDER_METHOD = {
   LOCK: 'order.lock',

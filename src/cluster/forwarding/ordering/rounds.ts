@@ -1,10 +1,10 @@
 // Keeps a connection's pipelined publishes in order across leaders. README.md in this folder has the protocol.
-import { nextTurn } from '../../../storage/base/event-loop.ts';
-import { delay, withDeadline } from '../../../storage/base/timeout.ts';
-import type { ForwardingContext } from '../forwarding/context.ts';
-import type { LeaderRoute } from '../forwarding/leader-route.ts';
-import { retryDelayMs } from '../forwarding/limits.ts';
-import type { Addressed } from '../forwarding/messages.ts';
+import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import { delay, withDeadline } from '../../../../storage/base/timeout.ts';
+import type { ForwardingContext } from '../context.ts';
+import type { LeaderRoute } from '../leader-route.ts';
+import { retryDelayMs } from '../limits.ts';
+import type { Addressed } from '../messages.ts';
 import { LOCK_LEASE_MS, ROUND_WAIT_MS } from './limits.ts';
 import { type LockReply, type LockRequest, ORDER_METHOD, type UnlockRequest } from './messages.ts';
 import { PromptPeers } from './prompt-peers.ts';

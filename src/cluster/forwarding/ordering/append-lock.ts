@@ -1,10 +1,10 @@
 // A leader's side of a round: one node at a time reserves the next append to some of the partitions.
-import type { Timer } from '../../../protocols/port/index.ts';
-import { Semaphore } from '../../../storage/base/semaphore.ts';
-import { timers } from '../../../storage/base/timers.ts';
-import type { HubPartition } from '../../hub/partition.ts';
-import type { ForwardingContext } from '../forwarding/context.ts';
-import type { Addressed } from '../forwarding/messages.ts';
+import type { Timer } from '../../../../protocols/port/index.ts';
+import { Semaphore } from '../../../../storage/base/semaphore.ts';
+import { timers } from '../../../../storage/base/timers.ts';
+import type { HubPartition } from '../../../hub/partition.ts';
+import type { ForwardingContext } from '../context.ts';
+import type { Addressed } from '../messages.ts';
 import { LOCK_LEASE_MS } from './limits.ts';
 import type { LockReply, LockRequest } from './messages.ts';
 

@@ -1,7 +1,7 @@
 // Reports the appends to the partitions that this node leads. A request costs nothing for idle partitions.
-import { ARRIVAL_MARKS_MAX, type ArrivalMark } from '../../../protocols/port/arrivals.ts';
-import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
-import type { LeaderRoute } from '../forwarding/leader-route.ts';
+import { ARRIVAL_MARKS_MAX, type ArrivalMark } from '../../../../protocols/port/arrivals.ts';
+import { LruList, type LruNode } from '../../../../storage/base/lru-list.ts';
+import type { LeaderRoute } from '../leader-route.ts';
 import type { ReportReply } from './messages.ts';
 
 interface Change extends LruNode<Change> {

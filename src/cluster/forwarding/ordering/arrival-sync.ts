@@ -1,8 +1,9 @@
 // Asks every node for its recent appends. The request carries this node's clock, so any later append gets a higher stamp.
-import type { ArrivalListener, ArrivalMark, ArrivalSync } from '../../../protocols/port/arrivals.ts';
-import type { Partition } from '../../../protocols/port/index.ts';
-import { withDeadline } from '../../../storage/base/timeout.ts';
-import type { ForwardingContext } from '../forwarding/context.ts';
+import type { ArrivalMark, ArrivalSync } from '../../../../protocols/port/arrivals.ts';
+import type { ArrivalListener } from '../../../../protocols/port/data-plane.ts';
+import type { Partition } from '../../../../protocols/port/index.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
+import type { ForwardingContext } from '../context.ts';
 import { REPORT_WAIT_MS } from './limits.ts';
 import { ORDER_METHOD, type ReportReply, type ReportRequest } from './messages.ts';
 import { PromptPeers } from './prompt-peers.ts';

@@ -1,7 +1,7 @@
 // Requests that only serve the order. A node that misses one deadline causes no further wait until it answers again.
-import { delay } from '../../../storage/base/timeout.ts';
-import type { ForwardingContext } from '../forwarding/context.ts';
-import { retryDelayMs } from '../forwarding/limits.ts';
+import { delay } from '../../../../storage/base/timeout.ts';
+import type { ForwardingContext } from '../context.ts';
+import { retryDelayMs } from '../limits.ts';
 import { REQUEST_TIMEOUT_MS } from './limits.ts';
 import { ORDER_METHOD, type UnlockRequest } from './messages.ts';
 
