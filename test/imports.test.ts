@@ -15,7 +15,7 @@ const LAYERS = {
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'admin bridge handlers transports cluster standalone system security queue share retained last persistence devices delivery reader order publish session state-records subscriptions output records limits packets',
+    'admin bridge handlers transports cluster standalone system security queue share retained last persistence devices delivery reader order publish session outcomes events state-records subscriptions output records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/':
     'dashboard aedes cli embedded admin series lifecycle cluster import backup security hub topic-index metrics logging config features',
@@ -75,7 +75,7 @@ const WRITER_PARTS = {
   'protocols/kafka/records/delayed-records.ts': {
     writeDelayedRecords: ['protocols/kafka/handlers/produce.ts'],
   },
-  'protocols/mqtt/devices/event-record.ts': { appendEvent: ['protocols/mqtt/devices/event-topic.ts'] },
+  'protocols/mqtt/events/event-record.ts': { appendEvent: ['protocols/mqtt/events/event-topic.ts'] },
   'protocols/mqtt/retained/retained-messages.ts': {
     'retained.append': ['protocols/mqtt/handlers/publish.ts', 'protocols/mqtt/system/direct-publish.ts'],
   },

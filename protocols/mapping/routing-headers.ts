@@ -49,6 +49,13 @@ export class RoutingHeaders {
   }
 }
 
+const storedRouting = new RoutingHeaders();
+
+/** See {@link RoutingHeaders.looksCopied}. */
+export function hasCopiedHeaders(cursor: RecordCursor): boolean {
+  return storedRouting.read(cursor).looksCopied;
+}
+
 /** The routing headers of a record that is being written. */
 export interface WrittenRouting {
   /** Every `mqtt.topic`. A null value counts as an empty one, because it overrides earlier headers. */

@@ -4,10 +4,10 @@
 // if it is a disconnection. So after a crash, the presence records name every client that the topic may show as
 // connected, and only a client's last event can be repeated.
 import type { DisconnectReason, Hub, Timer } from '../../port/index.ts';
+import { type ClientEvent, isConnectedEvent, isSameConnection, toJson } from '../events/event-record.ts';
+import type { EventTopic } from '../events/event-topic.ts';
 import { decodePresence, encodePresence, type PresenceRecords } from '../state-records/presence-record.ts';
 import { toConnection } from './device-record.ts';
-import { type ClientEvent, isConnectedEvent, isSameConnection, toJson } from './event-record.ts';
-import type { EventTopic } from './event-topic.ts';
 
 const WRITERS_MAX = 1024;
 const RETRY_DELAY_MS = 1000;

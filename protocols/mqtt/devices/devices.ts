@@ -2,6 +2,8 @@
 // directly, and in a cluster on the client ID's coordinator, which sees them in order whichever node has the socket.
 
 import type { DisconnectReason, Hub, MetricSink } from '../../port/index.ts';
+import { type ClientEvent, isConnectedEvent, isSameConnection } from '../events/event-record.ts';
+import { EventTopic } from '../events/event-topic.ts';
 import type { MqttOptions } from '../options.ts';
 import {
   type DeviceState,
@@ -14,8 +16,6 @@ import type { Arrival, Departure } from './departure.ts';
 import { DeviceHistory } from './device-history.ts';
 import { toConnection } from './device-record.ts';
 import { DeviceStore } from './device-store.ts';
-import { type ClientEvent, isConnectedEvent, isSameConnection } from './event-record.ts';
-import { EventTopic } from './event-topic.ts';
 
 type DeviceOptions = Pick<MqttOptions, 'deviceHistoryBytesMax' | 'deviceRetentionMs' | 'lastValues'>;
 

@@ -2,7 +2,8 @@
 
 import type { DeviceDetail, DeviceRefusal, Principal, QueueSize } from '../../port/index.ts';
 import type { RecentOutcome } from '../outcomes/recent-outcomes.ts';
-import type { SessionContents } from '../persistence/session-store.ts';
+import type { StoredQueue } from '../reader/queues.ts';
+import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import type { Activity } from './departure.ts';
 
 /** The state of an open connection, which only its node has. */
@@ -17,7 +18,8 @@ export type LiveQuery =
   | { readonly clientIds: readonly string[]; readonly withDetail?: boolean }
   | { readonly top: 'queued' | 'dropped' };
 
-export interface SessionPositions extends Pick<SessionContents, 'subscriptions' | 'cursors' | 'inFlight'> {
+export interface SessionPositions extends StoredQueue {
+  readonly inFlight?: readonly StoredInFlight[];
   readonly owner: Principal | undefined;
 }
 

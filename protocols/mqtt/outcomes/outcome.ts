@@ -1,11 +1,15 @@
 // The outcomes of a message for one client.
 import type { MqttCounters } from '../counters.ts';
-import type { Forwarder } from '../session/forwarder.ts';
+
+export interface DropListener {
+  /** Reports messages that the session gives up before they reach the bridge. */
+  onDropped(reason: 'offline' | 'congested' | 'retention', count: number): void;
+}
 
 interface Loss {
   readonly counter: Extract<keyof MqttCounters, `dropped${string}`>;
   /** The name under which a bridge counts it. */
-  readonly bridgeReason?: Parameters<Forwarder['onDropped']>[0];
+  readonly bridgeReason?: Parameters<DropListener['onDropped']>[0];
   /** Absent if the loss is routine, or has a log event of its own. */
   readonly warning?: string;
 }

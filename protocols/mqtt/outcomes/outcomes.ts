@@ -3,20 +3,19 @@
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Hub, MetricSink } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import { EventTopic } from '../devices/event-topic.ts';
+import { EventTopic } from '../events/event-topic.ts';
 import type { MqttOptions } from '../options.ts';
 import type { MessageView } from '../records/message-view.ts';
-import type { Forwarder } from '../session/forwarder.ts';
+import { INVALID_RECEIPT_ID, RECEIPT_ID_BYTES_MAX } from '../records/receipt-request.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
-import { LOSSES, type LossReason, type Outcome } from './outcome.ts';
-import { INVALID_RECEIPT_ID, RECEIPT_ID_BYTES_MAX } from './receipt-request.ts';
+import { type DropListener, LOSSES, type LossReason, type Outcome } from './outcome.ts';
 import { type ReceiptClient, type ReceiptHost, ReceiptWriter } from './receipt-writer.ts';
 import { type BlockHolder, RecentOutcomes } from './recent-outcomes.ts';
 
 /** A connected session, or a stored one that is ending. */
 export interface Recipient extends BlockHolder, ReceiptClient {
-  readonly forwarder?: Forwarder | undefined;
+  readonly forwarder?: DropListener | undefined;
   delivered: number;
   dropped: number;
   /** A run of losses with one reason is logged as one warning. */

@@ -5,7 +5,7 @@ import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import type { Owner } from '../../access/owners.ts';
 import { chargeProducer, PRODUCER_QUOTAS, waitForQuota } from '../../access/quota-wait.ts';
 import type { Hub, Principal, QuotaMeter, Timer } from '../../port/index.ts';
-import type { EventTopic } from '../devices/event-topic.ts';
+import type { EventTopic } from '../events/event-topic.ts';
 import { isDrop, type Outcome } from './outcome.ts';
 
 /** With this many unwritten receipts, the next message that asks for one waits in the log. */

@@ -9,7 +9,6 @@ import { isMqttUtf8 } from '../../mapping/utf8.ts';
 import type { RecordCursor } from '../../port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../records/decoded-headers.ts';
 import { copyBytes } from '../copy-bytes.ts';
-import { readReceiptId } from '../outcomes/receipt-request.ts';
 import { hasWildcard } from '../packets/message-properties.ts';
 import { NO_CLIENT_PROPERTIES } from '../packets/per-client-properties.ts';
 import { PROPERTY } from '../packets/properties.ts';
@@ -17,6 +16,7 @@ import type { QoS, Version } from '../packets/publish.ts';
 import type { PublishParts } from '../packets/publish-writer.ts';
 import { encodePublish, publishFirstByte, publishRemainingLength } from '../packets/publish-writer.ts';
 import { type PortableProperties, portableProperties } from './portable-properties.ts';
+import { readReceiptId } from './receipt-request.ts';
 import { isReservedName } from './record-mapping.ts';
 
 const STRING_BYTES_MAX = 65_535;

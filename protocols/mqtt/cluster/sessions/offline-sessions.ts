@@ -3,7 +3,7 @@
 
 import { ageMs } from '../../../../storage/base/wall-time.ts';
 import type { MultiNode, StateRecord } from '../../../port/index.ts';
-import type { EndedSessions, EndReason } from '../../outcomes/ended-sessions.ts';
+import type { EndedSessions, EndReason } from '../../persistence/ended-sessions.ts';
 import { isWillOverdue, type WillTrigger } from '../../persistence/session-rules.ts';
 import { encodeChanges, type SessionChanges, type StoredRecords } from '../../persistence/session-store.ts';
 import { RECORD_KIND, recordKey, type StoredWill } from '../../state-records/session-records.ts';

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { ClientEvents } from '../../../../protocols/mqtt/devices/client-events.ts';
 import { DeviceHistory } from '../../../../protocols/mqtt/devices/device-history.ts';
 import { toConnection } from '../../../../protocols/mqtt/devices/device-record.ts';
-import type { EventTopic } from '../../../../protocols/mqtt/devices/event-topic.ts';
+import type { EventTopic } from '../../../../protocols/mqtt/events/event-topic.ts';
 import type { DeviceConnection, Hub } from '../../../../protocols/port/index.ts';
 
 const arrival = (connectedAtMs: number, user?: string) => ({

@@ -129,12 +129,12 @@ describe('message expiry', () => {
     expect(v5?.properties?.messageExpiryInterval).toBe(50);
   });
 
-  it('drops and counts expired messages', async () => {
+  it('drops an expired message, and counts it for each subscriber', async () => {
     const now = new DeliveryFixture().hub.clock.now();
     const record = { value: 'v', headers: [['mqtt.expiry', '60']] as Headers, timestampMs: now - 60_000 };
     const { v4, v5, counters } = await deliver(record);
     expect([v4, v5]).toEqual([undefined, undefined]);
-    expect(counters.droppedExpired).toBe(1);
+    expect(counters.droppedExpired).toBe(2);
   });
 
   it('does not affect messages in flight', async () => {

@@ -8,11 +8,11 @@ import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub } from '../../port/index.ts';
 import type { Devices } from '../devices/devices.ts';
 import type { MqttOptions } from '../options.ts';
-import type { SessionStore } from '../persistence/session-store.ts';
+import type { DropReason } from '../outcomes/outcome.ts';
+import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import type { QueuedMessage, Queues } from '../reader/queues.ts';
 import { byTopicPartition } from '../state-records/log-positions.ts';
-import type { DropReason } from './outcome.ts';
-import type { Outcomes, Recipient } from './outcomes.ts';
+import type { SessionStore } from './session-store.ts';
 
 export type EndReason = Extract<
   DropReason,

@@ -1,7 +1,7 @@
 // Reads a record's request for receipts.
 import { nameIs } from '../../mapping/attribute-names.ts';
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
-import { RoutingHeaders } from '../../mapping/routing-headers.ts';
+import { hasCopiedHeaders } from '../../mapping/routing-headers.ts';
 import { isMqttUtf8 } from '../../mapping/utf8.ts';
 import type { RecordCursor } from '../../port/index.ts';
 import { isConfinedCopy } from '../../records/confined-copy.ts';
@@ -13,7 +13,6 @@ export const INVALID_RECEIPT_ID = '';
 const RECEIPT_HEADER = Buffer.from('polylog.receipt');
 /** Bridges and Kafka sinks add these to their copies. */
 const COPY_HEADERS = [VIA_PROPERTY, 'polylog.origin'].map((name) => Buffer.from(name));
-const routing = new RoutingHeaders();
 
 /** The sender's ID, or {@link INVALID_RECEIPT_ID}. Undefined if the record asks for no receipt, or is a copy. */
 export function readReceiptId(cursor: RecordCursor): string | undefined {
@@ -30,7 +29,5 @@ export function readReceiptId(cursor: RecordCursor): string | undefined {
       isMqttUtf8(bytes, itemStart, itemEnd);
     id = isValid ? bytes.toString('utf8', itemStart, itemEnd) : INVALID_RECEIPT_ID;
   }
-  if (id === undefined || isConfinedCopy(cursor)) return undefined;
-  cursor.rewindHeaders();
-  return routing.read(cursor).looksCopied ? undefined : id;
+  return id === undefined || isConfinedCopy(cursor) || hasCopiedHeaders(cursor) ? undefined : id;
 }
