@@ -20,7 +20,7 @@ const filterOf = (device: number) =>
     device % 4
   ]!;
 
-/** Includes sockets. */
+/** Includes sockets, but not the tables that LevelDB maps into memory. */
 const bytesRead = (pid: number) =>
   Number(/^rchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'latin1'))![1]);
 

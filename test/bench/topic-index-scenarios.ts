@@ -22,9 +22,15 @@ bind = "127.0.0.1:0"
 limits = { connections = ${MQTT_LIMITS.connections}, connect_rate = 0 }
 `;
 
-async function withHub<Value>(directory: string, use: (hub: HubProcess) => Promise<Value>, toml = '') {
+/** The scrubber starts to read the whole log after a minute, which would count as the devices' reads. */
+const STORAGE = '[storage]\nscrub_interval = "0s"\n';
+
+async function withHub<Value>(directory: string, use: (hub: HubProcess) => Promise<Value>, storageKeys = '') {
   const config = join(directory, 'polylog.toml');
-  const text = hubConfigText(join(directory, 'data'), MQTT_LISTENER + NO_RETENTION + toml, ['kafka', 'http']);
+  const text = hubConfigText(join(directory, 'data'), MQTT_LISTENER + NO_RETENTION + STORAGE + storageKeys, [
+    'kafka',
+    'http',
+  ]);
   mkdirSync(directory, { recursive: true });
   writeFileSync(config, text.replace('[server]\n', '[server]\nmemory_limit = "1GiB"\n'));
   const hub = await startConfiguredHub(directory, config);
@@ -64,6 +70,8 @@ async function onRestartedNode(fleet: OfflineFleet): Promise<Result> {
   const cluster = await ProcessCluster.start({
     etcdMembers: 1,
     cluster: LONG_LEASES,
+    server: { memory_limit: '1GiB' },
+    toml: STORAGE,
     listeners: { mqtt: { limits: MQTT_LIMITS } },
   });
   try {
@@ -120,7 +128,7 @@ export const topicIndexScenarios: readonly Probe[] = [
   row('a return to compressed segments', async (fleet, directory) => {
     await withHub(directory, (hub) => queueCommands(fleet, hub, 'kafka'));
     const measure = (hub: HubProcess) => whenCompressed(hub).then(() => sample(fleet, 'return', hub));
-    return withHub(directory, measure, '[storage]\ncheck_interval = "200ms"\n');
+    return withHub(directory, measure, 'check_interval = "200ms"\n');
   }),
   row('a later replay', async (fleet, directory) => {
     await withHub(directory, (hub) => fleet.produce(hub.kafkaPort));

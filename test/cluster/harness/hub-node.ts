@@ -14,6 +14,8 @@ const PROGRAM = join(import.meta.dirname, '../../../dist/command/main.cjs');
 export interface HubSettings {
   /** Extra keys of each client listener, by protocol. There is always a `kafka` and an `http` listener. */
   readonly listeners?: Readonly<Record<string, object>>;
+  /** Extra keys of `[server]`. */
+  readonly server?: object;
   /** Extra keys of `[cluster]`. */
   readonly cluster?: object;
   /** Appended to the configuration file. */
@@ -155,7 +157,7 @@ export class HubNode {
       etcdPorts.map((targetPort) => this.#addressVia({ targetPort, from: nodeId, to: 'etcd' })),
     );
     const config = {
-      server: { node_id: nodeId, data_dir: this.dataDirectory },
+      server: { node_id: nodeId, data_dir: this.dataDirectory, ...this.#options.server },
       log: { format: 'json' },
       cluster: { name: 'local', ...(!links && { secret }), etcd: { endpoints }, ...cluster },
       listener: Object.entries(protocols).map(([protocol, keys]) => ({
