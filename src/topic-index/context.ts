@@ -16,7 +16,10 @@ export interface LocalLog {
   readonly highWatermark: number;
   readonly firstUnstableOffset: number;
   readonly reads: {
-    readonly byOffset: { readExcerpt(excerpt: LocatedExcerpt): Promise<RecordRange | undefined> };
+    readonly byOffset: {
+      readonly hasProvisionalAborts: boolean;
+      readExcerpt(excerpt: LocatedExcerpt): Promise<RecordRange | undefined>;
+    };
   };
 }
 

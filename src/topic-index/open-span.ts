@@ -12,7 +12,7 @@ import {
 import { ChunkWriter, type Entry } from './pages.ts';
 
 /** A span is stored at any of these sizes. The first is also the most that a crash makes a partition index again. */
-const LOG_BYTES_MAX = 16 * 1024 * 1024;
+const LOG_BYTES_MAX = 32 * 1024 * 1024;
 const TOPICS_MAX = 32_768;
 const MEMORY_BYTES_MAX = 8 * 1024 * 1024;
 /** Estimates of heap use. */
@@ -35,6 +35,8 @@ export class OpenSpan {
   to: number;
   /** Identifies the batch at `to - 1`. */
   anchor = '';
+  /** See `StoredSpan.abortsEnd`. */
+  abortsEnd = 0;
   logBytes = 0;
   usesRouting = false;
   firstLevel: string | undefined;

@@ -192,10 +192,11 @@ export class PartitionIndex {
       // Two logs with the same batch at an offset are equal before it, so one anchor proves all earlier spans.
       while (spans.length > 0 && !(await reads.run(() => this.#matchesLog(spans.at(-1)!)))) spans.pop();
       if (this.#isClosed) return;
-      const kept = new Set(spans);
+      // A transaction can have committed if its abort marker is no longer in the log.
+      const kept = new Set(spans.filter(({ abortsEnd }) => abortsEnd <= spans.at(-1)!.to));
       for (const span of manifest.spans) if (!kept.has(span)) this.#dropped.add(span.name);
       for (const dropped of manifest.dropped) this.#dropped.add(dropped);
-      this.#spans = spans;
+      this.#spans = [...kept];
     } else if (manifest !== undefined && !this.#isClosed) await store.clear(name);
     this.#isLoaded = true;
   }
@@ -298,6 +299,10 @@ export class PartitionIndex {
     try {
       const indexer = new RangeIndexer(span, hub.mapping.mappings, hub.mapping.nameOf(topic, partition));
       if (range.end > range.start) indexer.add(range, this.#limitOf(span), this.#mayReturn);
+      for (const { lastOffset } of range.aborted ?? []) {
+        const end = this.#log.reads.byOffset.hasProvisionalAborts ? Number.MAX_SAFE_INTEGER : lastOffset + 1;
+        span.abortsEnd = Math.max(span.abortsEnd, end);
+      }
       counters.indexedBytes += span.logBytes - logBytes;
     } catch (error) {
       hub.log.warn('mqtt-backlog-not-indexed', { topic, partition, error });
@@ -361,6 +366,7 @@ export class PartitionIndex {
       from: group[0]!.from,
       to: group.at(-1)!.to,
       anchor: group.at(-1)!.anchor,
+      abortsEnd: Math.max(...group.map(({ abortsEnd }) => abortsEnd)),
       usesRouting: group.some(({ usesRouting }) => usesRouting),
       firstLevel: group.map(({ firstLevel }) => firstLevel).reduce(commonLevel),
       hasTables: group.some(({ hasTables }) => hasTables),

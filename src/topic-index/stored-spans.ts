@@ -34,6 +34,8 @@ export interface StoredSpan {
   readonly to: number;
   /** Identifies the batch at `to - 1`. */
   readonly anchor: string;
+  /** The offset after the markers that abort its records, which can exceed `to`. Beyond any log if one is unreadable. */
+  readonly abortsEnd: number;
   readonly usesRouting: boolean;
   /** The first level of all its MQTT topics, or `+`. */
   readonly firstLevel: string | undefined;

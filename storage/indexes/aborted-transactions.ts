@@ -103,6 +103,11 @@ export class AbortedTransactions {
     this.#indexBuilder = indexBuilder;
   }
 
+  /** @internal */
+  get areProvisional(): boolean {
+    return this.#indexBuilder.hasProvisionalAborts;
+  }
+
   /**
    * Returns the aborted transactions that overlap a span in `segment`, sorted by first offset, or undefined if there
    * are none. Returns 'not-in-memory' if the index database is needed.

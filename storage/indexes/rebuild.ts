@@ -24,6 +24,8 @@ const PERSIST_INTERVAL_BYTES = 64 * 1024 * 1024;
 const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 
 export class IndexBuilder {
+  /** Set once a transaction counts as aborted because its marker is unreadable. @internal */
+  hasProvisionalAborts = false;
   readonly #store: StoreContext;
   readonly #index: OffsetIndex;
   readonly #log: DamageListener & TransactionalLog;
@@ -212,6 +214,7 @@ export class IndexBuilder {
       this.#store.log.warn('log.transaction-hidden', { log: this.#log.name, producerId, firstOffset });
     }
     index.transactions!.isProvisional = true; // created by addMarker
+    this.hasProvisionalAborts = true;
   }
 
   /** @param firstTimestampOnly stop after reading the segment's first timestamp */

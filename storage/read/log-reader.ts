@@ -10,7 +10,14 @@ import { ReadAhead } from '../cache/read-ahead.ts';
 import { type Chunk, ChunkRange, type PartitionTail } from '../cache/tail-cache.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import { frameExcerpt, type LocatedExcerpt } from '../format/excerpt.ts';
-import { BATCH_FRAME_BYTES, batchByteLengthAt, batchLastOffsetAt } from '../format/frame.ts';
+import {
+  BATCH_FRAME_BYTES,
+  BATCH_PRODUCER_ID_AT,
+  batchByteLengthAt,
+  batchLastOffsetAt,
+  readInt64,
+  viewOf,
+} from '../format/frame.ts';
 import { type AbortedTransactions, transactionalSpan } from '../indexes/aborted-transactions.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
 import {
@@ -239,8 +246,8 @@ export class LogReader {
   }
 
   /**
-   * Returns undefined if the records are no longer at that position, or cannot be read. {@link read} then finds them, or
-   * reports the error.
+   * Returns undefined if the records are no longer at that position, are aborted, or cannot be read. {@link read} then
+   * finds them, or reports the error. The records must be below the last stable offset.
    * @internal
    */
   async readExcerpt(excerpt: LocatedExcerpt): Promise<RecordRange | undefined> {
@@ -270,8 +277,23 @@ export class LogReader {
         : await reads.run(segment.path, byteLength, readFile).catch(() => 0);
     const range =
       count === byteLength && !segment.isRemoved ? frameExcerpt(bytes!, excerpt, release) : undefined;
-    if (range === undefined) release();
-    return range;
+    if (range !== undefined && (await this.#isCommitted(range, segment))) return range;
+    release();
+    return undefined;
+  }
+
+  /** Whether a range's only batch is known not to be aborted. Never rejects. */
+  async #isCommitted(range: RecordRange, segment: Segment): Promise<boolean> {
+    const span = transactionalSpan(range);
+    if (span === undefined) return true;
+    const aborted = await this.#options.aborted.find(segment, span).catch(() => 'unknown' as const);
+    const own = readInt64(viewOf(range.bytes), range.start + BATCH_PRODUCER_ID_AT);
+    return typeof aborted !== 'string' && !aborted?.some(({ producerId }) => producerId === own);
+  }
+
+  /** Whether a transaction that reads report as aborted may prove committed when damaged files are restored. @internal */
+  get hasProvisionalAborts(): boolean {
+    return this.#options.aborted.areProvisional;
   }
 
   /** Stops prefetching. */

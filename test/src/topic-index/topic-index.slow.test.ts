@@ -1,4 +1,13 @@
-import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { describe, expect, it } from 'vitest';
@@ -46,12 +55,21 @@ async function open(directory = temporaryDirectory(), config = {}) {
 }
 
 /** A stopped hub whose index covers the messages. */
-async function indexed(messages: Message[], directory?: string) {
-  const site = await open(directory);
+async function indexed(messages: Message[], directory?: string, config = {}) {
+  const site = await open(directory, config);
   await write(site.partition, messages);
   await site.find();
   await site.close();
   return site;
+}
+
+async function indexWithoutSecondSegment(directory: string, config = {}) {
+  const logs = join(directory, 'topics/site/0');
+  const names = readdirSync(logs).filter((name) => name.endsWith('.log'));
+  const segment = join(logs, names.sort()[1]!);
+  renameSync(segment, join(directory, 'aside'));
+  await indexed([], directory, config);
+  renameSync(join(directory, 'aside'), segment);
 }
 
 async function withLevel<Result>(path: string, use: (level: ClassicLevel) => Promise<Result>) {
@@ -181,6 +199,46 @@ it('omits aborted records and markers, and does not index an open transaction', 
   await partition.endTransaction({ ...producer(2), outcome: 'commit' });
   expect(await find()).toEqual({ offsets: [2], isExact: true });
   expect(await find(DEVICE, { withAborted: true })).toEqual({ offsets: [0, 2], isExact: true });
+});
+
+describe('a transaction whose outcome changes after it was indexed', () => {
+  const producer = { producerId: 1, producerEpoch: 0, coordinatorEpoch: 0 };
+
+  /** The transaction has offsets 0 to 49. The 1.5 MB after them put its marker in another span and segment. */
+  async function withOpenTransaction() {
+    const site = await open(undefined, { 'segment.bytes': '1048576' });
+    const options = { ...producer, baseSequence: 0, recordCount: 50, transactional: true };
+    await write(site.partition, fleet(50, 50), options, 600);
+    await write(site.partition, fleet(1500, 1), {}, 1000);
+    return site;
+  }
+
+  it.each([
+    ['abort', 'commit'],
+    ['commit', 'abort'],
+  ])('from %s to %s, in an older copy of the log', async (before, after) => {
+    const original = await withOpenTransaction();
+    const directory = copyAsIfKilled(original.directory);
+    await original.partition.endTransaction({ ...producer, outcome: before });
+    await original.find(DEVICE, { to: 50 });
+    await original.close();
+    cpSync(original.database, join(directory, 'topic-index'), { recursive: true });
+    const { hub, partition, find } = await open(directory);
+    await partition.endTransaction({ ...producer, outcome: after });
+    expect((await find(DEVICE, { to: 50 })).offsets).toEqual([7]);
+    expect((await hub.topicIndex.readExcerpt(partition, 7)) !== undefined).toBe(after === 'commit');
+  });
+
+  it('when the segment with its commit marker returns', async () => {
+    const site = await withOpenTransaction();
+    await site.partition.endTransaction({ ...producer, outcome: 'commit' });
+    await write(site.partition, fleet(1500, 1), {}, 1000);
+    await site.close();
+    rmSync(join(site.directory, 'index'), { recursive: true });
+    await indexWithoutSecondSegment(site.directory);
+    rmSync(join(site.directory, 'index'), { recursive: true });
+    expect((await (await open(site.directory)).find()).offsets).toContain(7);
+  });
 });
 
 describe('excerpts of large batches', () => {
@@ -327,24 +385,27 @@ describe('damage', () => {
     expect(log.events('warn')).toContain('mqtt-backlog-not-indexed');
   });
 
-  it('finds the records of a segment that was missing while the log was indexed', async () => {
-    const site = await open(undefined, { 'segment.bytes': '1048576' });
-    const messages = fleet(3000, 100);
+  it.each(['delete', 'compact'])('finds the records of a returned segment: %s', async (policy) => {
+    const config = { 'segment.bytes': '1048576', 'cleanup.policy': policy };
+    const site = await open(undefined, config);
+    const messages = fleet(3000, 100).map(({ topic }, at) => ({ topic: `${topic}/${at}`, qos: 1 }));
     await write(site.partition, messages, {}, 1000);
     await site.close();
-    const logs = join(site.directory, 'topics/site/0');
-    const segment = join(
-      logs,
-      readdirSync(logs)
-        .filter((name) => name.endsWith('.log'))
-        .sort()[1]!,
-    );
-    renameSync(segment, join(site.directory, 'aside'));
-    await indexed([], site.directory);
-    renameSync(join(site.directory, 'aside'), segment);
-    const { offsets } = await (await open(site.directory)).find();
+    await indexWithoutSecondSegment(site.directory, config);
+    const { offsets } = await (await open(site.directory, config)).find();
     expect(offsets).toEqual(expect.arrayContaining(matches(messages, DEVICE).offsets));
   });
+});
+
+it('creates no database in a directory that has replaced the data directory', async () => {
+  const site = await open(join(temporaryDirectory(), 'data'));
+  await write(site.partition, fleet(2000, 100));
+  await site.find();
+  renameSync(site.directory, `${site.directory}-hidden`);
+  mkdirSync(site.directory);
+  await site.hub.topicIndex.close();
+  expect(site.metric('failures_total')).toBe(1);
+  expect(existsSync(site.database)).toBe(false);
 });
 
 describe('deleted records', () => {
