@@ -3,6 +3,7 @@
 import { readdir, stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { mapConcurrently } from '../base/concurrently.ts';
+import { timers } from '../base/timers.ts';
 import { ignoreMissing, StorageError } from '../errors.ts';
 import { MANIFEST_FILE, parseSegmentFileName } from '../files/file-names.ts';
 import { inodeAt, inodeOfOpen } from '../files/pinned-directory.ts';
@@ -35,7 +36,11 @@ export class FileWatch {
       for (const log of logs()) log.fail(error);
     };
     // Not the store's clock, because the files change in real time.
-    this.#timer = setInterval(() => void this.check(), FILE_WATCH_INTERVAL_MS).unref();
+    this.#timer = timers.setTimeout(() => {
+      this.#timer.refresh();
+      void this.check();
+    }, FILE_WATCH_INTERVAL_MS);
+    this.#timer.unref();
   }
 
   /** Never rejects. */
@@ -51,7 +56,7 @@ export class FileWatch {
   }
 
   stop(): void {
-    clearInterval(this.#timer);
+    timers.clearTimeout(this.#timer);
   }
 
   async #checkDirectory(dir: LogDir, round: number): Promise<void> {

@@ -20,6 +20,7 @@ import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
 import { packageFile } from '../../src/package-files.ts';
 import { timers } from '../../storage/base/timers.ts';
+import { FileWatch } from '../../storage/log-dirs/file-watch.ts';
 import { FlushLinger } from '../../storage/write/flush-linger.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
@@ -96,6 +97,9 @@ async function startShippedHub(file: string, hasBackups: boolean) {
   mkdirSync(target);
   if (hasBackups) settings.push(`backup.url=${pathToFileURL(target)}`);
   const config = validConfig(toml, { settings });
+  // The file check follows real time, so its stat calls would fall into any measurement. Its timer is still counted.
+  const fileCheck = vi.spyOn(FileWatch.prototype, 'check').mockResolvedValue();
+  onTestFinished(() => fileCheck.mockRestore());
   const [clock, log, observed] = [new CountingClock(Date.now()), new TestLogger(), observeProcess()];
   const broker = await startBroker(config.broker, log, {
     clock,

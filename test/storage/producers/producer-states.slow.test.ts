@@ -215,7 +215,7 @@ describe('producer state', () => {
     // The log loses its last two batches, as by `log cut`.
     const cutAt = bytes.lastIndexOf(Buffer.from('7/7+0')) - 78 - 16 - 13 - 8;
     producers.files.overwrite(path, bytes.subarray(0, cutAt));
-    for (const file of [CHECKPOINT, `${PARTITION_DIRECTORY}/manifest.json`])
+    for (const file of [CHECKPOINT, `${PARTITION_DIRECTORY}/manifest.json`, '/data/log-ends.json'])
       await producers.files.process().unlink(file);
     await producers.open();
     expect(producers.log.logEndOffset).toBe(21);
