@@ -206,6 +206,27 @@ it('keeps the receipt of a message that is acknowledged before it is resent', as
   await site.expectReceipts('eager', ['a acknowledged', 'b acknowledged']);
 });
 
+it('does not apply a late acknowledgement to another message after progress was lost', async () => {
+  const first = await site.subscribed('slow');
+  const fault = failReceipts(node.hub);
+  // The unwritten receipt keeps the packet ID of "old" off the disk, as a crash would.
+  await site.send('slow', ['expired'], EXPIRED);
+  await site.send('slow', ['old']);
+  const { messageId } = await message(first);
+  await leave(first);
+  await site.send('slow', ['new']);
+  await reload(`${RECEIPTS}queue_count_max = 1`);
+  const second = await site.device('slow');
+  fault.end();
+  expect(String((await message(second)).payload)).toBe('new');
+  second.send({ cmd: 'puback', messageId });
+  await ping(second);
+  await site.device('slow', {});
+  expect((await site.outcomesOf('slow')).filter((line) => line.startsWith('new'))).toEqual([
+    'new clean-start',
+  ]);
+});
+
 it('bounds the receipts that cannot be written, serves other clients, and loses none', async () => {
   await site.subscribed('flooded', PERSISTENT, 0);
   const [leaving, other] = [await site.subscribed('unstored'), await site.subscribed('other')];

@@ -30,6 +30,8 @@ const BOUNDED: readonly (readonly [figure: string, parts: RegExp, name: string, 
   ['files', /^backup$/, 'the backup target', 1800],
   ['bytes', /^backup$/, 'the backup target', 10_240 * KIB],
   ['memory', /^(?:Table|Catalog|LogUploader)\./, "the backup's catalog", 2048 * KIB],
+  // One block per client ID that has had a message, up to `outcomeBytesMax`.
+  ['memory', /^RecentOutcomes\./, 'recent outcomes', 65_536 * KIB],
   ['memory', /^History\./, "the dashboard's history", 2048 * KIB],
   [
     'memory',

@@ -1,5 +1,6 @@
 // Drops the messages that a stored session still has when it ends. Their receipts precede the session's deletion.
 
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ownerOf } from '../../access/owners.ts';
 import { anonymousPrincipal } from '../../access/principals.ts';
@@ -12,6 +13,7 @@ import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import type { QueuedMessage, Queues } from '../reader/queues.ts';
 import { byTopicPartition } from '../state-records/log-positions.ts';
+import type { IndexEntry } from './session-index.ts';
 import type { SessionStore } from './session-store.ts';
 
 export type EndReason = Extract<
@@ -22,6 +24,7 @@ export type EndReason = Extract<
 // Without receipts, the scan only serves diagnosis, and must not keep a client waiting.
 const MESSAGES_MAX = 1000;
 const SCAN_MS = 1000;
+/** Further sessions wait if they may owe receipts, and otherwise end without a scan. */
 const SCANS_MAX = 256;
 /** Sessions outlast an unreadable partition for this long, which covers a failover. Damage must not lock devices out. */
 const UNREADABLE_WAIT_MS = 30_000;
@@ -37,8 +40,12 @@ interface EndedSessionsOptions {
 export class EndedSessions {
   readonly #options: EndedSessionsOptions;
   #scanCount = 0;
-  /** The first and the last incomplete scan of the latest outage. */
-  #outage = { startMs: 0, lastMs: Number.NEGATIVE_INFINITY };
+  readonly #receiptScans = new Semaphore(SCANS_MAX);
+  /** Each session's first incomplete scan since its last connection. */
+  readonly #failures = new WeakMap<
+    IndexEntry,
+    { readonly atMs: number; readonly disconnectedAtMs: number }
+  >();
 
   constructor(options: EndedSessionsOptions) {
     this.#options = options;
@@ -49,6 +56,8 @@ export class EndedSessions {
     const { hub, outcomes, devices, settings } = this.#options;
     const entry = store.index.get(clientId);
     if (entry === undefined || isBridgeSession(settings.bridges, clientId)) return undefined;
+    const { subscriptionCount, inFlightCount } = store.index.summaryOf(clientId) ?? {};
+    if (!subscriptionCount && !inFlightCount) return undefined;
     const principal = entry.owner ?? anonymousPrincipal('', '');
     const client: Recipient = {
       clientId,
@@ -67,7 +76,7 @@ export class EndedSessions {
     };
     const cause = entry.expirySeconds === 0 ? 'disconnected' : reason;
     if (outcomes.writesReceipts(client)) {
-      const problem = await this.#dropAll(store, client, cause);
+      const problem = await this.#dropAll(store, entry, client, cause);
       if (problem !== undefined) return problem;
     } else if (this.#scanCount < SCANS_MAX) await this.#dropFirst(store, client, cause);
     devices.noteDropped(clientId, client.dropped);
@@ -83,14 +92,16 @@ export class EndedSessions {
     remaining = 0;
   }
 
-  async #dropAll(store: SessionStore, client: Recipient, reason: EndReason): Promise<string | undefined> {
+  async #dropAll(
+    store: SessionStore,
+    entry: IndexEntry,
+    client: Recipient,
+    reason: EndReason,
+  ): Promise<string | undefined> {
     let isWritten = true;
     const settle = async () => (isWritten &&= (await client.receipts?.settle()) !== false);
-    const isComplete = await this.#scan(
-      store,
-      client,
-      reason,
-      () => client.receipts?.hasRoom !== false || settle(),
+    const isComplete = await this.#receiptScans.run(() =>
+      this.#scan(store, client, reason, () => client.receipts?.hasRoom !== false || settle()),
     );
     await settle();
     client.receipts?.close(0);
@@ -98,9 +109,11 @@ export class EndedSessions {
     if (isComplete) return undefined;
     const { clock, log } = this.#options.hub;
     const nowMs = clock.monotonic();
-    const startMs = nowMs - this.#outage.lastMs > 10 * UNREADABLE_WAIT_MS ? nowMs : this.#outage.startMs;
-    this.#outage = { startMs, lastMs: nowMs };
-    if (nowMs - startMs < UNREADABLE_WAIT_MS) return 'The queue of the session cannot be read';
+    const { disconnectedAtMs } = entry;
+    const earlier = this.#failures.get(entry);
+    const atMs = earlier?.disconnectedAtMs === disconnectedAtMs ? earlier.atMs : nowMs;
+    this.#failures.set(entry, { atMs, disconnectedAtMs });
+    if (nowMs - atMs < UNREADABLE_WAIT_MS) return 'The queue of the session cannot be read';
     log.error('mqtt-receipts-lost', { clientId: client.clientId });
     return undefined;
   }
@@ -125,7 +138,7 @@ export class EndedSessions {
     };
     try {
       const stored = await store.peek(clientId);
-      if (stored === undefined || (stored.subscriptions.length === 0 && !stored.inflight)) return true;
+      if (stored === undefined) return true;
       const stale = (await hub.cluster.multiNode?.dataPlane.refreshOffsets()) ?? [];
       const isSubscribed = (onlyTopic: string) =>
         stored.subscriptions.some(

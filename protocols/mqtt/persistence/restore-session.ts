@@ -9,6 +9,9 @@ import { DurableSession, type SessionStorage } from './durable-session.ts';
 import { type ResumptionOptions, resendInFlight } from './resumption.ts';
 import { ownCursors, type StoredRecords } from './session-store.ts';
 
+/** A quarter of the packet IDs. The actual number is random, because two crashes can restore the same state. */
+const SKIPPED_IDS_MIN = 16_384;
+
 export interface RestoreOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
@@ -24,7 +27,12 @@ export function restoreSession(
   assert(session.subscriptions.size === 0, 'a session is restored before it handles a packet');
   const { dispatchers } = options;
   const { delivery, received } = stored;
-  session.inFlight.restore(delivery.inFlight, delivery.lastPacketId);
+  // A crash forgets the newest QoS 1 packet IDs, and a client may still acknowledge them after it reconnects. If one
+  // were reused at once, that acknowledgement would cause a receipt for another message.
+  const skippedIds = session.writesReceipts
+    ? SKIPPED_IDS_MIN + options.hub.random.below(2 * SKIPPED_IDS_MIN)
+    : 0;
+  session.inFlight.restore(delivery.inFlight, (delivery.lastPacketId + skippedIds) & 0xffff);
   session.lostToRetention = delivery.lostToRetention ?? 0;
   const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
   const cursors = new CursorChanges(

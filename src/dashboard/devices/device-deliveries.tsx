@@ -55,7 +55,8 @@ const COLUMNS: Column<Delivery>[] = [
 ];
 
 export function DeviceDeliveries({ clientId }: { clientId: string }) {
-  const messages = useApi<{ deliveries: Delivery[]; deliveriesPartial: boolean }>(
+  // During an upgrade, a node of release 0.5.0 may answer without these fields.
+  const messages = useApi<{ deliveries?: Delivery[]; deliveriesPartial?: boolean }>(
     path`mqtt/devices/${clientId}/messages?direction=to-device`,
     POLL_MS,
   );
@@ -67,10 +68,12 @@ export function DeviceDeliveries({ clientId }: { clientId: string }) {
   return (
     <Card
       title="Messages to the device"
-      actions={messages.data?.deliveriesPartial && <Badge tone="warning">Incomplete</Badge>}
+      actions={
+        messages.data && messages.data.deliveriesPartial !== false && <Badge tone="warning">Incomplete</Badge>
+      }
     >
       <Loaded resource={messages}>
-        {({ deliveries }) => <Table rows={deliveries} columns={COLUMNS} empty={empty} />}
+        {({ deliveries = [] }) => <Table rows={deliveries} columns={COLUMNS} empty={empty} />}
       </Loaded>
     </Card>
   );

@@ -117,7 +117,7 @@ export class LeaseSender implements LeaseOwner {
   }
 
   #sendRecord(lease: Lease, source: LogSource): void {
-    const { reader, session, filter, mayJoin, counters } = this.#options;
+    const { reader, session, filter, mayJoin } = this.#options;
     const match = reader.match(source);
     if (!session.mayRead(match.topic, source.partition.topic) || !mayJoin(session.principal)) {
       this.#return(lease);
@@ -127,9 +127,9 @@ export class LeaseSender implements LeaseOwner {
     const subscription = session.subscriptions.get(filter)!;
     // A session that was stored by a single node can have QoS 2.
     const delivery = toDelivery(subscription.qos === 2 ? { ...subscription, qos: 1 } : subscription);
-    const isExpired = message.remainingMs <= 0;
-    if (isExpired) counters.droppedExpired++;
-    const packetId = isExpired ? 0 : sendToMember(message, delivery, reader);
+    let packetId: number;
+    if (message.remainingMs <= 0) packetId = session.drop('expired', message, reader) ? 0 : BLOCKED;
+    else packetId = sendToMember(message, delivery, reader);
     if (packetId === BLOCKED) this.#return(lease);
     else if (packetId === 0) this.onAcknowledged(lease);
     else SharedMembership.of(session).leases.set(packetId, { group: this, position: lease });

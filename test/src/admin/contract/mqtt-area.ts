@@ -72,8 +72,15 @@ export const mqttArea: Area = {
       invalid: [rejected(`${PATH}/devices/none`, 404, 'not_found', 'client')],
     },
     [`GET ${PATH}/devices/{client}/messages`]: {
-      valid: [`${PATH}/devices/c/messages`, `${PATH}/devices/none/messages`],
-      invalid: [rejected(`${PATH}/devices/%zz/messages`, 400, 'invalid_request', 'path')],
+      valid: [
+        `${PATH}/devices/c/messages`,
+        `${PATH}/devices/c/messages?direction=to-device`,
+        `${PATH}/devices/none/messages`,
+      ],
+      invalid: [
+        rejected(`${PATH}/devices/%zz/messages`, 400, 'invalid_request', 'path'),
+        rejected(`${PATH}/devices/c/messages?direction=up`, 400, 'invalid_request', 'direction'),
+      ],
     },
     [`GET ${PATH}/sessions`]: {
       valid: [`${PATH}/sessions`, `${PATH}/sessions?limit=1`, `${PATH}/sessions?search=C`],
