@@ -74,7 +74,7 @@ export function isWillDelayed({ delaySeconds }: StoredWill, expirySeconds: numbe
   return Math.min(delaySeconds, expirySeconds) > 0;
 }
 
-/** How long a will that cannot be stored may delay a request for its client ID, and how long it is kept otherwise. */
+/** How long a will that cannot be stored may delay a request to its coordinator, and how long it is kept otherwise. */
 const WILL_RETRY_MS = { request: 60_000, timer: 3_600_000 } as const;
 
 export type WillTrigger = keyof typeof WILL_RETRY_MS;

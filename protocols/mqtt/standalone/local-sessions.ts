@@ -231,7 +231,7 @@ export class LocalSessions implements Sessions {
       throw unavailableError('The previous session could not be discarded');
     if (wills.isDue(clientId) && !(await wills.publishDue(clientId)))
       throw unavailableError('The will of the previous connection could not be stored');
-    if (will !== undefined && wills.isFullFor(principal))
+    if (will !== undefined && !wills.isDue(clientId) && wills.isFullFor(principal))
       throw unavailableError('Too many wills of this user are waiting to be stored');
     if (!client.isAwaitingConnect) return;
     const resumed = plan.discards ? undefined : previous;
@@ -239,6 +239,8 @@ export class LocalSessions implements Sessions {
     const begin = () => (plan.storesSession ? this.#begin(request, resumed) : undefined);
     const records = await (plan.needsAdmission ? this.limits.admit(principal, clientId, begin) : begin());
     const releaseWill = will && !plan.storesSession ? await wills.store(clientId, will) : undefined;
+    // Last, because the client of a refused CONNECT may never return.
+    if (wills.isDue(clientId) && client.isAwaitingConnect) await wills.supersede(clientId);
     const isResumed = resumed !== undefined;
     await new Promise<void>((onClaimed) =>
       grant({ attachment: this.#attach(request, releaseWill, onClaimed), records, isResumed }),

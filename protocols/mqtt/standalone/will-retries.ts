@@ -3,13 +3,15 @@
 
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import type { Timer } from '../../port/index.ts';
-import { isWillOverdue, type WillTrigger } from '../persistence/session-rules.ts';
+import { isWillOverdue } from '../persistence/session-rules.ts';
 import { DUE_SESSIONS_MAX } from '../persistence/session-timers.ts';
 import type { StoredWill } from '../state-records/session-records.ts';
 import { encodeWillRecord, type WillRecords } from '../state-records/will-record.ts';
 import { appendWill, type WillContext } from '../system/will.ts';
 
 const RETRY_INTERVAL_MS = 2000;
+/** How long a will may keep its client from connecting, and so from its commands. */
+const BLOCKING_MS = 5000;
 /** A user with this many bytes of waiting wills cannot connect with another will. */
 const USER_BYTES_MAX = 8 * 1024 * 1024;
 const ENTRY_BYTES = 512;
@@ -19,6 +21,8 @@ interface WaitingWill {
   readonly sinceMs: number;
   readonly recordId: string;
   isStored: boolean;
+  /** The client has connected again, so the next failure drops the will. */
+  isSuperseded?: true;
   /** The attempt in progress. */
   attempt?: Promise<void> | undefined;
 }
@@ -57,16 +61,30 @@ export class WillRetries {
   }
 
   /** Tries the client ID's wills now. Returns false if one still waits. */
-  async retry(clientId: string, trigger: WillTrigger): Promise<boolean> {
+  async retry(clientId: string): Promise<boolean> {
     for (let entry = this.#first(clientId); entry !== undefined; entry = this.#first(clientId)) {
       const waiting = entry;
-      entry.attempt ??= this.#attempt(clientId, entry, trigger).finally(() => {
+      entry.attempt ??= this.#attempt(clientId, entry).finally(() => {
         waiting.attempt = undefined;
       });
       await entry.attempt;
       if (this.#first(clientId) === entry) return false;
     }
     return true;
+  }
+
+  isBlocking(clientId: string): boolean {
+    const entry = this.#first(clientId);
+    return entry !== undefined && this.#context.hub.clock.monotonic() - entry.sinceMs < BLOCKING_MS;
+  }
+
+  /** Tries the client ID's wills for the last time. */
+  async supersede(clientId: string): Promise<void> {
+    // An attempt in progress may already have decided to keep its will.
+    while (this.has(clientId)) {
+      for (const entry of this.#waiting.get(clientId)!) entry.isSuperseded = true;
+      await this.retry(clientId);
+    }
   }
 
   /** The next start publishes the wills that still wait. */
@@ -80,10 +98,11 @@ export class WillRetries {
     return this.#waiting.get(clientId)?.[0];
   }
 
-  async #attempt(clientId: string, entry: WaitingWill, trigger: WillTrigger): Promise<void> {
+  async #attempt(clientId: string, entry: WaitingWill): Promise<void> {
     const { hub } = this.#context;
     if ((await appendWill(this.#context, clientId, entry.will)).isRetriable) {
-      if (!isWillOverdue(hub.clock.monotonic() - entry.sinceMs, trigger)) return this.#store(clientId, entry);
+      const isOverdue = isWillOverdue(hub.clock.monotonic() - entry.sinceMs, 'timer');
+      if (!isOverdue && !entry.isSuperseded) return this.#store(clientId, entry);
       hub.log.error('mqtt-will-refused', { clientId, topic: entry.will.topic, dropped: true });
     }
     if (entry.isStored) await this.#records.write(clientId, entry.recordId, null);
@@ -109,7 +128,7 @@ export class WillRetries {
   #schedule(): void {
     if (this.#closed || this.#timer !== undefined || this.#waiting.size === 0) return;
     this.#timer = this.#context.hub.clock.setTimer(RETRY_INTERVAL_MS, () => {
-      const retry = async (clientId: string) => this.#closed || this.retry(clientId, 'timer');
+      const retry = async (clientId: string) => this.#closed || this.retry(clientId);
       this.#round = mapConcurrently([...this.#waiting.keys()], DUE_SESSIONS_MAX, retry).then(() => {
         this.#timer = undefined;
         this.#schedule();

@@ -85,10 +85,15 @@ export class Wills {
     return this.#firstAttempts.has(clientId) || this.#retries.has(clientId);
   }
 
-  /** Publishes the client ID's due wills, which must precede its next CONNACK. Returns false if one still waits. */
+  /** Publishes the client ID's due wills, which must precede its next CONNACK. Returns false if the client has to wait. */
   async publishDue(clientId: string): Promise<boolean> {
     await this.#firstAttempts.get(clientId);
-    return this.#retries.retry(clientId, 'request');
+    return (await this.#retries.retry(clientId)) || !this.#retries.isBlocking(clientId);
+  }
+
+  /** Drops the wills that still cannot be stored. Publishing them later would report a connected client as lost. */
+  supersede(clientId: string): Promise<void> {
+    return this.#retries.supersede(clientId);
   }
 
   /** Whether too many of the user's wills wait for a retry to accept another. */

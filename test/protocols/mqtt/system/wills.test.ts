@@ -277,7 +277,7 @@ describe.each([
     const device = await broker.device(options);
     partition.rejection = { refused: 'storage', message: 'the disk is full' };
     await broker.dropConnection(device);
-    await broker.advanceSeconds(10);
+    await broker.advanceSeconds(options.delaySeconds ?? 0);
     const freeSpace = () => {
       partition.rejection = undefined;
     };
@@ -313,9 +313,21 @@ describe.each([
     expect(broker.published).toBe(1);
   });
 
-  it('is dropped if its client returns after a minute', async () => {
+  it('outlasts a CONNECT that is refused', async () => {
     const { broker, freeSpace } = await withRefusedWill();
     await broker.advanceSeconds(60);
+    const sessions = broker.hub.stateLog('__mqtt_sessions');
+    sessions.rejection = { refused: 'disk-full', message: 'the disk is full' };
+    await expect(broker.device()).rejects.toThrow();
+    sessions.rejection = undefined;
+    freeSpace();
+    await broker.advanceSeconds(2);
+    expect(broker.published).toBe(1);
+  });
+
+  it('is dropped if its client returns after five seconds', async () => {
+    const { broker, freeSpace } = await withRefusedWill();
+    await broker.advanceSeconds(5);
     await broker.device({ ...options, withWill: false });
     freeSpace();
     await broker.advanceSeconds(10);
