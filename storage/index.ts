@@ -13,7 +13,13 @@ export type {
 export { ArrivalClock } from './clock/arrival-clock.ts';
 export { loadGuardedClock } from './clock/clock-file.ts';
 export type { CompactionFailure } from './compaction/compaction.ts';
-export { errorCodeOf, StorageError, type StorageErrorCode, toStorageError } from './errors.ts';
+export {
+  errorCodeOf,
+  isOutOfDescriptors,
+  StorageError,
+  type StorageErrorCode,
+  toStorageError,
+} from './errors.ts';
 export { CacheFiles } from './files/cache-files.ts';
 export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts';
 export { refuseForeignDirectory } from './files/directory-owner.ts';

@@ -32,8 +32,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
-import { isOutOfDescriptors } from '../../storage/errors.ts';
-import { type Append, type PartitionLog, StorageError } from '../../storage/index.ts';
+import { type Append, isOutOfDescriptors, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
 import type { AppendPause, Leadership } from './leadership.ts';

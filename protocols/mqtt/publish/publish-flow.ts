@@ -6,7 +6,6 @@ import type { AppendRejected, Published } from '../../port/index.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
-import type { RetainedResult } from '../retained/retained-messages.ts';
 import type { Session } from '../session/session.ts';
 import type { PublishRejection } from './routes.ts';
 import {
@@ -60,6 +59,9 @@ export class UnstoredBytes {
 
 /** A message that may have been stored cannot be refused. Closing the connection makes the client send it again. */
 const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
+
+/** With `isInLog`, the append has succeeded, and only the retained table lacks the message so far. */
+export type PublishResult = Published | (AppendRejected & { readonly isInLog?: true });
 
 interface Outcome extends Answer {
   /** Set for a temporary failure: the hub retries the publishes, or leaves them for the client to send again. */
@@ -427,7 +429,7 @@ export class PublishFlow {
   }
 }
 
-function outcomeOf(result: RetainedResult): Outcome {
+function outcomeOf(result: PublishResult): Outcome {
   if (result.refused === undefined) return STORED;
   const { refused, message, isUncertain, isInLog } = result;
   // Every retry would add a copy to the log.

@@ -16,6 +16,7 @@ import type {
 } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { MqttOptions } from '../options.ts';
+import type { PublishResult } from '../publish/publish-flow.ts';
 import type { PublishRejection } from '../publish/routes.ts';
 import { REASON } from '../reason-codes.ts';
 import { MessageView } from '../records/message-view.ts';
@@ -61,9 +62,6 @@ export interface RetainedPublish {
   /** Set for a will or a delayed message. It is not new work, so a memory shortage does not hold it back. */
   readonly wasAccepted?: boolean;
 }
-
-/** With `isInLog`, the append has succeeded, and only the retained table lacks the message so far. */
-export type RetainedResult = Published | (AppendRejected & { readonly isInLog?: true });
 
 const MEMORY_SHORTAGE = 'the hub is short of memory';
 
@@ -236,7 +234,7 @@ export class RetainedMessages {
   #startBatch(partition: Partition, stored: Promise<Published | AppendRejected>): PublishBatch {
     const topics: TopicCount[] = [];
     const charges: RetainedCharge[] = [];
-    const retained = stored.then(async (result): Promise<RetainedResult> => {
+    const retained = stored.then(async (result): Promise<PublishResult> => {
       if (this.#batch === batch) this.#batch = undefined;
       const tableResult =
         result.refused === undefined
