@@ -66,15 +66,15 @@ export const MQTT_RULES = {
     edits: [
       [
         'protocols/mqtt/persistence/durable-session.ts',
-        'this.#heldPackets.push(packet); this.#heldBytes += packet.length;',
-        'this.#session.release(packet);',
+        'const wasHolding = this.isHolding;',
+        'this.#session.release(payload ? Buffer.concat([packet, payload]) : packet); return; const wasHolding = false;',
       ],
     ],
   },
   'uncertain-publish-is-not-refused': {
     workload: 'mqtt-messages',
     faults: ['false-eviction'],
-    edits: [['protocols/mqtt/publish/publish-flow.ts', 'result.isUncertain', 'false']],
+    edits: [['protocols/mqtt/publish/publish-flow.ts', 'if (isUncertain)', 'if (false)']],
   },
   // Missing and false wills
   'lost-connection-keeps-will': {

@@ -394,7 +394,7 @@ describe('a wrongly evicted node', () => {
     expect(await watcher.next()).toBe('uncertain');
     await nodes.evict(first);
     restore();
-    expect(await publisher.end()).toMatchObject([{ cmd: 'disconnect' }]);
+    expect(await publisher.end()).toEqual([]);
     await publishQos2(await nodes.connect(second, id), topic, 'uncertain', 1);
     await publishQos2(idle, topic, 'connected', 1);
     expect(await watcher.rest()).toEqual(['connected']);
