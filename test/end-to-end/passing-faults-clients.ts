@@ -1,11 +1,14 @@
 // The writers and followers of passing-faults.slow.test.ts. All messages go to the topics "plant" and "plant-new".
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Kafka, logLevel } from 'kafkajs';
 import type { IClientOptions, IClientPublishOptions } from 'mqtt';
 import { expect } from 'vitest';
+import { Consumer } from '../../src/embedded/consumer.ts';
 import type { TestHub } from '../helpers/hub.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import type { SinkEndpoint } from '../helpers/sink-endpoint.ts';
+import { polylog } from '../helpers/volume-pool.ts';
 import { readingsOf } from './bridge-fixture.ts';
 
 export interface Site {
@@ -94,6 +97,29 @@ export const FOLLOWERS: Record<string, (site: Site, name: string) => Promise<Rea
       const topics = await Promise.all(['plant', 'plant-new'].map((topic) => readingsOf(hub, topic)));
       return topics.flat().map(({ value }) => value);
     },
+  async embedded({ hub, onEnd }) {
+    const values: string[] = [];
+    for (const topic of ['plant', 'plant-new']) {
+      const consumer = new Consumer(hub.broker.hub, topic, { from: 'earliest' });
+      onEnd(() => consumer.close());
+      void (async () => {
+        for await (const { value } of consumer) values.push(`${value}`);
+      })();
+    }
+    return () => values;
+  },
+  async 'dead-letters'(site, name) {
+    await polylog(site.hub, 'topics create dlq.plant --config errors.deadletterqueue.group.enable=true');
+    await polylog(
+      site.hub,
+      'queues settings failing share.delivery.count.limit=2 polylog.retry.delay.ms=0 errors.deadletterqueue.topic.name=dlq.plant errors.deadletterqueue.copy.record.enable=true',
+    );
+    const worker = await device(site, name, 5, {
+      customHandleAcks: (_topic, _payload, _packet, done) => done(0x80),
+    });
+    await worker.subscribeAsync('$queue/failing/+/#', { qos: 1 });
+    return async () => (await readingsOf(site.hub, 'dlq.plant')).map(({ value }) => value);
+  },
   async group(site, groupId) {
     const values: string[] = [];
     const consumer = kafkaOf(site).consumer({
@@ -137,15 +163,21 @@ function mqttWriter(
 ) {
   return async (site: Site, name: string): Promise<Write> => {
     const client = await device(site, name, version);
+    const releases: unknown[] = [];
+    client.on('packetsend', ({ cmd, messageId }) => cmd === 'pubrel' && releases.push(messageId));
     return (value, number) =>
-      client.publishAsync(topicOf(number), value, { qos: 1, ...options }).catch((error) => {
-        // PUBCOMP has this code for a repeated PUBREL, which is no error during recovery (section 3.7.2.1).
-        if (error.code !== 0x92) throw error;
-      });
+      new Promise<void>((resolve, reject) =>
+        client.publish(topicOf(number), value, { qos: 1, ...options }, (error, answer) => {
+          // 0x92 for a repeated PUBREL is no error during recovery (section 3.7.2.1).
+          const isRepeated = releases.filter((id) => id === answer?.messageId).length > 1;
+          if (!error || (isRepeated && answer?.cmd === 'pubcomp' && answer.reasonCode === 0x92)) resolve();
+          else reject(error);
+        }),
+      );
   };
 }
 
-function mqttFollower(filter: string) {
+export function mqttFollower(filter: string) {
   return async (site: Site, name: string): Promise<Read> => {
     const values: string[] = [];
     const client = await device(site, name, 5);

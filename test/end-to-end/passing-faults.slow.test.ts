@@ -6,10 +6,10 @@ import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { PASSING_FAULTS } from '../helpers/passing-faults.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
-import { bridgeTo } from './bridge-fixture.ts';
-import { FOLLOWERS, type Site, sendDelayed, WRITERS } from './passing-faults-clients.ts';
+import { bridgeTo, readingsOf } from './bridge-fixture.ts';
+import { FOLLOWERS, mqttFollower, type Site, sendDelayed, WRITERS } from './passing-faults-clients.ts';
 
-const WAIT = { timeout: 40_000, interval: 20 };
+const WAIT = { timeout: 40_000, interval: 100 };
 const VALUES_DURING_FAULT = 3;
 
 const configOf = ({ remote, endpoint }: Pick<Site, 'remote' | 'endpoint'>) => `
@@ -101,6 +101,20 @@ it.each(Object.keys(PASSING_FAULTS))(
     await expectComplete();
     send(VALUES_DURING_FAULT + 1);
     await expectComplete();
+
+    const lastValues = sent.filter((value) => value.endsWith(':4') && !value.startsWith('new-topic'));
+    await expect
+      .poll(await mqttFollower('$last/plant/#')(site, 'last'), WAIT)
+      .toEqual(expect.arrayContaining(lastValues));
+    const retained = sent.filter((value) => /^(retained|will|http-publish|due)/.test(value));
+    await expect
+      .poll(await mqttFollower('plant/#')(site, 'late'), WAIT)
+      .toEqual(expect.arrayContaining(retained));
+    const departures = async () =>
+      (await readingsOf(site.hub, 'events')).flatMap(
+        ({ value }) => /"disconnected","clientId":"(will-\d)"/.exec(value)?.[1] ?? [],
+      );
+    await expect.poll(async () => new Set(await departures()).size, WAIT).toBe(VALUES_DURING_FAULT + 2);
 
     expect(faulty.hasStruck()).toBe(true);
     const stored = await new Map(followers).get('http')!();

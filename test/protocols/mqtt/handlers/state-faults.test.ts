@@ -47,3 +47,24 @@ it.each([
   expect(await device.end()).toEqual([]);
   expect(partition.logEndOffset).toBe(packet.cmd === 'publish' ? 1 : 0);
 });
+
+it('stores a QoS 2 message once if its release cannot be written, and completes the repeated PUBREL', async () => {
+  const { hub, client } = await serve();
+  const [partition] = hub.topics.getOrCreate('t').partitions;
+  const session = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 60 } };
+  const device = await client(5, session);
+  device.send(publishPacket('t', { qos: 2, messageId: 1 }));
+  await device.expect('pubrec');
+  hub.stateLog('__mqtt_sessions').rejection = FULL;
+  device.send({ cmd: 'pubrel', messageId: 1 });
+  expect(await device.end()).toEqual([]);
+  hub.stateLog('__mqtt_sessions').rejection = undefined;
+
+  const resumed = await client(5, session);
+  resumed.send({ cmd: 'pubrel', messageId: 1 });
+  expect(await resumed.expect('pubcomp')).toMatchObject({ messageId: 1, reasonCode: 0x92 });
+  expect(partition.logEndOffset).toBe(1);
+  resumed.send(publishPacket('t', { qos: 2, messageId: 1 }));
+  await resumed.expect('pubrec');
+  expect(partition.logEndOffset).toBe(2);
+});
