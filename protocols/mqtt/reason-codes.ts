@@ -103,3 +103,6 @@ export const REASON_BY_ERROR: Readonly<Record<AppendRejection | TopicErrorCode, 
   conflict: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   'unknown-outcome': REASON.IMPLEMENTATION_SPECIFIC_ERROR,
 };
+
+/** A CONNACK user property. `explicit` means that every final refusal has a reason code, so silence is a temporary fault. */
+export const REFUSALS_PROPERTY = 'polylog-refusals';

@@ -8,6 +8,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type MockBehaviour, type MockConnection, startMockBroker } from '../helpers/mock-broker.ts';
 import { connectPacket } from '../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
+import { serve } from '../protocols/mqtt/front-end-fixture.ts';
 import { runCommand } from '../src/cli/run-command.ts';
 import { startReloadable } from '../src/lifecycle/reloadable-hub.ts';
 import { BOTH_WAYS, bridgeTo, clientOf, LISTENER, reaches } from './bridge-fixture.ts';
@@ -84,6 +85,36 @@ it.each([
   await Promise.all([device.publish('plant/unavailable', 'delayed'), device.publish('plant/a', 'other')]);
   await reaches(edge, { sent: 2, dropped: 0, lag: 0 });
   expect(remote.payloads()).toContain('delayed');
+});
+
+it.each([
+  ['holds it', {}],
+  ['closes the connection', { isUncertain: true }],
+] as const)('keeps a message while a hub with one failed partition %s', async (_title, outcome) => {
+  const { hub, frontEnd, port } = await serve();
+  const [failed] = hub.topics.getOrCreate('failed').partitions;
+  failed.rejection = { refused: 'timeout', message: 'the partition has no leader', ...outcome };
+  const clock = new SkippingClock();
+  const settings = 'out = ["failed/#", "plant/#"]\nack_timeout = "10s"';
+  const edge = await startReloadable(LISTENER + bridgeTo(port, settings), { clock });
+  await reaches(edge, { state: 'connected' });
+  const device = await clientOf(edge);
+  await Promise.all([device.publish('failed/a', 'delayed'), device.publish('plant/a', 'other')]);
+  let timedOutCount = 0;
+  const hasRetriedOrSkipped = () => {
+    const [, connectCount, , publishCount] = frontEnd.counters.received;
+    // Once per attempt, because a skip during the following ping would look like a stalled link.
+    if (frontEnd.counters.publishesWaiting > 0 && publishCount > timedOutCount) {
+      timedOutCount = publishCount;
+      clock.skip(10_001);
+    }
+    return connectCount > 7 || edge.events.includes('mqtt-bridge-message-refused');
+  };
+  await expect.poll(hasRetriedOrSkipped, { interval: 20, timeout: 20_000 }).toBe(true);
+  failed.rejection = undefined;
+  hub.clock.advance(5000);
+  await reaches(edge, { sent: 2, dropped: 0, lag: 0 });
+  expect(failed.logEndOffset).toBeGreaterThan(0);
 });
 
 it('slows down on Quota exceeded without reconnecting', async () => {

@@ -7,7 +7,7 @@ import { RECORD_TIME_PROPERTY } from '../output/message-output.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { PROPERTY } from '../packets/properties.ts';
 import { TIMESTAMP_PROPERTY } from '../publish/timestamp.ts';
-import { describeReason, isFailure, REASON } from '../reason-codes.ts';
+import { describeReason, isFailure, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
 import type { LocalClient } from '../system/local-client.ts';
 import type { Crossing } from './crossing.ts';
 import { localPackets } from './local-session.ts';
@@ -139,13 +139,15 @@ export class Outbound {
 
   /** Records why the connection ended against the messages in flight. Call it after closing the connection. */
   close(cause: unknown): void {
-    const { queue, crossing } = this.#options;
+    const { queue, crossing, capabilities } = this.#options;
     this.#isStopped = true;
     this.#sendTimer?.cancel();
     if (cause instanceof RemoteError) {
       const { message: reason, code: reasonCode } = cause;
       const isIgnored = reasonCode === 'ignored';
       const isThrottled = THROTTLING_CODES.includes(reasonCode) || (isIgnored && this.#hasAccepted);
+      const isSilent = isIgnored || reasonCode === undefined;
+      const isOutage = isSilent && capabilities.userProperties?.[REFUSALS_PROPERTY] === 'explicit';
       const unacknowledged = queue.unacknowledged();
       if (isThrottled && !queue.oldest?.failures) this.#slowDown(reason, HOLD_MS.afterDisconnect);
       for (const entry of unacknowledged) {
@@ -153,7 +155,7 @@ export class Outbound {
         else if (queue.isBystander(entry) && !isIgnored) crossing.noteFailure(entry.source, reason);
         else if (this.#isCut(entry, reasonCode))
           this.#fail(entry, `${reason}, during an upload of ${entry.payloadBytes} bytes`, 'cut');
-        else this.#fail(entry, reason, failureKind(reasonCode));
+        else this.#fail(entry, reason, isOutage ? 'outage' : failureKind(reasonCode));
       }
     }
     crossing.dropped.offline += queue.suspend();

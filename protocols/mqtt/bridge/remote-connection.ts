@@ -91,7 +91,12 @@ export class RemoteConnection {
   async connect(clientId: string, clean: boolean): Promise<IConnackPacket> {
     const { protocolVersion, user, password, keepaliveSeconds, inflightMax, bridgeFlag } = this.#bridge;
     // With a Maximum Packet Size, the broker would discard larger messages without notice [MQTT-3.1.2-25].
-    const properties = { sessionExpiryInterval: clean ? 0 : NEVER_EXPIRES, receiveMaximum: inflightMax };
+    const properties = {
+      sessionExpiryInterval: clean ? 0 : NEVER_EXPIRES,
+      receiveMaximum: inflightMax,
+      // This is the default, but stating it makes a Polylog hub send `REFUSALS_PROPERTY`.
+      requestProblemInformation: true,
+    };
     const packet: Packet = {
       cmd: 'connect',
       protocolVersion,

@@ -22,7 +22,7 @@ import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/ses
 import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
-import { CONNACK_3, REASON } from '../reason-codes.ts';
+import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { type Identified, identify } from '../security/identify.ts';
 import { withGeneration } from '../security/session-owner.ts';
@@ -391,6 +391,10 @@ function capabilities(
     sharedSubscriptionAvailable: true,
     ...(packet.sessionExpirySeconds === expirySeconds ? {} : { sessionExpiryInterval: expirySeconds }),
     ...(packet.wantsResponseInformation ? { responseInformation: responseTopicPrefix(clientId) } : {}),
+    // Bridges ask in this way. The property must not make CONNACK too large for a client [MQTT-3.2.2-20].
+    ...(packet.wantsProblemInformation && packet.packetBytesMax === Number.MAX_SAFE_INTEGER
+      ? { userProperties: { [REFUSALS_PROPERTY]: 'explicit' } }
+      : {}),
     ...(packet.clientId === '' ? { assignedClientIdentifier: clientId } : {}),
     ...(keepAliveMaxSeconds === undefined ? {} : { serverKeepAlive: keepAliveMaxSeconds }),
   };
@@ -441,7 +445,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     inflightMax: Math.min(packet.receiveMaximum, options.inflightMax),
     packetBytesMax: packet.packetBytesMax,
     outputBytesMax: options.outputBytesMax,
-    wantsProblemInformation: packet.wantsProblemInformation,
+    wantsProblemInformation: packet.wantsProblemInformation ?? true,
     topicAliasMaximum: Math.min(
       packet.topicAliasMaximum,
       ALIASES_PER_CACHE_ENTRY * cacheEntriesPerClient(options, context.clients.size),

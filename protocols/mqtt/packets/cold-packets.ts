@@ -21,6 +21,7 @@ export interface ConnackProperties {
   readonly responseInformation?: string;
   readonly authenticationMethod?: string;
   readonly authenticationData?: Buffer;
+  readonly userProperties?: Record<string, string>;
 }
 
 /** @param code an MQTT 5 reason code or an MQTT 3 return code. */

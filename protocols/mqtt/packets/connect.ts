@@ -26,8 +26,8 @@ export interface ConnectPacket {
   /** Maximum Packet Size; unlimited by default. */
   readonly packetBytesMax: number;
   readonly topicAliasMaximum: number;
-  /** Request Problem Information (section 3.1.2.11.7). */
-  readonly wantsProblemInformation: boolean;
+  /** Request Problem Information (section 3.1.2.11.7). If it is absent, the default is true. */
+  readonly wantsProblemInformation: boolean | undefined;
   readonly wantsResponseInformation: boolean;
   readonly authenticationMethod: string | undefined;
   readonly authenticationData?: Buffer | undefined;
@@ -135,7 +135,7 @@ function readConnectProperties(reader: PacketReader, version: Version) {
     receiveMaximum: 65_535,
     packetBytesMax: Number.MAX_SAFE_INTEGER,
     topicAliasMaximum: 0,
-    wantsProblemInformation: true,
+    wantsProblemInformation: undefined as boolean | undefined,
     wantsResponseInformation: false,
     authenticationMethod: undefined as string | undefined,
     authenticationData: undefined as Buffer | undefined,

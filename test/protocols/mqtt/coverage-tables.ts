@@ -87,7 +87,7 @@ const PROPERTIES: Record<keyof typeof PROPERTY, Description> = {
   MAXIMUM_QOS: { notes: 'Omitted, meaning 2' },
   RETAIN_AVAILABLE: { sentIn: 'CONNACK', notes: '1' },
   USER_PROPERTY: {
-    sentIn: 'PUBLISH',
+    sentIn: 'CONNACK, PUBLISH',
     notes:
       'Stored as headers and forwarded, up to `mqtt.user_properties_max` and `mqtt.user_properties_size_max`. Ignored outside messages, except `polylog.from` in SUBSCRIBE',
   },

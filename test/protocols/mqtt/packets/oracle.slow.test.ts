@@ -118,7 +118,7 @@ describe('decodes packets encoded by mqtt-packet', () => {
           receiveMaximum: sentProperties.receiveMaximum ?? 65_535,
           packetBytesMax: sentProperties.maximumPacketSize ?? Number.MAX_SAFE_INTEGER,
           topicAliasMaximum: sentProperties.topicAliasMaximum ?? 0,
-          wantsProblemInformation: sentProperties.requestProblemInformation ?? true,
+          wantsProblemInformation: sentProperties.requestProblemInformation,
           wantsResponseInformation: sentProperties.requestResponseInformation ?? false,
           authenticationMethod: sentProperties.authenticationMethod,
         });
