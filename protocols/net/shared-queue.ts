@@ -27,7 +27,8 @@ export async function bindSharedQueue(
   let stopCopying: (() => Promise<void>) | undefined;
   const onError = (error: Error): void => handler.onError(error);
   const noteAccepted = watchBacklog(() => {
-    if (!server.listening) return;
+    // In Electron or a single executable, the child could be a second instance of the application.
+    if (!server.listening || !/\/node(js)?[-\d.]*$/.test(process.execPath)) return;
     try {
       stopCopying = copyHandle(server, descriptorCount - 1, onError, (handle) =>
         copies.push(listen({ handle }, socketOptions, handler).catch((error) => void onError(error))),
@@ -83,7 +84,7 @@ function copyHandle(
 ): () => Promise<void> {
   const child = spawn(process.execPath, ['-e', ECHO_SCRIPT], {
     stdio: ['ignore', 'ignore', 'ignore', 'ipc'],
-    env: { ...process.env, NODE_OPTIONS: '', ELECTRON_RUN_AS_NODE: '1' },
+    env: { ...process.env, NODE_OPTIONS: '' },
     timeout: COPY_TIMEOUT_MS,
   });
   const closed = new Promise<void>((resolve) => child.once('close', () => resolve()));

@@ -95,3 +95,22 @@ it.runIf(process.platform === 'linux')(
     });
   },
 );
+
+it('starts no second instance of an application that embeds Node', async () => {
+  let nowMs = 0;
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += BACKLOG_MS));
+  const { execPath } = process;
+  process.execPath = '/missing/application';
+  onTestFinished(() => {
+    process.execPath = execPath;
+    clock.mockRestore();
+  });
+  const onError = vi.fn();
+  const { port, close } = await FLEET_SOCKETS.bind(
+    { ...ADDRESS, keepsOrder: true },
+    { onSocket: (socket) => socket.destroy(), onError },
+  );
+  onTestFinished(close);
+  await Promise.all(Array.from({ length: 24 }, () => once(connect(port, ADDRESS.host).resume(), 'close')));
+  expect(onError).not.toHaveBeenCalled();
+});
