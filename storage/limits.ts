@@ -9,6 +9,12 @@ export const SEGMENT_BYTES_MAX = 2 ** 31 - 1;
 /** Size of a partition's first tail cache chunk (its write buffer). It is small because most partitions are idle. */
 export const CHUNK_BYTES_MIN = 16 * 1024;
 
+/**
+ * With this many chunks in the cache, a first chunk has the pool's smallest size. Thousands of partitions that write at
+ * once would otherwise overfill the cache, lose the use of the journal, and flush one by one.
+ */
+export const CROWDED_CACHE_CHUNKS = 512;
+
 /** Chunks double up to this size, which balances allocation frequency against eviction granularity. */
 export const CHUNK_BYTES_MAX = 1024 * 1024;
 

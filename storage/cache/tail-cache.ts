@@ -7,12 +7,12 @@
 //
 // Bytes below `filledBytes` are immutable. An evicted chunk's buffer is reused only after all its ranges are released.
 
-import type { BufferPool } from '../base/buffer-pool.ts';
+import { type BufferPool, POOLED_BUFFER_BYTES_MIN } from '../base/buffer-pool.ts';
 import { retainHiddenClass } from '../base/hidden-class.ts';
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { LruList, type LruNode } from '../base/lru-list.ts';
 import { viewOf } from '../format/frame.ts';
-import { CHUNK_BYTES_MAX, CHUNK_BYTES_MIN } from '../limits.ts';
+import { CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CROWDED_CACHE_CHUNKS } from '../limits.ts';
 import type { RangeLocation, Segment } from '../segments/segment.ts';
 
 export class Chunk implements LruNode<Chunk> {
@@ -121,6 +121,7 @@ export class TailCache {
   /** Chunks that eviction skipped because they were unflushed, in order of flushing. They are evicted first. */
   readonly #overdueChunks = new LruList<Chunk>();
   #bytes = 0;
+  #chunkCount = 0;
   #externalBytes = 0;
 
   constructor(bytesMax: number, pool: BufferPool) {
@@ -130,6 +131,11 @@ export class TailCache {
 
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** @internal */
+  get firstChunkBytes(): number {
+    return this.#chunkCount < CROWDED_CACHE_CHUNKS ? CHUNK_BYTES_MIN : POOLED_BUFFER_BYTES_MIN;
   }
 
   /** Charges another cache's change in size against the limit. */
@@ -145,6 +151,7 @@ export class TailCache {
 
   add(chunk: Chunk): void {
     chunk.isCached = true;
+    this.#chunkCount++;
     link(chunk, this.#chunks);
     this.#bytes += chunk.bytes.length;
     this.trim();
@@ -159,6 +166,7 @@ export class TailCache {
   remove(chunk: Chunk): void {
     if (!chunk.isCached) return;
     chunk.isCached = false;
+    this.#chunkCount--;
     unlink(chunk);
     this.#bytes -= chunk.bytes.length;
     // A write may still be using the buffer.
@@ -227,7 +235,7 @@ export class PartitionTail implements ChunkOwner {
   /** Adds a chunk of at least `minBytes`. Sizes double, and restart from the minimum once all chunks are evicted. */
   addChunk(minBytes: number): Chunk {
     const newest = this.#chunks.at(-1);
-    const targetBytes = newest === undefined ? CHUNK_BYTES_MIN : 2 * newest.bytes.length;
+    const targetBytes = newest === undefined ? this.#cache.firstChunkBytes : 2 * newest.bytes.length;
     const chunk = this.#cache.newChunk(Math.max(Math.min(targetBytes, this.chunkBytesMax), minBytes), this);
     if (newest !== undefined && newest.filledBytes === 0) {
       this.#chunks.pop();

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 import { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { type Chunk, ChunkRange, PartitionTail, TailCache } from '../../../storage/cache/tail-cache.ts';
 import { CHUNK_BYTES_MIN } from '../../../storage/limits.ts';
+import { STORE_DEFAULTS } from '../../../storage/store-options.ts';
 
 /** A cache that holds two minimum-size chunks. */
 function createCache(): { readonly pool: BufferPool; readonly tail: PartitionTail; filled(): Chunk } {
@@ -70,4 +71,13 @@ it('evicts chunks that were unflushed at their turn once they are flushed, oldes
   expect([evicted, cache.isOverfull]).toEqual([[0, 1, 2], false]);
   tail.release();
   expect(cache.bytes).toBe(0);
+});
+
+it('has room for a small unflushed batch in each of 10,000 partitions', () => {
+  const cache = new TailCache(STORE_DEFAULTS.tailCacheBytes, new BufferPool(0));
+  const tails = Array.from({ length: 10_000 }, () => new PartitionTail(cache, () => {}));
+  for (const tail of tails) tail.withCapacity(300);
+  expect(cache.isOverfull).toBe(false);
+  for (const tail of tails) tail.release();
+  expect(tails[0]!.withCapacity(300).bytes).toHaveLength(CHUNK_BYTES_MIN);
 });
