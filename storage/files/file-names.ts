@@ -4,6 +4,7 @@ export const NODE_FILE = 'node.json';
 export const REPLICAS_FILE = 'replicas.json';
 export const CLOCK_FILE = 'clock.json';
 export const LOG_ENDS_FILE = 'log-ends.json';
+export const ADDED_LOG_ENDS_FILE = 'log-ends-added.json';
 export const SCRUB_FILE = 'scrub.json';
 export const DAMAGE_FILE = 'damage.json';
 export const PLACEMENT_FILE = 'volumes.json';

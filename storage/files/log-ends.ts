@@ -4,14 +4,16 @@
 import { join } from 'node:path';
 import type { Clock, Logger, Timer } from '../base/environment.ts';
 import type { LogIdentity } from '../base/log-types.ts';
-import { LOG_ENDS_FILE } from './file-names.ts';
+import { ADDED_LOG_ENDS_FILE, LOG_ENDS_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
-import { asFields, isOffset, readJsonFile, writeJsonFile } from './metadata-file.ts';
+import { asFields, isOffset, readJsonFile, removeIfExists, writeJsonFile } from './metadata-file.ts';
 
 const RETRY_MS = 60_000;
 /** A large file is followed by a pause, because thousands of topics can get their first records in a row. */
 const TOPICS_PER_PAUSE = 100;
 const PAUSE_MS = 50;
+/** Beside a file with more topics than this, up to this many new topics go into a second file of the same format. */
+const ADDED_TOPICS_MAX = 256;
 
 interface Environment {
   readonly fileSystem: FileSystem;
@@ -36,7 +38,25 @@ export interface StoredLogEnds {
 
 /** A missing or corrupt file counts as empty. */
 export async function readLogEnds(fileSystem: FileSystem, directory: string): Promise<StoredLogEnds> {
-  const fields = asFields(await readJsonFile(fileSystem, join(directory, LOG_ENDS_FILE)));
+  const ends = await readEndsFile(fileSystem, join(directory, LOG_ENDS_FILE));
+  const added = await readEndsFile(fileSystem, join(directory, ADDED_LOG_ENDS_FILE));
+  // Where both files have a topic, the main one is newer.
+  const topicIds = [...added.bounds.keys()].filter((topicId) => !ends.bounds.has(topicId));
+  return copyTopics(topicIds, added, ends);
+}
+
+function copyTopics(topicIds: Iterable<string>, from: StoredLogEnds, to: StoredLogEnds): StoredLogEnds {
+  for (const topicId of topicIds) {
+    for (const kind of ['bounds', 'floors'] as const) {
+      const offsets = from[kind].get(topicId);
+      if (offsets !== undefined) to[kind].set(topicId, offsets);
+    }
+  }
+  return to;
+}
+
+async function readEndsFile(fileSystem: FileSystem, path: string): Promise<StoredLogEnds> {
+  const fields = asFields(await readJsonFile(fileSystem, path));
   return { bounds: parseOffsets(fields?.['topics']), floors: parseOffsets(fields?.['floors']) };
 }
 
@@ -80,7 +100,10 @@ function writeLogEnds(
 export class LogEnds {
   readonly #environment: Environment;
   readonly #path: string;
+  readonly #addedPath: string;
   readonly #ends: StoredLogEnds;
+  /** The topics that the main file lacks. Undefined if it is also outdated in another way. */
+  #added: Set<string> | undefined;
   #isChanged = false;
   /** Whether a stored bound is too low, or a floor too high. Other changes can wait for the next write. */
   #isRaised = false;
@@ -88,19 +111,16 @@ export class LogEnds {
   #writing: Promise<void> | undefined;
   #pause: Timer | undefined;
 
-  private constructor(environment: Environment, path: string, ends: StoredLogEnds) {
+  private constructor(environment: Environment, directory: string, ends: StoredLogEnds) {
     this.#ends = ends;
     this.#environment = environment;
-    this.#path = path;
+    this.#path = join(directory, LOG_ENDS_FILE);
+    this.#addedPath = join(directory, ADDED_LOG_ENDS_FILE);
   }
 
   /** A missing or corrupt file counts as empty, and is written again as the logs open. */
   static async load(environment: Environment, directory: string): Promise<LogEnds> {
-    return new LogEnds(
-      environment,
-      join(directory, LOG_ENDS_FILE),
-      await readLogEnds(environment.fileSystem, directory),
-    );
+    return new LogEnds(environment, directory, await readLogEnds(environment.fileSystem, directory));
   }
 
   get(log: LogKey): LogEnd {
@@ -110,6 +130,8 @@ export class LogEnds {
   set(log: LogKey, bound: number, floor = 0): void {
     const previous = this.get(log);
     if (bound === previous.bound && floor === previous.floor) return;
+    if (!this.#ends.bounds.has(log.topicId)) this.#added?.add(log.topicId);
+    else if (!this.#added?.has(log.topicId)) this.#added = undefined;
     setOffset(this.#ends.bounds, log, bound);
     if (floor !== previous.floor) setOffset(this.#ends.floors, log, floor);
     this.#isChanged = true;
@@ -119,6 +141,7 @@ export class LogEnds {
   }
 
   deleteTopic(topicId: string): void {
+    this.#added = undefined;
     this.#ends.floors.delete(topicId);
     if (this.#ends.bounds.delete(topicId)) this.#isChanged = true;
   }
@@ -128,6 +151,7 @@ export class LogEnds {
     this.#isClosed = true;
     await this.#writing;
     this.#pause?.cancel();
+    this.#added = undefined;
     if (this.#isChanged) await this.#write();
   }
 
@@ -146,12 +170,24 @@ export class LogEnds {
 
   async #write(): Promise<boolean> {
     const { fileSystem, log } = this.#environment;
-    this.#isChanged = false;
+    const added = this.#added;
     this.#isRaised = false;
     try {
+      if (added && added.size <= ADDED_TOPICS_MAX && this.#ends.bounds.size - added.size > ADDED_TOPICS_MAX) {
+        await writeLogEnds(
+          fileSystem,
+          this.#addedPath,
+          copyTopics(added, this.#ends, { bounds: new Map(), floors: new Map() }),
+        );
+        return true;
+      }
+      this.#isChanged = false;
+      this.#added = new Set();
       await writeLogEnds(fileSystem, this.#path, this.#ends);
+      await removeIfExists(fileSystem, this.#addedPath);
       return true;
     } catch (error) {
+      this.#added = undefined;
       this.#isChanged = true;
       this.#isRaised = true;
       log.warn('log.ends-not-written', { path: this.#path, error });
