@@ -299,6 +299,7 @@ class MappedTopicName implements KafkaTopicName {
   readonly #partition: PartitionId | undefined;
   readonly #isLegacy: boolean;
   #legacy: KafkaTopicName | undefined;
+  #replaced: { readonly rules: readonly CompiledRule[]; readonly name: KafkaTopicName } | undefined;
   #version = -1;
   #isDownlink = false;
   #earlierMappings: KafkaTopicName['earlierMappings'] = [];
@@ -346,6 +347,28 @@ class MappedTopicName implements KafkaTopicName {
   get isDownlink(): boolean {
     if (this.#version !== this.#mappings.version) this.#refresh();
     return this.#isDownlink;
+  }
+
+  onArrival(offset: number): KafkaTopicName {
+    const id = this.#partition;
+    const rules = this.#mappings.history.findLast(({ endOffsets }) => {
+      const endOffset = (id && endOffsets[id.topicId]?.[id.partition]) ?? 0;
+      return offset < endOffset && endOffset !== UNKNOWN_END;
+    })?.rules;
+    if (rules === undefined) return this;
+    if (this.#replaced?.rules === rules) return this.#replaced.name;
+    const name: KafkaTopicName = {
+      text: this.text,
+      bytes: this.bytes,
+      isTopicKey: this.isTopicKey.bind(this),
+      reverseMapping: this.#createReverse(rules),
+      earlierMappings: [],
+      legacy: undefined,
+      onArrival: this.onArrival.bind(this),
+      isDownlink: this.isDownlink,
+    };
+    this.#replaced = { rules, name };
+    return name;
   }
 
   #refresh(): void {

@@ -42,6 +42,19 @@ export function reachPrefilter(
     name === defaultTopic || overlappingRules.some((rule) => rule.readKafkaTopic(name) !== undefined);
 }
 
+/** Returns the Kafka topics that follow from a filter's literal levels, without visiting any. Some may not exist. */
+export function namedTopicsOf(filter: string, rules: readonly CompiledRule[]): string[] {
+  const names = [kafkaTopicOf(filter)];
+  if (rules.length === 0) return names;
+  const pattern = filterPattern(filter);
+  for (const rule of rules) {
+    if (!intersects(rule.pattern, pattern)) continue;
+    const name = rule.kafkaTopicOf(filter, rule.captures(filter.split('/')) ?? new Map());
+    if (name !== undefined) names.push(name);
+  }
+  return names;
+}
+
 /** Returns at least the rules that can decide whether a record of `kafkaTopic` is delivered to the filter. */
 export function rulesAffecting(
   filter: Pattern,

@@ -17,6 +17,8 @@ export interface KafkaTopicName {
    * lie before records that it has passed as not matching, so its backlog from that release must keep its MQTT topics.
    */
   readonly legacy: KafkaTopicName | undefined;
+  /** Reads the record at this offset under the rules that were in effect when it arrived. */
+  onArrival(offset: number): KafkaTopicName;
   /** Whether a downlink rule can produce this name. */
   readonly isDownlink: boolean;
 }

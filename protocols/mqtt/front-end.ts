@@ -51,6 +51,7 @@ import { createQueueFilters } from './queue/queue-filters.ts';
 import { QueueSubscriptions } from './queue/queue-subscriptions.ts';
 import { RecordReader } from './reader/record-reader.ts';
 import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
+import { RetainedCopies } from './retained/retained-copies.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
@@ -364,7 +365,12 @@ class ListeningFrontEnd implements MqttFrontEnd {
       dispatchers,
       devices,
       counters,
-      resumption: { hub, reader: catchUpReader, retained, routes },
+      resumption: {
+        hub,
+        reader: catchUpReader,
+        copiesOf: (session, inFlight) =>
+          new RetainedCopies(session, inFlight, { hub, retained, routes, turns: dispatchers.turns }),
+      },
       settings: options,
     });
     shared = await openShares(sessions, {

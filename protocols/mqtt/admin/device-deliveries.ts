@@ -160,7 +160,11 @@ class DeliverySearch {
         partitions.map((log) => positionIn(log, starts.get(log) ?? log.highWatermark)),
       );
     const isRead = await queues.visit(
-      queues.ofStored(this.#clientId, { subscriptions, cursors }, session.owner),
+      queues.ofStored(
+        this.#clientId,
+        { subscriptions, cursors, passedStamp: session.passedStamp },
+        session.owner,
+      ),
       (found) => {
         const key = keyOf(positionIn(found.partition, found.offset));
         const status = awaited.has(key)

@@ -1,6 +1,7 @@
 // Runs one dispatcher per partition while at least one subscription exists.
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
+import { namedTopicsOf } from '../../mapping/reach.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
@@ -38,6 +39,10 @@ interface DispatchersOptions
   qos0LagMaxMs(): number;
 }
 
+/** These bound the work and the size of a session's write. */
+const HOME_FILTERS_MAX = 32;
+const HOME_PARTITIONS_MAX = 128;
+
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
 export class Dispatchers {
@@ -74,6 +79,8 @@ export class Dispatchers {
       all: this.#dispatchers,
       snapshots: this.#snapshots,
       mappings: options.mappings,
+      arrivals: options.hub.arrivals,
+      homesOf: (filters) => this.#homesOf(filters),
       sourceOf: (position) => this.sourceOf(position),
     };
     options.mappings.onReplaced(() => {
@@ -335,6 +342,24 @@ export class Dispatchers {
       position: 0,
       closed: true,
     };
+  }
+
+  #homesOf(filters: Iterable<string>): LogSource[] {
+    const { hub, mappings } = this.#options;
+    const names = new Set<string>();
+    let filterCount = 0;
+    for (const filter of filters) {
+      for (const name of namedTopicsOf(filter, mappings.rules)) names.add(name);
+      if (++filterCount === HOME_FILTERS_MAX) break;
+    }
+    const homes: LogSource[] = [];
+    for (const name of names) {
+      for (const partition of hub.topics.get(name)?.partitions ?? []) {
+        const dispatcher = this.#dispatchers.get(partition);
+        if (dispatcher?.position && homes.push(dispatcher) === HOME_PARTITIONS_MAX) return homes;
+      }
+    }
+    return homes;
   }
 
   removeSession(session: Session): void {

@@ -34,13 +34,14 @@ export function restoreSession(
     : 0;
   session.inFlight.restore(delivery.inFlight, (delivery.lastPacketId + skippedIds) & 0xffff);
   session.lostToRetention = delivery.lostToRetention ?? 0;
+  session.passedStamp = delivery.checkpoint?.passedStamp;
   const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
   const cursors = new CursorChanges(
     dispatchers.cursorSources,
     session,
     stored.baseId,
     delivery.cursors ?? [],
-    delivery.checkpoint,
+    stored.snapshot && delivery.checkpoint,
   );
   for (const source of truncated) cursors.markMoved(source);
   const durable = new DurableSession(session, stored, cursors, storage, options);

@@ -3,6 +3,7 @@
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import { isStateClosed } from '../errors.ts';
+import type { WorkTurns } from '../limits/work-turns.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
@@ -11,13 +12,20 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { RetainedCopies, type RetainedCopiesOptions } from './retained-copies.ts';
 
 /** Allows for testing each filter. */
 const STEPS_PER_SUBSCRIPTION = 16;
 
-export interface ResumptionOptions extends RetainedCopiesOptions {
+export interface InFlightCopies {
+  /** Returns undefined unless the message is still retained. Rejects if the retained table cannot be read. */
+  read(position: LogPosition): Promise<{ message: MessageView; kafkaTopic: string } | undefined>;
+}
+
+export interface ResumptionOptions {
+  readonly hub: Hub;
+  readonly turns: WorkTurns;
   readonly reader: RecordReader;
+  copiesOf(session: Session, inFlight: readonly LogPosition[]): InFlightCopies;
   sourceOf(position: LogPosition): LogSource | undefined;
 }
 
@@ -31,7 +39,7 @@ export async function resendInFlight(
   inFlight: readonly StoredInFlight[],
   options: ResumptionOptions,
 ): Promise<void> {
-  const copies = new RetainedCopies(session, inFlight, options);
+  const copies = options.copiesOf(session, inFlight);
   for (const entry of inFlight) {
     const { packetId, awaited } = entry;
     if (awaited === 'pubcomp') {
@@ -51,7 +59,7 @@ export async function resendInFlight(
 async function resendPublish(
   session: Session,
   entry: StoredInFlight,
-  copies: RetainedCopies,
+  copies: InFlightCopies,
   { hub, reader, sourceOf }: ResumptionOptions,
 ): Promise<'blocked' | undefined> {
   const { offset } = entry;

@@ -83,6 +83,7 @@ export interface SessionContents {
   readonly will?: StoredWill | undefined;
   readonly inFlight?: StoredDelivery['inFlight'];
   readonly replayEnds?: StoredDelivery['replayEnds'];
+  readonly passedStamp?: number | undefined;
 }
 
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
@@ -276,10 +277,8 @@ export class SessionStore {
     if (delivery.checkpoint !== undefined && snapshot === undefined) {
       // A write during this read may have released the checkpoint.
       if (this.index.get(clientId)?.deliveryOffset !== deliveryOffset) return this.read(clientId);
-      // Resuming without cursors would repeat every old command. Session Present = 0 tells the client of the loss.
-      const error = new RecordUnreadable('The checkpoint of its cursors is lost, so the session starts anew');
-      this.#log.error('mqtt-session-unreadable', { clientId, error });
-      return undefined;
+      // The partitions that the session does not list are read from their beginning, which loses nothing.
+      this.#log.error('mqtt-session-checkpoint-lost', { clientId, checkpoint: delivery.checkpoint.id });
     }
     const chunked: StoredSubscription[] = [];
     const chunkByFilter = new Map<string, number>();
@@ -307,6 +306,8 @@ export class SessionStore {
         if (!(error instanceof RecordUnreadable) && (error as { code?: string }).code !== 'corrupt')
           throw error;
         this.#log.error('mqtt-session-unreadable', { checkpoint: id, error });
+        // The next session that refers to it must store it again.
+        this.#sharedCheckpointsOf(partition).applyCheckpoint(id, null, -1);
         return undefined;
       },
     );
@@ -333,6 +334,7 @@ export class SessionStore {
       inflight: inFlight.length,
       inFlight,
       replayEnds,
+      passedStamp: stored.delivery.checkpoint?.passedStamp,
       will,
     };
   }

@@ -18,6 +18,8 @@ export interface StartedSubscription extends Subscription<unknown> {
 export interface QueueOwner extends Subscriber {
   readonly owner: Owner;
   readonly subscriptions: ReadonlyMap<string, StartedSubscription>;
+  /** See `CheckpointReference.passedStamp`. */
+  readonly passedStamp?: number | undefined;
   mayRead(mqttTopic: string, kafkaTopic: string): boolean;
 }
 
@@ -63,7 +65,7 @@ export class Matcher {
   }
 
   topicOf(record: RecordReader, source: LogSource, wasOffline: boolean): Match<Session> {
-    const name = wasOffline ? record.queuedName(source) : source.name;
+    const name = wasOffline ? record.queuedName(source, this.#subscriber.passedStamp) : source.name;
     return this.#ownMatchesLeft > 0 || this.#session === undefined
       ? record.matchName(source, name)
       : record.match(source, name);

@@ -37,6 +37,7 @@ export interface StoredQueue {
   readonly subscriptions: readonly StoredSubscription[];
   /** A partition without a cursor is read from its beginning. */
   readonly cursors: readonly LogPosition[];
+  readonly passedStamp?: number | undefined;
 }
 
 export interface QueuedMessage {
@@ -101,6 +102,7 @@ export class Queues {
       qosMin: bridge?.storeAndForward ? 1 : 0,
       owner: principal?.name,
       subscriptions,
+      passedStamp: stored.passedStamp,
       mayRead: (...topics) =>
         principal === undefined ||
         !hub.access.enforced ||

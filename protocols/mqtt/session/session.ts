@@ -191,6 +191,8 @@ export class Session implements Recipient {
   delivered = 0;
   /** The ends of unfinished replays. Only a persistent session on a hub with receipts has them. */
   replayEnds: Map<string, LogPosition> | undefined;
+  /** See `CheckpointReference.passedStamp`. */
+  passedStamp: number | undefined;
   // Only outcomes/ changes these six.
   sendSecond = 0;
   sendCount = 0;
@@ -340,6 +342,7 @@ export class Session implements Recipient {
 
   /** Records that a replay has moved a cursor back from this position. */
   noteReplay(end: LogPosition): void {
+    this.passedStamp = undefined;
     if (this.durable === undefined || !this.writesReceipts) return;
     this.replayEnds ??= new Map();
     const key = topicPartitionKey(end);

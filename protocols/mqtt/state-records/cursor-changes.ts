@@ -24,6 +24,9 @@ export interface CursorSources {
   readonly all: ReadonlyMap<unknown, LogSource>;
   readonly snapshots: PositionSnapshots;
   readonly mappings: { readonly version: number };
+  readonly arrivals: { readonly latest: number };
+  /** The non-empty partitions in which the mapping stores the filters' messages, up to a limit. */
+  homesOf(filters: Iterable<string>): LogSource[];
   sourceOf(position: Omit<LogPosition, 'offset'>): LogSource | undefined;
 }
 
@@ -40,6 +43,7 @@ export interface CursorChange {
 interface CursorOwner {
   readonly lag: Lag | undefined;
   readonly subscriptions: ReadonlyMap<string, unknown>;
+  readonly passedStamp?: number | undefined;
 }
 
 export class CursorChanges {
@@ -116,7 +120,7 @@ export class CursorChanges {
   }
 
   #rebase(nowMs: number, usesCheckpoint: boolean): CursorChange {
-    const { all, snapshots, mappings } = this.#sources;
+    const { all, snapshots, mappings, arrivals } = this.#sources;
     const { lag, subscriptions } = this.#session;
     const previousBaseId = this.#baseId;
     this.#updatedAtMs = nowMs;
@@ -127,13 +131,26 @@ export class CursorChanges {
       if (this.#overrides.size > 0) this.#overrides.clear();
       return { cursors: this.#cursorPositions(new Set(all.values())).filter(({ offset }) => offset > 0) };
     }
-    const { snapshot, moved } = snapshots.current(nowMs, usesCheckpoint ? subscriptions : undefined);
-    this.#overrides = new Set([...moved, ...(lag?.divergentSources() ?? [])]);
+    const divergent = [...(lag?.divergentSources() ?? [])];
+    // No one stamp separates the passed records of a lagging session from its queue.
+    const isLive = divergent.length === 0;
+    const { snapshot, moved, isPartial } = snapshots.current(
+      nowMs,
+      usesCheckpoint && isLive ? subscriptions : undefined,
+    );
+    // These cursors prevent repeats if the checkpoint is damaged, or ignored by release 0.4.0.
+    const homes = usesCheckpoint ? this.#sources.homesOf(subscriptions.keys()) : [];
+    this.#overrides = new Set([...moved, ...divergent, ...homes]);
     this.#overridesAtRebase = this.#overrides.size;
     const cursors = this.#cursorPositions(this.#overrides);
     this.#baseId = usesCheckpoint ? undefined : snapshot.id;
     if (!usesCheckpoint) return snapshot.id === previousBaseId ? { cursors } : { base: snapshot, cursors };
-    this.#checkpoint = { id: snapshot.id, exceptions: [] };
+    const earlierStamp = isLive ? undefined : this.#session.passedStamp;
+    this.#checkpoint = {
+      id: snapshot.id,
+      exceptions: [],
+      passedStamp: isPartial ? arrivals.latest : earlierStamp,
+    };
     const change = { cursors, checkpoint: this.#checkpoint, sharedSnapshot: snapshot };
     return previousBaseId === undefined ? change : { ...change, base: null };
   }

@@ -4,11 +4,12 @@
 //
 //   b: version = 1; snapshot ID (position-snapshot.ts); positions
 //   c: version = 2; has-subscriptions flag; positions if set; last packet ID; topic IDs; in-flight messages;
-//      optionally, the messages lost to retention; optionally after that, a checkpoint's ID and its exceptions
+//      optionally, the messages lost to retention; optionally after that, a checkpoint's ID and its exceptions;
+//      optionally after that, the passed stamp
 //   k: a checkpoint, in the format of `b`. The sessions of one state partition share it.
 //
 // A checkpoint takes the place of the base. Release 0.5.0 wrote both, and such a session stays correct without its
-// checkpoint. Releases up to 0.4.0 ignore checkpoints.
+// checkpoint. Releases up to 0.4.0 ignore checkpoints, and 0.5.0 ignores the passed stamp.
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
 import {
@@ -36,6 +37,11 @@ export interface CheckpointReference {
   readonly id: string;
   /** Next offsets that differ from the checkpoint. {@link StoredDelivery.cursors} take precedence. */
   readonly exceptions: readonly LogPosition[];
+  /**
+   * Set if cursors lie before records that the session has passed as not matching. For this session, the records up to
+   * this arrival stamp keep the MQTT topics that they had on arrival, so that a later mapping rule cannot queue them.
+   */
+  readonly passedStamp?: number | undefined;
 }
 
 export interface StoredDelivery {
@@ -115,6 +121,7 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   if (checkpoint !== undefined) {
     writer.topicId(checkpoint.id);
     writePositions(writer, checkpoint.exceptions);
+    if (checkpoint.passedStamp !== undefined) writer.integer(checkpoint.passedStamp);
   }
   return writer.finish();
 }
@@ -172,6 +179,12 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
     lastPacketId,
     inFlight,
     ...(parser.remaining > 0 && { lostToRetention: parser.integer() }),
-    ...(parser.remaining > 0 && { checkpoint: { id: parser.topicId(), exceptions: readPositions(parser) } }),
+    ...(parser.remaining > 0 && {
+      checkpoint: {
+        id: parser.topicId(),
+        exceptions: readPositions(parser),
+        ...(parser.remaining > 0 && { passedStamp: parser.integer() }),
+      },
+    }),
   };
 }

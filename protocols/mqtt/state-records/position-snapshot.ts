@@ -71,7 +71,11 @@ export class PositionSnapshots {
   current(
     nowMs: number,
     filters?: ReadonlyMap<string, unknown>,
-  ): { readonly snapshot: PositionSnapshot; readonly moved: readonly LogSource[] } {
+  ): {
+    readonly snapshot: PositionSnapshot;
+    readonly moved: readonly LogSource[];
+    readonly isPartial: boolean;
+  } {
     if (this.#lastMoved && this.#lastMoved.position !== this.#lastPosition) this.noteMoved(this.#lastMoved);
     const mayOmit = filters !== undefined && this.moved.size > MOVED_MIN;
     if (mayOmit && nowMs - this.#takenAtMs >= SHARED_AGE_MS) this.clear();
@@ -89,7 +93,7 @@ export class PositionSnapshots {
       }
       this.#latest = { id, encoded: encodeCursors({ id, positions }) };
     }
-    return { snapshot: this.#latest, moved };
+    return { snapshot: this.#latest, moved, isPartial: mayOmit && this.moved.size > 0 };
   }
 
   clear(): void {

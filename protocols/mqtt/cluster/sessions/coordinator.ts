@@ -221,10 +221,7 @@ export class Coordinator {
     const sessionNumber = resumed?.session.sessionNumber ?? random.below(SESSION_NUMBER_LIMIT);
     const session = connectedSession(request, resumed?.session, sessionNumber, access.enforced);
     const scanned = resumed && this.state.unscanned.has(clientId) && { received: resumed.received };
-    // A session that has lost its cursors is replaced.
-    const { store } = this.state;
-    const removals = resumed === undefined && store.index.has(clientId) && store.removals(clientId);
-    await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned, ...removals })]);
+    await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned })]);
     return toAttached(request, holder, { ...(resumed ?? EMPTY_RECORDS), session });
   }
 

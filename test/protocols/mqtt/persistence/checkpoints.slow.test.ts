@@ -1,12 +1,28 @@
 // Random histories of sessions among enough partitions to use shared checkpoints.
 import fc from 'fast-check';
-import { expect, it } from 'vitest';
-import { type Connected, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { expect, it, onTestFinished } from 'vitest';
+import { type Connected, connect as connectTo, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { BASE, rule, startMappedHub } from '../../mapping/hub-fixture.ts';
 import { settle } from '../delivery/delivery-fixture.ts';
 import { serve } from '../front-end-fixture.ts';
 import { crash, leave, message, PERSISTENT, ping } from './sessions-fixture.ts';
 
 const TOPICS = 70;
+
+it('queues under a new mapping rule only the records that arrived after the session left', async () => {
+  const toml = `${BASE}[[topic]]\nname = "wide"\npartitions = ${TOPICS}\n`;
+  const node = await startMappedHub(toml);
+  onTestFinished(async () => void (await node.stop()));
+  const resume = () => connectTo(node.port('mqtt'), { clientId: 'valve', ...PERSISTENT });
+  const valve = await resume();
+  await subscribe(valve, 'valve/7');
+  // With so many moved partitions, the session omits the unrelated ones.
+  for (let index = 0; index < 20; index++) await node.produce({ topic: `t${index}`, key: '7' }, 'passed');
+  await leave(valve);
+  await node.produce({ topic: 't3', key: '7' }, 'queued');
+  await node.reload(toml + rule('valve/{id}', { topic: 't3', key: '{id}' }));
+  expect(String((await message(await resume())).payload)).toBe('queued');
+});
 
 const STEP = fc.record({
   action: fc.constantFrom(

@@ -190,8 +190,14 @@ it('resumes from the log after a memory shortage has emptied the caches', async 
   expect(stateReads).toBeGreaterThan(DEVICES);
 });
 
-it('starts a new session, and repeats no command, if the shared checkpoint is damaged', async () => {
+it('keeps the sessions of a damaged checkpoint, reports them, and repeats nothing from their own topics', async () => {
   const fleet = await serveFleet(100);
+  const { hub } = fleet.broker;
+  await fleet.vanish();
+  await fleet.sendCommands();
+  await fleet.arrive(true);
+  await fleet.sendUnrelated();
+  hub.clock.advance(60_000);
   await fleet.vanish();
   await fleet.sendCommands();
   const checkpoints = stateLogOf(fleet.broker)
@@ -200,7 +206,12 @@ it('starts a new session, and repeats no command, if the shared checkpoint is da
   expect(checkpoints).not.toEqual([]);
   for (const { value } of checkpoints) value?.fill(0);
   await fleet.crash();
-  for (const { connack } of await fleet.arrive(false)) expect(connack.sessionPresent).toBe(false);
+  const reports = () => JSON.stringify(hub.log.entries).match(/mqtt-session-checkpoint-lost/g);
+  for (const { connack } of await fleet.arrive(true)) expect(connack.sessionPresent).toBe(true);
+  expect(reports()).toHaveLength(DEVICES);
+  await fleet.vanish();
+  await fleet.arrive(false);
+  expect(reports()).toHaveLength(DEVICES);
 });
 
 it.each([100, 1000])(

@@ -2,26 +2,27 @@
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub } from '../../port/index.ts';
 import type { WorkTurns } from '../limits/work-turns.ts';
+import type { InFlightCopies } from '../persistence/resumption.ts';
 import type { Routes } from '../publish/routes.ts';
 import { MessageView } from '../records/message-view.ts';
-import { encodeTopic } from '../retained/retained-delivery.ts';
-import type { RetainedMessages } from '../retained/retained-messages.ts';
-import type { RetainedTopic } from '../retained/topic-index.ts';
 import type { Session } from '../session/session.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import { encodeTopic } from './retained-delivery.ts';
+import type { RetainedMessages } from './retained-messages.ts';
+import type { RetainedTopic } from './topic-index.ts';
 
 const NODES_PER_TURN = 1000;
 const STEPS_PER_NODE = 8;
 
-export interface RetainedCopiesOptions {
+interface RetainedCopiesOptions {
   readonly hub: Hub;
   readonly turns: WorkTurns;
   readonly retained: RetainedMessages;
   readonly routes: Routes;
 }
 
-export class RetainedCopies {
+export class RetainedCopies implements InFlightCopies {
   readonly #session: Session;
   readonly #inFlight: readonly LogPosition[];
   readonly #options: RetainedCopiesOptions;
@@ -33,7 +34,6 @@ export class RetainedCopies {
     this.#options = options;
   }
 
-  /** Returns undefined unless the message is still retained. Rejects if the table cannot be read. */
   async read(position: LogPosition): Promise<{ message: MessageView; kafkaTopic: string } | undefined> {
     const { hub, retained, routes } = this.#options;
     this.#topics ??= await this.#search();
