@@ -261,6 +261,8 @@ it('deletes the checkpoints that sessions have left behind', async () => {
     fleet.broker.hub.clock.advance(60_000);
   }
   await fleet.vanish();
+  // A deletion accompanies the next write.
+  await fleet.arrive(false);
   const { live } = stateLogOf(fleet.broker);
   expect([...live.keys()].filter((key) => key.startsWith('k'))).toHaveLength(1);
 });

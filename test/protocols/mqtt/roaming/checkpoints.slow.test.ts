@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { Coordinator } from '../../../../protocols/mqtt/cluster/sessions/coordinator.ts';
 import { SharedCheckpoints } from '../../../../protocols/mqtt/persistence/shared-checkpoints.ts';
+import { CursorBases } from '../../../../protocols/mqtt/state-records/cursor-base.ts';
 import { type Connected, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { leave, message } from '../persistence/sessions-fixture.ts';
 import { RoamingCluster } from './roaming-fixture.ts';
@@ -52,6 +53,18 @@ it('stores no checkpoint below feature level 5, and resumes from the reply of an
   const device = await nodes.connect(second, id);
   expect(await receive(device)).toBe('queued');
   expect(stored).not.toHaveBeenCalled();
+});
+
+it('resumes on another node without a loss or a repeat if the checkpoint is lost', async () => {
+  const { id, coordinator, second } = await storeSession();
+  vi.spyOn(SharedCheckpoints.prototype, 'offsetOf').mockReturnValue(-1);
+  vi.spyOn(CursorBases.prototype, 'find').mockReturnValue(undefined);
+  const logged = vi.spyOn(nodes.hub(coordinator).log, 'error');
+  expect(await receive(await nodes.connect(second, id))).toBe('queued');
+  expect(logged).toHaveBeenCalledWith(
+    'mqtt-session-checkpoint-lost',
+    expect.objectContaining({ clientId: id }),
+  );
 });
 
 it("resumes from a checkpoint on another node after its coordinator's failover", async () => {

@@ -64,7 +64,7 @@ describe('cursors of very many partitions', () => {
     const broker = await serveManyTopics();
     const client = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await subscribe(client, '#');
-    expect(written(broker, 0).find(({ kind }) => kind === 'b')!.bytes).toBeGreaterThan(TOPICS * 3);
+    expect(written(broker, 0).find(({ kind }) => kind === 'k')!.bytes).toBeGreaterThan(TOPICS * 3);
     const before = recordsOf(broker).length;
     for (let round = 0; round < 5; round++) {
       for (let index = 0; index < 3; index++) await broker.hub.produce(`t${index}`, { value: 'new' });
@@ -137,7 +137,7 @@ describe('cursors of very many partitions', () => {
     expect(written(broker, before)).toHaveLength(2);
   });
 
-  it('use the same base snapshot across sessions, and are not rewritten on reconnect', async () => {
+  it('use the same checkpoint across sessions, and are not rewritten on reconnect', async () => {
     const broker = await serveManyTopics();
     const [first, second] = [
       await broker.client(5, { clientId: 'one', ...PERSISTENT }),
@@ -145,16 +145,15 @@ describe('cursors of very many partitions', () => {
     ];
     await subscribe(first, '#');
     await subscribe(second, '#');
-    const bases = recordsOf(broker).filter(({ key }) => key[0] === RECORD_KIND.CURSORS);
-    expect(bases.map(({ value }) => decodeCursors(value!).id)).toEqual([
-      decodeCursors(bases[0]!.value!).id,
-      decodeCursors(bases[0]!.value!).id,
-    ]);
+    const checkpoints = () => recordsOf(broker).filter(({ key }) => key[0] === RECORD_KIND.CHECKPOINT);
+    const stored = checkpoints();
+    expect(new Set(stored.map(({ value }) => decodeCursors(value!).id)).size).toBe(1);
     const before = recordsOf(broker).length;
     await leave(first);
     const resumed = await broker.client(5, { clientId: 'one', ...PERSISTENT });
     await leave(resumed);
     await untilTrue(() => written(broker, before).length >= 5);
+    expect(checkpoints()).toEqual(stored);
     expect(written(broker, before).map(({ kind }) => kind)).not.toContain('b');
   });
 
@@ -318,8 +317,7 @@ describe('state record codecs', () => {
     resumed.send(publishPacket('b', { payload: 'more', qos: 0 }));
     expect((await message(resumed)).topic).toBe('b');
     const kinds = [...stateLogOf(broker).live.keys()].map((key) => key[0]);
-    // The publish also stored the ceiling of the order stamps, in a `y` record.
-    expect(kinds.sort()).toEqual(['c', 'r', 's', 'u', 'y']);
+    expect(kinds.sort()).toEqual(['c', 'r', 's', 'u']);
   });
 });
 
