@@ -1,6 +1,13 @@
 // Seeded senders of both protocols, with different partitioners and wrong clocks. They record what they send.
+import { deepEqual } from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
-import type { ICustomPartitioner, Message, Producer, Transaction } from 'kafkajs';
+import {
+  type ICustomPartitioner,
+  type Message,
+  Partitioners,
+  type Producer,
+  type Transaction,
+} from 'kafkajs';
 import { seededRandom } from '../helpers/faulty-file-system.ts';
 import type { Client } from './client.ts';
 import type { History, Sent } from './oracle.ts';
@@ -16,6 +23,8 @@ export const crc32Partitioner: ICustomPartitioner =
   () =>
   ({ message, partitionMetadata }) =>
     message.partition ?? crc32(message.key!) % partitionMetadata.length;
+
+const PARTITIONERS = [Partitioners.DefaultPartitioner(), crc32Partitioner()];
 
 export class Choices {
   readonly #random: () => number;
@@ -46,7 +55,7 @@ export class Senders {
 
   async connect(site: Site): Promise<void> {
     for (const node of [0, 1, 2]) this.#clients.push(await site.connect(`sender-${node}`, node));
-    this.#producers.push(await site.producer(), await site.producer({ createPartitioner: crc32Partitioner }));
+    this.#producers.push(await site.producer(), await site.producer());
     this.#transactional = await site.producer({ transactionalId: 'jobs', transactionTimeout: 600_000 });
   }
 
@@ -59,7 +68,11 @@ export class Senders {
   async beginTransaction(choices: Choices): Promise<void> {
     const transaction = await this.#transactional.transaction();
     const messages = DEVICES.map((device) => this.#record('transaction', `job/${device}/run`));
-    await transaction.send({ topic: 'job', messages: messages.map((sent) => toKafka(sent, choices)) });
+    await this.#send(
+      transaction,
+      'job',
+      messages.map((sent) => toKafka(sent, choices)),
+    );
     this.#open = { transaction, messages };
   }
 
@@ -79,7 +92,7 @@ export class Senders {
         value: Buffer.alloc(1000),
         partition: index % count,
       }));
-      await this.#producers[0]!.send({ topic, messages });
+      await this.#send(this.#producers[0]!, topic, messages);
     }
   }
 
@@ -105,14 +118,49 @@ export class Senders {
   }
 
   async #produce(choices: Choices): Promise<void> {
-    const topic = choices.pick(['cmd', 'cfg']);
+    const topic = choices.pick(['cmd', 'cfg'] as const);
     const batch = Array.from({ length: 1 + choices.below(4) }, () =>
       this.#record('kafka', `${topic}/${choices.pick(DEVICES)}/${choices.pick(['set', 'open', 'close'])}`),
     );
-    await choices
-      .pick(this.#producers)
-      .send({ topic, messages: batch.map((sent) => toKafka(sent, choices)) });
+    const index = choices.below(this.#producers.length);
+    const messages = batch.map((sent) => toKafka(sent, choices));
+    await this.#send(this.#producers[index]!, topic, messages, PARTITIONERS[index]);
     for (const sent of batch) sent.acknowledgedAtMs = performance.now();
+  }
+
+  /**
+   * Makes one call per partition. When KafkaJS 2.2.4 retries a call, it skips the brokers that have answered, and so reports
+   * success for records that it never sent to their new leader.
+   */
+  async #send(
+    sender: Pick<Producer, 'send'>,
+    topic: keyof typeof PARTITIONS,
+    messages: readonly Message[],
+    partitioner = PARTITIONERS[0]!,
+  ): Promise<void> {
+    const partitionMetadata = Array.from({ length: PARTITIONS[topic] }, (_, partitionId) => ({
+      partitionId,
+      partitionErrorCode: 0,
+      leader: 0,
+      replicas: [],
+      isr: [],
+    }));
+    const placed = messages.map((message) => ({
+      ...message,
+      partition: partitioner({ topic, partitionMetadata, message }),
+    }));
+    const sends = [...new Set(placed.map(({ partition }) => partition))].map(async (partition) => {
+      const replies = await sender.send({
+        topic,
+        messages: placed.filter((each) => each.partition === partition),
+      });
+      deepEqual(
+        replies.map((reply) => reply.partition),
+        [partition],
+        'the hub has acknowledged the batch',
+      );
+    });
+    await Promise.all(sends);
   }
 
   #record(sender: string, topic: string, fields: Partial<Sent> = {}): Sent {
