@@ -28,6 +28,35 @@ it.each([
   expect(violations.map((text) => text.split(':')[0]).join()).toBe(verdict);
 });
 
+const PIPELINED = { acknowledgedAtMs: 4, connection: 'one' };
+
+it.each([
+  ['ba', {}, [8, 10], ''],
+  ['ba', { topic: 'u/1' }, [0, 6], 'reversed'],
+  ['ba', { ...PIPELINED, topic: 'u/1' }, [0, 6], ''],
+  ['ba', { ...PIPELINED, topic: 'u/1' }, [5, 6], 'reversed'],
+  ['ba', { ...PIPELINED, topic: 'u/1', acknowledgedAtMs: Number.POSITIVE_INFINITY }, [6, 7], 'reversed'],
+  ['ba', PIPELINED, [0, 6], 'reversed'],
+  ['b', PIPELINED, [0, 10], 'missing'],
+  ['aba', PIPELINED, [0, 10], 'repeated'],
+] as const)(
+  'judges "%s" with %j and a stall during %j as "%s"',
+  (payloads, first, [fromMs, toMs], verdict) => {
+    const history = historyOf(first);
+    history.stalls.push({ fromMs, toMs });
+    const received = receiptsOf(payloads).map((receipt) => ({
+      ...receipt,
+      topic: history.sent.find(({ payload }) => payload === receipt.payload)!.topic,
+    }));
+    expect(
+      history
+        .violations(['+/1'], received)
+        .map((text) => text.split(':')[0])
+        .join(),
+    ).toBe(verdict);
+  },
+);
+
 it('accepts only the later message as the final value', () => {
   const history = historyOf({});
   expect(history.outdated(history.sent, receiptsOf('ab'))).toEqual(['outdated: a on t/1 instead of b']);

@@ -27,9 +27,12 @@ export interface Receipt {
   readonly atMs: number;
 }
 
-export interface Outage {
+export interface Period {
   readonly fromMs: number;
-  readonly toMs: number;
+  toMs: number;
+}
+
+export interface Outage extends Period {
   /** A crash can repeat QoS 1 messages. */
   readonly isCrash: boolean;
   /** Other nodes kept running, so their partitions could overtake the unavailable ones. */
@@ -39,6 +42,8 @@ export interface Outage {
 export class History {
   readonly sent: Sent[] = [];
   readonly outages: Outage[] = [];
+  /** A hub's metrics showed that it had stopped waiting for a partition. */
+  readonly stalls: Period[] = [];
   /** The messages that were sent before this time have no order among themselves. */
   orderedFromMs = 0;
 
@@ -61,8 +66,10 @@ export class History {
         if (!this.#mayRepeat(message, receipt)) violations.push(`repeated: ${nameOf(message)}`);
       } else {
         for (const [other, atMs] of firstAtMs) {
-          if (!this.#precedes(message, other) || this.#isPartlyUnavailable(atMs)) continue;
-          violations.push(`reversed: ${nameOf(other)} came before ${nameOf(message)}`);
+          if (!this.#precedes(message, other) || this.#mayOvertake(other, message, atMs)) continue;
+          violations.push(
+            `reversed: ${nameOf(other)} came before ${nameOf(message)}, at ${Math.round(atMs)} ms`,
+          );
           break;
         }
         firstAtMs.set(message, receipt.atMs);
@@ -82,6 +89,15 @@ export class History {
     });
   }
 
+  /** The times of the faults, and of the messages that `violations` name. */
+  explain(violations: readonly string[]): string {
+    const words = new Set(violations.flatMap((text) => text.split(' ')));
+    const { outages, stalls, sent } = this;
+    return [{ outages }, { stalls }, ...sent.filter(({ payload }) => words.has(payload))]
+      .map((entry) => JSON.stringify(entry))
+      .join('\n');
+  }
+
   #precedes(first: Sent, second: Sent): boolean {
     if (first.mayBeHeld || second.sentAtMs < this.orderedFromMs) return false;
     if (first.connection === undefined || first.connection !== second.connection)
@@ -96,8 +112,29 @@ export class History {
     return qos === 1 && (dup || wasResent === true || spansCrash);
   }
 
-  #isPartlyUnavailable(atMs: number): boolean {
-    return this.outages.some(({ isPartial, fromMs, toMs }) => isPartial && fromMs <= atMs && atMs <= toMs);
+  /** An unavailable partition can delay the delivery of `first`, or its append if `second` did not wait for that. */
+  #mayOvertake(second: Sent, first: Sent, receivedAtMs: number): boolean {
+    if (this.#isPartlyUnavailable(receivedAtMs, receivedAtMs)) return true;
+    // A connection's acknowledgements keep their order, so the next one also covers QoS 0.
+    const storedAtMs = Math.min(
+      ...this.sent
+        .filter(
+          (each) =>
+            each === first ||
+            (each.connection && each.connection === first.connection && each.sentAtMs > first.sentAtMs),
+        )
+        .map(({ acknowledgedAtMs }) => acknowledgedAtMs),
+    );
+    return (
+      first.topic !== second.topic &&
+      second.sentAtMs < storedAtMs &&
+      this.#isPartlyUnavailable(second.sentAtMs, storedAtMs)
+    );
+  }
+
+  #isPartlyUnavailable(startMs: number, endMs: number): boolean {
+    const periods = [...this.outages.filter(({ isPartial }) => isPartial), ...this.stalls];
+    return periods.some(({ fromMs, toMs }) => fromMs <= endMs && startMs <= toMs);
   }
 
   #matching(filters: readonly string[]): Sent[] {

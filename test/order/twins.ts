@@ -6,6 +6,7 @@ import type { Client } from './client.ts';
 import { History } from './oracle.ts';
 import { Choices, DEVICES, PARTITIONS, Senders } from './senders.ts';
 import type { OpenSite, Signal, Site } from './sites.ts';
+import { StallWatch } from './stalls.ts';
 
 /** Limits that no run reaches, although some senders' timestamps are older. */
 const LIMITS = '[mqtt]\nqueue_count_max = 20000\nqueue_age_max = "1h"\n';
@@ -33,12 +34,14 @@ export class Twins {
   readonly senders = new Senders(this.history);
   readonly pairs: Pair[] = [];
   readonly #replays: Pair[] = [];
+  readonly #stalls: StallWatch;
   #partitionCount = PARTITIONS.cmd;
   #checkCount = 0;
 
   private constructor(site: Site, seed: number) {
     this.site = site;
     this.choices = new Choices(seed);
+    this.#stalls = new StallWatch(site, this.history.stalls);
   }
 
   static async start(open: OpenSite, seed: number): Promise<Twins> {
@@ -59,14 +62,18 @@ export class Twins {
   async run(events: readonly Event[]): Promise<void> {
     for (const event of events) {
       await Promise.all([this.traffic(), ...this.pairs.map(({ device }) => this.#misbehave(device))]);
+      await this.#stalls.sample();
       await this.senders.beginTransaction(this.choices);
       await event(this);
+      await this.#stalls.sample();
       await this.senders.endTransaction(this.choices.below(3) === 0);
       await this.traffic();
       await this.#checkValues();
+      await this.#stalls.sample();
     }
     await this.addReplay(this.choices.below(3));
-    expect(await this.violations()).toEqual([]);
+    const violations = await this.violations();
+    expect(violations, this.history.explain(violations)).toEqual([]);
   }
 
   /** Two chains of messages at once. Each has its own seed, so their interleaving does not change what they send. */
@@ -92,10 +99,12 @@ export class Twins {
     options: { whileStopped?(dataDirectory: string): void; readonly program?: string } = {},
   ): Promise<void> {
     const { nodes, size } = this.site;
+    await this.#stalls.sample();
     const fromMs = performance.now();
     const dataDirectory = await nodes.stop(node, signal);
     options.whileStopped?.(dataDirectory);
     await nodes.start(node, options.program);
+    await this.#stalls.reset();
     this.history.outages.push({
       fromMs,
       toMs: performance.now(),
@@ -115,6 +124,7 @@ export class Twins {
       );
     // The verdict names whatever is still missing.
     await until('all has arrived', () => judge('missing').length === 0, DELIVERY_TIMEOUT_MS).catch(() => {});
+    await this.#stalls.sample();
     return judge('violations');
   }
 
