@@ -21,6 +21,7 @@ import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
 import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/session-rules.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
+import { mayBeOldBridge } from '../publish/old-bridges.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
@@ -460,6 +461,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     context,
     publishesMax: options.receiveMaximum,
     bytesMax: options.unstoredBytesMax,
+    mayBeOldBridge: mayBeOldBridge(packet),
     callbacks: client,
   });
   const { packetBytesMax, topicAliasMaximum } = options;

@@ -7,6 +7,7 @@ import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
+import { hasLoopMarker } from './old-bridges.ts';
 import type { PublishRejection } from './routes.ts';
 import {
   type Answer,
@@ -103,6 +104,7 @@ interface PublishFlowOptions {
   readonly context: FlowContext;
   readonly publishesMax: number;
   readonly bytesMax: number;
+  readonly mayBeOldBridge?: boolean;
 }
 
 export interface PublishCallbacks {
@@ -124,6 +126,8 @@ export class PublishFlow {
   readonly #unstored: UnstoredBytes;
   readonly #publishesMax: number;
   readonly #bytesMax: number;
+  readonly #mayBeOldBridge: boolean;
+  #isOldBridge = false;
   #isWatched = false;
   /** A linked queue, because an array that empties after each publish reallocates its elements every time. */
   #firstBatch: PublishBatch | undefined;
@@ -144,6 +148,12 @@ export class PublishFlow {
     this.#unstored = options.context.unstored;
     this.#publishesMax = options.publishesMax;
     this.#bytesMax = options.bytesMax;
+    this.#mayBeOldBridge = options.mayBeOldBridge === true;
+  }
+
+  /** @internal Whether a temporary fault has met a bridge that needs a DISCONNECT. See old-bridges.ts. */
+  get isOldBridge(): boolean {
+    return this.#isOldBridge;
   }
 
   /** Whether the next publish has to wait. */
@@ -391,6 +401,12 @@ export class PublishFlow {
       if (publish.qos === 2 && !batch.isDuplicate && reasonCode !== OUTCOME_UNKNOWN)
         this.#noteReceived(publish.packetId, hasFailed);
       if (this.#closed) continue;
+      const isTemporary = fate !== undefined || reasonCode === OUTCOME_UNKNOWN;
+      if (isTemporary && this.#mayBeOldBridge && hasLoopMarker(publish)) {
+        this.#isOldBridge = true;
+        this.#answer(publish, { reasonCode: OUTCOME_UNKNOWN, message });
+        continue;
+      }
       if (fate === 'waiting') refusedCount--;
       // No later publish may be retried ahead of one that the client has to send again.
       const mustClose = reasonCode === OUTCOME_UNKNOWN && fate === undefined;
