@@ -1,4 +1,4 @@
-// The writers and followers of passing-faults.slow.test.ts. All messages go to the topics "plant" and "plant-new".
+// The writers and followers of passing-faults-scenario.ts. All messages go to the topics "plant" and "plant-new".
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Kafka, logLevel } from 'kafkajs';
