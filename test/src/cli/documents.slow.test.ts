@@ -122,7 +122,9 @@ describe.each(runnable)('%s', (file) => {
 
 /** The README example needs third-party clients, so `npm run test:interop` runs it. */
 function runsInInterop(file: string, line: string): boolean {
-  return file === 'README.md' && /^(?:mosquitto_(?:sub|pub)|kcat|curl|echo '[^']*' \| kcat) /.test(line);
+  return (
+    file === 'README.md' && /^(?:mosquitto_(?:sub|pub)|kcat|curl|(?:echo|printf) '[^']*' \| kcat) /.test(line)
+  );
 }
 
 const collapseSpaces = (text: string): string => text.trim().replace(/ {2,}/g, ' ');
