@@ -20,6 +20,7 @@ export class MqttConnection {
   readonly #socket: Socket;
   #rest: Buffer = Buffer.alloc(0);
   readonly #bounds: FrameBounds = { bodyStart: 0, bodyEnd: 0 };
+  #closeDetail = '';
   #onAck: (() => void) | undefined;
   #lost: (error: Error) => void = () => undefined;
   /** Number of PUBACK packets received. */
@@ -32,8 +33,10 @@ export class MqttConnection {
   private constructor(socket: Socket) {
     this.#socket = socket;
     socket.on('data', (bytes: Buffer) => this.#onData(bytes));
-    socket.on('error', () => undefined);
-    socket.once('close', () => this.#lost(new Error('the hub closed the connection')));
+    socket.on('error', ({ message }) => {
+      this.#closeDetail ||= `: ${message}`;
+    });
+    socket.once('close', () => this.#lost(new Error(`the hub closed the connection${this.#closeDetail}`)));
   }
 
   /** Resolves on CONNACK. */
@@ -127,6 +130,9 @@ export class MqttConnection {
       case PACKET_TYPE.CONNACK:
         if (bytes[bodyStart + 1] !== 0) this.#lost(new Error(`CONNECT was refused: ${bytes[bodyStart + 1]}`));
         else this.#onAck?.();
+        return;
+      case PACKET_TYPE.DISCONNECT:
+        this.#closeDetail = ` with reason code 0x${bytes[bodyStart]?.toString(16)}`;
         return;
       default:
         this.#onAck?.();

@@ -1,12 +1,16 @@
 // A fleet of offline devices that each get the same number of commands, and the cost of reading one device's commands.
 import { equal } from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { cpuMicroseconds } from './measured-hub.ts';
 import { inParallel, MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
 
 const COMMAND_BYTES = 64;
-const IN_FLIGHT = 200;
+const IN_FLIGHT = 1000;
+const SOCKETS_PER_TURN = 100;
+const CONNECT_ATTEMPTS = 10;
+const RECONNECT_DELAY_MS = 1000;
 const KAFKA_BATCH_RECORDS = 5000;
 
 /** The Kafka batches have a fixed, old timestamp. */
@@ -28,6 +32,7 @@ export class OfflineFleet {
   readonly devices: number;
   readonly commands: number;
   #usedDevices = 0;
+  #failedConnects = 0;
 
   constructor(devices: number, commands: number) {
     this.devices = devices;
@@ -75,10 +80,14 @@ export class OfflineFleet {
     concurrency = 1,
   ) {
     const [cpuBefore, bytesBefore] = [cpuMicroseconds(pid), bytesRead(pid)];
-    await inParallel(count, concurrency, async () => {
+    let turn = Promise.resolve();
+    await inParallel(count, concurrency, async (at) => {
+      // Opening all sockets in one turn would delay the first CONNECT beyond `mqtt.connect_timeout`.
+      if (at % SOCKETS_PER_TURN === 0) turn = turn.then(() => nextTurn());
+      await turn;
       const device = this.#deviceAt(this.#usedDevices++);
       const connection = await (how === 'return'
-        ? this.#connect(mqttPort, device)
+        ? this.#connect(mqttPort, device, concurrency > 1 ? CONNECT_ATTEMPTS : 1)
         : MqttConnection.open(mqttPort, { clientId: '' }));
       if (how === 'replay') await connection.subscribe([`$replay/earliest/${filterOf(device)}`]);
       const complete = new Promise<void>((resolve) => {
@@ -92,6 +101,7 @@ export class OfflineFleet {
     return {
       cpuMs: (cpuMicroseconds(pid) - cpuBefore) / 1000 / count,
       readKiB: (bytesRead(pid) - bytesBefore) / 1024 / count / this.commands,
+      failedConnects: this.#failedConnects,
     };
   }
 
@@ -100,7 +110,19 @@ export class OfflineFleet {
     return (at * 7919) % this.devices;
   }
 
-  #connect(port: number, device: number): Promise<MqttConnection> {
-    return MqttConnection.open(port, { clientId: `d${device}`, resumesSession: true, expirySeconds: 86_400 });
+  /** A whole fleet needs several attempts if it overflows the accept queue or outwaits the hub's deadline for CONNACK. */
+  async #connect(port: number, device: number, attempts = 1): Promise<MqttConnection> {
+    const options = { clientId: `d${device}`, resumesSession: true, expirySeconds: 86_400 };
+    for (let attempt = 1; ; attempt++) {
+      const startMs = performance.now();
+      try {
+        return await MqttConnection.open(port, options);
+      } catch (error) {
+        if (attempt === attempts) throw error;
+        if (this.#failedConnects++ % 1000 === 0)
+          process.stderr.write(`No CONNACK after ${Math.round(performance.now() - startMs)} ms: ${error}\n`);
+        await delay(RECONNECT_DELAY_MS);
+      }
+    }
   }
 }

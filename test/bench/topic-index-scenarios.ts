@@ -25,6 +25,11 @@ limits = { connections = ${MQTT_LIMITS.connections}, connect_rate = 0 }
 /** The scrubber starts to read the whole log after a minute, which would count as the devices' reads. */
 const STORAGE = '[storage]\nscrub_interval = "0s"\n';
 
+function printWarnings(log: string): void {
+  const lines = log.split('\n').filter((line) => line !== '' && !line.includes('"level":"info"'));
+  for (const line of lines.slice(-20)) process.stderr.write(`${line}\n`);
+}
+
 async function withHub<Value>(directory: string, use: (hub: HubProcess) => Promise<Value>, storageKeys = '') {
   const config = join(directory, 'polylog.toml');
   const text = hubConfigText(join(directory, 'data'), MQTT_LISTENER + NO_RETENTION + STORAGE + storageKeys, [
@@ -34,7 +39,7 @@ async function withHub<Value>(directory: string, use: (hub: HubProcess) => Promi
   mkdirSync(directory, { recursive: true });
   writeFileSync(config, text.replace('[server]\n', '[server]\nmemory_limit = "1GiB"\n'));
   const hub = await startConfiguredHub(directory, config);
-  return use(hub).finally(() => hub.kill());
+  return use(hub).finally(() => hub.kill().then(() => printWarnings(hub.log())));
 }
 
 async function sample(
@@ -83,6 +88,7 @@ async function onRestartedNode(fleet: OfflineFleet): Promise<Result> {
     await cluster.recover();
     return await sample(fleet, 'return', { pid: node.process.pid!, mqttPort: node.port('mqtt') });
   } finally {
+    for (const hub of cluster.hubs) printWarnings(hub.process.log);
     await cluster.stop();
   }
 }

@@ -28,6 +28,8 @@ export interface HubProcess {
   readonly adminUrl: string;
   readonly dataDirectory: string;
   readonly pid: number;
+  /** Returns the log so far. */
+  log(): string;
   /** Sends SIGTERM and waits for the exit. */
   stop(): Promise<Finished>;
   /** Sends SIGKILL and waits for the exit. */
@@ -108,6 +110,7 @@ export async function startConfiguredHub(
     adminUrl: `http://127.0.0.1:${ports.adminPort}`,
     dataDirectory: join(directory, 'data'),
     pid: child.pid,
+    log: () => child.output,
     stop() {
       isExitExpected = true;
       child.kill('SIGTERM');
