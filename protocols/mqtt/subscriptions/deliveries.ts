@@ -203,6 +203,9 @@ export function findDelivery<Subscriber>(
   match: Match<Subscriber>,
   subscriber: Subscriber,
 ): Delivery<Subscriber> | undefined {
+  // Most topics have one subscriber, and need no map.
+  const first = match.deliveries[0];
+  if (first === undefined || first.subscriber === subscriber) return first;
   match.bySubscriber ??= new Map(match.deliveries.map((delivery) => [delivery.subscriber, delivery]));
   return match.bySubscriber.get(subscriber);
 }
