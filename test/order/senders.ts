@@ -55,7 +55,21 @@ export class Senders {
 
   async connect(site: Site): Promise<void> {
     for (const node of [0, 1, 2]) this.#clients.push(await site.connect(`sender-${node}`, node));
-    this.#producers.push(await site.producer(), await site.producer());
+    // KafkaJS calls the partitioner on each attempt. These producers are not idempotent, so a retry can store a record twice.
+    const attempted = new WeakSet<Message>();
+    const createPartitioner: ICustomPartitioner =
+      () =>
+      ({ message }) => {
+        const resent =
+          attempted.has(message) && this.#history.sent.find(({ payload }) => payload === message.value);
+        if (resent) resent.wasResent = true;
+        attempted.add(message);
+        return message.partition!;
+      };
+    this.#producers.push(
+      await site.producer({ createPartitioner }),
+      await site.producer({ createPartitioner }),
+    );
     this.#transactional = await site.producer({ transactionalId: 'jobs', transactionTimeout: 600_000 });
   }
 
