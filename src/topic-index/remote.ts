@@ -28,7 +28,7 @@ interface Reply {
   readonly routing: string;
   readonly list: RunList | null;
   readonly hasExcerpts: boolean;
-  /** Of the whole requested range. */
+  /** Applies to the whole requested range. */
   readonly firstLevel: string | null;
 }
 

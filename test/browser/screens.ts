@@ -161,7 +161,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
     await producer.send({ topic: 'load', messages: Array(10).fill({ value: 'x'.repeat(300) }) });
     // The address of the list that the Devices screen replaced.
     await ui.open('mqtt', { tab: 'clients', sort: 'backlog' });
-    await ui.seesColumn(5, ['≤ 10', '0', '0']);
+    await ui.seesColumn(5, ['10', '0', '0']);
     await ui.click('Dropped');
     await ui.seesColumn(7, ['10', '0', '0']);
     const disconnected = once(small, 'disconnect');
@@ -182,7 +182,7 @@ export function testScreens(site: Site, ui: Dashboard): void {
 
   it('summarizes traffic, lag and problems', async () => {
     await ui.click('Overview');
-    await ui.sees(`stuck MQTT ≤ 10 ${HTML} Kafka 2`, ui.card('Lagging consumers'));
+    await ui.sees(`stuck MQTT 10 ${HTML} Kafka 2`, ui.card('Lagging consumers'));
     await ui.sees('MQTT messages dropped in the last minute: 10');
     await ui.sees('load', ui.card('Busiest topics'));
     await expect.poll(() => ui.page.locator('canvas').count()).toBe(5);

@@ -15,7 +15,7 @@ export interface Case {
   readonly title: string;
   readonly topic: string;
   readonly partitions: number;
-  /** What each valve must receive below `<topic>/<valve>`. */
+  /** The payloads that each valve must receive below `<topic>/<valve>`. */
   readonly payloads: readonly string[];
   /** The messages are retained, and all have the topic `<topic>/<valve>`. */
   readonly isState?: boolean;
