@@ -183,7 +183,8 @@ export function testScreens(site: Site, ui: Dashboard): void {
   it('summarizes traffic, lag and problems', async () => {
     await ui.click('Overview');
     await ui.sees(`stuck MQTT 10 ${HTML} Kafka 2`, ui.card('Lagging consumers'));
-    await ui.sees('MQTT messages dropped in the last minute: 10');
+    // Ten were too large, and one was queued for the deleted session.
+    await ui.sees('MQTT messages dropped in the last minute: 11');
     await ui.sees('load', ui.card('Busiest topics'));
     await expect.poll(() => ui.page.locator('canvas').count()).toBe(5);
   });

@@ -94,6 +94,7 @@ export function DeviceList() {
       <SearchBox placeholder="ID, user or address" />
     </>
   );
+  const selection = state && (WARNINGS[state as Warning]?.label ?? STATES[state]);
   const empty =
     (state ?? search) === undefined ? (
       <Empty title="No devices yet">MQTT clients appear here when they connect.</Empty>
@@ -112,10 +113,7 @@ export function DeviceList() {
           </a>
         ))}
       </div>
-      <Card
-        title={WARNINGS[state as Warning]?.label ?? (state ? STATES[state] : undefined) ?? 'All devices'}
-        actions={actions}
-      >
+      <Card title={selection ? `Devices: ${selection}` : 'All devices'} actions={actions}>
         {page.data?.partial && <p class="muted">Still searching the offline sessions for longer queues…</p>}
         <Loaded resource={page}>
           {({ items }) => (

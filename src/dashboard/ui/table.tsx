@@ -24,7 +24,8 @@ export function Table<T>({ rows, columns, keyOf, empty }: TableProps<T> & { rows
   if (rows.length === 0) return empty;
   return (
     <>
-      <div class="table">
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: a wide table must scroll with the keyboard. */}
+      <div class="table" tabIndex={0}>
         <table>
           <thead>
             <tr>
