@@ -25,6 +25,8 @@ import { IndexCache } from './indexes/row-cache.ts';
 import { Journal } from './journal/journal.ts';
 import { lockDirectory } from './leveldb/directory-lock.ts';
 import {
+  FILE_READS_BYTES_MAX,
+  FILE_READS_MAX,
   INDEX_CACHE_BYTES_MAX,
   LOG_DIR_FILES_OPEN_MAX,
   METADATA_FILES_OPEN_MAX,
@@ -41,7 +43,6 @@ import { loadOrRebuildPlacement } from './log-dirs/placement-rebuild.ts';
 import { LogStore } from './log-store.ts';
 import { RemovalGuards } from './partition/removal-guards.ts';
 import { ProducerBudget } from './producers/budget.ts';
-import { ReadQueue } from './read/read-queue.ts';
 import { CompressedSizes } from './segments/compressed-sizes.ts';
 import { SegmentFiles } from './segments/segment-files.ts';
 import { newCounters } from './store-counters.ts';
@@ -197,7 +198,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       pool,
       removalGuards: new RemovalGuards(),
       gatheredWrites: new GatheredWrites(pool),
-      reads: new ReadQueue(),
+      reads: new Semaphore(FILE_READS_MAX, FILE_READS_BYTES_MAX),
       readAhead: new ReadAheadBudget({
         files: segmentFiles,
         pool,

@@ -21,7 +21,6 @@ import type { DirectoryFence } from './log-dirs/directory-fence.ts';
 import type { LogDirs } from './log-dirs/log-dirs.ts';
 import type { RemovalGuards } from './partition/removal-guards.ts';
 import type { ProducerBudget } from './producers/budget.ts';
-import type { ReadQueue } from './read/read-queue.ts';
 import type { CompressedSizes } from './segments/compressed-sizes.ts';
 import type { SegmentFiles } from './segments/segment-files.ts';
 import type { StoreCounters } from './store-counters.ts';
@@ -58,7 +57,11 @@ export interface StoreContext {
   /** The option `index`, which also replaces the LevelDB of other indexes. @internal */
   readonly substituteIndex?: IndexDatabase | undefined;
   readonly indexCache: IndexCache;
-  readonly reads: ReadQueue;
+  /**
+   * Bounds the file reads of all logs, and with them their buffers. Segments take turns, so a burst in one does not
+   * delay the readers of others. A read must not wait for another read.
+   */
+  readonly reads: Semaphore;
   readonly readAhead: ReadAheadBudget;
   readonly producers: ProducerBudget;
   readonly removalGuards: RemovalGuards;

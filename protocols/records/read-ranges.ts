@@ -1,6 +1,7 @@
 // Sequential reads for background work that derives data from a log.
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import type { Partition, RecordRange } from '../port/index.ts';
+import { markCommittedOnly } from './committed.ts';
 
 const READ_BYTES = 512 * 1024;
 
@@ -27,7 +28,7 @@ export async function* readRanges(
     try {
       const { bytes, nextOffset, aborted } = range;
       if (nextOffset <= offset) throw failure(`offset ${offset} is not readable`);
-      yield { bytes, start: range.start, end: range.end, nextOffset, aborted, committedOnly: true };
+      yield markCommittedOnly({ bytes, start: range.start, end: range.end, nextOffset, aborted });
       next = nextOffset;
     } finally {
       range.release?.();

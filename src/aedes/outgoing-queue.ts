@@ -1,4 +1,6 @@
 // The in-memory index of one client's outgoing messages.
+
+import { partitionPoint } from '../../storage/base/binary-search.ts';
 import type { Origin } from './deliveries.ts';
 
 export interface QueueEntry {
@@ -67,14 +69,8 @@ export class OutgoingQueue {
 
   /** A binary search for the index or insertion point, with a fast path for appends. */
   #indexOf(number: number): number {
-    let high = this.#entries.length;
-    if (high === 0 || this.#entries[high - 1]!.number < number) return high;
-    let low = 0;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (this.#entries[middle]!.number < number) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    const { length } = this.#entries;
+    if (length === 0 || this.#entries[length - 1]!.number < number) return length;
+    return partitionPoint(length, (index) => this.#entries[index]!.number < number);
   }
 }

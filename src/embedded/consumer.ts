@@ -3,6 +3,7 @@
 
 import { topicAttribute } from '../../protocols/mapping/routing-headers.ts';
 import type { Hub, Partition, RecordCursor, RecordRange, Timer } from '../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { rejectionError, requireCurrentTopic } from '../admin/topics/errors.ts';
@@ -132,9 +133,9 @@ export class Consumer {
     return [];
   }
 
-  #decode({ bytes, start, end, nextOffset, aborted }: RecordRange, position: Position): ConsumedRecord[] {
+  #decode(range: RecordRange, position: Position): ConsumedRecord[] {
     const cursor = this.#hub.cursor();
-    cursor.reset({ bytes, start, end, nextOffset, aborted, committedOnly: true });
+    cursor.reset(markCommittedOnly(range));
     const records: ConsumedRecord[] = [];
     while (cursor.nextBatch()) {
       while (cursor.nextRecord()) {

@@ -12,6 +12,7 @@ import type {
   TailerHandle,
   Timer,
 } from '../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import {
   TAILER_RANGES_PER_YIELD,
@@ -203,8 +204,7 @@ export class Tailer implements TailerHandle {
     this.#retryDelayMs = TAILER_RETRY_MIN_MS;
     const fromOffset = this.#offset;
     this.#offset = range.nextOffset;
-    // The range is not shared, so it is safe to modify.
-    (range as { committedOnly?: boolean }).committedOnly = true;
+    markCommittedOnly(range);
     try {
       const handlerResult = this.#options.onRange(range);
       if (handlerResult !== undefined) return this.#awaitHandler(handlerResult, fromOffset);

@@ -1,4 +1,6 @@
 // An LRU cache of blocks, within a budget. Each key has a list of disjoint blocks in offset order.
+
+import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { LruList, type LruNode } from '../../storage/base/lru-list.ts';
 import { type Block, isFullSize, joinBlocks, type Offsets } from './block.ts';
 
@@ -113,12 +115,5 @@ function bytesOf({ bucketBytes, schemas }: Block): number {
 }
 
 function firstEndingAfter(entries: readonly Entry[], offset: number): number {
-  let low = 0;
-  let high = entries.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (entries[middle]!.block.end <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(entries.length, (index) => entries[index]!.block.end <= offset);
 }

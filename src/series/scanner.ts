@@ -1,6 +1,7 @@
 // The work of a scan thread: turns consecutive ranges of batches into blocks.
 
 import type { RecordCursor, RecordRange } from '../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { AttributeFilter, type BatchCursor } from '../../storage/read/index.ts';
 import {
   looksEncoded,
@@ -57,7 +58,7 @@ export class Scanner {
     for (let bytes = 0; bytes < SCANNED_BYTES_MAX && this.#end < offsets.end; ) {
       const read = await nextRange();
       if (read === undefined || read.nextOffset <= this.#end) break;
-      const range = { ...read, committedOnly: true };
+      const range = markCommittedOnly({ ...read });
       bytes += range.end - range.start;
       if (this.#skipIfLate(range)) continue;
       this.#scan(range);

@@ -2,6 +2,7 @@
 import { parentPort } from 'node:worker_threads';
 import { TopicSelector } from '../../protocols/mapping/topic-selector.ts';
 import type { RecordRange } from '../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { assert } from '../../storage/base/assert.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { BatchCursor, prepareSpan, SpanReader } from '../../storage/read/index.ts';
@@ -72,7 +73,7 @@ function extend(job: ExtractJob): ExtractReply {
   if (!job.isCompacted && hasGaps(range, offset)) return 'has-gaps';
   const { writer } = building;
   const selector = selectorOf(job, []);
-  for (cursor.reset({ ...range, committedOnly: true }); cursor.nextBatch(); )
+  for (cursor.reset(markCommittedOnly(range)); cursor.nextBatch(); )
     while (cursor.nextRecord()) {
       const topic = cursor.offset >= offset && cursor.offset < end ? selector.select(cursor) : undefined;
       if (topic !== undefined) writer.add(topic, cursor);

@@ -1,38 +1,43 @@
-// A FIFO semaphore that bounds concurrent use of memory, threads and file descriptors.
+// A semaphore that bounds concurrent use of memory, threads and file descriptors. It is FIFO for each owner, and
+// owners take turns.
 import { assert } from './assert.ts';
+import { FairQueue } from './fair-queue.ts';
 
 export class Semaphore {
   readonly #permits: number;
-  #availablePermits: number;
-  /** Entries before `#head` have already been resumed. */
-  readonly #waiters: (() => void)[] = [];
-  #head = 0;
+  readonly #bytesMax: number;
+  /** Undefined while nobody waits. */
+  #waiters: FairQueue<{ readonly bytes: number; readonly resume: () => void }> | undefined;
+  #held = 0;
+  #bytes = 0;
 
-  constructor(permits: number) {
+  /** @param bytesMax a second limit, on the holders' bytes. The last holder that was admitted may exceed it. */
+  constructor(permits: number, bytesMax = Number.POSITIVE_INFINITY) {
     this.#permits = permits;
-    this.#availablePermits = permits;
+    this.#bytesMax = bytesMax;
   }
 
   get hasWaiters(): boolean {
-    return this.#head < this.#waiters.length;
+    return this.#waiters !== undefined;
   }
 
-  async run<Result>(work: () => Promise<Result>): Promise<Result> {
-    await this.acquire();
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  async run<Result>(work: () => Promise<Result>, owner?: string, bytes = 0): Promise<Result> {
+    await this.acquire(owner, bytes);
     try {
       return await work();
     } finally {
-      this.release();
+      this.release(bytes);
     }
   }
 
   /** Takes every permit of an idle semaphore. The returned function releases them. */
   acquireAll(): () => void {
-    assert(
-      this.#availablePermits === this.#permits,
-      `the semaphore is idle (${this.#permits - this.#availablePermits} of ${this.#permits} permits are in use)`,
-    );
-    this.#availablePermits = 0;
+    assert(this.#held === 0, `the semaphore is idle (${this.#held} of ${this.#permits} permits are in use)`);
+    this.#held = this.#permits;
     let isHeld = true;
     return () => {
       assert(isHeld, 'the permits are released only once');
@@ -41,19 +46,31 @@ export class Semaphore {
     };
   }
 
-  async acquire(): Promise<void> {
-    if (this.#availablePermits > 0) this.#availablePermits--;
-    else await new Promise<void>((resolve) => this.#waiters.push(resolve));
+  async acquire(owner?: string, bytes = 0): Promise<void> {
+    if (this.#hasRoom()) return this.#count(1, bytes);
+    await new Promise<void>((resume) => {
+      this.#waiters ??= new FairQueue();
+      this.#waiters.add(owner, { bytes, resume });
+    });
   }
 
-  release(): void {
-    const next = this.#waiters[this.#head++];
-    // Compact in bulk, because shift() is linear with thousands of waiters.
-    if (2 * this.#head >= this.#waiters.length) {
-      this.#waiters.splice(0, this.#head);
-      this.#head = 0;
+  /** @param bytes as passed to {@link acquire} */
+  release(bytes = 0): void {
+    this.#count(-1, -bytes);
+    while (this.#waiters !== undefined && this.#hasRoom()) {
+      const next = this.#waiters.shift()!;
+      if (this.#waiters.isEmpty) this.#waiters = undefined;
+      this.#count(1, next.bytes);
+      next.resume();
     }
-    if (next === undefined) this.#availablePermits++;
-    else next();
+  }
+
+  #hasRoom(): boolean {
+    return this.#held < this.#permits && this.#bytes < this.#bytesMax;
+  }
+
+  #count(permits: number, bytes: number): void {
+    this.#held += permits;
+    this.#bytes += bytes;
   }
 }

@@ -11,10 +11,17 @@ export class SizedCache<Value> {
   readonly #bytesMax: number;
   readonly #entries = new Map<string, Entry<Value>>();
   readonly #order = new LruList<Entry<Value>>();
+  readonly #onRemoved: ((value: Value) => void) | undefined;
   #bytes = 0;
 
-  constructor(bytesMax: number) {
+  /** @param onRemoved called for each value that is evicted or deleted, but not for one that is replaced */
+  constructor(bytesMax: number, onRemoved?: (value: Value) => void) {
     this.#bytesMax = bytesMax;
+    this.#onRemoved = onRemoved;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
   }
 
   get(key: string): Value | undefined {
@@ -37,8 +44,17 @@ export class SizedCache<Value> {
     while (this.#bytes > this.#bytesMax) this.delete(this.#order.oldest!.key);
   }
 
-  clear(): void {
-    for (const key of this.#entries.keys()) this.delete(key);
+  /** Deletes the entries whose key has the prefix; by default, all. */
+  clear(prefix = ''): void {
+    for (const key of this.#entries.keys()) if (key.startsWith(prefix)) this.delete(key);
+  }
+
+  /** Deletes the least recently used values up to the first that is not stale. */
+  trim(isStale: (value: Value) => boolean): void {
+    for (const { key, value } of this.#order) {
+      if (!isStale(value)) return;
+      this.delete(key);
+    }
   }
 
   delete(key: string): void {
@@ -47,5 +63,6 @@ export class SizedCache<Value> {
     this.#entries.delete(key);
     this.#order.remove(entry);
     this.#bytes -= entry.bytes;
+    this.#onRemoved?.(entry.value);
   }
 }

@@ -3,7 +3,7 @@
 import { ignoreBadSector } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { BATCH_MARK, BATCH_MARK_AT } from '../format/frame.ts';
-import type { BlockCache } from './block-cache.ts';
+import { type BlockCache, ENTRY_OVERHEAD_BYTES } from './block-cache.ts';
 import {
   BlockTable,
   type CompressedHeader,
@@ -66,7 +66,7 @@ export class CompressedFile implements OpenFile {
       const bytes = await readBytes(this.stored, tableBytes(this.header), position).catch(ignoreBadSector);
       table = bytes && BlockTable.decode(this.header, bytes);
       if (table === undefined) continue;
-      this.#cache.tables.add(this.key, table);
+      this.#cache.tables.set(this.key, table, table.bytes.length + ENTRY_OVERHEAD_BYTES);
       return table;
     }
     return undefined;
@@ -134,10 +134,10 @@ export class CompressedFile implements OpenFile {
     const last = Math.floor(readBytes / blockBytes);
     const { blocks, readEnds } = this.#cache;
     const isSequential = readEnds.get(`${this.key}:${first}`) ?? readEnds.get(`${this.key}:${first - 1}`);
-    readEnds.add(`${this.key}:${first + last}`, true);
+    readEnds.set(`${this.key}:${first + last}`, true, ENTRY_OVERHEAD_BYTES);
     if (isSequential && readBytes < content.length) {
       const block = last === 0 ? content : Buffer.from(content.subarray(last * blockBytes));
-      blocks.add(`${this.key}:${first + last}`, block);
+      blocks.set(`${this.key}:${first + last}`, block, block.length + ENTRY_OVERHEAD_BYTES);
       if (block === content) return;
     }
     freeBuffer(content);

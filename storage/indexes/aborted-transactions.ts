@@ -2,6 +2,7 @@
 // have ended, but their markers may be in any later segment. The search moves forward until a segment's stable offset
 // is past the range.
 
+import { partitionPoint } from '../base/binary-search.ts';
 import type { AbortedTransaction, RecordRange } from '../base/log-types.ts';
 import { StorageError } from '../errors.ts';
 import {
@@ -65,14 +66,8 @@ class AbortedTransactionSearch {
   }
 
   collectAll(runs: readonly AbortedRun[]): void {
-    let low = 0;
-    let high = runs.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.isBefore(runs[middle]!)) low = middle + 1;
-      else high = middle;
-    }
-    for (let runIndex = low; runIndex < runs.length; runIndex++) {
+    const first = partitionPoint(runs.length, (index) => this.isBefore(runs[index]!));
+    for (let runIndex = first; runIndex < runs.length; runIndex++) {
       if (!this.collect(runs[runIndex]!)) return;
     }
   }

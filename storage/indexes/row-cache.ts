@@ -1,5 +1,6 @@
 // A store-wide LRU cache of offset index rows.
 
+import { partitionPoint } from '../base/binary-search.ts';
 import { LruList, type LruNode } from '../base/lru-list.ts';
 import { ABORTED_CACHE_BYTES_MAX } from '../limits.ts';
 import type { Segment } from '../segments/segment.ts';
@@ -87,12 +88,5 @@ function entryBytes({ run }: CachedRun): number {
 
 /** Counts the runs that start at or below `offset`. */
 function countAtOrBelow(runs: readonly CachedRun[], offset: number): number {
-  let low = 0;
-  let high = runs.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (runs[middle]!.run.firstOffset <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(runs.length, (index) => runs[index]!.run.firstOffset <= offset);
 }

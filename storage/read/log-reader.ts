@@ -274,7 +274,7 @@ export class LogReader {
     const count =
       chunk?.segment === segment && at >= 0 && at + byteLength <= chunk.filledBytes
         ? chunk.bytes.copy(allocate(), BATCH_FRAME_BYTES, at, at + byteLength)
-        : await reads.run(segment.path, byteLength, readFile).catch(() => 0);
+        : await reads.run(readFile, segment.path, byteLength).catch(() => 0);
     const range =
       count === byteLength && !segment.isRemoved ? frameExcerpt(bytes!, excerpt, release) : undefined;
     if (range !== undefined && (await this.#isCommitted(range, segment))) return range;
@@ -354,8 +354,10 @@ export class LogReader {
         // A flush during the read does not make the end of the file the end of the segment.
         const endOffset = segment.flushedBytes === segment.byteSize ? segment.endOffset : 0;
         const bytes = Math.min(Math.max(request.maxBytes, READ_BYTES_MIN), segment.flushedBytes);
-        const range = await this.#store.reads.run(path, bytes, () =>
-          this.#readSegment(segment, cachedStart, request),
+        const range = await this.#store.reads.run(
+          () => this.#readSegment(segment, cachedStart, request),
+          path,
+          bytes,
         );
         if (range !== 'end-of-file') return range;
         const offset = Math.max(request.offset, segment.baseOffset);

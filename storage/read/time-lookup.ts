@@ -1,5 +1,7 @@
 // Finds offsets by timestamp. Timestamps need not increase, so "first" always means lowest offset. A binary search over
 // running maximum timestamps finds the segment, the index finds a position, and a scan finds the record.
+
+import { partitionPoint } from '../base/binary-search.ts';
 import type { RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import type { OffsetIndex } from '../indexes/offset-index.ts';
@@ -210,14 +212,7 @@ class RunningMaxima {
 
   /** Number of leading segments whose records are all older than `timestampMs`. */
   countBelow(timestampMs: number): number {
-    let low = 0;
-    let high = this.#maxima.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#maxima[middle]! < timestampMs) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.#maxima.length, (index) => this.#maxima[index]! < timestampMs);
   }
 }
 

@@ -2,6 +2,7 @@
 // log merges segments of different epochs. From then on it is an object with a checksum, which recovery reads.
 
 import { join } from 'node:path';
+import { partitionPoint } from '../base/binary-search.ts';
 import type { EpochEnd } from '../base/log-types.ts';
 import { LEADER_EPOCHS_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -52,16 +53,12 @@ export function epochAt(segment: Segment, offset: number): EpochEnd {
  */
 function findLastEpoch(segment: Segment, test: (...start: EpochStart) => boolean): EpochEnd {
   const { laterEpochs = [] } = segment;
-  let low = 0;
-  let high = laterEpochs.length / 2;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (test(laterEpochs[2 * middle]!, laterEpochs[2 * middle + 1]!)) low = middle + 1;
-    else high = middle;
-  }
+  const count = partitionPoint(laterEpochs.length / 2, (index) =>
+    test(laterEpochs[2 * index]!, laterEpochs[2 * index + 1]!),
+  );
   return {
-    leaderEpoch: low === 0 ? segment.leaderEpoch : laterEpochs[2 * low - 2]!,
-    endOffset: laterEpochs[2 * low + 1] ?? segment.endOffset,
+    leaderEpoch: count === 0 ? segment.leaderEpoch : laterEpochs[2 * count - 2]!,
+    endOffset: laterEpochs[2 * count + 1] ?? segment.endOffset,
   };
 }
 
@@ -77,17 +74,11 @@ export function endOfEpoch(
   const { all } = segments;
   if (all.length === 0)
     return current !== undefined && current.leaderEpoch <= leaderEpoch ? current : undefined;
-  let low = 0;
-  let high = all.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (all[middle]!.leaderEpoch <= leaderEpoch) low = middle + 1;
-    else high = middle;
-  }
-  const last = all[low - 1];
+  const count = partitionPoint(all.length, (index) => all[index]!.leaderEpoch <= leaderEpoch);
+  const last = all[count - 1];
   if (last === undefined) return undefined;
   if (last.lastEpoch <= leaderEpoch)
-    return { leaderEpoch: last.lastEpoch, endOffset: all[low]?.baseOffset ?? last.endOffset };
+    return { leaderEpoch: last.lastEpoch, endOffset: all[count]?.baseOffset ?? last.endOffset };
   return findLastEpoch(last, (epoch) => epoch <= leaderEpoch);
 }
 

@@ -1,5 +1,7 @@
 // The in-memory sparse index of one segment. Entries are grouped into runs, each encoded as one database row
 // (../indexes/README.md).
+
+import { partitionPoint } from '../base/binary-search.ts';
 import { type ControlRecord, decodeControlRecord } from '../format/control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -97,14 +99,7 @@ export class IndexRun {
 
   /** Returns the last entry that satisfies `matches`, which must hold for a non-empty prefix of the run. */
   findLast(matches: (index: number) => boolean): IndexEntry {
-    let low = 0;
-    let high = this.length - 1;
-    while (low < high) {
-      const middle = (low + high + 1) >>> 1;
-      if (matches(middle)) low = middle;
-      else high = middle - 1;
-    }
-    return this.entryAt(low);
+    return this.entryAt(partitionPoint(this.length - 1, (index) => matches(index + 1)));
   }
 }
 

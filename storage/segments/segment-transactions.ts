@@ -1,5 +1,7 @@
 // The in-memory aborted transaction index of a segment that is active or being reindexed. Entries are in marker order,
 // in runs that are each encoded as one database row (../indexes/README.md).
+
+import { partitionPoint } from '../base/binary-search.ts';
 import type { AbortedTransaction } from '../base/log-types.ts';
 import type { ControlRecord } from '../format/control-record.ts';
 import { readInt64, viewOf, writeInt64 } from '../format/frame.ts';
@@ -82,14 +84,7 @@ export class AbortedRun {
 
   /** Counts the entries whose marker is below `offset`. */
   countBelow(offset: number): number {
-    let low = 0;
-    let high = this.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.lastOffsetAt(middle) < offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.length, (index) => this.lastOffsetAt(index) < offset);
   }
 }
 

@@ -3,6 +3,7 @@
 
 import { join, sep } from 'node:path';
 import { assert } from '../base/assert.ts';
+import { partitionPoint } from '../base/binary-search.ts';
 import type { Clock } from '../base/environment.ts';
 import type { OffsetRange } from '../base/log-types.ts';
 import { fileStampMs } from '../base/wall-time.ts';
@@ -188,14 +189,10 @@ export class SegmentList {
 
   /** Index of the last segment whose base is at or below `offset`; 0 when `offset` is below all. */
   floorIndex(offset: number): number {
-    let low = 0;
-    let high = this.#segments.length - 1;
-    while (low < high) {
-      const middle = (low + high + 1) >>> 1;
-      if (this.#segments[middle]!.baseOffset <= offset) low = middle;
-      else high = middle - 1;
-    }
-    return low;
+    return partitionPoint(
+      this.#segments.length - 1,
+      (index) => this.#segments[index + 1]!.baseOffset <= offset,
+    );
   }
 
   [Symbol.iterator](): IterableIterator<Segment> {

@@ -9,7 +9,6 @@ import { Semaphore } from '../../storage/base/semaphore.ts';
 import { runLongJob, threadPoolSize } from '../../storage/base/thread-pool.ts';
 import type { OpenFile } from '../../storage/files/file-system.ts';
 import { FILE_READS_BYTES_MAX, FILE_READS_MAX } from '../../storage/limits.ts';
-import { ReadQueue } from '../../storage/read/read-queue.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import {
@@ -68,15 +67,19 @@ it('bounds simultaneous lookups, and reads about a page for each small record', 
 });
 
 it('bounds the bytes of large reads, lets segments take turns and survives failed reads', async () => {
-  const queue = new ReadQueue();
+  const queue = new Semaphore(FILE_READS_MAX, FILE_READS_BYTES_MAX);
   const started: string[] = [];
   const reads = [...'aaaaaab'].map((path) =>
-    queue.run(path, FILE_READS_BYTES_MAX / 2, () => {
-      started.push(path);
-      return Promise.reject(new Error('unreadable'));
-    }),
+    queue.run(
+      () => {
+        started.push(path);
+        return Promise.reject(new Error('unreadable'));
+      },
+      path,
+      FILE_READS_BYTES_MAX / 2,
+    ),
   );
-  expect(started).toHaveLength(2);
+  expect(queue.bytes).toBe(FILE_READS_BYTES_MAX);
   await Promise.allSettled(reads);
   expect([started.join(''), queue.bytes]).toEqual(['aaabaaa', 0]);
 });

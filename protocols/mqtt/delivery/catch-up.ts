@@ -1,8 +1,8 @@
 // Delivery to a lagging session. It reads the session's queue as fast as the client accepts messages, and rejoins live
 // delivery at the dispatchers' positions.
 import { assert } from '../../../storage/base/assert.ts';
+import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Timer } from '../../port/index.ts';
-import type { Passes } from '../reader/passes.ts';
 import { QueueCursor } from '../reader/queue-cursor.ts';
 import { QueueReader, type QueueReaderOptions } from '../reader/queue-reader.ts';
 import type { Session } from '../session/session.ts';
@@ -13,7 +13,7 @@ const RETRY_MS = 1000;
 /** Minimum interval between two checks of a session's count limit. */
 const LIMIT_INTERVAL_MS = 1000;
 
-export type CatchUpOptions = BacklogSenderOptions & QueueReaderOptions & { readonly passes: Passes };
+export type CatchUpOptions = BacklogSenderOptions & QueueReaderOptions & { readonly passes: Semaphore };
 
 export class CatchUp implements Lag, SenderHost {
   readonly #session: Session;

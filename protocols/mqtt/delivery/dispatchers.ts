@@ -1,11 +1,12 @@
 // Runs one dispatcher per partition while at least one subscription exists.
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { namedTopicsOf } from '../../mapping/reach.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
-import { Passes } from '../reader/passes.ts';
+import { PASSES_MAX } from '../reader/queue-reader.ts';
 import { Queues, type QueuesOptions } from '../reader/queues.ts';
 import { ReaderPool } from '../reader/reader-pool.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
@@ -64,7 +65,7 @@ export class Dispatchers {
     this.#options = {
       ...reading,
       queues: this.queues,
-      passes: new Passes(),
+      passes: new Semaphore(PASSES_MAX),
       withBoundaries: new Set(),
       behind: new Set(),
       onMoved: (dispatcher) => {

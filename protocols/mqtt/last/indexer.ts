@@ -3,6 +3,7 @@
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Hub, Partition, ReadRange, RecordCursor, TopicView } from '../../port/index.ts';
+import { markCommittedOnly } from '../../records/committed.ts';
 import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
 import type { Source } from './source.ts';
@@ -182,7 +183,7 @@ export class Indexer {
     const cursor = this.#cursor;
     const { index } = this;
     const hadOmissions = source.hasOmissions;
-    cursor.reset({ ...range, committedOnly: true });
+    cursor.reset(markCommittedOnly(range));
     while (cursor.nextBatch()) index.addBatch(source, cursor, fromOffset);
     cursor.reset({ ...range, committedOnly: false });
     while (cursor.nextBatch()) source.batchEpoch = cursor.batchLeaderEpoch;

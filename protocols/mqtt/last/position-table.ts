@@ -1,6 +1,8 @@
 // A table with one row for each MQTT topic of each source partition: the position of its newest record. Rows and names
 // are packed into two buffers, which the garbage collector does not trace. A hash index finds a record's row, and a
 // sorted index serves searches.
+
+import { partitionPoint } from '../../../storage/base/binary-search.ts';
 import { compareNames } from './name-order.ts';
 
 /** A row is three doubles followed by six 32-bit integers. Row 0 stands for none. */
@@ -264,19 +266,8 @@ export class PositionTable {
     const chunks = this.#chunks;
     const precedes = (row: number) =>
       (this.compare(row, name, start, end) || this.sourceOf(row) - source) < 0;
-    const chunkIndex = countWhile(chunks.length - 1, (index) => precedes(chunks[index]!.at(-1)!));
+    const chunkIndex = partitionPoint(chunks.length - 1, (index) => precedes(chunks[index]!.at(-1)!));
     const chunk = chunks[chunkIndex] ?? [];
-    return [chunkIndex, countWhile(chunk.length, (index) => precedes(chunk[index]!))];
+    return [chunkIndex, partitionPoint(chunk.length, (index) => precedes(chunk[index]!))];
   }
-}
-
-/** Binary search for the number of leading indexes below `length` that pass the test. */
-function countWhile(length: number, test: (index: number) => boolean): number {
-  let low = 0;
-  for (let high = length; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if (test(middle)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

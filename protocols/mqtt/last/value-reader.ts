@@ -7,6 +7,7 @@ import type {
   ReadResult,
   RecordCursor,
 } from '../../port/index.ts';
+import { markCommittedOnly } from '../../records/committed.ts';
 
 /** If another value is within this many offsets, the read goes beyond the first batch. */
 const NEARBY_OFFSETS = 64;
@@ -57,7 +58,7 @@ export function visitRange(
   visit: (value: LastValue, isFound: boolean) => boolean,
 ): void {
   const { partition } = values[0]!;
-  cursor.reset({ ...range, committedOnly: true });
+  cursor.reset(markCommittedOnly(range));
   let cursorOffset = -1;
   let count = 0;
   for (const value of values) {

@@ -1,17 +1,18 @@
-// Many deadlines on one timer. An indexed min-heap, so that updating or deleting a deadline leaves no stale entry.
+// Many deadlines on one timer.
+
+import { Heap, type HeapItem } from '../../../storage/base/heap.ts';
 import type { Clock, Timer } from '../../port/index.ts';
 
-interface Entry<Key> {
+interface Entry<Key> extends HeapItem {
   readonly key: Key;
   deadlineMs: number;
-  index: number;
 }
 
 export class TimerHeap<Key> {
   readonly #clock: Clock;
   readonly #onDue: (key: Key) => void;
   readonly #entries = new Map<Key, Entry<Key>>();
-  readonly #heap: Entry<Key>[] = [];
+  readonly #heap = new Heap<Entry<Key>>((left, right) => left.deadlineMs < right.deadlineMs);
   #timer: Timer | undefined;
   #timerDeadlineMs = Number.POSITIVE_INFINITY;
   #isPaused = false;
@@ -29,17 +30,10 @@ export class TimerHeap<Key> {
       this.delete(key);
       return;
     }
-    const existing = this.#entries.get(key);
-    if (existing === undefined) {
-      const entry: Entry<Key> = { key, deadlineMs, index: this.#heap.length };
-      this.#entries.set(key, entry);
-      this.#heap.push(entry);
-      this.#siftUp(entry);
-    } else {
-      existing.deadlineMs = deadlineMs;
-      this.#siftUp(existing);
-      this.#siftDown(existing);
-    }
+    const entry = this.#entries.get(key) ?? { key, deadlineMs, heapIndex: -1 };
+    entry.deadlineMs = deadlineMs;
+    this.#entries.set(key, entry);
+    this.#heap.set(entry);
     this.#arm();
   }
 
@@ -47,11 +41,7 @@ export class TimerHeap<Key> {
     const entry = this.#entries.get(key);
     if (entry === undefined) return;
     this.#entries.delete(key);
-    const last = this.#heap.pop() as Entry<Key>; // the heap contains at least `entry`
-    if (last === entry) return;
-    this.#put(last, entry.index);
-    this.#siftUp(last);
-    this.#siftDown(last);
+    this.#heap.delete(entry);
   }
 
   /** Replaces every deadline, after the clock has jumped. */
@@ -60,7 +50,7 @@ export class TimerHeap<Key> {
     this.#timer?.cancel();
     this.#timerDeadlineMs = Number.POSITIVE_INFINITY;
     this.#entries.clear();
-    this.#heap.length = 0;
+    this.#heap.clear();
     for (const key of keys) this.set(key, deadlineOf(key));
   }
 
@@ -78,11 +68,11 @@ export class TimerHeap<Key> {
     this.#closed = true;
     this.#timer?.cancel();
     this.#entries.clear();
-    this.#heap.length = 0;
+    this.#heap.clear();
   }
 
   #arm(): void {
-    const first = this.#heap[0];
+    const first = this.#heap.first;
     if (first === undefined || this.#isPaused || this.#timerDeadlineMs <= first.deadlineMs) return;
     this.#timer?.cancel();
     this.#timerDeadlineMs = first.deadlineMs;
@@ -95,39 +85,15 @@ export class TimerHeap<Key> {
     this.#timer?.cancel();
     this.#timerDeadlineMs = Number.POSITIVE_INFINITY;
     const nowMs = this.#clock.now();
-    for (let first = this.#heap[0]; first !== undefined && first.deadlineMs <= nowMs; first = this.#heap[0]) {
+    for (
+      let first = this.#heap.first;
+      first !== undefined && first.deadlineMs <= nowMs;
+      first = this.#heap.first
+    ) {
       if (this.#isPaused) return;
       this.delete(first.key);
       this.#onDue(first.key);
     }
     this.#arm();
-  }
-
-  #siftUp(entry: Entry<Key>): void {
-    while (entry.index > 0) {
-      const parentIndex = (entry.index - 1) >> 1;
-      const parent = this.#heap[parentIndex]!;
-      if (parent.deadlineMs <= entry.deadlineMs) return;
-      this.#put(parent, entry.index);
-      this.#put(entry, parentIndex);
-    }
-  }
-
-  #siftDown(entry: Entry<Key>): void {
-    for (;;) {
-      const left = this.#heap[entry.index * 2 + 1];
-      const right = this.#heap[entry.index * 2 + 2];
-      const child =
-        right !== undefined && left !== undefined && right.deadlineMs < left.deadlineMs ? right : left;
-      if (child === undefined || child.deadlineMs >= entry.deadlineMs) return;
-      const { index } = child;
-      this.#put(child, entry.index);
-      this.#put(entry, index);
-    }
-  }
-
-  #put(entry: Entry<Key>, index: number): void {
-    this.#heap[index] = entry;
-    entry.index = index;
   }
 }

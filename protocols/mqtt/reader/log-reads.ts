@@ -2,6 +2,7 @@
 
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { Partition, ReadResult } from '../../port/index.ts';
+import { markCommittedOnly } from '../../records/committed.ts';
 
 export function readableEndOf(partition: Partition, mappings: Mappings): number {
   return mappings.visibilityOf(partition.topic) === 'lastStable'
@@ -22,9 +23,7 @@ export async function readCommitted(
       maxBytes,
       upTo: mappings.visibilityOf(partition.topic),
     });
-    // The range is not shared, so it is safe to modify.
-    if (result.refused === undefined) (result as { committedOnly?: boolean }).committedOnly = true;
-    return result;
+    return result.refused === undefined ? markCommittedOnly(result) : result;
   } catch (error) {
     return { refused: 'storage', message: String(error) };
   }

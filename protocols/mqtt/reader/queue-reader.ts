@@ -3,6 +3,7 @@
 // queue that is not being read soon holds only offsets.
 import { assert } from '../../../storage/base/assert.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { CandidateSelection, Hub, ReadResult } from '../../port/index.ts';
@@ -12,7 +13,6 @@ import type { LogSource } from '../subscriptions/log-source.ts';
 import { readCommitted } from './log-reads.ts';
 import { Matcher, type MatcherOptions, type QueueOwner } from './matcher.ts';
 import { type KeptRangesBudget, type OpenRange, OpenRanges } from './open-ranges.ts';
-import type { Passes } from './passes.ts';
 import type { QueueCursor } from './queue-cursor.ts';
 import { QueueSearch, type SearchWindow } from './queue-search.ts';
 import type { ReaderPool } from './reader-pool.ts';
@@ -21,6 +21,8 @@ import { type Verdict, verdictOf } from './rule.ts';
 
 /** A pass ends after reading this much. */
 const PASS_BYTES = 4 * 1024 * 1024;
+/** Bounds the passes that run at once, and with them their memory. */
+export const PASSES_MAX = 16;
 /** A read has this size for each candidate among the next {@link NEARBY_OFFSETS}, so an isolated one costs one batch. */
 const READ_BYTES_MIN = 2048;
 const NEARBY_OFFSETS = 256;
@@ -144,7 +146,7 @@ export class QueueReader {
   }
 
   /** Reads a bounded part of the queue. Returns false if the consumer has refused a message. */
-  async pass(passes: Passes): Promise<boolean> {
+  async pass(passes: Semaphore): Promise<boolean> {
     assert(!this.#isInPass, 'a queue has one pass at a time');
     this.#isInPass = true;
     this.#ranges.beginPass();

@@ -1,4 +1,6 @@
 // Lists, counts and limits the queues of connected and stored sessions, without moving their cursors.
+
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isLocalBridge } from '../../mapping/bridge-names.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { CandidateSelection, Partition, Principal } from '../../port/index.ts';
@@ -11,9 +13,8 @@ import type { StoredSubscription } from '../state-records/subscription-record.ts
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
 import type { QueueOwner, StartedSubscription } from './matcher.ts';
-import { Passes } from './passes.ts';
 import { QueueCursor } from './queue-cursor.ts';
-import { type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
+import { PASSES_MAX, type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
 import { QueueSearch } from './queue-search.ts';
 import type { RecordReader } from './record-reader.ts';
 import { deliveredQos, type Verdict } from './rule.ts';
@@ -67,10 +68,10 @@ const NO_LIMITS: QueueLimits = { queueCountMax: 0, queueAgeMaxMs: 0 };
 export class Queues {
   readonly #options: QueuesOptions;
   /** Delivery waits for the scans of its limits, so they do not share passes with visitors, which can be slow. */
-  readonly #visitPasses = new Passes();
-  readonly #limitPasses = new Passes();
+  readonly #visitPasses = new Semaphore(PASSES_MAX);
+  readonly #limitPasses = new Semaphore(PASSES_MAX);
   /** Bounds the memory of the scans for limits, each of which keeps `queueCountMax` positions. */
-  readonly #limitScans = new Passes();
+  readonly #limitScans = new Semaphore(PASSES_MAX);
 
   constructor(options: QueuesOptions) {
     this.#options = options;
@@ -243,7 +244,7 @@ export class Queues {
 
   async #read(
     { subscriber, cursors, limits }: Queue,
-    passes: Passes,
+    passes: Semaphore,
     selectionAt: QueueConsumer['selectionAt'],
     take: QueueConsumer['take'],
   ): Promise<boolean> {

@@ -3,6 +3,7 @@
 
 import { assert } from '../../../storage/base/assert.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { isDeleted } from '../../access/principals.ts';
 import type { AppendRejected, Hub } from '../../port/index.ts';
@@ -12,7 +13,6 @@ import { disconnectedByAdmin, MqttError, unavailableError } from '../errors.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { DurableSession } from '../persistence/durable-session.ts';
 import type { EndReason } from '../persistence/ended-sessions.ts';
-import { OperationQueues } from '../persistence/operation-queues.ts';
 import { restoreSession } from '../persistence/restore-session.ts';
 import type { IndexEntry, SessionSummary } from '../persistence/session-index.ts';
 import { SessionLimits } from '../persistence/session-limits.ts';
@@ -53,7 +53,7 @@ export class LocalSessions implements Sessions {
   readonly #options: SessionsOptions;
   readonly #qos2Recovery: Qos2Recovery;
   readonly #timers: SessionTimers;
-  readonly #operations = new OperationQueues((clientId) => this.#timers.schedule(clientId));
+  readonly #operations = new KeyedMutex((clientId) => this.#timers.schedule(clientId));
   /** The pending final write of each client's last connection. */
   readonly #finalWrites = new Map<string, Promise<void>>();
   readonly #connectedSessions: ConnectedSessions;
@@ -132,7 +132,7 @@ export class LocalSessions implements Sessions {
     }
     return new Promise((resolve, reject) => {
       this.#operations
-        .run(clientId, () => this.#connect(request, resolve))
+        .enqueue(clientId, () => this.#connect(request, resolve))
         .then(() => resolve(undefined), reject);
     });
   }
@@ -182,7 +182,7 @@ export class LocalSessions implements Sessions {
   }
 
   terminate(clientId: string): Promise<boolean | AppendRejected> {
-    return this.#operations.run(clientId, async () => {
+    return this.#operations.enqueue(clientId, async () => {
       if (!this.store.index.has(clientId)) return false;
       this.#options.clients.get(clientId)?.fail(disconnectedByAdmin());
       await this.#finalWrites.get(clientId);
@@ -412,7 +412,7 @@ export class LocalSessions implements Sessions {
 
   /** Never rejects. */
   #onTimer(clientId: string): Promise<void> {
-    const operation = this.#operations.run(clientId, async () => {
+    const operation = this.#operations.enqueue(clientId, async () => {
       if (!this.store.index.has(clientId) || this.#options.clients.has(clientId)) return;
       await this.#finalWrites.get(clientId);
       await this.#runDue(clientId).finally(() => this.#timers.recordAttempt(clientId));

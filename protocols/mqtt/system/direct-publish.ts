@@ -1,6 +1,6 @@
 // Publishes a will, an admin API message or a delayed message, with the same routing, access rules and limits as a client's PUBLISH.
 
-import { OrderedCalls } from '../../../storage/base/ordered-calls.ts';
+import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { ownerOf } from '../../access/owners.ts';
 import { OVERFLOW_TOPIC } from '../../mapping/overflow-topic.ts';
 import type {
@@ -55,7 +55,7 @@ interface DirectlyPublished {
 
 type Outcome = DirectlyPublished | PublishRejection;
 
-const validatedPublishes = new OrderedCalls();
+const validatedPublishes = new KeyedMutex();
 
 /**
  * Appends synchronously, preserving call order, unless the Kafka topic has to be created or validation has to wait.

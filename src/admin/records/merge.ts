@@ -1,13 +1,14 @@
 // A k-way merge of partitions by timestamp, then partition number, that keeps offset order within each partition. To
 // bound memory, buffers needed last are evicted and re-read on demand.
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { Heap } from '../../../storage/base/heap.ts';
 import type { ReadBudget, RecordSource } from './source.ts';
 
 const LOAD_CONCURRENCY = 16;
 
 export class RecordMerge {
   /** A min-heap of the sources that have a current record. */
-  readonly #heap: RecordSource[] = [];
+  readonly #heap = new Heap(isBefore);
   readonly #sources: readonly RecordSource[];
   readonly #budget: ReadBudget;
   readonly #bufferedBytesMax: number;
@@ -25,17 +26,13 @@ export class RecordMerge {
   async open(): Promise<void> {
     const unloadedSources = this.#sources.filter(({ state }) => state === 'searching');
     await mapConcurrently(unloadedSources, LOAD_CONCURRENCY, (source) => this.#load(source));
-    for (const source of unloadedSources) {
-      if (source.state !== 'record') continue;
-      this.#heap.push(source);
-      this.#siftUp(this.#heap.length - 1);
-    }
+    for (const source of unloadedSources) this.#reposition(source);
     await this.#reloadFirst();
   }
 
   /** The loaded source of the current record; undefined at the end or when the scan budget is exhausted. */
   get current(): RecordSource | undefined {
-    return this.#stoppedSource === undefined ? this.#heap[0] : undefined;
+    return this.#stoppedSource === undefined ? this.#heap.first : undefined;
   }
 
   /** The unread offsets of each unfinished partition. */
@@ -47,16 +44,16 @@ export class RecordMerge {
 
   /** Advances by one record. Returns a promise only if that needs a read. @throws AdminError */
   next(): Promise<void> | undefined {
-    const source = this.#heap[0];
+    const source = this.#heap.first;
     if (source === undefined) return undefined;
     if (!source.next()) return this.#loadNext(source);
-    this.#siftDown(0);
-    return this.#heap[0]?.isLoaded === false ? this.#reloadFirst() : undefined;
+    this.#heap.set(source);
+    return this.#heap.first?.isLoaded === false ? this.#reloadFirst() : undefined;
   }
 
   /** Consumes the current record without searching for the next. */
   stop(): void {
-    const source = this.#heap[0];
+    const source = this.#heap.first;
     source?.consume();
     this.#stoppedSource ??= source;
   }
@@ -65,23 +62,21 @@ export class RecordMerge {
   close(): void {
     this.#isClosed = true;
     for (const source of this.#sources) source.release();
-    this.#heap.length = 0;
+    this.#heap.clear();
   }
 
   async #loadNext(source: RecordSource): Promise<void> {
     await this.#load(source);
-    if (source.state === 'record') this.#siftDown(0);
-    else this.#removeFirst();
+    this.#reposition(source);
     await this.#reloadFirst();
   }
 
   /** Re-reads the current record if its buffer was evicted. */
   async #reloadFirst(): Promise<void> {
-    for (let first = this.#heap[0]; first !== undefined && !first.isLoaded; first = this.#heap[0]) {
+    for (let first = this.#heap.first; first !== undefined && !first.isLoaded; first = this.#heap.first) {
       await this.#load(first);
       // Retention may have deleted the record since, which changes the heap order.
-      if (first.state === 'record') this.#siftDown(0);
-      else this.#removeFirst();
+      this.#reposition(first);
     }
   }
 
@@ -94,7 +89,7 @@ export class RecordMerge {
 
   /** Evicts buffers from the end of the heap, where later records are. During `open`, the order is arbitrary. */
   #evict(pinnedSource: RecordSource): void {
-    const sources = this.#heap.length > 0 ? this.#heap : this.#sources;
+    const sources = this.#heap.size > 0 ? this.#heap.items : this.#sources;
     for (let index = sources.length - 1; index >= 0; index--) {
       if (this.#budget.heldBytes <= this.#bufferedBytesMax) return;
       const source = sources[index]!;
@@ -102,41 +97,9 @@ export class RecordMerge {
     }
   }
 
-  #removeFirst(): void {
-    const last = this.#heap.pop();
-    if (last === undefined || this.#heap.length === 0) return;
-    this.#heap[0] = last;
-    this.#siftDown(0);
-  }
-
-  #siftUp(from: number): void {
-    let index = from;
-    while (index > 0) {
-      const parent = (index - 1) >>> 1;
-      if (!isBefore(this.#heap[index]!, this.#heap[parent]!)) return;
-      this.#swap(index, parent);
-      index = parent;
-    }
-  }
-
-  #siftDown(from: number): void {
-    let index = from;
-    for (;;) {
-      const left = 2 * index + 1;
-      const right = left + 1;
-      let first = index;
-      if (left < this.#heap.length && isBefore(this.#heap[left]!, this.#heap[first]!)) first = left;
-      if (right < this.#heap.length && isBefore(this.#heap[right]!, this.#heap[first]!)) first = right;
-      if (first === index) return;
-      this.#swap(index, first);
-      index = first;
-    }
-  }
-
-  #swap(a: number, b: number): void {
-    const source = this.#heap[a]!;
-    this.#heap[a] = this.#heap[b]!;
-    this.#heap[b] = source;
+  #reposition(source: RecordSource): void {
+    if (source.state === 'record' && !this.#isClosed) this.#heap.set(source);
+    else this.#heap.delete(source);
   }
 }
 

@@ -2,7 +2,7 @@
 
 import type { Hub, Principal, TopicView } from '../../../protocols/port/index.ts';
 import { checkValue } from '../../../protocols/writes/value-check.ts';
-import { OrderedCalls } from '../../../storage/base/ordered-calls.ts';
+import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { AdminError } from '../http/errors.ts';
 import type { RecordInput } from './input.ts';
 
@@ -13,7 +13,7 @@ interface Mismatch {
   readonly kept: Promise<unknown>;
 }
 
-const checks = new OrderedCalls();
+const checks = new KeyedMutex();
 
 /**
  * Sets the `schemaId` of each record with plain JSON. One user's calls for a topic finish in order.

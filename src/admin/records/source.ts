@@ -1,6 +1,7 @@
 // Iterates over the matching records in one partition's offset range. Its buffer can be released and re-read.
 
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../../protocols/records/committed.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { AdminError } from '../http/errors.ts';
 import { rejectionError } from '../topics/errors.ts';
@@ -25,6 +26,8 @@ const READS_PER_YIELD = 8;
 const EMPTY_WINDOWS_MAX = 32;
 
 export class RecordSource {
+  /** The position in the merge's heap. */
+  heapIndex = -1;
   readonly partition: Partition;
   /** The current record's offset, or the offset at which the search resumes. */
   offset: number;
@@ -118,9 +121,7 @@ export class RecordSource {
       if (!isReload) budget.bytesLeft -= end - start;
       if (start === end) break;
       if (this.#filter.mayMatch(range.bytes, start, end)) {
-        // The range object is not shared, so it can be mutated.
-        (range as { committedOnly?: boolean }).committedOnly = true;
-        this.#range = range;
+        this.#range = markCommittedOnly(range);
         budget.heldBytes += end - start;
         budget.onHeld?.();
         this.cursor.reset(range);

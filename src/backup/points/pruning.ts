@@ -1,6 +1,7 @@
 // Thins out and expires points, and removes the packs that no remaining point needs. Points go first, so an interruption
 // leaves only unused packs. Ages are measured in uptime, so no wall clock can expire a point.
 import { assert } from '../../../storage/base/assert.ts';
+import { partitionPoint } from '../../../storage/base/binary-search.ts';
 import { BackupError } from '../format.ts';
 import type { Catalog } from './catalog.ts';
 import { Inventory } from './inventory.ts';
@@ -84,13 +85,8 @@ function collectPacks(inventory: Inventory, catalog: Catalog): Promise<void> {
 
 /** The first of the ascending numbers that is at least `min`, or infinity. */
 function firstFrom(numbers: readonly number[], min: number): number {
-  let [low, high] = [0, numbers.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (numbers[middle]! < min) low = middle + 1;
-    else high = middle;
-  }
-  return numbers[low] ?? Number.POSITIVE_INFINITY;
+  const count = partitionPoint(numbers.length, (index) => numbers[index]! < min);
+  return numbers[count] ?? Number.POSITIVE_INFINITY;
 }
 
 /**

@@ -1,5 +1,6 @@
 // A snapshot of the cluster's keys at one revision, with a short history of its updates.
 import { assert } from '../../../storage/base/assert.ts';
+import { partitionPoint } from '../../../storage/base/binary-search.ts';
 import type { MetaChange, MetaEntry } from '../../../storage/index.ts';
 
 /** The history only has to bridge the time between a list and its watch. */
@@ -78,13 +79,6 @@ export class KeyCache {
   }
 
   #lowerBound(key: string): number {
-    let low = 0;
-    let high = this.#sortedKeys.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#sortedKeys[middle]! < key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return partitionPoint(this.#sortedKeys.length, (index) => this.#sortedKeys[index]! < key);
   }
 }

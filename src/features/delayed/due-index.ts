@@ -1,4 +1,6 @@
 // A sorted set of messages in typed arrays, at 40 bytes per entry. Objects would take several times as much.
+
+import { partitionPoint } from '../../../storage/base/binary-search.ts';
 import type { MessageId } from './records.ts';
 
 export interface Entry extends MessageId {
@@ -99,13 +101,10 @@ export class DueIndex {
 
   /** The last chunk that starts at or before the ID, or else the first. */
   #chunkIndex(id: MessageId): number {
-    let [low, high] = [0, this.#chunks.length - 1];
-    while (low < high) {
-      const middle = (low + high + 1) >> 1;
-      if (compareRow(this.#chunks[middle]!, 0, id) <= 0) low = middle;
-      else high = middle - 1;
-    }
-    return low;
+    return partitionPoint(
+      this.#chunks.length - 1,
+      (index) => compareRow(this.#chunks[index + 1]!, 0, id) <= 0,
+    );
   }
 
   /** Each delay in use adds ascending entries at one place. Splitting alone would leave their chunks half empty. */
@@ -152,13 +151,7 @@ function compareRow({ rows }: Chunk, row: number, id: MessageId): number {
 
 /** The first row at or after the ID. */
 function lowerBound(chunk: Chunk, id: MessageId): number {
-  let [low, high] = [0, chunk.count];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (compareRow(chunk, middle, id) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return partitionPoint(chunk.count, (index) => compareRow(chunk, index, id) < 0);
 }
 
 function findRow(chunk: Chunk, id: MessageId): number {

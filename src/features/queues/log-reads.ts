@@ -1,6 +1,7 @@
 // The coordinator's reads of the log: which offsets are deliverable, where to start, and single records.
 
 import type { Hub, Partition, RecordCursor, RecordRange, RecordTest } from '../../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../../protocols/records/committed.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Run } from './lane.ts';
 
@@ -71,7 +72,7 @@ function scanRange(
 
 /** A view in which a cursor skips markers and aborted batches. Only the original can be released. */
 export function withoutAborted({ bytes, view, start, end, nextOffset, aborted }: RecordRange): RecordRange {
-  return { bytes, view, start, end, nextOffset, aborted, committedOnly: true };
+  return markCommittedOnly({ bytes, view, start, end, nextOffset, aborted });
 }
 
 /** Visits the records of one read from `offset` on, while `visit` returns true. Returns the read's end, or why it failed. */

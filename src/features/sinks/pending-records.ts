@@ -4,6 +4,7 @@
 import { isUtf8 } from 'node:buffer';
 import { statedTopic } from '../../../protocols/mapping/routing-headers.ts';
 import type { RecordCursor, RecordRange } from '../../../protocols/port/index.ts';
+import { markCommittedOnly } from '../../../protocols/records/committed.ts';
 import { DECODED_HEADERS_MAX, OMITTED_HEADERS } from '../../../protocols/records/decoded-headers.ts';
 import { isPrivateAttribute } from '../../../protocols/records/private-attributes.ts';
 import type { SinkBatch, SinkHeader, SinkRecord } from './writer.ts';
@@ -39,7 +40,7 @@ export class PendingRecords {
   constructor(cursor: RecordCursor, range: RecordRange, fromOffset: number, decoding: Decoding) {
     const { nextOffset, aborted } = range;
     const bytes = Buffer.from(range.bytes.subarray(range.start, range.end));
-    cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset, aborted, committedOnly: true });
+    cursor.reset(markCommittedOnly({ bytes, start: 0, end: bytes.length, nextOffset, aborted }));
     this.#cursor = cursor;
     this.#decoding = decoding;
     this.#fromOffset = fromOffset;

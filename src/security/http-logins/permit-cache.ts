@@ -1,4 +1,6 @@
-// Remembers allowed logins for a short time. When it is full, the oldest entry is dropped.
+// Remembers allowed logins for a short time. When it is full, the least recently used entry is dropped.
+
+import { SizedCache } from '../../../storage/base/sized-cache.ts';
 import type { Permit } from './response.ts';
 
 const BYTES_MAX = 16 * 1024 * 1024;
@@ -7,9 +9,7 @@ const ENTRY_BYTES = 256;
 
 export class PermitCache {
   readonly #ttlMs: number;
-  /** In order of insertion, and therefore of expiry. */
-  readonly #entries = new Map<string, { readonly permit: Permit; readonly staleAtMs: number }>();
-  #bytes = 0;
+  readonly #entries = new SizedCache<{ readonly permit: Permit; readonly staleAtMs: number }>(BYTES_MAX);
 
   constructor(ttlMs: number) {
     this.#ttlMs = ttlMs;
@@ -21,19 +21,8 @@ export class PermitCache {
   }
 
   set(digest: string, permit: Permit, nowMs: number): void {
-    this.#delete(digest);
-    this.#entries.set(digest, { permit, staleAtMs: nowMs + this.#ttlMs });
-    this.#bytes += bytesOf(permit);
-    for (const [oldest, { staleAtMs }] of this.#entries) {
-      if (nowMs < staleAtMs && this.#bytes <= BYTES_MAX) return;
-      this.#delete(oldest);
-    }
-  }
-
-  #delete(digest: string): void {
-    const entry = this.#entries.get(digest);
-    if (entry !== undefined) this.#bytes -= bytesOf(entry.permit);
-    this.#entries.delete(digest);
+    this.#entries.set(digest, { permit, staleAtMs: nowMs + this.#ttlMs }, bytesOf(permit));
+    this.#entries.trim(({ staleAtMs }) => staleAtMs <= nowMs);
   }
 }
 

@@ -2,6 +2,7 @@
 
 import { describe, expect, it } from 'vitest';
 import { BufferPool } from '../../../storage/base/buffer-pool.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { ReadAheadBudget } from '../../../storage/cache/read-ahead.ts';
 import { PartitionTail, TailCache } from '../../../storage/cache/tail-cache.ts';
 import type { FileSystem, OpenFile } from '../../../storage/files/file-system.ts';
@@ -9,6 +10,8 @@ import { OpenFiles } from '../../../storage/files/open-files.ts';
 import type { AbortedTransactions } from '../../../storage/indexes/aborted-transactions.ts';
 import { OffsetIndex } from '../../../storage/indexes/offset-index.ts';
 import {
+  FILE_READS_BYTES_MAX,
+  FILE_READS_MAX,
   READ_AHEAD_BLOCK_BYTES,
   READ_AHEAD_BYTES_MAX,
   READ_AHEADS_MAX,
@@ -17,7 +20,6 @@ import {
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
 import type { DamageGaps } from '../../../storage/read/damage-gaps.ts';
 import { LogReader } from '../../../storage/read/log-reader.ts';
-import { ReadQueue } from '../../../storage/read/read-queue.ts';
 import { Segment, SegmentList } from '../../../storage/segments/segment.ts';
 import { SegmentFiles } from '../../../storage/segments/segment-files.ts';
 import type { StoreContext } from '../../../storage/store-context.ts';
@@ -277,20 +279,28 @@ describe('a read that races with segment removal', () => {
       counters: { readAheads: 0 } as StoreCounters,
       onSizeChange: () => {},
     });
-    const reader = new LogReader({ segmentFiles, pool, readAhead, reads: new ReadQueue() } as StoreContext, {
-      segments,
-      tail: new PartitionTail(new TailCache(0, pool), () => {}),
-      index: new OffsetIndex(new MemoryIndex(), 1),
-      aborted: {} as AbortedTransactions, // unused
-      logStartOffset: () => 0,
-      ensureOpen: () => {},
-      onBadIndex: () => {},
-      gaps: {
-        arePassable: false,
-        read: () => undefined,
-        report: (_, message) => errors.push(message),
-      } as DamageGaps,
-    });
+    const reader = new LogReader(
+      {
+        segmentFiles,
+        pool,
+        readAhead,
+        reads: new Semaphore(FILE_READS_MAX, FILE_READS_BYTES_MAX),
+      } as StoreContext,
+      {
+        segments,
+        tail: new PartitionTail(new TailCache(0, pool), () => {}),
+        index: new OffsetIndex(new MemoryIndex(), 1),
+        aborted: {} as AbortedTransactions, // unused
+        logStartOffset: () => 0,
+        ensureOpen: () => {},
+        onBadIndex: () => {},
+        gaps: {
+          arePassable: false,
+          read: () => undefined,
+          report: (_, message) => errors.push(message),
+        } as DamageGaps,
+      },
+    );
 
     pausable.isPaused = true;
     const read = reader.read(0, 1 << 20, 3, 'all');

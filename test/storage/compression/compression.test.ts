@@ -221,7 +221,7 @@ describe('compression', () => {
 it('the block cache evicts the least recently used blocks to stay within its limit', () => {
   const cache = new BlockCache(100_000);
   for (let block = 0; block < 100; block++) {
-    cache.blocks.add(String(block), Buffer.alloc(10_000));
+    cache.blocks.set(String(block), Buffer.alloc(10_000), 10_000);
     expect(cache.blocks.get('0')).toBeDefined();
   }
   expect(cache.bytes).toBeLessThanOrEqual(50_000);

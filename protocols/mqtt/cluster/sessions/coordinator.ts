@@ -2,11 +2,11 @@
 // each sees the committed result of the previous one. Methods may throw RetryLater.
 
 import { assert } from '../../../../storage/base/assert.ts';
+import { KeyedMutex } from '../../../../storage/base/keyed-mutex.ts';
 import { correctedMs } from '../../../../storage/base/wall-time.ts';
 import type { PeerIdentity, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../errors.ts';
-import { OperationQueues } from '../../persistence/operation-queues.ts';
 import type { SessionLimits } from '../../persistence/session-limits.ts';
 import { connectedSession, planConnect } from '../../persistence/session-rules.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persistence/session-store.ts';
@@ -50,7 +50,7 @@ export class Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #offline: OfflineSessions;
   readonly #nodes: HolderNodes;
-  readonly #operations = new OperationQueues((clientId) => this.#timers.schedule(clientId));
+  readonly #operations = new KeyedMutex((clientId) => this.#timers.schedule(clientId));
   readonly #timers: SessionTimers;
   /** When the grace period of each holder on an evicted node began. */
   readonly #graceSinceMs = new WeakMap<Holder, number>();
@@ -95,7 +95,7 @@ export class Coordinator {
     { clientId, connectionId, sequence, records }: WriteRequest,
     from: PeerIdentity,
   ): Promise<WriteReply> {
-    return this.#operations.run(clientId, async () => {
+    return this.#operations.enqueue(clientId, async () => {
       const holder = this.state.holders.get(clientId);
       if (holder?.connectionId !== connectionId) return holder === undefined ? 'ended' : 'taken-over';
       if (sequence < holder.sequence) throw new RetryLater('A later write has overtaken this one');
@@ -110,7 +110,7 @@ export class Coordinator {
 
   async release(request: ReleaseRequest): Promise<true> {
     const { clientId, connectionId, records } = request;
-    await this.#operations.run(clientId, async () => {
+    await this.#operations.enqueue(clientId, async () => {
       const holder = this.state.holders.get(clientId);
       if (holder?.connectionId === connectionId) await this.#disconnect(clientId, holder, request, records);
     });
@@ -118,7 +118,7 @@ export class Coordinator {
   }
 
   async peek({ clientId, isLinearizable }: PeekRequest): Promise<{ session: PeekedSession | undefined }> {
-    const stored = await this.#operations.run(clientId, () => this.state.store.peek(clientId));
+    const stored = await this.#operations.enqueue(clientId, () => this.state.store.peek(clientId));
     if (isLinearizable && !(await this.#options.confirm(this.state.partition)))
       throw new RetryLater('The coordinator may have moved');
     return { session: stored && { ...stored, owner: this.state.store.index.get(clientId)?.owner } };
@@ -147,11 +147,11 @@ export class Coordinator {
     cause: RevocationCause,
     operation: () => Promise<Result | Holder>,
   ): Promise<Result> {
-    const outcome = await this.#operations.run(clientId, operation);
+    const outcome = await this.#operations.enqueue(clientId, operation);
     if (!isHolder(outcome)) return outcome;
     // Waits outside the queue, through which the connection's last writes must pass.
     const ending = await this.#nodes.revoke(outcome, cause);
-    return this.#operations.run(clientId, async () => {
+    return this.#operations.enqueue(clientId, async () => {
       const holder = this.state.holders.get(clientId);
       if (holder?.connectionId === outcome.connectionId) await this.#fence(clientId, holder, ending, cause);
       const result = await operation();
@@ -283,7 +283,7 @@ export class Coordinator {
   /** Never rejects. */
   #onTimer(clientId: string): Promise<void> {
     const { clock } = this.#options.hub;
-    return this.#operations.run(clientId, async () => {
+    return this.#operations.enqueue(clientId, async () => {
       if (this.#dueAtMs(clientId) > clock.now()) return;
       await this.#runDue(clientId).catch((error: unknown) => this.report(clientId, error));
       this.#timers.recordAttempt(clientId);

@@ -2,6 +2,7 @@
 //
 // V8's own engine is not used, because only a timer could stop it, and a verdict must not depend on a node's load.
 
+import { partitionPoint } from '../../../../../storage/base/binary-search.ts';
 import { type Budget, BudgetExceeded } from '../limits.ts';
 
 const INSTRUCTION_STEPS = 4;
@@ -160,11 +161,5 @@ function codePointBefore(text: string, at: number): number | undefined {
 }
 
 function contains(ranges: Ranges, code: number): boolean {
-  let low = 0;
-  for (let high = ranges.length; low < high; ) {
-    const middle = (low + high) >> 1;
-    if (ranges[middle]! <= code) low = middle + 1;
-    else high = middle;
-  }
-  return low % 2 === 1;
+  return partitionPoint(ranges.length, (index) => ranges[index]! <= code) % 2 === 1;
 }
