@@ -10,27 +10,60 @@ import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
 import { probeListen } from './listen-probe.ts';
 import type { LoadedConfig } from './load.ts';
-import { accessProblem, isUnresponsive } from './paths.ts';
+import { findUnresponsive } from './mount-probe.ts';
+import { accessProblem } from './paths.ts';
 import { listeningPorts, lockHolder } from './processes.ts';
 import { listenersInFileOrder } from './resolve.ts';
 import type { Path } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, type Source, sourceOf } from './sources.ts';
 import { formatSize } from './units.ts';
 
-export async function checkMachine(config: LoadedConfig): Promise<ConfigIssue[]> {
+/** The configured directories that do not respond. The other checks would hang on them. */
+export function unresponsiveDirectories(config: LoadedConfig): Promise<ReadonlySet<string>> {
+  return findUnresponsive(directoriesOf(config).flatMap(({ directory }) => directory ?? []));
+}
+
+export async function checkMachine(
+  config: LoadedConfig,
+  unresponsive: ReadonlySet<string> = new Set(),
+): Promise<ConfigIssue[]> {
   const { dataDirectory } = config.broker;
   const listeners = listenersInFileOrder(config);
-  const hubPid = await lockHolder(path.join(dataDirectory, 'index', 'LOCK'));
+  const dataResponds = !unresponsive.has(dataDirectory);
+  const hubPid = dataResponds ? await lockHolder(path.join(dataDirectory, 'index', 'LOCK')) : undefined;
   const hubPorts = hubPid === undefined ? new Set<number>() : await listeningPorts(hubPid);
   const issues = await Promise.all([
-    checkDataDirectory(config, hubPid),
-    checkDisk(config),
-    checkVolumes(config),
-    checkBackupDirectory(config),
+    mountWarnings(config, unresponsive),
+    ...(dataResponds
+      ? [checkDataDirectory(config, hubPid), checkDisk(config), checkVolumes(config, unresponsive)]
+      : []),
+    checkBackupDirectory(config, unresponsive),
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
   ]);
   return [...issues.flat(), ...certificateWarnings(config, Date.now())];
+}
+
+function directoriesOf(config: LoadedConfig): { key: Path; directory: string | undefined; effect: string }[] {
+  const { dataDirectory, cluster, logDirs = [] } = config.broker;
+  return [
+    { key: ['server', 'data_dir'], directory: dataDirectory, effect: 'a start would wait' },
+    { key: ['cluster', 'shared_dir'], directory: cluster?.sharedDirectory, effect: 'a start would wait' },
+    ...logDirs.map((dir, index) => ({
+      key: ['volume', index, 'path'],
+      directory: dir.path,
+      effect: 'its partitions would be offline',
+    })),
+    { key: ['backup', 'url'], directory: backupDirectoryOf(config), effect: 'backups would fail' },
+  ];
+}
+
+function mountWarnings(config: LoadedConfig, unresponsive: ReadonlySet<string>): ConfigIssue[] {
+  return directoriesOf(config)
+    .filter(({ directory }) => directory !== undefined && unresponsive.has(directory))
+    .map(({ key, directory, effect }) =>
+      issueAt(config, key, `${directory} does not respond, so ${effect}`, 'check its mount'),
+    );
 }
 
 async function checkDataDirectory(config: LoadedConfig, hubPid: number | undefined): Promise<ConfigIssue[]> {
@@ -74,16 +107,13 @@ async function readStoredNodeId(dataDirectory: string): Promise<number | undefin
 }
 
 /** Finds the pool volumes that would be offline because they are not mounted or no longer configured. */
-async function checkVolumes(config: LoadedConfig): Promise<ConfigIssue[]> {
+async function checkVolumes(config: LoadedConfig, unresponsive: ReadonlySet<string>): Promise<ConfigIssue[]> {
   const { dataDirectory, logDirs = [] } = config.broker;
   const stored = await readVolumeNames(dataDirectory);
   const issues: ConfigIssue[] = [];
   for (const [index, { name, path: root }] of logDirs.entries()) {
     const keyPath = ['volume', index, 'path'];
-    if (await isUnresponsive(root)) {
-      issues.push(issueAt(config, keyPath, `${root} does not respond`, 'check its mount'));
-      continue;
-    }
+    if (unresponsive.has(root)) continue;
     const entries = await readdir(root).catch(() => undefined);
     if (entries === undefined)
       issues.push(
@@ -115,18 +145,24 @@ async function readVolumeNames(dataDirectory: string): Promise<{ known: string[]
   }
 }
 
-async function checkBackupDirectory(config: LoadedConfig): Promise<ConfigIssue[]> {
-  const url = config.broker.backup?.url ?? '';
-  if (!/^file:/i.test(url)) return [];
-  const warning = (message: string, hint?: string) => [issueAt(config, ['backup', 'url'], message, hint)];
-  let directory: string;
+/** Undefined unless `backup.url` is a valid file URL. */
+function backupDirectoryOf({ broker }: LoadedConfig): string | undefined {
   try {
-    directory = fileURLToPath(url);
+    return fileURLToPath(broker.backup?.url ?? '');
   } catch {
-    return warning('is not a valid file URL', 'write a percent sign as %25');
+    return undefined;
   }
-  if (await isUnresponsive(directory))
-    return warning(`${directory} does not respond, so backups would fail`, 'check its mount');
+}
+
+async function checkBackupDirectory(
+  config: LoadedConfig,
+  unresponsive: ReadonlySet<string>,
+): Promise<ConfigIssue[]> {
+  if (!/^file:/i.test(config.broker.backup?.url ?? '')) return [];
+  const warning = (message: string, hint?: string) => [issueAt(config, ['backup', 'url'], message, hint)];
+  const directory = backupDirectoryOf(config);
+  if (directory === undefined) return warning('is not a valid file URL', 'write a percent sign as %25');
+  if (unresponsive.has(directory)) return [];
   const problem = await accessProblem(directory);
   if (problem === 'missing')
     return warning(`${directory} does not exist, so backups would fail`, 'mount the disk and create it');

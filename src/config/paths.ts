@@ -1,5 +1,4 @@
 // Checks that the directories and the certificates are usable before startup, so that errors can cite their lines.
-import { spawn } from 'node:child_process';
 import { access, constants, readFile, realpath, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { certificateErrors } from './certificate-checks.ts';
@@ -7,22 +6,31 @@ import type { LoadedConfig } from './load.ts';
 import { mountProblems } from './mounts.ts';
 import { type ConfigIssue, type Source, sourceOf } from './sources.ts';
 
-export const MOUNT_TIMEOUT_MS = 5000;
-
-export async function checkPaths(config: LoadedConfig): Promise<ConfigIssue[]> {
+/** @param unresponsive directories that must not be accessed */
+export async function checkPaths(
+  config: LoadedConfig,
+  unresponsive: ReadonlySet<string> = new Set(),
+): Promise<ConfigIssue[]> {
   return [
-    ...(await checkDataDirectory(config)),
-    ...(await checkSharedDirectory(config)),
-    ...(await checkSharedPool(config)),
+    ...(unresponsive.has(config.broker.dataDirectory) ? [] : await checkDataDirectory(config)),
+    ...(await checkSharedDirectory(config, unresponsive)),
+    ...(await checkSharedPool(config, unresponsive)),
     ...certificateErrors(config),
   ];
 }
 
-export async function checkSharedDirectory({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+export async function checkSharedDirectory(
+  { broker, raw }: LoadedConfig,
+  unresponsive: ReadonlySet<string> = new Set(),
+): Promise<ConfigIssue[]> {
   const directory = broker.cluster?.sharedDirectory;
   if (directory === undefined) return [];
   const key = ['cluster', 'shared_dir'];
-  const problems = await sharedDirectoryProblems(directory, broker.dataDirectory);
+  const problems = await sharedDirectoryProblems(
+    directory,
+    broker.dataDirectory,
+    !unresponsive.has(directory),
+  );
   return problems.map((problem) => ({
     source: sourceOf(raw, key),
     key: key.join('.'),
@@ -30,31 +38,38 @@ export async function checkSharedDirectory({ broker, raw }: LoadedConfig): Promi
   }));
 }
 
-async function sharedDirectoryProblems(directory: string, dataDirectory: string): Promise<string[]> {
+async function sharedDirectoryProblems(
+  directory: string,
+  dataDirectory: string,
+  responds: boolean,
+): Promise<string[]> {
   if (path.join(dataDirectory, path.sep).startsWith(path.join(directory, path.sep)))
     return ['contains server.data_dir, which must be on a local disk'];
-  const problem = await accessProblem(directory);
+  const problem = responds ? await accessProblem(directory) : undefined;
   if (problem !== undefined)
     return [problem === 'missing' ? 'does not exist; mount the volume and create it' : problem];
-  return unsafeMountOptions(directory);
+  return unsafeMountOptions(directory, responds);
 }
 
 /** A missing pool volume is no error, because it takes only its own partitions offline. */
-async function checkSharedPool({ broker, raw }: LoadedConfig): Promise<ConfigIssue[]> {
+async function checkSharedPool(
+  { broker, raw }: LoadedConfig,
+  unresponsive: ReadonlySet<string>,
+): Promise<ConfigIssue[]> {
   const issues: ConfigIssue[] = [];
   if (broker.cluster?.sharedDirectory === undefined) return issues;
   for (const [index, { name, path: directory }] of (broker.logDirs ?? []).entries()) {
     const source = sourceOf(raw, ['volume', index, 'path']);
-    for (const problem of await unsafeMountOptions(directory).catch(() => []))
+    for (const problem of await unsafeMountOptions(directory, !unresponsive.has(directory)).catch(() => []))
       issues.push({ source, key: `volume.${name}.path`, message: `${directory} ${problem}` });
   }
   return issues;
 }
 
-async function unsafeMountOptions(directory: string): Promise<string[]> {
+async function unsafeMountOptions(directory: string, responds: boolean): Promise<string[]> {
   // Only Linux has this file.
   const mountTable = await readFile('/proc/self/mounts', 'utf8').catch(() => '');
-  return mountProblems(await realpath(directory), mountTable);
+  return mountProblems(responds ? await realpath(directory) : directory, mountTable);
 }
 
 async function checkDataDirectory(config: LoadedConfig): Promise<ConfigIssue[]> {
@@ -98,21 +113,4 @@ export async function accessProblem(directory: string): Promise<string | undefin
     if (code === 'EACCES' || code === 'EPERM') return 'is not writable by this user';
     return `cannot be used: ${error instanceof Error ? error.message : String(error)}`;
   }
-}
-
-/** Asks in a child process, because a call that hangs on a mount would keep this one from exiting. */
-export function isUnresponsive(directory: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const child = spawn('ls', ['--', directory], { stdio: 'ignore' });
-    const timer = setTimeout(() => {
-      child.kill('SIGKILL');
-      child.unref();
-      resolve(true);
-    }, MOUNT_TIMEOUT_MS);
-    const onEnd = (): void => {
-      clearTimeout(timer);
-      resolve(false);
-    };
-    child.on('error', onEnd).on('exit', onEnd);
-  });
 }

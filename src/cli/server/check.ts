@@ -1,7 +1,7 @@
 // `polylog check`: validates a configuration and checks it against the current machine.
 
 import { effectiveValues } from '../../config/effective.ts';
-import { checkMachine } from '../../config/host-checks.ts';
+import { checkMachine, unresponsiveDirectories } from '../../config/host-checks.ts';
 import { jsonSchemaText } from '../../config/json-schema.ts';
 import { type LoadedConfig, loadConfig } from '../../config/load.ts';
 import { checkPaths } from '../../config/paths.ts';
@@ -23,13 +23,16 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
     return EXIT.done;
   }
   const { config, issues } = await loadConfig(toLoadOptions(options, io));
+  const unresponsive = config && (await unresponsiveDirectories(config));
   const errors = issues ?? [
-    ...(await checkPaths(config)),
+    ...(await checkPaths(config, unresponsive)),
     ...(await checkJwksFile(config)),
     ...(await checkLoginServiceFiles(config)),
   ];
   const warnings =
-    errors.length > 0 || config === undefined ? [] : [...config.warnings, ...(await checkMachine(config))];
+    errors.length > 0 || config === undefined
+      ? []
+      : [...config.warnings, ...(await checkMachine(config, unresponsive))];
   if (options.print === true) printValues(config, errors, options, io);
   else printIssues(errors, warnings, options, io);
   if (errors.length > 0) return EXIT.failed;

@@ -4,6 +4,7 @@ import { existsSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 import { expandHome } from '../../config/data-directory.ts';
 import { type LoadedConfig, type LoadOptions, loadConfig } from '../../config/load.ts';
+import { findUnresponsive } from '../../config/mount-probe.ts';
 import { checkPaths } from '../../config/paths.ts';
 import { formatIssue } from '../../config/sources.ts';
 import type { ConfigOrigin } from '../../lifecycle/last-config.ts';
@@ -53,10 +54,17 @@ function realPathOf(file: string): string {
 /** Prints the errors and returns undefined if the configuration is invalid. */
 export async function configFromOptions(options: LoadOptions, io: CliIo): Promise<LoadedConfig | undefined> {
   const result = await loadConfig(options);
-  const issues = result.issues ?? (await checkPaths(result.config));
+  const issues =
+    result.issues ?? (await checkPaths(result.config, await unresponsiveSharedPool(result.config)));
   if (result.config && issues.length === 0) return result.config;
   for (const issue of issues) reportAt('error', io, `${formatIssue(issue)}\n`);
   return undefined;
+}
+
+/** A node starts without these volumes, so the check of their mount options must not wait for them. */
+function unresponsiveSharedPool({ broker }: LoadedConfig): Promise<ReadonlySet<string>> {
+  const { cluster, logDirs = [] } = broker;
+  return findUnresponsive(cluster?.sharedDirectory === undefined ? [] : logDirs.map((dir) => dir.path));
 }
 
 function defaultFile(workingDirectory: string): string {

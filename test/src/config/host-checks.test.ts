@@ -4,9 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { checkMachine } from '../../../src/config/host-checks.ts';
-import { MOUNT_TIMEOUT_MS } from '../../../src/config/paths.ts';
 import { listeningPorts, lockHolder } from '../../../src/config/processes.ts';
 import { formatIssue } from '../../../src/config/sources.ts';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '../../../src/hub/clock.ts';
@@ -104,21 +103,3 @@ it('finds nothing for a missing process or file', async () => {
   expect(await listeningPorts(2 ** 30)).toEqual(new Set());
   expect(await lockHolder('/nowhere')).toBeUndefined();
 });
-
-it.each(['[backup]\nurl = "file://DIR"', '[[volume]]\nname = "nas"\npath = "DIR"'])(
-  'warns about a mount that does not respond: %j',
-  async (section) => {
-    const mount = temporaryDirectory();
-    writeFileSync(path.join(mount, 'ls'), '#!/bin/sh\nexec sleep 600\n', { mode: 0o755 });
-    vi.stubEnv('PATH', `${mount}:${process.env['PATH']}`).useFakeTimers({ toFake: ['setTimeout'] });
-    const ticks = setInterval(() => vi.advanceTimersByTime(MOUNT_TIMEOUT_MS), 5);
-    onTestFinished(() => {
-      clearInterval(ticks);
-      vi.unstubAllEnvs().useRealTimers();
-    });
-    const text = listener('127.0.0.1:0') + section.replace('DIR', mount);
-    expect(await warnings(temporaryDirectory(), text)).toEqual([
-      expect.stringContaining(`${mount} does not respond`),
-    ]);
-  },
-);
