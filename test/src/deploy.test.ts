@@ -265,17 +265,16 @@ describe('polylog.service', () => {
   const unit = readDeployFile('polylog.service');
   const settingOf = (key: string): string | undefined => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1];
 
-  it.each(['ExecStartPre', 'ExecStart'])('%s is a command of the package', async (key) => {
+  it.each(['ExecStartPre', 'ExecStart', 'ExecReload'])('%s is a command of the package', async (key) => {
     const [program, ...argv] = settingOf(key)!.split(' ');
     expect(program).toBe('/opt/polylog/node_modules/.bin/polylog');
     expect(await isCommand(argv)).toBe(true);
   });
 
-  it('checks the configuration before it signals a reload', () => {
-    expect(unit.match(/(?<=^ExecReload=).*/gm)).toEqual([
-      settingOf('ExecStartPre'),
-      '/bin/kill -HUP $MAINPID',
-    ]);
+  it('reloads through the socket that the hub opens in its runtime directory', () => {
+    const socket = `/run/${settingOf('RuntimeDirectory')}/reload`;
+    expect(unit).toContain(`\nEnvironment=POLYLOG_RELOAD_SOCKET=${socket}\n`);
+    expect(settingOf('ExecReload')!.split(' ').slice(1)).toEqual(['reload', '--socket', socket]);
   });
 
   it('sets readiness notification, a watchdog, and a sufficient stop timeout and file limit', () => {

@@ -1,8 +1,9 @@
 // Routes that show, check and reload the configuration.
 
 import * as z from 'zod';
-import type { ReloadResult, ValueInEffect } from '../../config/configuration.ts';
-import { type ConfigIssue, formatSource } from '../../config/sources.ts';
+import type { ValueInEffect } from '../../config/configuration.ts';
+import { toReloadOutcome } from '../../config/reload-outcome.ts';
+import { formatSource } from '../../config/sources.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
@@ -156,31 +157,4 @@ function valueItem({
 function toJsonValue(value: unknown): z.output<typeof valueSchema> | null {
   if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') return value;
   return Array.isArray(value) ? value.map(String) : null;
-}
-
-function toReloadOutcome(result: ReloadResult): z.output<typeof outcomeSchema> {
-  if (result.issues !== undefined) {
-    const applied = [...result.applied];
-    return {
-      ok: false,
-      problems: result.issues.map(toProblemItem),
-      applied,
-      needsRestart: [],
-      unchanged: [],
-    };
-  }
-  const { applied, needsRestart, unchanged, warning } = result;
-  return {
-    ok: true,
-    problems: [],
-    applied: [...applied],
-    needsRestart: [...needsRestart],
-    unchanged: [...unchanged],
-    ...(warning && { warning }),
-  };
-}
-
-function toProblemItem({ source, key, message, hint }: ConfigIssue): z.output<typeof problemSchema> {
-  const line = source.kind === 'file' ? (source.line ?? null) : null;
-  return { source: formatSource(source), line, key, message, ...(hint === undefined ? {} : { hint }) };
 }

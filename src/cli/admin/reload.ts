@@ -1,21 +1,13 @@
-import type { AdminOptions } from '../admin-client.ts';
+import { resolve } from 'node:path';
+import { Option } from 'commander';
+import type { ConfigProblem, ReloadOutcome } from '../../config/reload-outcome.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
 
-interface ConfigProblem {
-  readonly source: string;
-  readonly key: string;
-  readonly message: string;
-  readonly hint?: string;
-}
-
-interface ReloadOutcome {
-  readonly ok: boolean;
-  readonly problems: readonly ConfigProblem[];
-  readonly applied: readonly string[];
-  readonly needsRestart: readonly string[];
-  readonly unchanged: readonly string[];
-  readonly warning?: string;
+interface ReloadOptions extends AdminOptions {
+  readonly force?: boolean;
+  readonly socket?: string;
 }
 
 const EXAMPLES = `
@@ -31,12 +23,14 @@ export function addReloadCommand(cli: CommandLine): void {
   const { program, io } = cli;
   addAdminCommand(program, 'reload', 'reload the configuration of a running hub', EXAMPLES)
     .option('--force', "replace newer cluster-wide settings with those of this node's file")
+    .addOption(
+      new Option('--socket <path>', "use the hub's POLYLOG_RELOAD_SOCKET instead of the admin API").conflicts(
+        'admin',
+      ),
+    )
     .action(
-      adminAction(cli, async (admin, options: AdminOptions & { readonly force?: boolean }) => {
-        const outcome = await admin.request<ReloadOutcome>(
-          'POST',
-          `/api/v1/config:reload${options.force ? '?force=true' : ''}`,
-        );
+      adminAction(cli, async (admin, options: ReloadOptions) => {
+        const outcome = await reload(admin, options, io.workingDirectory);
         if (outcome.warning !== undefined) io.err(`warning: ${outcome.warning}\n`);
         if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
         if (!outcome.ok) {
@@ -50,6 +44,17 @@ export function addReloadCommand(cli: CommandLine): void {
         if (options.output === 'table') io.out(formatOutcome(outcome));
       }),
     );
+}
+
+async function reload(
+  admin: AdminClient,
+  { force = false, socket }: ReloadOptions,
+  workingDirectory: string,
+): Promise<ReloadOutcome> {
+  if (socket === undefined)
+    return admin.request('POST', `/api/v1/config:reload${force ? '?force=true' : ''}`);
+  const { requestReload } = await import('../server/reload-socket.ts');
+  return requestReload(resolve(workingDirectory, socket), force);
 }
 
 function formatProblem({ source, key, message, hint }: ConfigProblem): string {

@@ -60,6 +60,7 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
     },
   });
   process.on('SIGHUP', () => void configuration.reload());
+  if (!(await openReloadSocket(configuration, io))) return EXIT.failed;
   const controls = { configuration, levels: log.levels, isDemo: demo !== undefined };
   const systemd = createSystemdNotifier(io.environment, log);
   const broker = await openBroker(config, log, controls, io, {
@@ -81,6 +82,21 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   await broker.stop();
   log.close();
   return 'signal' in cause ? EXIT.done : EXIT.failed;
+}
+
+async function openReloadSocket(configuration: Configuration, io: CliIo): Promise<boolean> {
+  const path = io.environment['POLYLOG_RELOAD_SOCKET'];
+  if (!path) return true;
+  const { serveReloads } = await import('./reload-socket.ts');
+  try {
+    const server = await serveReloads(path, configuration);
+    process.once('exit', () => server.close());
+    return true;
+  } catch (error) {
+    const fix = 'set POLYLOG_RELOAD_SOCKET to an unused path in a writable directory';
+    reportAt('error', io, `polylog: cannot start: ${(error as Error).message}; ${fix}\n`);
+    return false;
+  }
 }
 
 async function openBroker(
