@@ -12,6 +12,7 @@ const repository = join(import.meta.dirname, '..', '..');
 const STEP_MS = 300_000;
 /** The UID and GID of `nobody`. */
 const NOBODY = 65_534;
+const ARBITRARY_UID = 54_321;
 const LISTENERS = ['kafka-outside', 'kafka-inside', 'mqtt', 'mqtt-ws', 'admin', 'local'];
 
 interface Stage {
@@ -37,7 +38,7 @@ const isRoot = process.getuid?.() === 0;
 
 /** If running as root, changes to group 0 and a UID that owns nothing in the image. */
 function asNobody(argv: readonly string[]): readonly string[] {
-  const ids = [`--reuid=${NOBODY - 1}`, '--regid=0', '--clear-groups'];
+  const ids = [`--reuid=${ARBITRARY_UID}`, '--regid=0', '--clear-groups'];
   return isRoot ? ['setpriv', ...ids, ...argv] : argv;
 }
 
@@ -164,7 +165,7 @@ async function checkImage(root: string, lines: [string, string][]): Promise<void
       `${await run('curl', [...curl, '-u', `admin:${readFileSync(passwordFile, 'utf8').trim()}`])}`,
       '200',
     );
-    if (isRoot) equal(statSync(join(volume, 'node.json')).uid, NOBODY);
+    if (isRoot) equal(statSync(join(volume, 'node.json')).uid, ARBITRARY_UID);
     hub.kill(argumentsOf('STOPSIGNAL') as NodeJS.Signals);
     equal((await hub.finished).code, 0);
     const shipped = [
