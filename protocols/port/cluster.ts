@@ -18,7 +18,7 @@ export interface Endpoint {
 /**
  * A fault that a running node reports about itself.
  * - `disk-full`: its free space is below the reserve.
- * - `disk-stalled`: a write has recently taken more than half of `cluster.replica_lag_max`.
+ * - `disk-stalled`: a write has recently taken more than half of `cluster.replica_lag_max`, or the node has lost the shared volume.
  * - `isolated`: it reaches etcd, but no other node.
  */
 export type NodeCondition = 'disk-full' | 'disk-stalled' | 'isolated';

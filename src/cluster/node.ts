@@ -40,6 +40,7 @@ import { Catalog } from './topics/catalog.ts';
 import { declarationReconciler } from './topics/declarations.ts';
 import { TopicMirror } from './topics/mirror.ts';
 import { attachVolume } from './volume/attach.ts';
+import type { MountWatch } from './volume/mount-watch.ts';
 import { VolumeReplicas } from './volume/volume-replicas.ts';
 
 /** The caller closes `metadata` and `store` after the node. */
@@ -97,6 +98,7 @@ class ClusterNode {
   #network!: PeerNetwork;
   #heartbeats!: Heartbeats;
   #registration!: Registration;
+  #mount: MountWatch | undefined;
   #health!: NodeHealth;
   #controller!: Controller;
   #dataPlane: ClusterDataPlane | undefined;
@@ -157,7 +159,7 @@ class ClusterNode {
       return [this.#registration.problem ?? 'the node is not registered in etcd'];
     if (this.#hasStaleMetadata()) return ['the node has lost contact with etcd, and is probably evicted'];
     if (!this.#heartbeats.hasContact) return ['the node hears from no other node'];
-    if (this.#health.isDiskStalled) return ['the disk does not complete writes'];
+    if (this.#health.diskFault !== undefined) return [this.#health.diskFault];
     // A link is reported for some time after it has returned.
     const leaders = unreachableLeaders(this.context.view, this.context.nodeId).filter((id) =>
       this.#heartbeats.suspectedEpochs().includes(this.context.view.live.get(id)!),
@@ -245,7 +247,7 @@ class ClusterNode {
     const { store, metadata, clock, random, log, openSecurity } = this.#parts;
     const { live, declared } = this.#settings;
     const { volume } = store.context;
-    if (volume) await attachVolume(context, store, volume);
+    if (volume) this.#mount = await attachVolume(context, store, volume);
     const mappings = new Mappings({
       ...mappingSettingsOf(this.config),
       history: cachedMappingHistory(metadata),
@@ -337,6 +339,7 @@ class ClusterNode {
     this.#health = new NodeHealth(this.context, {
       store,
       heartbeats: this.#heartbeats,
+      mount: this.#mount,
       config: () => this.#settings.file.cluster,
       publish: (report) => registration.reportHealth(report),
     });

@@ -1,7 +1,7 @@
 // The log directories of a node: which of them are online, and which one takes a new partition.
 import { sep } from 'node:path';
 import type { Clock, Logger, Timer } from '../base/environment.ts';
-import { withDeadline } from '../base/timeout.ts';
+import { type Deadline, withDeadline } from '../base/timeout.ts';
 import { StorageError } from '../errors.ts';
 import { DiskSpace } from '../files/disk-space.ts';
 import type { FileSystem } from '../files/file-system.ts';
@@ -23,6 +23,7 @@ interface Space {
 }
 
 const BRIEF_WAIT_MS = 1000;
+const MEASUREMENT_WAIT_MS = 3000;
 const NOT_CHECKED = 'it has not been checked yet';
 
 export class LogDirs {
@@ -39,7 +40,7 @@ export class LogDirs {
   #pool = new Map<string, LogDir>();
   /** At most one check per directory is in flight, because a hung mount holds a thread for each. */
   readonly #checks = new Map<LogDir, Promise<void>>();
-  readonly #measurements = new Map<LogDir, Promise<Space | undefined>>();
+  readonly #measurements = new Map<LogDir, Promise<Space | Deadline | undefined>>();
   #identities: LogDirIdentities | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -160,7 +161,7 @@ export class LogDirs {
     };
   }
 
-  /** Measures a directory's file system. Resolves to undefined if it is offline or the query fails. */
+  /** Measures a directory's file system. Resolves to undefined if it is offline, or if the query fails or hangs. */
   async space(name: string): Promise<Space | undefined> {
     const { fileSystem, clock } = this.#options;
     const dir = this.get(name);
@@ -174,11 +175,16 @@ export class LogDirs {
         },
         () => undefined,
       );
-    if (dir === this.main) return measure();
     // A mount that has begun to hang must neither stall every scrape nor take a thread for each.
-    const measuring = this.#measurements.get(dir) ?? measure().finally(() => this.#measurements.delete(dir));
+    const measuring =
+      this.#measurements.get(dir) ??
+      withDeadline(
+        clock.realTime ?? clock,
+        MEASUREMENT_WAIT_MS,
+        measure().finally(() => this.#measurements.delete(dir)),
+      );
     this.#measurements.set(dir, measuring);
-    const space = await withDeadline(clock, BRIEF_WAIT_MS, measuring);
+    const space = await measuring;
     return space === 'deadline' ? undefined : space;
   }
 

@@ -5,6 +5,7 @@ import type { LogStore } from '../../../storage/index.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import type { NodeHealthReport } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
+import type { MountWatch } from '../volume/mount-watch.ts';
 import type { Heartbeats } from './heartbeats.ts';
 
 /** Durations are counted in ticks, so a pause of the process does not add to them. */
@@ -16,6 +17,7 @@ const RECOVERY_MS = 10_000;
 interface NodeHealthOptions {
   readonly store: LogStore;
   readonly heartbeats: Heartbeats;
+  readonly mount: MountWatch | undefined;
   /** Returns the current configuration, which a reload can change. */
   config(): Pick<ClusterConfig, 'replicaLagMaxMs' | 'suspectAfterMs'>;
   publish(report: NodeHealthReport | undefined): void;
@@ -29,6 +31,7 @@ export class NodeHealth {
   #nowMs = 0;
   #oldestWrite: object | undefined;
   #oldestWriteSinceMs = 0;
+  #diskFault: string | undefined;
   #stalledAtMs = Number.NEGATIVE_INFINITY;
   /** By the broker epoch of the other node. */
   readonly #links = new Map<
@@ -42,9 +45,9 @@ export class NodeHealth {
     this.#timer = context.clock.setTimer(TICK_MS, () => this.#tick());
   }
 
-  /** Whether a write is overdue now. The report keeps the condition for longer. */
-  get isDiskStalled(): boolean {
-    return this.#stalledAtMs === this.#nowMs;
+  /** The current fault of the disk or the shared volume. The report keeps the condition for longer. */
+  get diskFault(): string | undefined {
+    return this.#diskFault;
   }
 
   close(): void {
@@ -57,7 +60,7 @@ export class NodeHealth {
     this.#timer = clock.setTimer(TICK_MS, () => this.#tick());
     this.#nowMs += TICK_MS;
     store.context.disk.keepMeasuring();
-    this.#checkWrites();
+    this.#checkDisk();
     this.#checkLinks();
     const conditions: NodeCondition[] = [];
     if (store.isDiskSpaceLow) conditions.push('disk-full');
@@ -72,18 +75,20 @@ export class NodeHealth {
       unreachable.includes(brokerEpoch) ? [nodeId] : [],
     );
     if (report === undefined) log.info('node-healthy');
-    else log.warn('node-impaired', { conditions, unreachableNodes });
+    else log.warn('node-impaired', { conditions, unreachableNodes, reason: this.#diskFault });
   }
 
   /** Half of `replica_lag_max` leaves the other half for the handover. */
-  #checkWrites(): void {
-    const { store, config } = this.#options;
+  #checkDisk(): void {
+    const { store, mount, config } = this.#options;
     const { oldest } = store.context.pendingWrites;
     if (oldest !== this.#oldestWrite) this.#oldestWriteSinceMs = this.#nowMs;
     this.#oldestWrite = oldest;
     const limitMs = Math.max(STALL_MIN_MS, config().replicaLagMaxMs / 2);
-    if (oldest !== undefined && this.#nowMs - this.#oldestWriteSinceMs >= limitMs)
-      this.#stalledAtMs = this.#nowMs;
+    const isOverdue = oldest !== undefined && this.#nowMs - this.#oldestWriteSinceMs >= limitMs;
+    const mountFault = mount?.poll(this.#nowMs, limitMs);
+    this.#diskFault = isOverdue ? 'the disk does not complete writes' : mountFault;
+    if (this.#diskFault !== undefined) this.#stalledAtMs = this.#nowMs;
   }
 
   /** A link counts as cut if the node is suspected for long enough that it would have been evicted if all agreed. */

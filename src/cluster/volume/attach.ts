@@ -5,6 +5,7 @@ import type { SharedVolume } from '../../../storage/volume/index.ts';
 import { ClusterError, VOLUME_KEY } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { retryAtStartup } from '../metadata/startup-retry.ts';
+import { MountWatch } from './mount-watch.ts';
 import { SharedPool } from './pool.ts';
 
 /** @throws ClusterError */
@@ -12,20 +13,23 @@ export async function attachVolume(
   context: NodeContext,
   store: LogStore,
   volume: SharedVolume,
-): Promise<void> {
+): Promise<MountWatch> {
   if ((await store.topicsOnDisk()).length > 0)
     throw new ClusterError(
       `${join(store.directory, 'topics')} is not empty, but this cluster stores its topics on the shared volume; move that directory out of server.data_dir`,
     );
+  let volumeId: string;
   try {
     if (context.metadata.cached(VOLUME_KEY) === undefined)
       await markVolume(context, store.identity.clusterId, volume);
-    await volume.checkMarker(context.metadata.cached(VOLUME_KEY)!.value as string);
+    volumeId = context.metadata.cached(VOLUME_KEY)!.value as string;
+    await volume.checkMarker(volumeId);
     await volume.adoptTopics();
   } catch (error) {
     throw new ClusterError(`cannot use the shared volume: ${(error as Error).message}`, { cause: error });
   }
   await store.logDirs.start(new SharedPool(context, volume, store.identity.clusterId));
+  return new MountWatch(volume, volumeId);
 }
 
 async function markVolume(
