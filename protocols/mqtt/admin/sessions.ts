@@ -59,21 +59,18 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
       const { lostToRetention } = connectedSession;
       const cursors = dispatchers.cursorPositions(connectedSession);
       const unreached = await queues.countDeleted(queues.ofSession(connectedSession));
-      return toSessionDetail(
-        view,
-        await sizes.ofLive(connectedSession),
-        liveSubscriptions(connectedSession),
-        cursors,
-        lostToRetention + unreached,
-        hub.topics,
-      );
+      const size = await sizes.ofLive(connectedSession);
+      const filters = liveSubscriptions(connectedSession);
+      // A session that has closed meanwhile has lost its subscriptions and cursors.
+      if (liveSession(context, clientId) === connectedSession)
+        return toSessionDetail(view, size, filters, cursors, lostToRetention + unreached, hub.topics);
     }
     const storedSession = await sessions.peek(clientId);
     if (storedSession === undefined) return undefined;
     const { subscriptions, cursors, lostToRetention } = storedSession;
     const unreached = await queues.countDeleted(queues.ofStored(clientId, storedSession));
     return toSessionDetail(
-      view,
+      getSessionView(clientId) ?? view,
       await sizes.ofStored(clientId, storedSession),
       storedSubscriptions(clientId, subscriptions),
       cursors,

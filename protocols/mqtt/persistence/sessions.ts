@@ -40,7 +40,10 @@ export interface Sessions {
   entryOf(clientId: string): Readonly<IndexEntry> | undefined;
   /** The node that has the client's connection; undefined on a single node. */
   connectedNodeOf(clientId: string): number | undefined;
-  /** Reads any stored session without changing it. Rejects if it is unavailable. */
+  /**
+   * Reads any stored session without changing it. Rejects if it is unavailable.
+   * It first waits for the final state of a connection that has just closed on this node.
+   */
   peek(clientId: string): Promise<SessionContents | undefined>;
   /** Disconnects and deletes any session. Returns false if there is none. */
   terminate(clientId: string): Promise<boolean | AppendRejected>;

@@ -43,6 +43,8 @@ const RETRY_DELAY_MS = 10_000;
 const EVENTS_WAIT_MS = 1000;
 /** The start waits this long for the topic index, which would otherwise compete with the returning clients. */
 const INDEX_WAIT_MS = 10_000;
+/** While the disk stalls, the admin API shows the last stored state after this long. */
+const PEEK_WAIT_MS = 5000;
 
 export class LocalSessions implements Sessions {
   readonly stopWaitMs = 0;
@@ -172,7 +174,9 @@ export class LocalSessions implements Sessions {
 
   connectedNodeOf(): undefined {}
 
-  peek(clientId: string): Promise<SessionContents | undefined> {
+  async peek(clientId: string): Promise<SessionContents | undefined> {
+    const finalWrite = this.#finalWrites.get(clientId);
+    if (finalWrite !== undefined) await withDeadline(this.#hub.clock, PEEK_WAIT_MS, finalWrite);
     return this.store.peek(clientId);
   }
 

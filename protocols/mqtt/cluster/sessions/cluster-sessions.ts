@@ -153,6 +153,7 @@ export class ClusterSessions implements Sessions {
   }
 
   async peek(clientId: string, { isLinearizable = false } = {}): Promise<PeekedSession | undefined> {
+    if (!isLinearizable) await this.settled(clientId);
     const reply = await this.#client.ask('peek', { clientId, isLinearizable });
     if (reply === undefined) throw new Error(NO_COORDINATOR.message);
     return reply.session;

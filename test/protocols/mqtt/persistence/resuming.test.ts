@@ -23,6 +23,27 @@ async function createOfflineSession(broker: Serving, filter: string, qos: 0 | 1 
 const connectPersistent = (broker: Serving) => broker.client(5, { clientId: 'kept', ...PERSISTENT });
 
 describe('a persistent session', () => {
+  it('reports no acknowledged message as queued while its final state is being stored', async () => {
+    const broker = await serve();
+    await createOfflineSession(broker, 'a/#');
+    const publisher = await broker.client(4);
+    await publish(publisher, 'a/b');
+    const client = await connectPersistent(broker);
+    const delivered = await client.expect('publish');
+    let flush = () => {};
+    stateLogOf(broker).barrier = new Promise((resolve) => {
+      flush = resolve;
+    });
+    ack(client, delivered);
+    await leave(client);
+    const { sessions } = broker.frontEnd.messaging;
+    await untilTrue(() => sessions.get('kept')?.connected === false);
+    const detail = sessions.read('kept');
+    await ping(publisher);
+    flush();
+    expect(await detail).toMatchObject({ queued: 0, inflight: 0, queuedIsEstimate: false });
+  });
+
   it('receives its offline backlog in order, then live messages', async () => {
     const broker = await serve();
     await createOfflineSession(broker, 'a/#');
