@@ -2,17 +2,16 @@
 // (publish), deliveries.ts (delivery) and here (reverse mapping); replacing the rules invalidates all three caches.
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Partition } from '../port/index.ts';
 import { ByteKeyedCache } from './byte-keyed-cache.ts';
-import { kafkaTopicOf, NAME_BYTES_MAX } from './default-mapping.ts';
-import { type EarlierRules, UNKNOWN_END } from './history.ts';
+import { kafkaTopicOf } from './default-mapping.ts';
+import type { EarlierRules } from './history.ts';
 import { OVERFLOW_TOPIC } from './overflow-topic.ts';
 import type { Captures } from './pattern.ts';
 import { intersects, parsePattern } from './pattern.ts';
-import type { EarlierMapping, KafkaTopicName, ReverseMapping, RulesEnd } from './reverse-mapping.ts';
+import type { KafkaTopicName, ReverseMapping } from './reverse-mapping.ts';
 import type { MappingRule } from './rule.ts';
 import { type CompiledRule, compileRules } from './rule.ts';
-import { unescapeTopicPart } from './topic-escape.ts';
+import { type CompiledHistory, MappedTopicName, type PartitionId } from './topic-name.ts';
 
 /** Whether a record that was copied to another Kafka topic with its headers is delivered on its original MQTT topic. */
 export type CopiedHeaders = 'follow' | 'ignore';
@@ -51,6 +50,7 @@ export interface MappingSettings {
   readonly topicLevelsMax: number;
   readonly topicBytesMax: number;
   readonly clientEventsTopic: string | undefined;
+  /** @internal */
   readonly receiptsTopic?: string | undefined;
 }
 
@@ -64,12 +64,6 @@ const DEFAULT_SETTINGS: MappingSettings = {
   clientEventsTopic: undefined,
   receiptsTopic: undefined,
 };
-
-export type PartitionId = Pick<Partition, 'topicId' | 'partition'>;
-
-interface CompiledHistory extends Omit<EarlierRules, 'rules'> {
-  readonly rules: readonly CompiledRule[];
-}
 
 function isInTree(mqttTopic: string, root: string | undefined): boolean {
   if (root === undefined || !mqttTopic.startsWith(root)) return false;
@@ -280,137 +274,6 @@ function readTopic(
     if (!isLegacy && (isMinimal || !isTopicKey)) fallback ??= Buffer.from(mqttTopic);
   }
   return fallback;
-}
-
-/** Whether a rule can take the MQTT topic from the Kafka topic's name alone. */
-function mayIgnoreKeys({ candidates, kafkaTopic }: ReverseMapping): boolean {
-  return candidates.some(
-    ({ rule, topicCaptures }) => rule.readMqttTopic(kafkaTopic, topicCaptures, undefined) !== undefined,
-  );
-}
-
-/** A long-lived handle that refreshes its reverse mapping when the rules change. */
-class MappedTopicName implements KafkaTopicName {
-  readonly bytes: Buffer;
-  readonly text: string;
-  /** False if the default mapping produces this name only from an identical level. */
-  readonly #isDerivedName: boolean;
-  readonly #mappings: Mappings;
-  readonly #partition: PartitionId | undefined;
-  readonly #isLegacy: boolean;
-  #legacy: KafkaTopicName | undefined;
-  #replaced: { readonly rules: readonly CompiledRule[]; readonly name: KafkaTopicName } | undefined;
-  #version = -1;
-  #isDownlink = false;
-  #earlierMappings: KafkaTopicName['earlierMappings'] = [];
-  #reverseMapping: ReverseMapping | undefined;
-
-  constructor(kafkaTopic: string, partition: PartitionId | undefined, mappings: Mappings, isLegacy = false) {
-    this.#isLegacy = isLegacy;
-    this.bytes = Buffer.from(kafkaTopic);
-    this.text = kafkaTopic;
-    this.#isDerivedName = kafkaTopic === OVERFLOW_TOPIC || isEscapedName(kafkaTopic);
-    this.#mappings = mappings;
-    this.#partition = partition;
-  }
-
-  isTopicKey(bytes: Buffer, start: number, end: number): boolean {
-    if (end <= start) return false;
-    if (this.#startsWithName(bytes, start, end)) return true;
-    // Ordinary Kafka keys are ruled out without being decoded.
-    if (!this.#isDerivedName && bytes[start] !== SLASH) return false;
-    return this.#mappings.belongsTo(bytes.toString('utf8', start, end), this.text);
-  }
-
-  #startsWithName(bytes: Buffer, start: number, end: number): boolean {
-    const name = this.bytes;
-    if (end - start <= name.length || bytes[start + name.length] !== SLASH) return false;
-    for (let at = 0; at < name.length; at++) if (bytes[start + at] !== name[at]) return false;
-    return true;
-  }
-
-  get reverseMapping(): ReverseMapping | undefined {
-    if (this.#version !== this.#mappings.version) this.#refresh();
-    return this.#reverseMapping;
-  }
-
-  get earlierMappings(): KafkaTopicName['earlierMappings'] {
-    if (this.#version !== this.#mappings.version) this.#refresh();
-    return this.#earlierMappings;
-  }
-
-  get legacy(): KafkaTopicName | undefined {
-    if (this.#version !== this.#mappings.version) this.#refresh();
-    return this.#legacy;
-  }
-
-  get isDownlink(): boolean {
-    if (this.#version !== this.#mappings.version) this.#refresh();
-    return this.#isDownlink;
-  }
-
-  onArrival(offset: number): KafkaTopicName {
-    const id = this.#partition;
-    const rules = this.#mappings.history.findLast(({ endOffsets }) => {
-      const endOffset = (id && endOffsets[id.topicId]?.[id.partition]) ?? 0;
-      return offset < endOffset && endOffset !== UNKNOWN_END;
-    })?.rules;
-    if (rules === undefined) return this;
-    if (this.#replaced?.rules === rules) return this.#replaced.name;
-    const name: KafkaTopicName = {
-      text: this.text,
-      bytes: this.bytes,
-      isTopicKey: this.isTopicKey.bind(this),
-      reverseMapping: this.#createReverse(rules),
-      earlierMappings: [],
-      legacy: undefined,
-      onArrival: this.onArrival.bind(this),
-      isDownlink: this.isDownlink,
-    };
-    this.#replaced = { rules, name };
-    return name;
-  }
-
-  #refresh(): void {
-    const mappings = this.#mappings;
-    const id = this.#partition;
-    this.#version = mappings.version;
-    this.#reverseMapping = this.#createReverse(mappings.rules);
-    this.#isDownlink = mappings.rules.some(
-      (rule) => rule.isDownlink && rule.readKafkaTopic(this.text) !== undefined,
-    );
-    const earlierMappings: EarlierMapping[] = [];
-    let differs = false;
-    let previousEnd: RulesEnd | undefined;
-    for (const { rules, endOffsets, leaderEpochs, hasStart } of mappings.history.toReversed()) {
-      const endOffset = (id && endOffsets[id.topicId]?.[id.partition]) ?? 0;
-      if (endOffset === 0) continue;
-      const lastEpoch = (id && leaderEpochs?.[id.topicId]?.[id.partition]) ?? Number.POSITIVE_INFINITY;
-      const reverse = this.#createReverse(rules);
-      if (reverse !== undefined) {
-        const start = hasStart || !this.#isLegacy ? previousEnd : undefined;
-        earlierMappings.unshift({ ...reverse, endOffset, lastEpoch, start });
-        differs ||= (!hasStart && start !== undefined) || mayIgnoreKeys(reverse);
-      }
-      if (endOffset !== UNKNOWN_END) previousEnd = { endOffset, lastEpoch };
-    }
-    this.#earlierMappings = earlierMappings;
-    differs ||= this.#reverseMapping !== undefined && mayIgnoreKeys(this.#reverseMapping);
-    this.#legacy =
-      differs && !this.#isLegacy ? new MappedTopicName(this.text, id, mappings, true) : undefined;
-  }
-
-  #createReverse(rules: readonly CompiledRule[]): ReverseMapping | undefined {
-    const reverse = this.#mappings.createReverseMapping(this.text, rules);
-    return reverse && { ...reverse, isLegacy: this.#isLegacy };
-  }
-}
-
-/** Whether the name may result from escaping or truncating a topic level. */
-function isEscapedName(kafkaTopic: string): boolean {
-  if (kafkaTopic.length === NAME_BYTES_MAX) return true;
-  const level = unescapeTopicPart(kafkaTopic) ?? kafkaTopic;
-  return level !== kafkaTopic && kafkaTopicOf(level) === kafkaTopic;
 }
 
 export const NO_MAPPINGS = new Mappings();

@@ -4,7 +4,8 @@ import type { RecordCursor, RecordMapping } from '../port/index.ts';
 import { isConfinedCopy } from '../records/confined-copy.ts';
 import { isReservedTopic } from './default-mapping.ts';
 import type { Mappings } from './mappings.ts';
-import type { KafkaTopicName, ReverseMapping, RulesEnd } from './reverse-mapping.ts';
+import type { KafkaTopicName, ReverseMapping } from './reverse-mapping.ts';
+import { precedes } from './reverse-mapping.ts';
 import { RoutingHeaders, seekPublishedTopic } from './routing-headers.ts';
 import { HASH, PLUS, SLASH } from './topic-filter.ts';
 import { hasNoncharacter, isMqttUtf8 } from './utf8.ts';
@@ -115,10 +116,6 @@ export class RecordTopic {
     this.end = end;
     return this;
   }
-}
-
-function precedes(record: RecordCursor, end: RulesEnd | undefined): boolean {
-  return end !== undefined && record.offset < end.endOffset && record.batchLeaderEpoch <= end.lastEpoch;
 }
 
 /** Whether the bytes are a topic name that a client could publish to, and that subscribers accept. */

@@ -1,4 +1,6 @@
 // Types for mapping a Kafka record back to an MQTT topic.
+
+import type { RecordCursor } from '../port/index.ts';
 import type { Captures } from './pattern.ts';
 import type { CompiledRule } from './rule.ts';
 
@@ -17,8 +19,8 @@ export interface KafkaTopicName {
    * lie before records that it has passed as not matching, so its backlog from that release must keep its MQTT topics.
    */
   readonly legacy: KafkaTopicName | undefined;
-  /** Reads the record at this offset under the rules that were in effect when it arrived. */
-  onArrival(offset: number): KafkaTopicName;
+  /** Reads the current record under the rules that were in effect when it arrived. */
+  onArrival(record: RecordCursor): KafkaTopicName;
   /** Whether a downlink rule can produce this name. */
   readonly isDownlink: boolean;
 }
@@ -27,6 +29,10 @@ export interface KafkaTopicName {
 export interface RulesEnd {
   readonly endOffset: number;
   readonly lastEpoch: number;
+}
+
+export function precedes(record: RecordCursor, end: RulesEnd | undefined): boolean {
+  return end !== undefined && record.offset < end.endOffset && record.batchLeaderEpoch <= end.lastEpoch;
 }
 
 export interface EarlierMapping extends ReverseMapping, RulesEnd {

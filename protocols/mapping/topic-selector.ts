@@ -3,10 +3,11 @@
 import type { RecordCursor } from '../port/index.ts';
 import { ATTRIBUTE } from './attribute-names.ts';
 import { ByteKeyedCache, keyEquals } from './byte-keyed-cache.ts';
-import { Mappings, type PartitionId } from './mappings.ts';
+import { Mappings } from './mappings.ts';
 import { RecordTopic } from './record-topic.ts';
 import type { KafkaTopicName } from './reverse-mapping.ts';
 import { matchesFilter } from './topic-filter.ts';
+import type { PartitionId } from './topic-name.ts';
 
 const CACHED_TOPICS = 16_384;
 const CACHED_TOPIC_BYTES_MAX = 256;

@@ -1,6 +1,6 @@
 // The messages between the main thread and a scan thread.
 
-import type { PartitionId } from '../../protocols/mapping/mappings.ts';
+import type { PartitionId } from '../../protocols/mapping/topic-name.ts';
 import type { AbortedTransaction, FileSpan, SpanProgress } from '../../protocols/port/index.ts';
 import type { TopicValue } from '../features/schemas/decoding/encoded-record.ts';
 import type { Block, Offsets } from './block.ts';

@@ -133,7 +133,7 @@ export class RecordReader implements Origin {
 
   /** A record that an earlier release queued keeps the MQTT topic that it had there, as does one up to `passedStamp`. */
   queuedName({ name }: LogSource, passedStamp = 0): LogSource['name'] {
-    if (passedStamp > 0 && this.stamp > 0 && this.stamp <= passedStamp) return name.onArrival(this.offset);
+    if (passedStamp > 0 && this.stamp > 0 && this.stamp <= passedStamp) return name.onArrival(this.#cursor);
     return name.legacy !== undefined && this.stamp === 0 ? name.legacy : name;
   }
 

@@ -1,10 +1,11 @@
 // Finds the subscribers of a record's MQTT topic.
 
-import type { Mappings, PartitionId } from '../../mapping/mappings.ts';
+import type { Mappings } from '../../mapping/mappings.ts';
 import { NO_MAPPINGS } from '../../mapping/mappings.ts';
 import { RecordTopic } from '../../mapping/record-topic.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import { isTopicField } from '../../mapping/routing-headers.ts';
+import type { PartitionId } from '../../mapping/topic-name.ts';
 import type { Logger, RecordCursor } from '../../port/index.ts';
 import type { Match, MatchCache } from './deliveries.ts';
 

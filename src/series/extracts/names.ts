@@ -1,6 +1,6 @@
 // An extract is a cache file with the records of a closed segment, or of part of one, grouped by MQTT topic. Its name
 // says which records those are, so that the directory needs no index.
-import type { PartitionId } from '../../../protocols/mapping/mappings.ts';
+import type { PartitionId } from '../../../protocols/mapping/topic-name.ts';
 import type { Offsets } from '../block.ts';
 
 /** In the data directory. */

@@ -373,3 +373,12 @@ describe('conflicts', () => {
     expect(conflictsOf(...rules)).toEqual(lines);
   });
 });
+
+it('does not apply replaced rules to a record that reuses a truncated offset in a later epoch', () => {
+  const rules = [mappingRule({ match: 'valves/{id}', topic: 'commands', key: '{id}' })];
+  const history = [{ rules, endOffsets: { t: [10] }, leaderEpochs: { t: [3] } }];
+  const name = new Mappings({ history }).createTopicName('commands', { topicId: 't', partition: 0 });
+  const hasRule = (offset, batchLeaderEpoch) =>
+    name.onArrival({ offset, batchLeaderEpoch }).reverseMapping !== undefined;
+  expect([hasRule(9, 3), hasRule(10, 3), hasRule(9, 4)]).toEqual([true, false, false]);
+});
