@@ -60,7 +60,7 @@ export interface HubSettings {
   readonly autoCreate: boolean;
   /** The topic of `mqtt.client_events_topic`. Every writer other than the MQTT front end's events must refuse it. */
   readonly clientEventsTopic?: string | undefined;
-  /** The topic of `mqtt.receipts_topic`, which is closed to other writers in the same way. */
+  /** The topic of `mqtt.receipts_topic`, which is closed to other writers in the same way. @internal */
   readonly receiptsTopic?: string | undefined;
   /** All of `[[schema_binding]]`. `TopicConfig.validation` has those of one topic. */
   readonly schemaBindings?: readonly SchemaBinding[];

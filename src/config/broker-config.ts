@@ -85,7 +85,7 @@ export interface TopicDefaults {
   readonly autoCreate: boolean;
   /** `mqtt.client_events_topic`. It is here because it is cluster-wide and concerns the writers of every protocol. */
   readonly clientEventsTopic?: string;
-  /** `mqtt.receipts_topic`, for the same reason. */
+  /** `mqtt.receipts_topic`, for the same reason. @internal */
   readonly receiptsTopic?: string;
   /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;

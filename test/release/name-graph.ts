@@ -70,6 +70,22 @@ export function missingNames(released: NameGraph, current: NameGraph): string[] 
   return missing;
 }
 
+/** Removes the edges with these labels, except where `released` has them. */
+export function withoutAdded(
+  current: NameGraph,
+  released: NameGraph,
+  labels: ReadonlySet<string>,
+): NameGraph {
+  const edgesOf = (pair: string): Edge<string>[] => {
+    const [currentNode = '', releasedNode] = pair.split(ARROW);
+    const pinned = releasedNode === undefined ? new Map() : targetsOf(released, releasedNode);
+    return [...targetsOf(current, currentNode)]
+      .filter(([label]) => pinned.has(label) || !labels.has(label))
+      .map(([label, target]) => [label, pinned.has(label) ? target + ARROW + pinned.get(label) : target]);
+  };
+  return buildGraph(edgesOf(ARROW), edgesOf);
+}
+
 function targetsOf(graph: NameGraph, node: string): Map<string, string> {
   return new Map(
     (graph[node] ?? []).map((edge) => {

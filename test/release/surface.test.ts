@@ -1,13 +1,14 @@
-// Fails when a public name of a release disappears. Additions pass. To fix a failure, restore the name or keep it as an
-// alias; do not edit the snapshot.
+// Fails when a public name of a release disappears: restore the name or keep it as an alias, and do not edit the
+// snapshot. Also fails when the package's API grows by a name that additions.ts does not list.
 import '../helpers/preload.ts';
-import { readFileSync } from 'node:fs';
 import { beforeAll, describe, expect, inject, it } from 'vitest';
 import * as aedes from '../../src/aedes/aedes-store.ts';
 import * as polylog from '../../src/polylog.ts';
-import { buildGraph, missingNames } from './name-graph.ts';
+import { ADDITIONS } from './additions.ts';
+import { buildGraph, missingNames, withoutAdded } from './name-graph.ts';
+import { LAST_RELEASE } from './released-program.ts';
 import { memberEdges } from './runtime-members.ts';
-import { collectSurface, type Surface, snapshotPath } from './surface.ts';
+import { collectSurface, readSnapshot, type Surface } from './surface.ts';
 
 describe('the public surface', () => {
   let current: Surface;
@@ -19,11 +20,14 @@ describe('the public surface', () => {
   }, 120_000);
 
   describe.each(['6687b7e', 'a0536218', '9767107f', '20cf921e', '94673f31'])('of release %s', (release) => {
-    const released: Surface = JSON.parse(readFileSync(snapshotPath(release), 'utf8'));
-
-    it.each(Object.entries(released))('keeps its %s', (section, graph) => {
+    it.each(Object.entries(readSnapshot(release)))('keeps its %s', (section, graph) => {
       expect(missingNames(graph, current[section] ?? {})).toEqual([]);
     });
+  });
+
+  it.each(Object.entries(ADDITIONS))('adds only the intended %s', (section, intended) => {
+    const added = missingNames(current[section]!, readSnapshot(LAST_RELEASE)[section]!);
+    expect(added.sort(), 'See test/release/additions.ts').toEqual(intended.toSorted());
   });
 });
 
@@ -40,6 +44,12 @@ describe('comparing surfaces', () => {
     ['reports the members of an emptied object', { b: {}, c: shared }, ['api.b.x', 'api.b.y']],
   ])('%s', (_title, current, missing) => {
     expect(missingNames(released, graphOf(current))).toEqual(missing);
+  });
+
+  it('omits new internal members, but not released members with the same name', () => {
+    const current = graphOf({ b: { ...shared, z: 1 }, c: shared, x: { deep: 1 } });
+    const pruned = withoutAdded(current, released, new Set(['.x']));
+    expect([missingNames(released, pruned), missingNames(pruned, released)]).toEqual([[], ['api.b.z']]);
   });
 
   it('follows cycles', () => {

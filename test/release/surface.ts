@@ -8,7 +8,9 @@ import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { commandOutput, commandsAndFlags, runCommand } from './command-line.ts';
 import { declaredTypes } from './declared-types.ts';
 import type { EntryPoints } from './entry-points.ts';
-import { type Edge, listGraph, type NameGraph } from './name-graph.ts';
+import { internalLabels } from './internal-members.ts';
+import { type Edge, listGraph, type NameGraph, withoutAdded } from './name-graph.ts';
+import { LAST_RELEASE } from './released-program.ts';
 import { runtimeMembers } from './runtime-members.ts';
 import { configKeys, routes } from './schema-names.ts';
 
@@ -18,6 +20,9 @@ export const CHECKOUT = join(import.meta.dirname, '..', '..');
 
 export const snapshotPath = (release: string): string =>
   join(import.meta.dirname, '..', 'fixtures', `release-${release}`, 'surface.json');
+
+export const readSnapshot = (release: string): Surface =>
+  JSON.parse(readFileSync(snapshotPath(release), 'utf8'));
 
 const HUB_CONFIG = `
 [topics]
@@ -44,7 +49,11 @@ export async function collectSurface(entryPoints: EntryPoints): Promise<Surface>
         ['exports', Object.keys(exports)],
       ]),
       'declared types': declaredTypes(CHECKOUT, directory.path),
-      'runtime members': await runtimeMembers(entryPoints, join(directory.path, 'embedded')),
+      'runtime members': withoutAdded(
+        await runtimeMembers(entryPoints, join(directory.path, 'embedded')),
+        readSnapshot(LAST_RELEASE)['runtime members']!,
+        internalLabels(CHECKOUT),
+      ),
       'commands and flags': await commandsAndFlags(directory.path),
       // Also creates the topic and the traffic that the later sections read.
       'command output': await commandOutput(hub, directory.path),

@@ -1,0 +1,12 @@
+// The names that the package's API has gained on purpose since the last release. The next release pins them for good.
+// Make any other new member private, or mark it `@internal`.
+export const ADDITIONS = {
+  'package entries': [],
+  'declared types': [
+    'polylog type Logger.debugEnabled',
+    'polylog type PolylogOptions.log.debugEnabled',
+    'polylog type PolylogConfig.mqtt.receipts_topic',
+    'polylog type Hub.quotas.meter(2)=receipts',
+  ],
+  'runtime members': [],
+};
