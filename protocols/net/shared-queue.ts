@@ -2,6 +2,7 @@
 // libuv accepts one per descriptor and turn, so a listener that falls behind gets more descriptors for its socket.
 import { spawn } from 'node:child_process';
 import type { Server, Socket } from 'node:net';
+import { hasNetworkMount } from '../../storage/base/relayed-process.ts';
 import { timers } from '../../storage/base/timers.ts';
 import {
   type AcceptHandler,
@@ -26,7 +27,7 @@ export async function bindSharedQueue(
   const copies: Promise<Server | undefined>[] = [];
   let stopCopying: (() => Promise<void>) | undefined;
   const onError = (error: Error): void => handler.onError(error);
-  const noteAccepted = watchBacklog(() => {
+  const addDescriptors = (): void => {
     // In Electron or a single executable, the child could be a second instance of the application.
     if (!server.listening || !/\/node(js)?[-\d.]*$/.test(process.execPath)) return;
     try {
@@ -36,14 +37,17 @@ export async function bindSharedQueue(
     } catch (error) {
       onError(error as Error);
     }
-  });
+  };
+  // With a network mount, a spawn during an outage of its server would block this thread.
+  const noteAccepted = hasNetworkMount() ? undefined : watchBacklog(addDescriptors);
   const server = await listen({ host, port }, socketOptions, {
     onSocket(socket) {
-      noteAccepted();
+      noteAccepted?.();
       handler.onSocket(socket);
     },
     onError,
   });
+  if (noteAccepted === undefined) addDescriptors();
   const first = boundPortOf(server);
   const closeCopy = (copy: Server | undefined) => copy && new Promise((resolve) => copy.close(resolve));
   return {

@@ -1,9 +1,10 @@
 // Starts a worker thread or process from the bundled command, the compiled library or the TypeScript source.
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type SpawnOptions, spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
+import { hasNetworkMount, RelayedProcess, type WorkerProcess } from './relayed-process.ts';
 
 /**
  * @param entry the path of a `*.worker.ts` file from the repository's root, without `.ts`. The build bundles each such
@@ -20,14 +21,18 @@ export function startWorker(entry: `${string}.worker`, options: WorkerOptions = 
  * Like {@link startWorker}, for work that may exhaust its heap, which in a thread can abort the whole process. Messages
  * are structured clones. The caller must read `stderr`.
  */
-export function startWorkerProcess(entry: `${string}.worker`, nodeFlags: readonly string[]): ChildProcess {
+export function startWorkerProcess(entry: `${string}.worker`, nodeFlags: readonly string[]): WorkerProcess {
   const { file, script } = locate(entry);
-  return spawn(process.execPath, [...nodeFlags, ...(file === undefined ? ['--eval', script] : [file])], {
+  const argv = [...nodeFlags, ...(file === undefined ? ['--eval', script] : [file])];
+  const options: SpawnOptions = {
     stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     serialization: 'advanced',
     env: { ...process.env, NODE_OPTIONS: '', ELECTRON_RUN_AS_NODE: '1' },
     windowsHide: true,
-  });
+  };
+  if (!hasNetworkMount()) return spawn(process.execPath, argv, options);
+  const workerData = [process.execPath, argv, options];
+  return new RelayedProcess(() => startWorker('storage/base/relay.worker', { workerData }));
 }
 
 function locate(entry: string): { file: string; script?: undefined } | { file?: undefined; script: string } {

@@ -126,7 +126,7 @@ function checkPackedFiles(paths: readonly string[]): void {
     ...['dist/command/main.cjs', 'dist/command/fetch.worker.cjs', 'dist/command/io.worker.cjs'],
     ...['dist/src/polylog.js', 'dist/src/polylog.d.ts', 'dist/src/aedes/aedes-store.d.ts'],
     ...['dist/src/fetch.worker.js', 'dist/protocols/net/threads/io.worker.js'],
-    ...['dist/command/schema.worker.cjs'],
+    ...['dist/command/schema.worker.cjs', 'dist/command/relay.worker.cjs'],
     ...['config/polylog.toml', 'config/polylog.schema.json', 'config/deploy/polylog.service'],
     ...['README.md', 'LICENSE', 'CHANGELOG.md', 'package.json'],
     'protocols/LIMITS.md',

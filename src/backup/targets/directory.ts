@@ -1,6 +1,6 @@
 // A backup target in a directory. A child process makes the file system calls: on a hung mount they would occupy
 // libuv's thread pool, which the hub's writes need, and any blocked thread would keep the hub from exiting.
-import type { ChildProcess } from 'node:child_process';
+import type { WorkerProcess } from '../../../storage/base/relayed-process.ts';
 import { startWorkerProcess } from '../../../storage/base/start-worker.ts';
 import type { FileReply, FileRequest } from './directory.worker.ts';
 import type { DirectorySettings, directoryFiles } from './directory-files.ts';
@@ -30,9 +30,9 @@ export class DirectoryTarget implements BackupTarget {
   readonly #timeoutMs: number;
   readonly #pending = new Map<number, { settle(reply: Omit<FileReply, 'id'>): void; byteSize: number }>();
   #onSharedDisk: TargetOptions['onSharedDisk'];
-  #child: ChildProcess | undefined;
+  #child: WorkerProcess | undefined;
   /** Killed after a timeout but still blocked in the kernel. No other is started until it exits. */
-  #stuckChild: ChildProcess | undefined;
+  #stuckChild: WorkerProcess | undefined;
   #timer: NodeJS.Timeout | undefined;
   #nextId = 0;
   #isClosed = false;
@@ -107,9 +107,9 @@ export class DirectoryTarget implements BackupTarget {
     });
   }
 
-  #start(): ChildProcess {
+  #start(): WorkerProcess {
     const child = startWorkerProcess('src/backup/targets/directory.worker', []);
-    child.stderr?.destroy();
+    child.stderr?.destroy?.();
     // The timer keeps the hub's process alive while a request is pending.
     child.unref();
     child.channel?.unref();

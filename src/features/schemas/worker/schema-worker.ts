@@ -6,10 +6,9 @@
 //
 // The queue needs no bound of its own: each job belongs to a request or a sink that waits for it.
 
-import type { ChildProcess } from 'node:child_process';
-import type { Socket } from 'node:net';
 import type { Clock, Logger, MetricSink, Timer } from '../../../../protocols/port/index.ts';
 import { FairQueue } from '../../../../storage/base/fair-queue.ts';
+import type { WorkerProcess } from '../../../../storage/base/relayed-process.ts';
 import { startWorkerProcess } from '../../../../storage/base/start-worker.ts';
 import { SchemaError } from '../formats/parsed-schema.ts';
 import type { JobInput, JobName, JobReply, JobRequest, JobResult } from './jobs.ts';
@@ -58,7 +57,7 @@ export class SchemaWorker {
   readonly #limits: WorkerLimits;
   readonly #queue = new FairQueue<Job>();
   readonly #counts = { done: 0, memory: 0, timeout: 0, failed: 0, abandoned: 0 };
-  #worker: ChildProcess | undefined;
+  #worker: WorkerProcess | undefined;
   #running: { readonly job: Job; readonly startMs: number } | undefined;
   /** The deadline of the running job, or else the end of the idle time. */
   #timer: Timer | undefined;
@@ -128,7 +127,7 @@ export class SchemaWorker {
     });
   }
 
-  #startWorker(): ChildProcess {
+  #startWorker(): WorkerProcess {
     const flags = [`--max-old-space-size=${this.#limits.heapMib}`, '--max-semi-space-size=8'];
     const worker = startWorkerProcess('src/features/schemas/worker/schema.worker', flags);
     let stderr = '';
@@ -153,7 +152,7 @@ export class SchemaWorker {
   /** An idle worker must not keep an embedding program running. */
   #keepAlive(action: 'ref' | 'unref'): void {
     const worker = this.#worker;
-    for (const handle of [worker, worker?.channel, worker?.stderr as Socket | undefined]) handle?.[action]();
+    for (const handle of [worker, worker?.channel, worker?.stderr]) handle?.[action]?.();
   }
 
   #failure(error: unknown, stderr = ''): WorkerError {
