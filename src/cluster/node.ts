@@ -18,6 +18,7 @@ import { ClusterDataPlane } from './forwarding/data-plane.ts';
 import { collectHealth, countCatchingUp, countTransferable } from './health.ts';
 import { checkNodeIdIsFree, checkPeerCredentials, checkPeerEncryption } from './membership/admission.ts';
 import { Heartbeats } from './membership/heartbeats.ts';
+import type { MountWatch } from './membership/mount-watch.ts';
 import { NodeHealth } from './membership/node-health.ts';
 import { Registration } from './membership/registration.ts';
 import { RevisionFloor } from './membership/revision-floor.ts';
@@ -40,7 +41,6 @@ import { Catalog } from './topics/catalog.ts';
 import { declarationReconciler } from './topics/declarations.ts';
 import { TopicMirror } from './topics/mirror.ts';
 import { attachVolume } from './volume/attach.ts';
-import type { MountWatch } from './volume/mount-watch.ts';
 import { VolumeReplicas } from './volume/volume-replicas.ts';
 
 /** The caller closes `metadata` and `store` after the node. */

@@ -5,8 +5,8 @@ import type { LogStore } from '../../../storage/index.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import type { NodeHealthReport } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
-import type { MountWatch } from '../volume/mount-watch.ts';
 import type { Heartbeats } from './heartbeats.ts';
+import type { MountWatch } from './mount-watch.ts';
 
 /** Durations are counted in ticks, so a pause of the process does not add to them. */
 const TICK_MS = 250;

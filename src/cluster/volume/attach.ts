@@ -2,10 +2,10 @@
 import { join } from 'node:path';
 import type { LogStore } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
+import { MountWatch } from '../membership/mount-watch.ts';
 import { ClusterError, VOLUME_KEY } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import { retryAtStartup } from '../metadata/startup-retry.ts';
-import { MountWatch } from './mount-watch.ts';
 import { SharedPool } from './pool.ts';
 
 /** @throws ClusterError */

@@ -1,5 +1,5 @@
 // Detects a shared volume that is unmounted or hangs, including on a node that writes nothing.
-import { errorCodeOf, isOutOfDescriptors } from '../../../storage/errors.ts';
+import { errorCodeOf, isOutOfDescriptors } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
 
 const MOUNT_CHECK_INTERVAL_MS = 2000;
