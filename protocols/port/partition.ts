@@ -178,6 +178,8 @@ export interface Partition {
    * @internal
    */
   readonly reservation?: Promise<void> | undefined;
+  /** @internal A batch that starts below this offset ends the flush linger of all partitions. Set by MQTT delivery. */
+  expeditedEnd?: number;
   /** @internal The end of the local records that are committed or still may be. */
   readonly pendingEnd: number;
   /**

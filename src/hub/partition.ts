@@ -62,6 +62,8 @@ export class HubPartition implements Partition {
   reopening: Promise<void> | undefined = undefined;
   /** @internal Any append or change of role ends it. */
   reservation: Promise<void> | undefined = undefined;
+  /** @internal */
+  expeditedEnd = 0;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
   #log: PartitionLog | undefined;
@@ -347,6 +349,7 @@ export class HubPartition implements Partition {
     try {
       const stamp = reservedStamp ?? log.arrivals.next();
       const offset = log.logEndOffset;
+      if (offset < this.expeditedEnd) log.endLinger();
       const append = log.append(options, fill, stamp);
       if (append.repeats === undefined) {
         this.reservation = undefined;

@@ -346,6 +346,11 @@ export class PartitionLog implements FlusherHost {
     return this.#store.arrivals;
   }
 
+  /** @internal Starts the waiting flushes of all logs. */
+  endLinger(): void {
+    this.#store.linger.end();
+  }
+
   #prepareAppend(leaderEpoch: number | undefined): void {
     this.#state.checkAppend(leaderEpoch);
     if (this.usedEndOffset > this.#appender.logEndOffset) this.skipUsedOffsets();

@@ -8,6 +8,11 @@ import { StampedItem, StampHeap } from './stamp-heap.ts';
 export const STALL_MS = 5000;
 /** Shorter, because a partition of a cluster stalls whenever one of its replicas fails. */
 export const CLUSTER_STALL_MS = 2000;
+/**
+ * For this many records after a delivery, a partition's batches end the flush linger. They would otherwise be flushed at
+ * once, and then wait for the lingering publishes that precede them.
+ */
+const EXPEDITED_RECORDS = 1024;
 
 interface DispatchProgress {
   readonly position: number;
@@ -125,6 +130,7 @@ export class PublishOrder {
 
   /** Returns undefined if the partition's next record may be dispatched now, or else a promise to wait for. */
   admit(ordered: OrderedPartition, stamp: number): Promise<void> | undefined {
+    ordered.partition.expeditedEnd = ordered.partition.pendingEnd + EXPEDITED_RECORDS;
     ordered.stamp = stamp;
     ordered.isFlooded = false;
     this.#active.set(ordered);
