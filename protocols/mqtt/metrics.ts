@@ -40,8 +40,6 @@ export function collectGauges(
   { arrivals, clients, sessions, retained, tree, budgets, devices, outcomes, lastValues, order }: Context,
   sink: MetricSink,
 ): void {
-  let inflight = 0;
-  for (const { session } of clients.values()) inflight += session?.inflightCount ?? 0;
   sink.add('mqtt_sessions', clients.size, { state: 'connected' });
   sink.add('mqtt_sessions', sessions.offlineCount, { state: 'offline' });
   sink.add('mqtt_waiting_connects', arrivals.waitingCount);
@@ -60,9 +58,12 @@ export function collectGauges(
   devices.collect(sink);
   outcomes.collect(sink);
   lastValues.collect(sink);
-  sink.add('mqtt_inflight', inflight);
   sink.add('mqtt_retained_messages', retained.count);
   sink.add('mqtt_retained_bytes', retained.byteLength);
+  if (sink.ignoresGauges) return;
+  let inflight = 0;
+  for (const { session } of clients.values()) inflight += session?.inflightCount ?? 0;
+  sink.add('mqtt_inflight', inflight);
 }
 
 function refusedByReason(counters: MqttCounters): Readonly<Record<string, number>> {

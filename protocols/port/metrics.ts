@@ -11,6 +11,8 @@ export interface Histogram {
 
 /** Receives samples during a scrape. Names and labels are defined in src/metrics/. */
 export interface MetricSink {
+  /** @internal Lets a source omit the gauges that are costly to read. */
+  readonly ignoresGauges?: boolean;
   /** Values with the same name and labels are summed. */
   add(name: string, value: number, labels?: MetricLabels): void;
   addHistogram(name: string, histogram: Histogram, labels?: MetricLabels): void;

@@ -11,8 +11,18 @@ import { nameMatcher, pageOfNames } from './name-page.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 import { liveSubscriptions } from './subscriptions.ts';
 
-export function createClientAdmin({ hub, clients, sessions }: Context, sizes: QueueSizes): MqttClientAdmin {
+export function createClientAdmin(
+  { hub, clients, sessions, dispatchers }: Context,
+  sizes: QueueSizes,
+): MqttClientAdmin {
   const node = hub.cluster.multiNode && { nodeId: hub.cluster.nodeId };
+  /** The dashboard's history asks every few seconds, and a visit to every client would delay messages. */
+  function* laggingClients(): Iterable<Client> {
+    for (const session of dispatchers.lagging) {
+      const client = clients.get(session.clientId);
+      if (client?.session === session) yield client;
+    }
+  }
   return {
     get count() {
       return clients.size;
@@ -27,7 +37,7 @@ export function createClientAdmin({ hub, clients, sessions }: Context, sizes: Qu
     top(by, query): readonly ClientView[] {
       const matches = nameMatcher(query);
       const ranked: { client: Client; session: Session; value: number }[] = [];
-      for (const client of clients.values()) {
+      for (const client of by === 'backlog' ? laggingClients() : clients.values()) {
         const { session } = client;
         if (session === undefined) continue;
         const value = by === 'backlog' ? countBacklog(session) : session.dropped;

@@ -13,7 +13,8 @@ const RETRY_MS = 1000;
 /** Minimum interval between two checks of a session's count limit. */
 const LIMIT_INTERVAL_MS = 1000;
 
-export type CatchUpOptions = BacklogSenderOptions & QueueReaderOptions & { readonly passes: Semaphore };
+export type CatchUpOptions = BacklogSenderOptions &
+  QueueReaderOptions & { readonly lagging: Set<Session>; readonly passes: Semaphore };
 
 export class CatchUp implements Lag, SenderHost {
   readonly #session: Session;
@@ -116,8 +117,16 @@ export class CatchUp implements Lag, SenderHost {
 
   #openReader(): QueueReader {
     this.#isLive = false;
+    if (!this.#closed) this.#options.lagging.add(this.#session);
     this.#reader ??= new QueueReader(this.#session, this.#sender, this.#options);
     return this.#reader;
+  }
+
+  #closeReader(): void {
+    this.#options.lagging.delete(this.#session);
+    this.#reader?.close();
+    this.#reader = undefined;
+    this.#isLive = true;
   }
 
   queueCursors(): QueueCursor[] {
@@ -171,9 +180,7 @@ export class CatchUp implements Lag, SenderHost {
     this.#closed = true;
     this.yieldToRetained();
     this.#retryTimer?.cancel();
-    this.#reader?.close();
-    this.#reader = undefined;
-    this.#isLive = true;
+    this.#closeReader();
   }
 
   /** Never rejects. */
@@ -208,9 +215,7 @@ export class CatchUp implements Lag, SenderHost {
 
   #goLiveIfDone(): void {
     if (this.#isPaused || this.#reader?.cursors.size) return;
-    this.#reader?.close();
-    this.#reader = undefined;
-    this.#isLive = true;
+    this.#closeReader();
   }
 
   retryLater(): void {

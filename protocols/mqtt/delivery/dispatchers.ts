@@ -48,6 +48,8 @@ const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
 export class Dispatchers {
   readonly turns = new WorkTurns();
+  /** Includes every session and shared group that has a backlog. */
+  readonly lagging = new Set<Session>();
   readonly queues: Queues;
   readonly cursorSources: CursorSources;
   readonly #options: DispatcherOptions & CatchUpOptions;
@@ -66,6 +68,7 @@ export class Dispatchers {
       ...reading,
       queues: this.queues,
       passes: new Semaphore(PASSES_MAX),
+      lagging: this.lagging,
       withBoundaries: new Set(),
       behind: new Set(),
       onMoved: (dispatcher) => {

@@ -8,8 +8,8 @@ import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
 import type { Source } from './source.ts';
 
-/** A partition is indexed once it has this many new records or bytes. */
-const BATCH_RECORDS = 2048;
+/** A partition is indexed once it has this many new records or bytes. Messages wait while a batch is indexed. */
+const BATCH_RECORDS = 512;
 const BATCH_BYTES = 2 * 1024 * 1024;
 const READ_BYTES = 256 * 1024;
 const READS_MAX = 4;

@@ -6,6 +6,12 @@ import type { DurableSession } from './durable-session.ts';
 
 /** Flush interval for cursors and QoS 1 acknowledgements. After a crash, unflushed ones cause redelivery. */
 const FLUSH_INTERVAL_MS = 1000;
+/**
+ * A flush takes no more sessions once it has this many and has collected them for this long. Steady traffic then causes
+ * several short pauses per interval instead of a long one.
+ */
+export const SLICE_SESSIONS = 16;
+const COLLECTION_MS_MIN = 125;
 /** A broadcast changes every session at once. */
 export const FLUSHES_PER_TURN = 128;
 /** Age at which a session's full set of cursors is rewritten, if any have moved. */
@@ -13,12 +19,22 @@ const REFRESH_AGE_MS = 60_000;
 /** At most REFRESHES_MAX sessions are refreshed per interval. They share one checkpoint. */
 const REFRESH_INTERVAL_MS = 5000;
 const REFRESHES_MAX = 200;
+/** A refresh pauses after this many visits, or SLICE_SESSIONS writes. A message needs several turns, so one is too short. */
+export const SLICE_VISITS = 1000;
+const SLICE_PAUSE_MS = 10;
+
+interface PendingFlush {
+  readonly sessions: Set<DurableSession>;
+  readonly openedAtMs: number;
+  readonly timer: Timer;
+}
 
 export class ConnectedSessions {
   readonly #clock: Clock;
   readonly #sessions = new Set<DurableSession>();
-  readonly #dirtySessions = new Set<DurableSession>();
-  #flushTimer: Timer | undefined;
+  readonly #dirtySessions = new Map<DurableSession, PendingFlush>();
+  /** Oldest first. */
+  readonly #flushes: PendingFlush[] = [];
   #refreshTimer: Timer | undefined;
 
   constructor(clock: Clock) {
@@ -36,20 +52,38 @@ export class ConnectedSessions {
 
   delete(session: DurableSession): void {
     this.#sessions.delete(session);
-    this.#dirtySessions.delete(session);
+    this.#markClean(session);
+  }
+
+  /** Returns whether the session was dirty. */
+  #markClean(session: DurableSession): boolean {
+    this.#dirtySessions.get(session)?.sessions.delete(session);
+    return this.#dirtySessions.delete(session);
   }
 
   markDirty(session: DurableSession): void {
-    this.#dirtySessions.add(session);
-    this.#flushTimer ??= this.#clock.setTimer(FLUSH_INTERVAL_MS, () => void this.#flushDirty());
+    if (this.#dirtySessions.has(session)) return;
+    const flush = this.#openFlush();
+    flush.sessions.add(session);
+    this.#dirtySessions.set(session, flush);
+  }
+
+  #openFlush(): PendingFlush {
+    const nowMs = this.#clock.monotonic();
+    const last = this.#flushes.at(-1);
+    if (last && (last.sessions.size < SLICE_SESSIONS || nowMs - last.openedAtMs < COLLECTION_MS_MIN))
+      return last;
+    const timer = this.#clock.setTimer(FLUSH_INTERVAL_MS, () => void this.#flushOldest());
+    const flush = { sessions: new Set<DurableSession>(), openedAtMs: nowMs, timer };
+    this.#flushes.push(flush);
+    return flush;
   }
 
   /** Never rejects. */
-  async #flushDirty(): Promise<void> {
-    this.#flushTimer = undefined;
+  async #flushOldest(): Promise<void> {
     let count = 0;
-    for (const session of [...this.#dirtySessions]) {
-      if (!this.#dirtySessions.delete(session)) continue;
+    for (const session of this.#flushes.shift()!.sessions) {
+      if (!this.#markClean(session)) continue;
       void session.flush();
       if (++count % FLUSHES_PER_TURN === 0) await nextTurn();
     }
@@ -63,23 +97,29 @@ export class ConnectedSessions {
 
   close(): void {
     this.#dirtySessions.clear();
-    this.#flushTimer?.cancel();
+    for (const { timer } of this.#flushes) timer.cancel();
     this.#refreshTimer?.cancel();
   }
 
   /** Keeps the stored cursors of mostly idle sessions up to date. */
-  #refresh(): void {
+  #refresh(slices = this.#refreshInSlices()): void {
     this.#refreshTimer = undefined;
-    let count = 0;
+    if (!slices.next().done)
+      this.#refreshTimer = this.#clock.setTimer(SLICE_PAUSE_MS, () => this.#refresh(slices));
+    else if (this.#sessions.size > 0)
+      this.#refreshTimer = this.#clock.setTimer(REFRESH_INTERVAL_MS, () => this.#refresh());
+  }
+
+  *#refreshInSlices(): Generator<void> {
+    let [visits, writes] = [0, 0];
     for (const session of this.#sessions) {
-      if (count === REFRESHES_MAX) break;
-      if (!session.refresh(REFRESH_AGE_MS)) continue;
-      count++;
-      // Move it to the back of the round-robin order.
-      this.#sessions.delete(session);
-      this.#sessions.add(session);
+      if (session.refresh(REFRESH_AGE_MS)) {
+        // Move it to the back of the round-robin order.
+        this.#sessions.delete(session);
+        this.#sessions.add(session);
+        if (++writes === REFRESHES_MAX) return;
+        if (writes % SLICE_SESSIONS === 0) yield;
+      } else if (++visits % SLICE_VISITS === 0) yield;
     }
-    if (this.#sessions.size === 0) return;
-    this.#refreshTimer = this.#clock.setTimer(REFRESH_INTERVAL_MS, () => this.#refresh());
   }
 }

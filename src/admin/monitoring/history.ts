@@ -133,6 +133,7 @@ export class History {
       flushedBytes: this.#target.storeCounters.flushedBytes,
     };
     const sink: MetricSink = {
+      ignoresGauges: true,
       add(name, value, labels = {}) {
         const protocol = (labels['source'] ?? labels['sink'] ?? '') as keyof ByProtocol;
         // Expired messages and QoS 0 messages for offline clients are dropped by design.
