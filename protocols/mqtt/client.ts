@@ -23,6 +23,7 @@ import type { Outcomes } from './outcomes/outcomes.ts';
 import type { Output } from './output/output.ts';
 import type { Attachment, SessionClient, Sessions } from './persistence/sessions.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
+import type { DeviceClocks } from './publish/device-clocks.ts';
 import type { PublishCallbacks, PublishFlow, UnstoredBytes } from './publish/publish-flow.ts';
 import type { ClientRoutes, PublishRejection, Route, Routes } from './publish/routes.ts';
 import type { QueueSubscriptions } from './queue/queue-subscriptions.ts';
@@ -48,6 +49,7 @@ export interface Context {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly dispatchers: Dispatchers;
   readonly devices: Devices;
+  readonly deviceClocks: DeviceClocks;
   readonly outcomes: Outcomes;
   readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;

@@ -45,6 +45,7 @@ import { Outcomes } from './outcomes/outcomes.ts';
 import { EndedSessions } from './persistence/ended-sessions.ts';
 import type { SessionsOptions } from './persistence/sessions.ts';
 import { SubscriptionLimits } from './persistence/subscription-limits.ts';
+import { DeviceClocks } from './publish/device-clocks.ts';
 import { UnstoredBytes } from './publish/publish-flow.ts';
 import { Routes, reroute } from './publish/routes.ts';
 import { createQueueFilters } from './queue/queue-filters.ts';
@@ -348,7 +349,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
     });
     const clients = new Map<string, Client>();
     const catchUpReader = createReader();
-    const willContext = { hub, routes, retained, counters, hooks: this.#hooks };
+    const deviceClocks = new DeviceClocks(hub.clock);
+    const willContext = { hub, routes, retained, counters, deviceClocks, hooks: this.#hooks };
     const devices = new Devices(hub, options);
     const outcomes = new Outcomes(hub, counters, options);
     let shared: Shares | undefined;
@@ -403,6 +405,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       hub,
       options,
       lastValues,
+      deviceClocks,
       shared,
       queues: new QueueSubscriptions(
         { hub, dispatchers, counters, clients, reader: createReader() },

@@ -37,7 +37,19 @@ export function collectCounters(counters: MqttCounters, sink: MetricSink): void 
 }
 
 export function collectGauges(
-  { arrivals, clients, sessions, retained, tree, budgets, devices, outcomes, lastValues, order }: Context,
+  {
+    arrivals,
+    clients,
+    sessions,
+    retained,
+    tree,
+    budgets,
+    devices,
+    outcomes,
+    lastValues,
+    order,
+    deviceClocks,
+  }: Context,
   sink: MetricSink,
 ): void {
   sink.add('mqtt_sessions', clients.size, { state: 'connected' });
@@ -45,6 +57,7 @@ export function collectGauges(
   sink.add('mqtt_waiting_connects', arrivals.waitingCount);
   sink.add('mqtt_waiting_session_writes', sessions.waitingWriteCount ?? 0);
   sink.add('mqtt_order_stalls_total', order.stallCount);
+  sink.add('mqtt_wrong_clocks', deviceClocks.wrong().length);
   sink.add('mqtt_subscriptions', tree.size);
   sink.add('mqtt_deferred_subscriptions', tree.deferredCount);
   const memory = {

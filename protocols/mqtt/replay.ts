@@ -60,6 +60,6 @@ async function resolveStartOffset(partition: Partition, start: ReplayStart): Pro
   if (start.offset === 'latest') return partition.highWatermark;
   if (start.offset !== undefined) return start.offset;
   if (partition.highWatermark === partition.logStartOffset) return partition.highWatermark;
-  const firstRecord = await partition.offsetForTime(start.timeMs, 'highWatermark');
+  const firstRecord = await partition.offsetForTime(start.timeMs, 'highWatermark', 'replay');
   return firstRecord?.offset ?? partition.highWatermark;
 }

@@ -23,6 +23,8 @@ export interface MessagingDirectory {
   readonly bridges: MqttBridgeAdmin;
   /** @internal The publishes of this node's clients that wait for the end of a fault. */
   waitingPublishCount(): number;
+  /** @internal One message of each sender on this node whose clock is wrong. The users take turns. */
+  wrongClocks(): readonly DeviceTime[];
   /** Routes and checks a delayed message that is due, like a publish of its sender. */
   resolveDelayed(message: DelayedPublish): DelayResolution;
   /**
@@ -339,4 +341,16 @@ export interface FilterMapping {
     readonly rules: readonly number[];
     readonly partitions: readonly number[];
   }[];
+}
+
+/** The time that a sender stated for one message. */
+export interface DeviceTime {
+  /** The user, on a hub with logins. */
+  readonly owner: string | undefined;
+  readonly clientId: string;
+  /** Undefined if it is too long to keep. */
+  readonly mqttTopic: string | undefined;
+  readonly kafkaTopic: string;
+  readonly timestampMs: number;
+  readonly arrivalMs: number;
 }

@@ -121,7 +121,8 @@ export const topicConfigSchema = z.strictObject({
     description: 'Rejects records with a timestamp more than this far in the past. Unset: no limit.',
   }),
   'message.timestamp.after.max.ms': kafkaNumber(MILLISECONDS, 0).optional().meta({
-    description: 'Rejects records with a timestamp more than this far in the future.',
+    description:
+      'Rejects records with a timestamp more than this far in the future. Unless it is set, a `polylog.timestamp` in the future is stored as the time of arrival.',
   }),
   'min.insync.replicas': z.int().min(1).max(INT32_MAX).optional().meta({
     description:

@@ -182,9 +182,14 @@ function startOffset(partition: Partition, from: ConsumeOptions['from'] = 'earli
 
 async function seek(position: Position, timeMs: number): Promise<void> {
   const searchedEnd = position.partition.lastStableOffset;
-  const match = await position.partition.offsetForTime(timeMs, 'lastStable').catch((error: unknown) => {
-    throw new PolylogError('storage', `Cannot search topic "${position.partition.topic}" by time: ${error}`);
-  });
+  const match = await position.partition
+    .offsetForTime(timeMs, 'lastStable', 'replay')
+    .catch((error: unknown) => {
+      throw new PolylogError(
+        'storage',
+        `Cannot search topic "${position.partition.topic}" by time: ${error}`,
+      );
+    });
   position.offset = match?.offset ?? searchedEnd;
   if (match !== undefined) position.seekTimeMs = undefined;
 }

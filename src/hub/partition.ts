@@ -534,11 +534,22 @@ export class HubPartition implements Partition {
     }
   }
 
-  offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined> {
-    if (this.#leaderIfAhead !== undefined) return this.#leaderIfAhead.offsetForTime(timestampMs, upTo);
+  offsetForTime(
+    timestampMs: number,
+    upTo: Visibility,
+    purpose?: 'replay',
+  ): Promise<TimestampedOffset | undefined> {
+    if (this.#leaderIfAhead !== undefined)
+      return this.#leaderIfAhead.offsetForTime(timestampMs, upTo, purpose);
     const log = this.#log;
     if (log === undefined) return Promise.reject(new Error(this.#unavailableRejection.message));
-    return log.offsetForTime(timestampMs, visibleEndOffset(log, upTo));
+    const end = visibleEndOffset(log, upTo);
+    if (purpose !== 'replay') return log.offsetForTime(timestampMs, end);
+    // Without a result, a replay starts at the end, and would miss the records that arrived during the search.
+    return log.replayStart(timestampMs, end).then((found) => {
+      const laterEnd = visibleEndOffset(log, upTo);
+      return found === undefined && laterEnd > end ? log.replayStart(timestampMs, laterEnd) : found;
+    });
   }
 
   offsetOfMaxTimestamp(upTo: Visibility): Promise<TimestampedOffset | undefined> {

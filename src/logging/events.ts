@@ -40,7 +40,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
   mqtt: {
     'mqtt-abandoned': 'A connection was closed without sending DISCONNECT.',
     'mqtt-timestamp-replaced':
-      "A bridged message got the time of arrival, because its `polylog.timestamp` was invalid or out of range. Check the sender's clock.",
+      "A message got the time of arrival, because its `polylog.timestamp` was invalid or out of range. Check the sender's clock.",
     'mqtt-bridge-connected': 'A bridge connected to its remote broker.',
     'mqtt-bridge-disconnected': 'A bridge lost its connection or could not connect. It retries with backoff.',
     'mqtt-bridge-message-refused': 'A bridge skipped a message that its destination does not accept.',

@@ -83,8 +83,9 @@ export const METRICS = {
   mqtt_retained_bytes: gauge('Stored size of retained messages'),
   mqtt_inflight: gauge('Unacknowledged QoS 1 and 2 messages sent to clients'),
   mqtt_timestamps_replaced_total: counter(
-    'Bridged messages that got the time of arrival, because their own was out of range',
+    'MQTT messages that got the time of arrival, because their own was out of range',
   ),
+  mqtt_wrong_clocks: gauge('Senders with the problem device-clock-wrong'),
   mqtt_order_stalls_total: counter(
     'Times that delivery stopped waiting for the earlier records of a stalled or flooded partition',
   ),

@@ -2,6 +2,7 @@
 import { BATCH_FRAME_BYTES } from '../format/frame.ts';
 import { SCARCE_DIRTY_BYTES_MIN, SCARCE_DIRTY_RATIO } from '../limits.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
+import { hasAge, toAgedSegment } from '../partition/segment-age.ts';
 import { type ClockReading, segmentAgeMs } from '../segments/retention.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
@@ -53,12 +54,16 @@ export async function planCompaction(
   for (const [index, segment] of segments.entries()) {
     if (!needsTimes) break;
     if (segment.endOffset <= checkpoint.cleanedOffset) continue;
-    const { firstAgeMs, newestAgeMs } = recordAges(segment, await loadTimes(segment), now);
-    if (newestAgeMs < config.minCompactionLagMs) {
+    const times = await loadTimes(segment);
+    const isOld = (ageMs: number): boolean => ageMs >= config.minCompactionLagMs;
+    if (!(times === undefined ? isOld(0) : await hasAge(log, segment, times, now, isOld))) {
       segments = segments.slice(0, index);
       break;
     }
-    if (firstAgeMs > config.maxCompactionLagMs) isOverdue = true;
+    if (times === undefined) continue;
+    // This age can be too high, which is safe for a deadline.
+    const firstRecord = toAgedSegment(segment, { ...times, maxTimestampMs: times.firstTimestampMs });
+    if (segmentAgeMs(firstRecord, now) > config.maxCompactionLagMs) isOverdue = true;
   }
   let cleanBytes = 0;
   let dirtyBytes = 0;
@@ -92,19 +97,4 @@ export async function planCompaction(
  */
 function bytesWithoutEpochEnds({ byteSize, laterEpochs = [] }: Segment): number {
   return Math.max(0, byteSize - (laterEpochs.length / 2) * BATCH_FRAME_BYTES);
-}
-
-/** Returns the ages of a segment's first and newest records. */
-function recordAges(
-  segment: Segment,
-  times: SegmentTimes | undefined,
-  now: ClockReading,
-): { readonly firstAgeMs: number; readonly newestAgeMs: number } {
-  if (times === undefined) return { firstAgeMs: 0, newestAgeMs: 0 };
-  const { firstTimestampMs, maxTimestampMs, appendedAtMs } = times;
-  const { appendedAtMonotonicMs } = segment;
-  return {
-    firstAgeMs: segmentAgeMs({ maxTimestampMs: firstTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
-    newestAgeMs: segmentAgeMs({ maxTimestampMs, appendedAtMs, appendedAtMonotonicMs }, now),
-  };
 }

@@ -52,5 +52,6 @@ export function ageClass(
   const hasRecords = segment.byteSize > BATCH_FRAME_BYTES;
   if (hasRecords && segment.maxTimestampMs < 0) return `untimed ${appended}`;
   const stamped = hasRecords ? Math.floor(segment.maxTimestampMs / intervalMs) : appended;
-  return stamped <= appended ? `stamped ${stamped}` : `appended ${appended}`;
+  // A segment with a device's timestamp ages from its last append, however old its records are.
+  return stamped <= appended ? `stamped ${stamped} ${appended}` : `appended ${appended}`;
 }

@@ -9,7 +9,6 @@ import { startMarkerName } from '../files/file-names.ts';
 import { emptyFile, removeIfExists } from '../files/metadata-file.ts';
 import type { LogConfig } from '../log-config.ts';
 import {
-  type AgedSegment,
   type ClockReading,
   excessSegmentCount,
   isAppendedInFuture,
@@ -20,10 +19,10 @@ import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { LogAppender } from './appender.ts';
-import { hasDeviceTimestamps } from './device-timestamps.ts';
 import type { LogContext } from './log-context.ts';
 import type { LogMetadataFiles } from './metadata-files.ts';
 import { sampleRetainedSizes } from './retained-sizes.ts';
+import { hasAge, toAgedSegment } from './segment-age.ts';
 
 const NOT_COPIED = 'some of them could not be copied to an internal topic. Retry when it is writable';
 
@@ -303,10 +302,8 @@ export class LogRetention {
     const { indexBuilder, background } = this.#log;
     const times =
       (await indexBuilder.indexedTimes(segment)) ?? (await this.#unindexedTimes(segment, now, config));
-    const agedSegment = toAgedSegment(segment, times);
-    if (isExpired({ ...agedSegment, maxTimestampMs: -1 }, now, config)) return true;
-    if (isExpired(agedSegment, now, config) && !(await hasDeviceTimestamps(this.#log, segment))) return true;
-    if (isAppendedInFuture(agedSegment, now)) {
+    if (await hasAge(this.#log, segment, times, now, (ageMs) => ageMs > config.retentionMs)) return true;
+    if (isAppendedInFuture(toAgedSegment(segment, times), now)) {
       const update = indexBuilder.changeTimes(segment, { ...times, appendedAtMs: this.#store.clock.now() });
       background.add('storing times', update);
     }
@@ -334,9 +331,4 @@ export class LogRetention {
   #isClosed(segment: Segment): boolean {
     return this.#appender.isClosed(segment);
   }
-}
-
-function toAgedSegment(segment: Segment, times: SegmentTimes): AgedSegment {
-  const { appendedAtMonotonicMs } = segment;
-  return { maxTimestampMs: times.maxTimestampMs, appendedAtMs: times.appendedAtMs, appendedAtMonotonicMs };
 }

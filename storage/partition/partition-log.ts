@@ -438,6 +438,13 @@ export class PartitionLog implements FlusherHost {
     return this.reads.byTime.offsetForTime(timestampMs, Math.min(upTo, this.logEndOffset));
   }
 
+  /** @internal Like {@link offsetForTime}, but after every record that is both dated and stored before `timeMs`. */
+  async replayStart(timeMs: number, upTo: number): Promise<TimestampedOffset | undefined> {
+    this.#state.ensureOpen();
+    const timeOfStamp = (stamp: number): number => this.arrivals.timeOf(stamp);
+    return this.reads.byTime.replayStart(timeMs, Math.min(upTo, this.logEndOffset), timeOfStamp);
+  }
+
   /** First record among those with the largest timestamp below `upTo`. @throws as `offsetForTime` */
   async offsetOfMaxTimestamp(upTo: number): Promise<TimestampedOffset | undefined> {
     this.#state.ensureOpen();

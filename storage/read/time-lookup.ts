@@ -8,6 +8,7 @@ import type { OffsetIndex } from '../indexes/offset-index.ts';
 import type { IndexBuilder } from '../indexes/rebuild.ts';
 import type { Segment, SegmentList } from '../segments/segment.ts';
 import type { IndexEntry } from '../segments/segment-index.ts';
+import { findReplayStart } from './replay-start.ts';
 
 interface TimeLookupOptions {
   readonly segments: SegmentList;
@@ -32,6 +33,20 @@ export class TimeLookup {
   /** First record with timestamp ≥ `timestampMs` between the log start offset and `upTo`. */
   async offsetForTime(timestampMs: number, upTo: number): Promise<TimestampedOffset | undefined> {
     return this.#withRetry((snapshot) => this.#offsetForTime(snapshot, timestampMs, upTo));
+  }
+
+  /** @internal Like {@link offsetForTime}, but after every record that is both dated and stored before `timeMs`. */
+  async replayStart(
+    timeMs: number,
+    upTo: number,
+    timeOfStamp: (stamp: number) => number,
+  ): Promise<TimestampedOffset | undefined> {
+    const { partition } = this.#options;
+    return this.#withRetry(async (segments) => {
+      const first = await this.#offsetForTime(segments, timeMs, upTo);
+      if (typeof first !== 'object') return first;
+      return findReplayStart({ partition, segments, timeMs, upTo, timeOfStamp }, first);
+    });
   }
 
   /** First record among those with the largest timestamp (KIP-734). */

@@ -34,6 +34,8 @@ const CONDITIONS: Record<string, string> = {
     'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
   'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
   'delayed-overdue': 'Due messages cannot be appended to their topic',
+  'device-clock-wrong':
+    "A sender's `polylog.timestamp` [keeps differing](../operations/clocks.md#device-clocks) from the hub's time by more than five minutes",
   'disk-low':
     'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/disk-space.md#full-disk) within a day',
   'retention-size-exceeded': 'The logs stay above `retention_size`, because the node cannot delete from them',

@@ -34,7 +34,9 @@ it.each([0, 1, 2])(
 );
 
 it("refuses a device's time that is invalid or outside of the topic's range", async () => {
-  const hub = await startReloadable(`${LISTENER}[topics.config]\n"message.timestamp.before.max.ms" = "1h"`);
+  const hub = await startReloadable(
+    `${LISTENER}[topics.config]\n"message.timestamp.before.max.ms" = "1h"\n"message.timestamp.after.max.ms" = "1h"`,
+  );
   const device = await clientOf(hub);
   for (const time of [
     '',

@@ -32,6 +32,7 @@ export function createMqttAdmin(
     subscribers: createSubscriberAdmin(context, mappings, sizes),
     records: createRecordReader(context),
     waitingPublishCount: () => context.counters.publishesWaiting,
+    wrongClocks: () => context.deviceClocks.wrong(),
     resolveDelayed: (message) => resolveDelayed(context, message),
     subscribe,
   };

@@ -153,7 +153,7 @@ function store(
   const brokenRule = checkMessage(route, end - start);
   if (brokenRule !== undefined) return reject(client, route, brokenRule);
   if (version === 5 && properties.userPropertyCount > 0) {
-    const chosen = chosenTimestamp(client.context, route, properties, bytes);
+    const chosen = chosenTimestamp(client.context, client.session, route, properties, bytes, receivedAtMs);
     if (typeof chosen === 'object') return reject(client, route, chosen);
     chosenMs = chosen;
   }

@@ -1,12 +1,15 @@
 // The user property with which a publisher chooses its record's timestamp.
+import { plausibleTimes } from '../../../storage/base/wall-time.ts';
+import { ownerOf } from '../../access/owners.ts';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import { nameIs } from '../../mapping/attribute-names.ts';
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
-import type { Hub } from '../../port/index.ts';
+import type { Hub, Principal } from '../../port/index.ts';
 import { type TimestampRules, timestampRules } from '../../writes/topic-rules.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 import { REASON } from '../reason-codes.ts';
+import type { DeviceClocks } from './device-clocks.ts';
 import type { PublishRejection, Route } from './routes.ts';
 
 export const TIMESTAMP_PROPERTY = 'polylog.timestamp';
@@ -14,27 +17,50 @@ const TIMESTAMP_NAME = Buffer.from(TIMESTAMP_PROPERTY);
 const VIA_NAME = Buffer.from(VIA_PROPERTY);
 const QUOTED_BYTES_MAX = 40;
 
-/** Returns undefined if the record gets the hub's time. Call it once `route.partition` has found the topic. */
+interface TimestampContext {
+  readonly hub: Hub;
+  readonly counters: MqttCounters;
+  readonly deviceClocks: DeviceClocks;
+}
+
+/**
+ * Returns undefined if the record gets the hub's time. Call it once `route.partition` has found the topic.
+ * @param receivedAtMs the message's arrival, if that is not now
+ */
 export function chosenTimestamp(
-  { hub, counters }: { readonly hub: Hub; readonly counters: MqttCounters },
+  { hub, counters, deviceClocks }: TimestampContext,
+  { clientId, principal }: { readonly clientId: string; readonly principal: Principal },
   route: Route,
   properties: MessageProperties,
   bytes: Buffer,
+  receivedAtMs?: number,
 ): number | PublishRejection | undefined {
   const value = userProperty(properties, bytes, TIMESTAMP_NAME);
   if (value === undefined || properties.isDeferred || !allowsFeature(hub.cluster, 'mqtt-timestamps'))
     return undefined;
   const rules = timestampRules(route.rules!, hub.clock);
   if (rules.logAppendTimeMs >= 0) return undefined;
+  const { mqttTopic } = route;
+  const { name: kafkaTopic, config } = route.rules!.topic;
   const text = value.toString('utf8', 0, QUOTED_BYTES_MAX);
+  // Nineteen digits are a time in nanoseconds.
+  const timestampMs = /^\d{1,19}$/.test(text) ? Number(text) : Number.NaN;
+  const arrivalMs = receivedAtMs ?? rules.nowMs;
+  // While the hub's own clock is in doubt, the device may be right.
+  const { earliestMs, latestMs } = plausibleTimes(hub.clock, arrivalMs);
+  if (earliestMs === latestMs && !Number.isNaN(timestampMs)) {
+    const owner = ownerOf(hub.access, principal);
+    deviceClocks.observe({ owner, clientId, mqttTopic, kafkaTopic, timestampMs, arrivalMs });
+  }
+  const isCapped = timestampMs > latestMs && !config.hasChosenFutureLimit;
   const rule = brokenRule(text, rules);
-  if (rule === undefined) return Number(text);
+  if (rule === undefined) return isCapped ? undefined : timestampMs;
   const message = `${TIMESTAMP_PROPERTY} ${JSON.stringify(text)} ${rule}`;
-  if (userProperty(properties, bytes, VIA_NAME) === undefined)
-    return { reasonCode: REASON.PAYLOAD_FORMAT_INVALID, message };
   // A bridge cannot correct a stored record, so a refusal would block the bridge or lose the reading.
+  if (!isCapped && userProperty(properties, bytes, VIA_NAME) === undefined)
+    return { reasonCode: REASON.PAYLOAD_FORMAT_INVALID, message };
   counters.timestampsReplaced++;
-  hub.log.warn('mqtt-timestamp-replaced', { mqttTopic: route.mqttTopic, reason: message });
+  hub.log.warn('mqtt-timestamp-replaced', { clientId, mqttTopic, reason: message });
   return undefined;
 }
 

@@ -17,6 +17,7 @@ import { chargeAddedFields } from '../../writes/quota.ts';
 import type { MqttCounters } from '../counters.ts';
 import { orderNextPublish } from '../order/next-publish.ts';
 import type { WillPacket } from '../packets/connect.ts';
+import type { DeviceClocks } from '../publish/device-clocks.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
 import { REASON_BY_ERROR } from '../reason-codes.ts';
@@ -31,6 +32,7 @@ export interface DirectPublishContext {
   readonly hub: Hub;
   readonly routes: Routes;
   readonly counters: MqttCounters;
+  readonly deviceClocks: DeviceClocks;
   readonly retained: RetainedMessages;
 }
 
@@ -156,13 +158,14 @@ function validateAndPublish(
 
 /** @param verdict undefined if the topic is not validated */
 function publishTo(
-  { hub, retained, routes, counters }: DirectPublishContext,
+  context: DirectPublishContext,
   author: Author,
   message: WillPacket,
   route: Route,
   verdict: ValueVerdict | undefined,
   delayId?: string,
 ): Outcome {
+  const { hub, retained, routes } = context;
   const { payload, bytes } = message;
   const owner = ownerOf(hub.access, author.principal);
   const partition = route.partition(owner);
@@ -173,7 +176,7 @@ function publishTo(
     };
   const brokenRule = checkMessage(route, bytes.length + payload.length);
   if (brokenRule !== undefined) return brokenRule;
-  const chosenMs = chosenTimestamp({ hub, counters }, route, message.properties, bytes);
+  const chosenMs = chosenTimestamp(context, author, route, message.properties, bytes);
   if (typeof chosenMs === 'object') return chosenMs;
   if (verdict?.refused !== undefined) return refuseBySchema(hub, route, author, message, verdict);
   if (verdict !== undefined) hub.validation.count(route.validatedTopic!, 'valid', 1);

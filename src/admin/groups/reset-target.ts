@@ -56,7 +56,7 @@ export async function targetOffset(
     case 'shift':
       return committed === undefined ? undefined : clamp(partition, committed + target.count);
     case 'time': {
-      const record = await partition.offsetForTime(target.timestampMs, 'highWatermark');
+      const record = await partition.offsetForTime(target.timestampMs, 'highWatermark', 'replay');
       return record?.offset ?? partition.highWatermark;
     }
     default:

@@ -12,6 +12,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { clockProblem } from '../node/clock.ts';
 import { partitionHealth } from '../node/cluster.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
+import { deviceClockProblem } from './device-clock-problem.ts';
 import { lowSpaceProblem, sizeLimitProblem } from './disk-problems.ts';
 import type { Sample } from './history.ts';
 import { groupLags } from './lag.ts';
@@ -65,6 +66,7 @@ const NODE_CHECKS: readonly Check[] = [
   volumes,
   overload,
   systemClock,
+  deviceClocks,
   backup,
   bridges,
   sinks,
@@ -260,6 +262,16 @@ function* overload({ target }: CheckContext): Generator<Problem> {
 function* systemClock({ target: { hub } }: CheckContext): Generator<Problem> {
   const message = clockProblem(hub.clock);
   if (message !== undefined) yield warning('clock-not-trusted', message, pageLink('overview'));
+}
+
+function* deviceClocks({ target: { hub, messaging }, principal }: CheckContext): Generator<Problem> {
+  for (const time of messaging?.wrongClocks() ?? []) {
+    const { clientId, mqttTopic, kafkaTopic } = time;
+    const showsTopic =
+      mqttTopic !== undefined && hub.access.allowsMqtt(principal, 'read', mqttTopic, kafkaTopic);
+    const message = deviceClockProblem(time, showsTopic);
+    yield warning('device-clock-wrong', message, pageLink('devices', { id: clientId }));
+  }
 }
 
 function* backup({ target }: CheckContext): Generator<Problem> {

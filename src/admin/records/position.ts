@@ -49,7 +49,7 @@ export async function resolveReadPosition(
     case 'before-end':
       return clamp(end - position.count);
     case 'time': {
-      const record = await partition.offsetForTime(position.timestampMs, upTo);
+      const record = await partition.offsetForTime(position.timestampMs, upTo, 'replay');
       return record === undefined ? end : clamp(record.offset);
     }
     default:

@@ -22,6 +22,7 @@ import type { ResultHolder } from '../http/result-queue.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requirePlainFilter } from '../records/mqtt-topic.ts';
 import { RecordReader } from '../records/reader.ts';
+import { historyStartMs } from './history-start.ts';
 
 /** Grafana gives up after 30 s. */
 export const TIMEOUT_MS = 25_000;
@@ -138,16 +139,16 @@ export class SeriesRequest {
     });
   }
 
-  /** The oldest timestamp among the partitions' first records, or `latestMs`. The scan reports unreadable partitions. */
+  /** The earliest start of the partitions' histories, or `latestMs`. The scan reports unreadable partitions. */
   async firstTimestamp(partitions: readonly Partition[], latestMs: number): Promise<number> {
     const { clock } = this.#context.target.hub;
     const deadlineMs = clock.monotonic() + TIMEOUT_MS;
     const firsts = await mapConcurrently(partitions, LOOKUPS_AT_ONCE, async (partition) => {
       await this.waitForTurn();
       if (this.#request.socket.destroyed || clock.monotonic() >= deadlineMs) return undefined;
-      return partition.offsetForTime(0, 'lastStable').catch(() => undefined);
+      return historyStartMs(this.#context.target.hub, partition).catch(() => undefined);
     });
-    return firsts.reduce((minMs, first) => Math.min(minMs, first?.timestampMs ?? minMs), latestMs);
+    return firsts.reduce<number>((minMs, firstMs) => Math.min(minMs, firstMs ?? minMs), latestMs);
   }
 
   /** @param keptBytes the memory of earlier results that the caller still uses */

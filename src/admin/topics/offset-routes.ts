@@ -183,7 +183,7 @@ async function lookUpOffset(partition: Partition, query: TimeQuery): Promise<Off
       const timestampMs = query.kind === 'time' ? query.timestampMs : null;
       const record = await (timestampMs === null
         ? partition.offsetOfMaxTimestamp('highWatermark')
-        : partition.offsetForTime(timestampMs, 'highWatermark'));
+        : partition.offsetForTime(timestampMs, 'highWatermark', 'replay'));
       if (!record) return { ...lookupWithoutTimestamps(query.query, end, 'end'), timestampMs };
       const { offset, timestampMs: recordTimestampMs } = record;
       return { query: query.query, timestampMs, offset, recordTimestampMs, reason: 'found' };

@@ -131,8 +131,8 @@ export class PartitionProxy implements LeaderProxy {
     return result;
   }
 
-  offsetForTime(timestampMs: number, upTo: Visibility) {
-    return this.#query('offsetForTime', timestampMs, upTo);
+  offsetForTime(timestampMs: number, upTo: Visibility, purpose?: 'replay') {
+    return this.#query('offsetForTime', timestampMs, upTo, purpose);
   }
 
   offsetOfMaxTimestamp(upTo: Visibility) {

@@ -129,7 +129,7 @@ export async function startOffsetOf(
   const upTo = isReadCommitted ? 'lastStable' : 'highWatermark';
   const endOffset = isReadCommitted ? partition.lastStableOffset : partition.highWatermark;
   if (startAgeMs === 0) return endOffset;
-  return partition.offsetForTime(Math.max(0, clock.now() - startAgeMs), upTo).then(
+  return partition.offsetForTime(Math.max(0, clock.now() - startAgeMs), upTo, 'replay').then(
     (found) => found?.offset ?? endOffset,
     () => undefined,
   );

@@ -149,6 +149,9 @@ export function effectiveTopicConfig(
       effectiveValue('message.timestamp.type') === 'LogAppendTime' ? 'LogAppendTime' : 'CreateTime',
     messageTimestampBeforeMaxMs: parseLimit(effectiveValue('message.timestamp.before.max.ms')),
     messageTimestampAfterMaxMs: parseLimit(effectiveValue('message.timestamp.after.max.ms')),
+    ...([topic, defaults].some((values) => Object.hasOwn(values, 'message.timestamp.after.max.ms')) && {
+      hasChosenFutureLimit: true,
+    }),
     minInsyncReplicas: Math.min(Number(effectiveValue('min.insync.replicas')), replicas),
     validation:
       bindings !== undefined || isSet(VALIDATION_CONFIG)
