@@ -1,4 +1,4 @@
-// Sessions with backlogs from the last release, while its nodes are upgraded one by one.
+// Sessions with backlogs from the last release, while its nodes are upgraded one by one, and on the way back.
 import { beforeAll, expect, it } from 'vitest';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
 import { oneNode, threeProcesses } from '../order/sites.ts';
@@ -13,8 +13,17 @@ beforeAll(async () => {
 it.each([
   ['one node', oneNode],
   ['three nodes', threeProcesses],
-])('sessions lose and repeat nothing at the upgrade of %s', { timeout: 600_000 }, async (_, open) => {
-  const twins = await Twins.start(() => open('', released), 1);
+])(
+  'sessions lose and repeat nothing at the upgrade and downgrade of %s',
+  { timeout: 900_000 },
+  async (_, open) => {
+    const twins = await Twins.start(() => open('', released), 1);
+    await replaceProgram(twins, OWN_PROGRAM);
+    await replaceProgram(twins, released);
+  },
+);
+
+async function replaceProgram(twins: Twins, program: string): Promise<void> {
   const { site, history, senders, choices } = twins;
   const [offline, caughtUp, roaming, stalled] = twins.pairs.map(({ device }) => device);
   await offline.leave();
@@ -36,7 +45,7 @@ it.each([
   await stalled.leave();
 
   for (let node = 0; node < site.size; node++) {
-    await twins.restart(node, 'SIGTERM', { program: OWN_PROGRAM });
+    await twins.restart(node, 'SIGTERM', { program });
     // In a cluster, each release reads a session that the other has written.
     for (const next of [node, node + 1]) {
       await twins.traffic(3);
@@ -45,7 +54,8 @@ it.each([
       await roaming.leave();
     }
   }
-  history.orderedFromMs = performance.now();
+  // The release has no order across partitions.
+  history.orderedFromMs = program === OWN_PROGRAM ? performance.now() : Number.POSITIVE_INFINITY;
   await twins.traffic();
 
   expect(await twins.violations()).toEqual([]);
@@ -54,4 +64,4 @@ it.each([
     const payloads = received.map(({ payload }) => payload).filter((payload) => !resent.has(payload));
     expect(payloads).toEqual([...new Set(payloads)]);
   }
-});
+}
