@@ -52,6 +52,8 @@ export class ClusterDataPlane implements DataPlane {
   /** The latest report of each partition that the metadata cache has yet to list, until the cache reaches `revision`. */
   readonly #earlyReports = new Map<string, { readonly report: OffsetReport; readonly revision: number }>();
   readonly #epochListeners: AdvanceListeners;
+  readonly #leaderService: LeaderService;
+  readonly #handleOf = (key: string) => this.#proxies.get(key)?.route.handle;
   readonly #stopSteps: readonly (() => void)[];
   /** Unlike the cache's revision, this ignores other users of etcd, so every node reaches it through its watch. */
   #lastChangeRevision: number;
@@ -83,6 +85,7 @@ export class ClusterDataPlane implements DataPlane {
       ranges: new RangeCache(node.clock),
       readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId),
     };
+    this.#leaderService = new LeaderService(context, this.#handleOf, this.#arrivalFeed);
     this.#feed = new OffsetFeed(context);
     this.#refresh = new OffsetRefresh(context, { topics, sources: this.#sources, proxyOf });
     this.#epochListeners = new AdvanceListeners((error) =>
@@ -101,7 +104,7 @@ export class ClusterDataPlane implements DataPlane {
       peers.handle(METHOD.OFFSETS, (request: OffsetsRequest, { nodeId }) =>
         this.#feed.answer(request, nodeId),
       ),
-      ...new LeaderService(context, (key) => this.#proxies.get(key)?.route.handle).serve(this.#arrivalFeed),
+      ...this.#leaderService.serve(),
     ];
   }
 
@@ -141,7 +144,7 @@ export class ClusterDataPlane implements DataPlane {
   }
 
   createArrivalSync(listener: ArrivalListener): ArrivalSync {
-    return new LeaderReports(this.#context, (key) => this.#proxies.get(key)?.route.handle, listener);
+    return new LeaderReports(this.#context, this.#leaderService, this.#handleOf, listener);
   }
 
   serveReadFilters(): void {}

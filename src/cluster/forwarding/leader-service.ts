@@ -25,6 +25,7 @@ import type { ArrivalFeed } from './ordering/arrival-feed.ts';
 import {
   type LockRequest,
   ORDER_METHOD,
+  type ReportReply,
   type ReportRequest,
   type UnlockRequest,
 } from './ordering/messages.ts';
@@ -40,17 +41,23 @@ const QUERIES: readonly LeaderQuery[] = [
 export class LeaderService {
   readonly #context: ForwardingContext;
   readonly #find: (key: string) => HubPartition | undefined;
+  readonly #feed: ArrivalFeed;
   readonly #fence = new RequestFence();
   readonly #lock: AppendLock;
 
-  constructor(context: ForwardingContext, find: (key: string) => HubPartition | undefined) {
+  constructor(
+    context: ForwardingContext,
+    find: (key: string) => HubPartition | undefined,
+    feed: ArrivalFeed,
+  ) {
     this.#context = context;
+    this.#feed = feed;
     this.#find = find;
     this.#lock = new AppendLock(context, (address) => this.#ledPartition(address));
   }
 
   /** Returns the functions that stop serving. */
-  serve(feed: ArrivalFeed): (() => void)[] {
+  serve(): (() => void)[] {
     const { peers, linger } = this.#context;
     const lock = this.#lock;
     return [
@@ -59,10 +66,7 @@ export class LeaderService {
       peers.handle(ORDER_METHOD.UNLOCK, ({ lockId }: UnlockRequest, { nodeId }) =>
         lock.release(nodeId, lockId),
       ),
-      peers.handle(ORDER_METHOD.REPORT, async ({ after }: ReportRequest) => {
-        await lock.released;
-        return feed.reportAfter(after);
-      }),
+      peers.handle(ORDER_METHOD.REPORT, (request: ReportRequest) => this.report(request)),
       peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#appendAfterLinger(request, from)),
       peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => {
         linger.end();
@@ -71,6 +75,12 @@ export class LeaderService {
       peers.handle(METHOD.READ, (request: ReadRequest) => this.#read(request)),
       peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),
     ];
+  }
+
+  /** The lock's lease bounds the wait. */
+  async report({ after }: ReportRequest): Promise<ReportReply> {
+    await this.#lock.released;
+    return this.#feed.reportAfter(after);
   }
 
   #ledPartition({ key, leaderEpoch }: Addressed): HubPartition | undefined {

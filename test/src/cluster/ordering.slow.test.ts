@@ -91,6 +91,15 @@ it('keeps the order of connections that send bursts through all nodes at once', 
   }
 });
 
+it('orders a lone publish with one request to each other node', async () => {
+  const [take, publish] = await Promise.all([subscriber(3), publisher(3)]);
+  const requests = vi.spyOn(peersOf(3), 'request');
+  await publish(2, 'alone');
+  await take(1);
+  const asked = requests.mock.calls.filter(([, method]) => method.startsWith('order.'));
+  expect(asked.map(([nodeId]) => nodeId).sort()).toEqual([1, 2]);
+});
+
 it('keeps the order of a burst that arrives over a bridge', async () => {
   const [take, link] = await Promise.all([subscriber(3), bridgeLinks.next()]);
   for (const index of numbers(30))

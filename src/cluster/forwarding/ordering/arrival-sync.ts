@@ -10,8 +10,13 @@ import { PromptPeers } from './prompt-peers.ts';
 
 type Find = (key: string) => Partition | undefined;
 
+interface LocalLeader {
+  report(request: ReportRequest): Promise<ReportReply>;
+}
+
 export class LeaderReports implements ArrivalSync {
   readonly #context: ForwardingContext;
+  readonly #local: LocalLeader;
   readonly #find: Find;
   readonly #listener: ArrivalListener;
   readonly #peers: PromptPeers<ReportRequest, ReportReply>;
@@ -19,8 +24,9 @@ export class LeaderReports implements ArrivalSync {
   readonly #positions = new Map<number, { readonly brokerEpoch: number; readonly version: number }>();
   #isEtcdReachable = true;
 
-  constructor(context: ForwardingContext, find: Find, listener: ArrivalListener) {
+  constructor(context: ForwardingContext, local: LocalLeader, find: Find, listener: ArrivalListener) {
     this.#context = context;
+    this.#local = local;
     this.#find = find;
     this.#listener = listener;
     this.#peers = new PromptPeers(context, ORDER_METHOD.REPORT, REPORT_WAIT_MS);
@@ -36,7 +42,8 @@ export class LeaderReports implements ArrivalSync {
   async #pull(nodeId: number, brokerEpoch: number): Promise<void> {
     const position = this.#positions.get(nodeId);
     const after = position?.brokerEpoch === brokerEpoch ? position.version : 0;
-    const reply = await this.#peers.ask(nodeId, { after });
+    const isLocal = nodeId === this.#context.nodeId;
+    const reply = await (isLocal ? this.#local.report({ after }) : this.#peers.ask(nodeId, { after }));
     if (reply === undefined) return;
     this.#positions.set(nodeId, { brokerEpoch, version: reply.version });
     if (reply.reports.some(([key]) => this.#find(key) === undefined)) await this.#learnNewPartitions();
