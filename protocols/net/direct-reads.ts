@@ -1,5 +1,5 @@
 // Reads a thread's TCP sockets into one buffer, and passes copies straight to their protocol. Node's stream allocates
-// an ArrayBuffer for each read.
+// an ArrayBuffer for each read, which costs a saturated hub up to a tenth more CPU time.
 //
 // This is the `onread` option of `net.Socket`, which Node does not offer for accepted sockets. It is therefore set through
 // the socket's internal fields; if they are missing, the socket stays an ordinary stream.

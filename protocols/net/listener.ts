@@ -19,7 +19,6 @@ import {
   SHORT_MEMORY,
   SHORT_MEMORY_CONNECTIONS,
 } from './connection-slots.ts';
-import { totalBytesWritten } from './direct-writes.ts';
 import { invalidatesConnections } from './security-change.ts';
 import { type BufferedSocket, inodeOf, type KernelQueues, SOCKET_MEMORY } from './socket-memory.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
@@ -149,7 +148,7 @@ export class Listener {
   /** Bytes written to all sockets so far, including transport framing. */
   get bytesSent(): number {
     let bytes = this.#closedSocketBytes;
-    for (const socket of this.#sockets.keys()) bytes += totalBytesWritten(socket);
+    for (const socket of this.#sockets.keys()) bytes += socket.bytesWritten;
     // `bytesWritten` includes a queued write, but drops back while that write is sent in slices (tls-writes.ts).
     this.#reportedBytesSent = Math.max(this.#reportedBytesSent, bytes);
     return this.#reportedBytesSent;
@@ -290,7 +289,7 @@ export class Listener {
     this.#sockets.delete(tcp);
     slot.release();
     this.#pendingSockets.delete(tcp);
-    this.#closedSocketBytes += totalBytesWritten(tcp);
+    this.#closedSocketBytes += tcp.bytesWritten;
     if (this.#sockets.size === 0) this.#onLastClosed?.();
   }
 

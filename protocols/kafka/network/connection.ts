@@ -11,7 +11,6 @@ import { resourceOwner } from '../../access/owners.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../access/stale-security.ts';
 import { plainAddress } from '../../net/address-list.ts';
 import { readChunks } from '../../net/direct-reads.ts';
-import { enableDirectWrites } from '../../net/direct-writes.ts';
 import type { Peer } from '../../net/listener.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import type { ClientSocket } from '../../net/socket-source.ts';
@@ -148,7 +147,6 @@ export class Connection {
 
   constructor(options: ConnectionOptions) {
     const { socket, kafka, listener, peer, security } = options;
-    enableDirectWrites(socket);
     this.#socket = socket;
     this.#options = options;
     this.#frames = new FrameReader(Number.POSITIVE_INFINITY, options.framePool);

@@ -1,7 +1,6 @@
 // Output buffering for one client. Packets produced in one event-loop iteration are coalesced into one write. A packet
 // shared by many clients is referenced instead of copied if nothing else is pending.
 
-import type { DirectWriter } from '../../net/direct-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 import { WritePacer } from './write-pacer.ts';
@@ -21,9 +20,6 @@ const WINDOW_BYTES = 16 * 1024;
 const LARGE_BUFFER_BYTES = LARGE_CAPACITY + WINDOW_BYTES;
 /** Payloads above this size bypass the window, because copying them twice costs more than allocating a subarray. */
 const WINDOWED_BYTES_MAX = 1024;
-
-/** Holds the small packets that are their client's only output in an iteration, which then need no buffer of their own. */
-export const STAGING_BYTES = 256 * 1024;
 
 /** Less output, such as acknowledgements and commands, is sent even while the socket buffers are short of memory. */
 const PAUSED_BYTES_MIN = 4096;
@@ -74,7 +70,7 @@ interface Chunk {
 }
 
 /** The part of a socket that an output needs. */
-export interface Sink extends Partial<DirectWriter> {
+export interface Sink {
   readonly writableLength: number;
   readonly writableNeedDrain?: boolean;
   write(chunk: Buffer, onWritten?: OnWritten): boolean;
@@ -84,10 +80,7 @@ export interface Sink extends Partial<DirectWriter> {
 
 /** Flushes each pending output once per event-loop iteration. */
 export class FlushQueue {
-  /** Allocated on first use. */
-  staging: Buffer = EMPTY;
   readonly pacer: WritePacer;
-  #stagedBytes = 0;
   readonly #schedule: (flush: () => void) => void;
   #pendingOutputs: Output[] = [];
   #isScheduled = false;
@@ -96,15 +89,6 @@ export class FlushQueue {
   constructor(schedule: (flush: () => void) => void) {
     this.#schedule = schedule;
     this.pacer = new WritePacer(schedule);
-  }
-
-  /** Reserves space in `staging` until the next flush has ended. Returns its position, or −1 if there is none. */
-  stage(length: number): number {
-    const at = this.#stagedBytes;
-    if (length > BUFFER_BYTES[0] || at + length > STAGING_BYTES) return -1;
-    if (this.staging === EMPTY) this.staging = Buffer.allocUnsafeSlow(STAGING_BYTES);
-    this.#stagedBytes += length;
-    return at;
   }
 
   add(output: Output): void {
@@ -119,7 +103,6 @@ export class FlushQueue {
     const outputs = this.#pendingOutputs;
     this.#pendingOutputs = [];
     for (const output of outputs) output.flushUnlessBacklogged();
-    if (!this.#isScheduled) this.#stagedBytes = 0;
   };
 }
 
@@ -127,10 +110,6 @@ export class Output {
   readonly #sink: Sink;
   readonly #buffers: OutputBuffers;
   readonly #queue: FlushQueue;
-  /** Whether the sink has `tryWrite`, and held no output when it was last asked. Only this class writes to it. */
-  #isSinkIdle = false;
-  /** The position of the only pending packet if `bytes` is the queue's staging buffer, or else −1. */
-  #stagedAt = -1;
   #isQueued = false;
   #isAwaitingTurn = false;
   /** Whether `#chunks` refers to a large payload. */
@@ -164,42 +143,18 @@ export class Output {
 
   /** Bytes not yet passed to the kernel. */
   get pendingBytes(): number {
-    return this.#unflushedBytes() + this.#sinkBytes();
+    return this.#unflushedBytes() + this.#sink.writableLength;
   }
 
   #unflushedBytes(): number {
     return this.#writePosition + this.#chunkBytes + (this.#sharedPacket?.length ?? 0);
   }
 
-  /** With many clients, asking an idle socket would cost several CPU cache misses per packet. */
-  #sinkBytes(): number {
-    if (this.#isSinkIdle) return 0;
-    const { writableLength } = this.#sink;
-    this.#isSinkIdle = writableLength === 0 && this.#sink.tryWrite !== undefined;
-    return writableLength;
-  }
-
   /** Reserves space for a packet and returns its position in `bytes`. */
   reserve(length: number): number {
-    if (!this.#isQueued && this.#stage(length)) return this.#stagedAt;
     if (this.#sharedPacket !== undefined) this.#copyShared(length);
     if (this.#writePosition + length > this.#capacity) this.#grow(length);
     return this.#writePosition;
-  }
-
-  #stage(length: number): boolean {
-    if (!this.#isSinkIdle || this.#closed) return false;
-    this.#stagedAt = this.#queue.stage(length);
-    if (this.#stagedAt < 0) return false;
-    this.bytes = this.#queue.staging;
-    return true;
-  }
-
-  /** Moves the staged packet to a buffer of its own. */
-  #unstage(): void {
-    const buffer = this.#buffers.take(this.#writePosition);
-    copyBytes(this.bytes, this.#stagedAt, this.#stagedAt + this.#writePosition, buffer, 0);
-    this.#setBuffer(buffer);
   }
 
   /** Marks `length` reserved bytes as written. */
@@ -279,7 +234,7 @@ export class Output {
    * packet. The connection flushes when the socket drains.
    */
   flushUnlessBacklogged(): void {
-    if (this.#closed || this.#isSinkIdle || this.#sink.writableNeedDrain !== true) this.flushInTurn();
+    if (this.#closed || this.#sink.writableNeedDrain !== true) this.flushInTurn();
   }
 
   /** Flushes now, unless the output is large and must wait for the {@link WritePacer}. */
@@ -324,12 +279,13 @@ export class Output {
     const sharedPacket = this.#sharedPacket;
     if (sharedPacket !== undefined) {
       this.#sharedPacket = undefined;
-      this.#writeToSink(sharedPacket, undefined);
+      this.#sink.write(sharedPacket);
       return;
     }
     this.#expectsLargeWrite = this.#writePosition + this.#chunkBytes > BUFFER_BYTES[1];
     if (this.#chunkBytes === 0) {
-      if (this.#writePosition > 0) this.#flushBuffer();
+      const chunk = this.#takeChunk();
+      if (chunk !== undefined) this.#sink.write(chunk.bytes, chunk.onWritten);
       return;
     }
     this.#finishChunk();
@@ -337,28 +293,8 @@ export class Output {
     this.#chunks = [];
     this.#chunkBytes = 0;
     if (chunks.length > 1) this.#sink.cork();
-    for (const { bytes, onWritten } of chunks) this.#writeToSink(bytes, onWritten);
+    for (const { bytes, onWritten } of chunks) this.#sink.write(bytes, onWritten);
     if (chunks.length > 1) this.#sink.uncork();
-  }
-
-  #flushBuffer(): void {
-    const { bytes } = this;
-    const isStaged = this.#stagedAt >= 0;
-    const length = this.#writePosition;
-    const count = this.#sink.tryWrite?.(bytes, isStaged ? this.#stagedAt : 0, length) ?? 0;
-    if (count < length) {
-      const chunk = this.#takeChunk()!;
-      this.#writeToSink(count === 0 ? chunk.bytes : chunk.bytes.subarray(count), chunk.onWritten);
-      return;
-    }
-    if (!isStaged) this.#buffers.release(bytes);
-    this.#setBuffer(EMPTY);
-    this.#writePosition = 0;
-  }
-
-  #writeToSink(bytes: Buffer, onWritten: OnWritten | undefined): void {
-    this.#isSinkIdle = false;
-    this.#sink.write(bytes, onWritten);
   }
 
   /** Discards pending and future output. */
@@ -378,10 +314,6 @@ export class Output {
   }
 
   #grow(length: number): void {
-    if (this.#stagedAt >= 0) {
-      this.#unstage();
-      if (this.#writePosition + length <= this.#capacity) return;
-    }
     const isLargest = this.bytes.length >= LARGE_CAPACITY;
     const neededBytes = isLargest
       ? length
@@ -401,7 +333,6 @@ export class Output {
     this.bytes = bytes;
     this.#capacity = bytes.length === LARGE_BUFFER_BYTES ? LARGE_CAPACITY : bytes.length;
     this.#windowRange = 0;
-    this.#stagedAt = -1;
   }
 
   #finishChunk(): void {
@@ -413,7 +344,6 @@ export class Output {
 
   /** Detaches the current buffer. Returns undefined if it is empty. */
   #takeChunk(): Chunk | undefined {
-    if (this.#stagedAt >= 0) this.#unstage();
     const { bytes } = this;
     const length = this.#writePosition;
     this.#setBuffer(EMPTY);

@@ -3,7 +3,6 @@
 import type { MemoryPressure } from '../../../storage/base/memory-budget.ts';
 import type { AddressCounts } from '../../net/address-counts.ts';
 import type { ConnectionSlot } from '../../net/connection-slots.ts';
-import { enableDirectWrites } from '../../net/direct-writes.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
 import { FLEET_SOCKETS } from '../../net/shared-port.ts';
 import type { ClientSocket, ClientStream, SocketSource } from '../../net/socket-source.ts';
@@ -120,7 +119,6 @@ export class MqttListener {
     socket: ClientSocket,
     { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
   ): void {
-    enableDirectWrites(socket);
     const connection = this.#context.serve({
       stream: socket,
       isWebSocket: this.#isWebSocket,

@@ -54,6 +54,7 @@ function connects(expirySeconds: number): Work {
 
 export const PAIRED_ROWS: readonly PairedRow[] = [
   { name: 'produce 100 B × 100', operations: 800_000, run: produceBatches },
+  { name: 'produce 1,000 B × 16', operations: 160_000, run: kafka('--size 1000 --batch 16 --connections 4') },
   { name: 'produce 100 B × 10', operations: 320_000, run: kafka('--batch 10 --connections 16') },
   {
     name: 'produce 100 B × 10, 100 partitions',

@@ -5,7 +5,6 @@ import {
   FlushQueue,
   Output,
   OutputBuffers,
-  STAGING_BYTES,
 } from '../../../../protocols/mqtt/output/output.ts';
 import { PACED_BYTES_PER_TURN } from '../../../../protocols/mqtt/output/write-pacer.ts';
 
@@ -43,33 +42,8 @@ class FakeSink implements Sink {
   }
 }
 
-/** A socket whose kernel takes up to `bytesMax` of a direct write. */
-class DirectSink extends FakeSink {
-  #pendingBytes = 0;
-  bytesMax = Number.POSITIVE_INFINITY;
-
-  override get writableLength(): number {
-    return this.#pendingBytes;
-  }
-
-  tryWrite(bytes: Uint8Array, start: number, length: number): number {
-    const count = this.#pendingBytes > 0 ? 0 : Math.min(length, this.bytesMax);
-    this.writes.push(Buffer.from(bytes.subarray(start, start + count)));
-    return count;
-  }
-
-  override write(chunk: Buffer, written?: () => void): boolean {
-    this.#pendingBytes += chunk.length;
-    return super.write(chunk, written);
-  }
-
-  override completeWrites(): void {
-    this.#pendingBytes = 0;
-    super.completeWrites();
-  }
-}
-
-function createOutput(sink = new FakeSink()) {
+function createOutput() {
+  const sink = new FakeSink();
   const flushes: (() => void)[] = [];
   const buffers = new OutputBuffers();
   const queue = new FlushQueue((flush) => flushes.push(flush));
@@ -77,7 +51,7 @@ function createOutput(sink = new FakeSink()) {
   const endTurn = () => {
     for (const flush of flushes.splice(0)) flush();
   };
-  return { sink, output, endTurn, buffers, queue };
+  return { sink, output, endTurn, queue };
 }
 
 describe('Output', () => {
@@ -121,24 +95,6 @@ describe('Output', () => {
     expect(output.pendingBytes).toBeLessThan(65_536);
   });
 
-  it('stages the lone packets of idle sockets while there is space, and keeps clients apart', () => {
-    const { queue, buffers, endTurn } = createOutput();
-    const sinks = Array.from({ length: 300 }, () => new DirectSink());
-    const outputs = sinks.map((sink) => new Output(sink, buffers, queue));
-    const packet = (index: number, turn: number) => Buffer.alloc(1024, `${index}.${turn},`);
-    sinks[0].bytesMax = 24;
-    for (const turn of [0, 1]) {
-      for (const [index, output] of outputs.entries()) {
-        expect(output.pendingBytes).toBe(index === 0 ? turn * 1000 : 0);
-        output.write(packet(index, turn));
-      }
-      expect(outputs.filter(({ bytes }) => bytes === queue.staging)).toHaveLength(STAGING_BYTES / 1024);
-      endTurn();
-    }
-    for (const [index, { text }] of sinks.entries())
-      expect(text).toBe(`${packet(index, 0)}${packet(index, 1)}`);
-  });
-
   const steps = fc.array(
     fc.oneof(
       fc.record({ kind: fc.constant('write' as const), length: fc.nat(3000) }),
@@ -151,13 +107,10 @@ describe('Output', () => {
     { maxLength: 60 },
   );
 
-  it.each([0, 100, 100_000])(
-    'preserves byte order and reuses no buffer too early, with direct writes of %i bytes',
-    (bytesMax) => {
+  it('preserves byte order and reuses no buffer too early', () => {
       fc.assert(
         fc.property(steps, (sequence) => {
           const { sink, output, endTurn } = createOutput(
-            bytesMax > 0 ? Object.assign(new DirectSink(), { bytesMax }) : undefined,
           );
           let expected = '';
           let seen = '';
