@@ -20,6 +20,7 @@ import {
   SHORT_MEMORY_CONNECTIONS,
 } from './connection-slots.ts';
 import { invalidatesConnections } from './security-change.ts';
+import { FLEET_SOCKETS } from './shared-port.ts';
 import { type BufferedSocket, inodeOf, type KernelQueues, SOCKET_MEMORY } from './socket-memory.ts';
 import { type BoundPort, type ClientSocket, LOCAL_SOCKETS, type SocketSource } from './socket-source.ts';
 import type { ClientIdentity } from './tls-acceptor.ts';
@@ -67,7 +68,7 @@ export interface ListenerHandler {
   readonly addresses?: AddressCounts;
   /** Absent if connections are accepted even while memory is short. */
   readonly pressure?: MemoryPressure;
-  /** A client's new connection replaces its previous one. */
+  /** The clients are devices: they reconnect together, and a new connection replaces the previous one. */
   readonly hasTakeovers?: boolean;
   handshakeTimeoutMs?(): number;
   /** Present if clients connect over WebSocket. Called for each handshake. */
@@ -118,7 +119,7 @@ export class Listener {
     this.#host = options.host;
     this.#port = options.port;
     this.#handler = handler;
-    this.#source = handler.source ?? LOCAL_SOCKETS;
+    this.#source = sourceOf(options, handler);
     this.#slots = new ConnectionSlots(handler.clock, handler.pressure, (reason) => this.#noteRefusal(reason));
     this.#reserve = new ShortageReserve(handler.pressure);
     this.#rateLimiter = new ConnectRateLimiter(handler.clock);
@@ -452,6 +453,11 @@ export class Listener {
     this.#handler.onDropped(reason, address, detail);
     socket.destroy();
   }
+}
+
+function sourceOf({ tls }: ListenerOptions, { source, hasTakeovers }: ListenerHandler): SocketSource {
+  if (source !== undefined && (tls !== undefined || !source.isTlsOnly)) return source;
+  return hasTakeovers ? FLEET_SOCKETS : LOCAL_SOCKETS;
 }
 
 /** A socket destroys itself on error, but an `error` event without a handler would end the process. */

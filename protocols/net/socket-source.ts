@@ -70,6 +70,8 @@ export type ProxyResult = Exclude<ProxyHeader, { kind: 'need-more' }>;
 
 /** A source takes only the sockets that it has accepted. */
 export interface SocketSource<S extends ClientSocket = ClientSocket> {
+  /** Listeners that start without TLS stay on the main thread. @internal */
+  readonly isTlsOnly?: boolean;
   bind(options: BindOptions, handler: AcceptHandler<S>): Promise<BoundPort>;
   /** Consumes the PROXY header and leaves the bytes behind it unread. */
   readProxyHeader(socket: S, onResult: (result: ProxyResult) => void): void;

@@ -130,7 +130,7 @@ export const configSchema = z.strictObject({
         restart: true,
         form: 'integer or "auto"',
         description:
-          '[Threads](../operations/deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. Unset: `"auto"` for `polylog start`, and 0 when embedded.',
+          '[Threads](../operations/deployment.md#io-threads) that serve the sockets of the Kafka and MQTT listeners; 0 leaves them on the main thread. `"auto"` uses threads only for listeners with TLS. Unset: `"auto"` for `polylog start`, and 0 when embedded.',
       }),
     })
     .prefault({}),

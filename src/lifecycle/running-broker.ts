@@ -356,7 +356,8 @@ class RunningBroker implements Broker {
     const count = ioThreads === 'auto' ? automaticIoThreads(memory.totalBytes) : ioThreads;
     if (count === 0) return;
     const { IoThreads } = await import('../../protocols/net/threads/io-threads.ts');
-    this.#ioThreads = new IoThreads(count, this.#clock, this.#log);
+    // Without TLS, relaying a message costs the main thread nearly as much as its socket calls.
+    this.#ioThreads = new IoThreads(count, this.#clock, this.#log, { isTlsOnly: ioThreads === 'auto' });
   }
 
   /** Applies the cluster-wide settings that a reload on any node has stored. Never rejects. */

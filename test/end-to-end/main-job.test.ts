@@ -1,6 +1,7 @@
 // The main job on the built command: a config file, both directions with real clients, offsets over HTTP, and kill -9.
 import { expect, inject, it, onTestFinished } from 'vitest';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
+import { TEST_IO_THREADS } from '../helpers/io-threads.ts';
 import { npmKafkaClients } from '../helpers/kafka-clients.ts';
 import { mqttJsOn, npmMqttClients } from '../helpers/mqtt-clients.ts';
 
@@ -31,4 +32,6 @@ it('carries a command and a reading between the protocols, and keeps both throug
   expect(records.map(({ key, value }) => `${key} ${value}`)).toEqual(['plant/7/set on', 'plant/7/temp 21.5']);
   const offsets = await fetch(`${hub.adminUrl}/api/v1/topics/plant/offsets?at=latest`);
   expect(await offsets.json()).toMatchObject({ partitions: [{ partition: 0, at: [{ offset: 2 }] }] });
+  const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
+  expect(/^polylog_io_threads [1-9]/m.test(metrics)).toBe(TEST_IO_THREADS > 0);
 }, 120_000);

@@ -4,7 +4,6 @@ import type { MemoryPressure } from '../../../storage/base/memory-budget.ts';
 import type { AddressCounts } from '../../net/address-counts.ts';
 import type { ConnectionSlot } from '../../net/connection-slots.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
-import { FLEET_SOCKETS } from '../../net/shared-port.ts';
 import type { ClientSocket, ClientStream, SocketSource } from '../../net/socket-source.ts';
 import type { WebSocketSettings } from '../../net/websocket/upgrade.ts';
 import type { Clock, ListenerOptions, Logger } from '../../port/index.ts';
@@ -67,7 +66,7 @@ export class MqttListener {
       clock: context.clock,
       log: context.log,
       socketOptions: { keepAlive: true, keepAliveInitialDelay: TCP_KEEP_ALIVE_MS },
-      source: context.source ?? FLEET_SOCKETS,
+      source: context.source,
       hasTakeovers: true,
       addresses: context.addresses,
       pressure: context.pressure,

@@ -28,11 +28,13 @@ interface Binding {
 export class IoThreads implements SocketSource<ThreadSocket> {
   /** Threads that exited unexpectedly. */
   failures = 0;
+  readonly isTlsOnly: boolean;
   readonly #slots: readonly Slot[];
   readonly #clock: Clock;
   readonly #log: Logger;
 
-  constructor(count: number, clock: Clock, log: Logger) {
+  constructor(count: number, clock: Clock, log: Logger, { isTlsOnly = false } = {}) {
+    this.isTlsOnly = isTlsOnly;
     this.#slots = Array.from({ length: count }, () => ({ thread: undefined, bindings: new Set() }));
     this.#clock = clock;
     this.#log = log;

@@ -1,13 +1,14 @@
 // `polylog start` as a child process.
 
 import { once } from 'node:events';
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, inject, it, vi } from 'vitest';
 import { automaticIoThreads, availableCores } from '../../../../src/config/io-threads.ts';
 import { availableMemory } from '../../../../src/config/memory.ts';
+import { createCertificates } from '../../../helpers/certificates.ts';
 import { Child } from '../../../helpers/child.ts';
 import { startArguments } from '../../../helpers/hub-process.ts';
 
@@ -50,7 +51,7 @@ function run(nodeArgv: readonly string[], argv: readonly string[]): Child {
 
 /** Waits for the banner and returns the admin URL from it. */
 async function ready(child: Child): Promise<string> {
-  const [, url] = await child.waitFor(/curl -s (http:\/\/[^/]+)[\s\S]*Press Ctrl-C to stop/);
+  const [, url] = await child.waitFor(/Dashboard: (http:\/\/[^/]+)[\s\S]*Press Ctrl-C to stop/);
   return url!;
 }
 
@@ -109,20 +110,28 @@ describe('a hub', () => {
     expect((await second.finished).code).toBe(0);
   });
 
-  it('starts I/O threads by default if the machine has enough cores', async () => {
+  it.each([
+    { setting: 'unset', hasTls: true },
+    { setting: 'unset', hasTls: false },
+    { setting: '1', hasTls: false },
+  ])('selects I/O threads on three cores, with io_threads $setting and TLS $hasTls', async ({ setting, hasTls }) => {
     const preload = path.join(directory, 'cores.cjs');
     await writeFile(preload, "require('node:os').availableParallelism = () => 3;");
+    const config = path.join(directory, 'polylog.toml');
+    const tls = hasTls ? (await createCertificates(directory)).toml : '';
+    const listener = `[[listener]]\nname = "devices"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n${tls}`;
+    await writeFile(config, `${await readFile(EPHEMERAL, 'utf8')}\n${listener}`);
+    const overrides = setting === 'unset' ? [] : ['--set', `server.io_threads=${setting}`];
     const child = new Child(
       process.execPath,
-      ['--require', preload, PROGRAM, 'start', '--config', EPHEMERAL],
-      {
-        environment: { POLYLOG_DATA: data },
-      },
+      ['--require', preload, PROGRAM, 'start', '--config', config, ...overrides],
+      { environment: { POLYLOG_DATA: data } },
     );
     children.push(child);
     const metrics = await (await fetch(`${await ready(child)}/metrics`)).text();
     // A container's limits still apply.
-    const expected = automaticIoThreads(availableMemory().totalBytes, availableCores(3));
+    const automatic = hasTls ? automaticIoThreads(availableMemory().totalBytes, availableCores(3)) : 0;
+    const expected = setting === 'unset' ? automatic : setting;
     expect(metrics).toContain(`\npolylog_io_threads ${expected}\n`);
     child.kill('SIGTERM');
     expect((await child.finished).code).toBe(0);
