@@ -10,6 +10,7 @@ import { plainBatch } from '../limits/harness/kafka-requests.ts';
 import { LimitedHub, MIB } from '../limits/harness/limited-hub.ts';
 import { assertOthersServed } from '../limits/harness/ordinary-user.ts';
 import { LOADS } from './limits-load.ts';
+import { describeIoThreads } from './machine.ts';
 import { printLine } from './report.ts';
 
 const ROW_MS = 7000;
@@ -23,6 +24,8 @@ interface LimitsOptions {
 }
 
 export async function measureLimits({ only, json, scale }: LimitsOptions): Promise<void> {
+  const ioThreads = describeIoThreads(1024 ** 3);
+  printLine(`I/O threads: ${ioThreads}`);
   printLine(`p99 of the second user in ms (target: below ${TARGET_P99_MS})`);
   printLine(formatRow('greedy load', ['Kafka', 'MQTT', 'HTTP', 'peak MiB']));
   const rows = [];
@@ -36,7 +39,7 @@ export async function measureLimits({ only, json, scale }: LimitsOptions): Promi
         [...latencies, row.peakResidentMiB].map((value) => value.toFixed(0)),
       ) + verdict,
     );
-    rows.push(row);
+    rows.push({ ...row, ioThreads });
   }
   if (json !== undefined) writeFileSync(json, `${JSON.stringify(rows)}\n`);
 }

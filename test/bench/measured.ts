@@ -49,6 +49,7 @@ const rows = [
   ...new Map(runs.flatMap((run) => run.rows.map((row) => [`${row.suite}: ${row.scenario}`, row]))).values(),
 ];
 const production = rows.filter((row) => row.suite === 'production' && peerOf(row) !== undefined);
+const ioThreads = new Set(runs.map(({ machine }) => machine['ioThreads'] ?? 'not recorded'));
 const section = [
   `![Throughput relative to Kafka and Mosquitto](${CHART})`,
   '',
@@ -56,6 +57,8 @@ const section = [
     ['Load', 'Hub', 'Hub / peer', 'Range of the rounds', "Hub's peak memory (MiB)"],
     ...production.map(cellsOf),
   ),
+  '',
+  `I/O threads, unless the row names them: ${[...ioThreads].join(' or ')}.`,
   '',
 ].join('\n');
 

@@ -7,6 +7,7 @@ const PACKET_BYTES_MAX = 1 << 28;
 /** Packet identifiers wrap to 1 after this value. */
 const PACKET_IDS = 60_000;
 const FILTERS_PER_SUBSCRIBE = 500;
+const WAIT_MS_MAX = 120_000;
 
 export interface MqttClientOptions {
   readonly clientId: string;
@@ -14,6 +15,8 @@ export interface MqttClientOptions {
   readonly expirySeconds?: number;
   /** Connects with Clean Start = 0. */
   readonly resumesSession?: boolean;
+  /** Sets a retained will. */
+  readonly willTopic?: string;
 }
 
 export class MqttConnection {
@@ -48,6 +51,7 @@ export class MqttConnection {
       ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, keepalive: 0 },
       ...{ clientId: options.clientId, clean: options.resumesSession !== true },
       properties: { sessionExpiryInterval: options.expirySeconds ?? 0 },
+      ...(options.willTopic && { will: { topic: options.willTopic, payload: 'offline', qos: 1, retain: true } }),
     });
     return connection;
   }
@@ -63,6 +67,27 @@ export class MqttConnection {
 
   unsubscribe(filter: string): Promise<void> {
     return this.#request({ cmd: 'unsubscribe', messageId: 1, unsubscriptions: [filter] });
+  }
+
+  /** Publishes with QoS 1, and resolves on PUBACK. Calls must not overlap. */
+  publish(topic: string, payload: Buffer, { retain = false } = {}): Promise<void> {
+    const before = this.acknowledged;
+    this.send(encoded({ cmd: 'publish', topic, payload, qos: 1, messageId: 1, dup: false, retain }));
+    return this.#until(() => this.acknowledged > before, `the PUBACK for ${topic}`);
+  }
+
+  /** Resolves when the connection has received `count` messages in all. */
+  whenReceived(count: number): Promise<void> {
+    return this.#until(() => this.received >= count, `message ${count}`);
+  }
+
+  async #until(isDone: () => boolean, awaited: string): Promise<void> {
+    if (isDone()) return;
+    const timer = setTimeout(() => this.#lost(new Error(`${awaited} did not arrive`)), WAIT_MS_MAX).unref();
+    await new Promise<void>((resolve, reject) => {
+      this.onProgress = () => isDone() && resolve();
+      this.#lost = reject;
+    }).finally(() => clearTimeout(timer));
   }
 
   send(bytes: Buffer): void {
@@ -118,6 +143,8 @@ export class MqttConnection {
     const first = bytes[at] ?? 0;
     switch (first >> 4) {
       case PACKET_TYPE.PUBACK:
+        if (this.#bounds.bodyEnd > bodyStart + 2 && bytes[bodyStart + 2]! >= 0x80)
+          this.#lost(new Error(`PUBLISH was refused: ${bytes[bodyStart + 2]}`));
         this.acknowledged++;
         return;
       case PACKET_TYPE.PUBLISH: {

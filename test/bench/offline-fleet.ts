@@ -1,10 +1,10 @@
 // A fleet of offline devices that each get the same number of commands, and the cost of reading one device's commands.
 import { equal } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { cpuMicroseconds } from './measured-hub.ts';
 import { inParallel, MqttConnection, publishAll, publishesOf } from './mqtt-work.ts';
+import { transferredBytes } from './process-usage.ts';
 
 const COMMAND_BYTES = 64;
 const IN_FLIGHT = 1000;
@@ -25,8 +25,7 @@ const filterOf = (device: number) =>
   ]!;
 
 /** Includes sockets, but not the tables that LevelDB maps into memory. */
-const bytesRead = (pid: number) =>
-  Number(/^rchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'latin1'))![1]);
+const bytesRead = (pid: number) => transferredBytes(pid).read;
 
 export class OfflineFleet {
   readonly devices: number;

@@ -62,6 +62,7 @@ const mosquitto: Peer = {
       `listener ${port} 127.0.0.1`,
       'allow_anonymous true',
       'persistence false',
+      'connection_messages false',
       'set_tcp_nodelay true',
       'max_queued_messages 0',
       'max_inflight_messages 0',

@@ -27,6 +27,12 @@ export const residentMiB = (pid: number): number => statusMiB(pid, 'VmRSS');
 
 export const peakResidentMiB = (pid: number): number => statusMiB(pid, 'VmHWM');
 
+/** The bytes of all read and write calls, on files and sockets. */
+export function transferredBytes(pid: number): { readonly read: number; readonly written: number } {
+  const [, rchar = 0, wchar = 0] = /^rchar: (\d+)\nwchar: (\d+)/.exec(read(pid, 'io')) ?? [];
+  return { read: Number(rchar), written: Number(wchar) };
+}
+
 function statusMiB(pid: number, name: string): number {
   const kib = new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(read(pid, 'status'))?.[1];
   return Number(kib ?? 0) / 1_024;

@@ -122,10 +122,16 @@ function slowest(peers: Row['peers'], metric: Metric): number | undefined {
   return values.length === 0 ? undefined : Math.min(...values);
 }
 
-export function printRow(row: Row): void {
+export function printRow(row: Row, otherMetrics: readonly Metric[] = []): void {
   printLine(row.scenario);
   printLine(line('hub', row.hub, row.metric));
   for (const [name, measured] of Object.entries(row.peers)) printLine(peerLine(row, name, measured));
+  for (const metric of otherMetrics) {
+    const values = Object.entries({ hub: row.hub, ...row.peers })
+      .filter(([, measured]) => hasMetric(measured, metric))
+      .map(([name, { metrics }]) => `${name} ${formatNumber(metrics[metric]!)}`);
+    printLine(`    ${METRICS[metric]}: ${values.join(', ')}`);
+  }
   for (const result of row.bars) printLine(`    ${formatTargetResult(result)}`);
   printLine('');
 }

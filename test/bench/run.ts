@@ -8,7 +8,7 @@ import { printComparison } from './compare.ts';
 import { Generators } from './generators.ts';
 import { runGuard } from './guard/guard.ts';
 import { measureLimits } from './limits.ts';
-import { describeMachine } from './machine.ts';
+import { describeIoThreads, describeMachine } from './machine.ts';
 import { compareCheckouts } from './paired/compare-checkouts.ts';
 import { compareSuites } from './paired/compare-suites.ts';
 import { type Broker, Peers, startHub } from './peers.ts';
@@ -117,7 +117,9 @@ async function main(): Promise<void> {
 }
 
 async function guard(): Promise<void> {
-  const results = await runGuard(options.only);
+  const ioThreads = describeIoThreads();
+  printLine(`I/O threads: ${ioThreads}`);
+  const results = (await runGuard(options.only)).map((result) => ({ ...result, ioThreads }));
   if (options.json !== undefined) writeFileSync(options.json, `${JSON.stringify(results)}\n`);
   if (results.some(({ holds }) => !holds)) process.exitCode = 1;
 }
@@ -178,7 +180,7 @@ async function measureRow(
   }
   try {
     const row = await measureScenario(scenario, context);
-    printRow(row);
+    printRow(row, scenario.otherMetrics);
     return row;
   } catch (error) {
     // Fail the run, but continue with the remaining rows.

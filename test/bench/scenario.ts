@@ -14,6 +14,10 @@ export const METRICS = {
   p99BeyondFlushMs: 'ms p99 above flush',
   ms: 'ms',
   cpuMs: 'ms CPU',
+  startCpuMs: 'ms CPU to start',
+  cpuMicrosecondsPerOperation: 'µs CPU/operation',
+  writtenBytesPerOperation: 'B written/operation',
+  readBytesPerOperation: 'B read/operation',
   movedMs: 'ms until moved',
   moreMs: 'ms extra',
   readKiB: 'KiB read',
@@ -62,6 +66,8 @@ export interface Load {
 export interface Measurement {
   readonly name: string;
   readonly metric: Metric;
+  /** Also printed, and compared by `--against`. */
+  readonly otherMetrics?: readonly Metric[];
   readonly targets: readonly PerformanceTarget[];
   /** Runs a single round without warm-up, to measure a fresh broker. */
   readonly isOnce?: boolean;

@@ -17,6 +17,7 @@ export const SUITES = {
     load: async () => (await import('./low-rate-scenarios.ts')).lowRateScenarios,
     hasBrokers: false,
   },
+  habits: { load: async () => (await import('./habit-scenarios.ts')).habitScenarios, hasBrokers: false },
   storage: {
     load: async () => [
       ...(await import('./storage-scenarios.ts')).storageScenarios,

@@ -9,6 +9,7 @@ import {
   temporaryDirectory,
 } from '../../helpers/hub-process.ts';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
+import { describeMachine } from '../machine.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
@@ -46,6 +47,11 @@ const round = (_key: string, value: unknown) =>
   typeof value === 'number' ? Number(value.toFixed(2)) : value;
 
 keepDefaultIoThreads();
+const machine = {
+  ...describeMachine(memoryMiB * 2 ** 20),
+  ...(resolve(values.checkout) !== OWN_CHECKOUT && { ioThreads: `the default of ${values.checkout}` }),
+};
+process.stdout.write(`${JSON.stringify(machine)}\n`);
 const directory = temporaryDirectory();
 let hasPassed = true;
 try {

@@ -13,6 +13,8 @@ import { type Figures, measureFigures } from './stack-figures.ts';
 import { prepareStack, startStackTarget } from './stack-target.ts';
 import type { FleetTarget } from './target.ts';
 
+const MEMORY_MIB = 1024;
+
 const { values } = parseArgs({
   options: {
     devices: { type: 'string', default: '9000' },
@@ -34,7 +36,7 @@ const startHub = (directory: string) =>
     unrelatedPartitions: 0,
     usesTls: false,
     usesPasswords: false,
-    memoryMiB: 1024,
+    memoryMiB: MEMORY_MIB,
     connections: 2 * devices,
   });
 const systems = [
@@ -69,7 +71,7 @@ async function measureSystem(start: (directory: string) => Promise<FleetTarget>)
 const problem = await prepareStack();
 if (problem !== undefined) throw new Error(`The comparison cannot run: ${problem}.`);
 keepDefaultIoThreads();
-print(JSON.stringify(describeMachine()));
+print(JSON.stringify(describeMachine(MEMORY_MIB * 2 ** 20)));
 for (const { name, start, runs } of systems) {
   runs.push(...(await measureSystem(start)));
   for (const figures of runs) print(JSON.stringify({ system: name, ...figures }));

@@ -15,6 +15,7 @@ import {
   temporaryDirectory,
 } from '../../helpers/hub-process.ts';
 import { Generators } from '../generators.ts';
+import { describeIoThreads } from '../machine.ts';
 import { cpuMicroseconds } from '../measured-hub.ts';
 import type { Broker } from '../peers.ts';
 import { printLine } from '../report.ts';
@@ -61,6 +62,8 @@ export async function compareCheckouts({ checkout, only, pairs, settings }: Comp
       `No row matches ${only}. The rows are: ${PAIRED_ROWS.map(({ name }) => name).join('; ')}.`,
     );
   printLine(`this build / ${checkout}, ${pairs} pairs (95% confidence interval)`);
+  const threadSetting = settings.find((setting) => setting.includes('io_threads'));
+  printLine(`I/O threads of this build: ${threadSetting ?? describeIoThreads()}; the other build has its default`);
   const directory = temporaryDirectory();
   try {
     const generators = await Generators.withoutJava(directory.path);

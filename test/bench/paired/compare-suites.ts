@@ -1,9 +1,10 @@
 // `npm run bench -- SUITE --against CHECKOUT`: runs the rows of any suite on two builds in turns.
 import { join } from 'node:path';
 import { OWN_CHECKOUT, temporaryDirectory } from '../../helpers/hub-process.ts';
+import { describeIoThreads } from '../machine.ts';
 import type { Scenario } from '../probe.ts';
 import { printLine } from '../report.ts';
-import { METRICS, needsWarmUp } from '../scenario.ts';
+import { METRICS, type Metric, needsWarmUp, type Result } from '../scenario.ts';
 import { formatInterval, formatNumber, median } from '../statistics.ts';
 import type { Selection, SuiteName } from '../suites.ts';
 import { linkWithOwnTests } from './other-checkout.ts';
@@ -21,6 +22,7 @@ interface Options {
 
 const PAIRS_MAX = 100;
 
+type ResultPair = [own: Result, other: Result];
 type Builds = readonly [own: SuiteProcess, other: SuiteProcess];
 
 export async function compareSuites(selection: Selection, checkout: string, options: Options): Promise<void> {
@@ -30,6 +32,7 @@ export async function compareSuites(selection: Selection, checkout: string, opti
     const linked = join(directory.path, 'checkout');
     linkWithOwnTests(checkout, linked);
     printLine(`this build / ${checkout}; above 1 this build is better (nominal 95% confidence interval)`);
+    printLine(`I/O threads of this build: ${describeIoThreads()}; the other build has the same setting`);
     for (const [suite, scenarios] of selection) {
       const start = (): Builds => [
         new SuiteProcess('this build', OWN_CHECKOUT, { suite, scale, gib }),
@@ -56,7 +59,9 @@ async function compareSuite(
   for (const scenario of scenarios) {
     try {
       builds ??= start();
-      printVerdict(suite, scenario, await measurePairs(scenario, builds, options));
+      const results = await measurePairs(scenario, builds, options);
+      for (const metric of [scenario.metric, ...(scenario.otherMetrics ?? [])])
+        printVerdict(suite, scenario.name, metric, valuesOf(results, metric));
     } catch (error) {
       process.exitCode = 1;
       printLine(`FAILED  ${suite}: ${scenario.name}: ${error instanceof Error ? error.message : error}`);
@@ -67,7 +72,16 @@ async function compareSuite(
   await stop();
 }
 
-function printVerdict(suite: SuiteName, { name, metric }: Scenario, pairs: readonly Pair[]): void {
+function valuesOf(pairs: readonly ResultPair[], metric: Metric): Pair[] {
+  return pairs.map(([{ [metric]: own }, { [metric]: other }]) => {
+    // The IPC channel turns NaN and Infinity into null.
+    if (typeof own !== 'number' || typeof other !== 'number')
+      throw new Error(`the result has no finite ${metric}`);
+    return [own, other];
+  });
+}
+
+function printVerdict(suite: SuiteName, name: string, metric: Metric, pairs: readonly Pair[]): void {
   const { outcome, ratio } = verdictOf(metric, pairs);
   const interval = ratio && formatInterval(ratio, 2);
   const medians = [0, 1].map((side) => formatNumber(median(pairs.map((pair) => pair[side]!))));
@@ -81,30 +95,27 @@ async function measurePairs(
   scenario: Scenario,
   builds: Builds,
   { rounds, seconds }: Options,
-): Promise<Pair[]> {
+): Promise<ResultPair[]> {
   const { name: row, metric } = scenario;
-  const measure = async (build: SuiteProcess): Promise<number> => {
+  const measure = async (build: SuiteProcess): Promise<Result> => {
     await build.request({ type: 'open', row });
     if (needsWarmUp(scenario)) await build.request({ type: 'round' });
     const result = await build.request({ type: 'round' });
     await build.request({ type: 'close' });
-    const value = result[metric];
-    // The IPC channel turns NaN and Infinity into null.
-    if (typeof value !== 'number') throw new Error(`the result has no finite ${metric}`);
-    return value;
+    return result;
   };
   // The replies show that both processes have loaded the suite and compiled their generators.
   for (const build of builds) await build.request({ type: 'close' });
-  const pairs: Pair[] = [];
+  const pairs: ResultPair[] = [];
   const endMs = performance.now() + seconds * 1000;
   do {
     // The builds take turns to run first, so that a drift in the machine's speed favours neither.
-    const values: [number, number] = [0, 0];
+    const values: ResultPair = [{}, {}];
     for (const side of pairs.length % 2 === 0 ? [0, 1] : [1, 0]) values[side] = await measure(builds[side]!);
     pairs.push(values);
   } while (
     pairs.length < rounds ||
-    (performance.now() < endMs && pairs.length < PAIRS_MAX && mayBecomeClear(metric, pairs))
+    (performance.now() < endMs && pairs.length < PAIRS_MAX && mayBecomeClear(metric, valuesOf(pairs, metric)))
   );
   return pairs;
 }
