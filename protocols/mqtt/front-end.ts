@@ -122,7 +122,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
   #retained: RetainedMessages | undefined;
   #messaging: MessagingDirectory | undefined;
   readonly #listeners: MqttListener[] = [];
-  #removedListenerBytesSent = 0;
   readonly #connections: Connections;
   #bridges: Bridges | undefined;
   #wills: Wills | undefined;
@@ -234,7 +233,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (listener === undefined) return;
     this.#listeners.splice(this.#listeners.indexOf(listener), 1);
     await Promise.all([listener.tcp.stop(), this.#connections.drainListener(name)]);
-    this.#removedListenerBytesSent += listener.tcp.bytesSent;
   }
 
   /** Clients inside the process do not log in or send PINGREQ, so hooks and the limits on idle time do not apply. */
@@ -290,10 +288,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
     await context?.lastValues.close();
     onProgress?.();
     await context?.retained.close();
-  }
-
-  #bytesSent(): number {
-    return this.#listeners.reduce((sum, { tcp }) => sum + tcp.bytesSent, this.#removedListenerBytesSent);
   }
 
   /** Resolves when all connections are closed and their wills are published. */
@@ -424,7 +418,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         clients: () => clients.values(),
         sessions: () => sessions.count,
         retained: () => retained.count,
-        bytesSent: () => this.#bytesSent(),
+        bytesSent: () => this.#connections.flushQueue.bytesSent,
         get intervalMs() {
           return options.sysIntervalMs;
         },

@@ -109,8 +109,6 @@ export class Listener {
   #trustedProxies: AddressList | undefined;
   #refusals = { count: 0, lastReason: '' };
   #refusedAtMs = Number.NEGATIVE_INFINITY;
-  #closedSocketBytes = 0;
-  #reportedBytesSent = 0;
   #stopped: Promise<unknown> | undefined;
   #onLastClosed: (() => void) | undefined;
 
@@ -144,15 +142,6 @@ export class Listener {
       ...(files && { certificateExpiresAtMs: files.expiresAtMs }),
       ...(files && Number.isFinite(files.crlExpiresAtMs) && { crlExpiresAtMs: files.crlExpiresAtMs }),
     };
-  }
-
-  /** Bytes written to all sockets so far, including transport framing. */
-  get bytesSent(): number {
-    let bytes = this.#closedSocketBytes;
-    for (const socket of this.#sockets.keys()) bytes += socket.bytesWritten;
-    // `bytesWritten` includes a queued write, but drops back while that write is sent in slices (tls-writes.ts).
-    this.#reportedBytesSent = Math.max(this.#reportedBytesSent, bytes);
-    return this.#reportedBytesSent;
   }
 
   /** Starts accepting connections. Call it again to bind another address with the same port and limits. */
@@ -290,7 +279,6 @@ export class Listener {
     this.#sockets.delete(tcp);
     slot.release();
     this.#pendingSockets.delete(tcp);
-    this.#closedSocketBytes += tcp.bytesWritten;
     if (this.#sockets.size === 0) this.#onLastClosed?.();
   }
 

@@ -37,7 +37,6 @@ export interface ClientSocket extends ClientStream {
   readonly localAddress?: string | undefined;
   readonly localPort?: number | undefined;
   readonly bytesRead: number;
-  readonly bytesWritten: number;
   destroySoon(): void;
 }
 

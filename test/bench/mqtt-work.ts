@@ -51,7 +51,9 @@ export class MqttConnection {
       ...{ cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, keepalive: 0 },
       ...{ clientId: options.clientId, clean: options.resumesSession !== true },
       properties: { sessionExpiryInterval: options.expirySeconds ?? 0 },
-      ...(options.willTopic && { will: { topic: options.willTopic, payload: 'offline', qos: 1, retain: true } }),
+      ...(options.willTopic && {
+        will: { topic: options.willTopic, payload: 'offline', qos: 1, retain: true },
+      }),
     });
     return connection;
   }

@@ -84,13 +84,6 @@ describe.each([0, 1])('a WebSocket stream with %i I/O threads', (threadCount) =>
     expect([message.length, stream.partialBytes]).toEqual([MIB, 0]);
   });
 
-  it('counts the handshake and the framing as written bytes', async () => {
-    const { client, clientSocket, stream } = await open();
-    const written = new Promise((resolve) => stream.write(Buffer.alloc(10_000), resolve));
-    await Promise.all([written, once(client, 'message')]);
-    expect(stream.bytesWritten).toBe(clientSocket.bytesRead);
-  });
-
   // Node 26 passes another stream than the socket for such a request. Earlier versions ignore the header.
   it.each(['Content-Length: 100', 'Transfer-Encoding: chunked'])(
     'answers an upgrade request with "%s", and survives a reset behind it',

@@ -80,6 +80,8 @@ export interface Sink {
 
 /** Flushes each pending output once per event-loop iteration. */
 export class FlushQueue {
+  /** The bytes that all outputs have passed to their sockets. */
+  bytesSent = 0;
   readonly pacer: WritePacer;
   readonly #schedule: (flush: () => void) => void;
   #pendingOutputs: Output[] = [];
@@ -265,6 +267,7 @@ export class Output {
 
   flush(): void {
     const bytes = this.#unflushedBytes();
+    if (!this.#closed) this.#queue.bytesSent += bytes;
     this.#writePending();
     SOCKET_MEMORY.noteOutput(bytes);
   }

@@ -58,8 +58,8 @@ export type SocketEvent = { readonly id: number } & (
   | { readonly type: 'partial'; readonly bytes: number }
   /** `closing`: a WebSocket's closing handshake has begun. `ended`: the client has closed its side. */
   | { readonly type: 'polled' | 'closing' | 'ended' }
-  /** `finished`: the `end` command is complete. `bytesWritten` is the socket's total, with WebSocket framing. */
-  | { readonly type: 'upgraded' | 'confirmed' | 'finished'; readonly bytesWritten: number }
+  /** `finished`: the `end` command is complete. */
+  | { readonly type: 'upgraded' | 'confirmed' | 'finished' }
   | { readonly type: 'closed'; readonly error: ErrorText | undefined }
 );
 

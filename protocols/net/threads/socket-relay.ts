@@ -175,7 +175,7 @@ export class SocketRelay {
   }
 
   #sendProgress(type: 'upgraded' | 'confirmed' | 'finished'): void {
-    this.#context.events.send({ type, id: this.#id, bytesWritten: this.#stream.bytesWritten });
+    this.#context.events.send({ type, id: this.#id });
   }
 
   #hasWindow(): boolean {

@@ -31,7 +31,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   readonly threadDescriptor: number | undefined;
   bytesRead = 0;
   /** Excludes TLS framing. WebSocket framing is added whenever the thread confirms output. */
-  bytesWritten = 0;
   partialBytes = 0;
   isClosing = false;
   readonly #id: number;
@@ -129,7 +128,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
         this.#handshake?.onFailed(event.error);
         break;
       case 'upgraded':
-        this.bytesWritten = event.bytesWritten;
         this.#upgrade?.onUpgraded(this);
         this.#upgrade = undefined;
         break;
@@ -143,7 +141,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
         this.isClosing = true;
         break;
       case 'confirmed':
-        this.bytesWritten = event.bytesWritten;
         this.#completeWrite();
         break;
       case 'polled':
@@ -156,7 +153,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
         this.read(0);
         break;
       case 'finished':
-        this.bytesWritten = event.bytesWritten;
         this.#hasFinished = true;
         this.#onFinished?.();
         break;
@@ -216,7 +212,6 @@ export class ThreadSocket extends Duplex implements ClientSocket {
   #send(chunks: readonly Buffer[], length: number, callback: () => void): void {
     if (length > 0) {
       this.#commands.copyBytes(this.#id, chunks, length);
-      this.bytesWritten += length;
       this.#unconfirmedBytes += length + CHUNK_COST_BYTES;
     }
     if (this.#unconfirmedBytes <= UNCONFIRMED_BYTES_MAX) {

@@ -30,11 +30,6 @@ export class AcceptedWebSocket extends WebSocketStream {
     return this.#socket.bytesRead;
   }
 
-  /** Includes the handshake and the framing. */
-  get bytesWritten(): number {
-    return this.#socket.bytesWritten;
-  }
-
   get isClosing(): boolean {
     return this.webSocket.readyState !== this.webSocket.OPEN;
   }

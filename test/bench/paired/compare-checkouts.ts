@@ -63,7 +63,9 @@ export async function compareCheckouts({ checkout, only, pairs, settings }: Comp
     );
   printLine(`this build / ${checkout}, ${pairs} pairs (95% confidence interval)`);
   const threadSetting = settings.find((setting) => setting.includes('io_threads'));
-  printLine(`I/O threads of this build: ${threadSetting ?? describeIoThreads()}; the other build has its default`);
+  printLine(
+    `I/O threads of this build: ${threadSetting ?? describeIoThreads()}; the other build has its default`,
+  );
   const directory = temporaryDirectory();
   try {
     const generators = await Generators.withoutJava(directory.path);

@@ -1,11 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
-import {
-  FlushQueue,
-  Output,
-  OutputBuffers,
-} from '../../../../protocols/mqtt/output/output.ts';
+import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import { PACED_BYTES_PER_TURN } from '../../../../protocols/mqtt/output/write-pacer.ts';
 
 /** A socket that records writes and completes them on request. */
@@ -108,57 +104,56 @@ describe('Output', () => {
   );
 
   it('preserves byte order and reuses no buffer too early', () => {
-      fc.assert(
-        fc.property(steps, (sequence) => {
-          const { sink, output, endTurn } = createOutput(
-          );
-          let expected = '';
-          let seen = '';
-          // Consecutive ranges reuse one buffer.
-          const range = Buffer.alloc(64 * 1024);
-          let rangeNumber = 0;
-          const writeRange = (length: number) => {
-            for (let offset = 0; offset < range.length; offset += 4)
-              range.writeUInt32BE(offset * 16 + rangeNumber, offset);
-            rangeNumber++;
-            const source = { payload: range, rangeBytes: range, rangeEnd: 60_000, rangeNumber };
-            // The last payloads lie beyond rangeEnd.
-            for (let start = 0; start + length <= range.length; start += length + 500) {
-              const offset = output.reserve(length);
-              output.copy({ ...source, payloadStart: start, payloadEnd: start + length }, offset);
-              output.commit(length);
-              expected += range.toString('latin1', start, start + length);
-            }
-          };
-          // Inspect the bytes as late as possible: just before the writes complete.
-          const drainSink = () => {
-            seen += sink.text;
-            sink.writes.length = 0;
-            sink.completeWrites();
-          };
-          for (const [index, { kind, length }] of sequence.entries()) {
-            expect(output.pendingBytes - sink.writableLength).toBe(
-              expected.length - seen.length - sink.writes.reduce((sum, chunk) => sum + chunk.length, 0),
-            );
-            if (kind === 'turn') endTurn();
-            if (kind === 'written') drainSink();
-            if (kind === 'range') writeRange(length);
-            if (kind === 'turn' || kind === 'written' || kind === 'range') continue;
-            const bytes = Buffer.alloc(length, 97 + (index % 26));
-            expected += bytes.toString('latin1');
-            if (kind === 'write') output.write(bytes);
-            else if (kind === 'shared') output.writeShared(bytes);
-            else output.writeReference(bytes);
+    fc.assert(
+      fc.property(steps, (sequence) => {
+        const { sink, output, endTurn, queue } = createOutput();
+        let expected = '';
+        let seen = '';
+        // Consecutive ranges reuse one buffer.
+        const range = Buffer.alloc(64 * 1024);
+        let rangeNumber = 0;
+        const writeRange = (length: number) => {
+          for (let offset = 0; offset < range.length; offset += 4)
+            range.writeUInt32BE(offset * 16 + rangeNumber, offset);
+          rangeNumber++;
+          const source = { payload: range, rangeBytes: range, rangeEnd: 60_000, rangeNumber };
+          // The last payloads lie beyond rangeEnd.
+          for (let start = 0; start + length <= range.length; start += length + 500) {
+            const offset = output.reserve(length);
+            output.copy({ ...source, payloadStart: start, payloadEnd: start + length }, offset);
+            output.commit(length);
+            expected += range.toString('latin1', start, start + length);
           }
-          endTurn();
-          drainSink();
-          expect(seen.length).toBe(expected.length);
-          expect(seen === expected).toBe(true);
-          expect(sink.corked).toBe(0);
-        }),
-      );
-    },
-  );
+        };
+        // Inspect the bytes as late as possible: just before the writes complete.
+        const drainSink = () => {
+          seen += sink.text;
+          sink.writes.length = 0;
+          sink.completeWrites();
+        };
+        for (const [index, { kind, length }] of sequence.entries()) {
+          expect(output.pendingBytes - sink.writableLength).toBe(
+            expected.length - seen.length - sink.writes.reduce((sum, chunk) => sum + chunk.length, 0),
+          );
+          if (kind === 'turn') endTurn();
+          if (kind === 'written') drainSink();
+          if (kind === 'range') writeRange(length);
+          if (kind === 'turn' || kind === 'written' || kind === 'range') continue;
+          const bytes = Buffer.alloc(length, 97 + (index % 26));
+          expected += bytes.toString('latin1');
+          if (kind === 'write') output.write(bytes);
+          else if (kind === 'shared') output.writeShared(bytes);
+          else output.writeReference(bytes);
+        }
+        endTurn();
+        drainSink();
+        expect(seen.length).toBe(expected.length);
+        expect(queue.bytesSent).toBe(expected.length);
+        expect(seen === expected).toBe(true);
+        expect(sink.corked).toBe(0);
+      }),
+    );
+  });
 });
 
 it.each(['writeShared', 'writeReference'])(

@@ -114,28 +114,31 @@ describe('a hub', () => {
     { setting: 'unset', hasTls: true },
     { setting: 'unset', hasTls: false },
     { setting: '1', hasTls: false },
-  ])('selects I/O threads on three cores, with io_threads $setting and TLS $hasTls', async ({ setting, hasTls }) => {
-    const preload = path.join(directory, 'cores.cjs');
-    await writeFile(preload, "require('node:os').availableParallelism = () => 3;");
-    const config = path.join(directory, 'polylog.toml');
-    const tls = hasTls ? (await createCertificates(directory)).toml : '';
-    const listener = `[[listener]]\nname = "devices"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n${tls}`;
-    await writeFile(config, `${await readFile(EPHEMERAL, 'utf8')}\n${listener}`);
-    const overrides = setting === 'unset' ? [] : ['--set', `server.io_threads=${setting}`];
-    const child = new Child(
-      process.execPath,
-      ['--require', preload, PROGRAM, 'start', '--config', config, ...overrides],
-      { environment: { POLYLOG_DATA: data } },
-    );
-    children.push(child);
-    const metrics = await (await fetch(`${await ready(child)}/metrics`)).text();
-    // A container's limits still apply.
-    const automatic = hasTls ? automaticIoThreads(availableMemory().totalBytes, availableCores(3)) : 0;
-    const expected = setting === 'unset' ? automatic : setting;
-    expect(metrics).toContain(`\npolylog_io_threads ${expected}\n`);
-    child.kill('SIGTERM');
-    expect((await child.finished).code).toBe(0);
-  });
+  ])(
+    'selects I/O threads on three cores, with io_threads $setting and TLS $hasTls',
+    async ({ setting, hasTls }) => {
+      const preload = path.join(directory, 'cores.cjs');
+      await writeFile(preload, "require('node:os').availableParallelism = () => 3;");
+      const config = path.join(directory, 'polylog.toml');
+      const tls = hasTls ? (await createCertificates(directory)).toml : '';
+      const listener = `[[listener]]\nname = "devices"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n${tls}`;
+      await writeFile(config, `${await readFile(EPHEMERAL, 'utf8')}\n${listener}`);
+      const overrides = setting === 'unset' ? [] : ['--set', `server.io_threads=${setting}`];
+      const child = new Child(
+        process.execPath,
+        ['--require', preload, PROGRAM, 'start', '--config', config, ...overrides],
+        { environment: { POLYLOG_DATA: data } },
+      );
+      children.push(child);
+      const metrics = await (await fetch(`${await ready(child)}/metrics`)).text();
+      // A container's limits still apply.
+      const automatic = hasTls ? automaticIoThreads(availableMemory().totalBytes, availableCores(3)) : 0;
+      const expected = setting === 'unset' ? automatic : setting;
+      expect(metrics).toContain(`\npolylog_io_threads ${expected}\n`);
+      child.kill('SIGTERM');
+      expect((await child.finished).code).toBe(0);
+    },
+  );
 
   it('logs only JSON if configured, reloads on SIGHUP, and locks its data directory', async () => {
     const child = start('--set', 'log.format=json');
