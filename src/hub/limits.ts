@@ -32,3 +32,6 @@ export const REOPENING_DELAY_MAX_MS = 60_000;
 
 /** Replicas of a topic whose replication factor is not configured, once the cluster has that many nodes. */
 export const DEFAULT_REPLICATION_FACTOR = 3;
+
+/** Topics that a single node creates concurrently. Their file operations queue with the flushes of other topics. */
+export const TOPIC_CREATIONS_MAX = 32;

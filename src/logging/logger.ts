@@ -73,7 +73,8 @@ async function textFormatter(isColored: boolean): Promise<(line: string) => stri
   return prettyFactory({
     colorize: isColored,
     messageKey: 'event',
-    translateTime: 'UTC:yyyy-mm-dd"T"HH:MM:ss.l"Z"',
+    // pino has formatted the time already.
+    translateTime: false,
     singleLine: true,
     ignore: 'pid,hostname',
     errorLikeObjectKeys: [],

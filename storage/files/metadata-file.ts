@@ -62,8 +62,12 @@ export async function writeWholeFile(
   durability: Durability,
 ): Promise<void> {
   const temporaryPath = `${path}.new`;
-  await removeIfExists(fileSystem, temporaryPath);
-  const file = await fileSystem.open(temporaryPath, 'create');
+  const file = await fileSystem.open(temporaryPath, 'create').catch(async (error: unknown) => {
+    if (errorCodeOf(error) !== 'EEXIST') throw error;
+    // An interrupted write left the file. It is not reused, because that write may still be in flight.
+    await removeIfExists(fileSystem, temporaryPath);
+    return fileSystem.open(temporaryPath, 'create');
+  });
   try {
     await file.write(bytes, 0, bytes.length, 0);
     if (durability !== 'unsynced') await file.datasync();

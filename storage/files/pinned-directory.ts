@@ -2,6 +2,7 @@
 import { fstat } from 'node:fs';
 import fs from 'node:fs/promises';
 import { promisify } from 'node:util';
+import { CoalescedWork } from '../base/coalesced-work.ts';
 import { errorCodeOf } from '../errors.ts';
 import { nodeFileSystem, type OpenFile } from './file-system.ts';
 
@@ -10,6 +11,7 @@ export class PinnedDirectory {
   /** Prevents reuse of the inode number if the directory is deleted. */
   readonly #handle: OpenFile;
   readonly #inode: string | undefined;
+  readonly #lookup = new CoalescedWork(() => inodeAt(this.path));
   #closing: Promise<void> | undefined;
 
   private constructor(path: string, handle: OpenFile, inode: string | undefined) {
@@ -23,9 +25,12 @@ export class PinnedDirectory {
     return new PinnedDirectory(path, await nodeFileSystem.open(path, 'read'), inode);
   }
 
-  /** Undefined while the path names the same directory. @throws file system errors */
+  /**
+   * Undefined while the path names the same directory. Concurrent calls share a lookup that starts after each of them.
+   * @throws file system errors
+   */
   async change(): Promise<'removed' | 'replaced' | undefined> {
-    const inode = await inodeAt(this.path);
+    const inode = await this.#lookup.run();
     if (inode === undefined) return 'removed';
     if (inode === this.#inode) return undefined;
     // Overlay and FUSE file systems may renumber a directory. The open handle then has the new number too.

@@ -199,7 +199,10 @@ export class LogMetadataFiles {
     const starts = epochStarts(segments).filter(
       ([, offset]) => offset < Math.max(endOffset, mergedEndOffset),
     );
-    const writing = writeLeaderEpochs(this.#store.fileSystem, this.#directory, starts, this.#hasMergedEpochs);
+    const isMerged = this.#hasMergedEpochs;
+    // Without merges, the segments' names have the same information, so a power failure may undo the write.
+    const durability = isMerged ? 'durable' : 'atomic';
+    const writing = writeLeaderEpochs(this.#store.fileSystem, this.#directory, starts, isMerged, durability);
     this.#epochsWrite = writing
       .catch(() => {})
       .finally(() => {

@@ -6,7 +6,7 @@ import { partitionPoint } from '../base/binary-search.ts';
 import type { EpochEnd } from '../base/log-types.ts';
 import { LEADER_EPOCHS_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
-import { asFields, isOffset, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
+import { asFields, type Durability, isOffset, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
 import type { Segment, SegmentList } from './segment.ts';
 
 export type EpochStart = readonly [epoch: number, startOffset: number];
@@ -96,9 +96,10 @@ export function writeLeaderEpochs(
   directory: string,
   starts: readonly EpochStart[],
   isMerged = false,
+  durability: Durability = 'durable',
 ): Promise<void> {
   const content = leaderEpochsContent({ starts, isMerged });
-  return writeJsonFile(fileSystem, join(directory, LEADER_EPOCHS_FILE), content);
+  return writeJsonFile(fileSystem, join(directory, LEADER_EPOCHS_FILE), content, durability);
 }
 
 /** Returns undefined if the file is missing or invalid. */

@@ -12,7 +12,7 @@ import { MANIFEST_FILES_MAX, writeEpochManifest } from './epoch-manifest.ts';
 import { createFence, isFenceValid } from './fence.ts';
 import type { Inheritance } from './inheritance.ts';
 import { isSegmentName, storedName, writerEpochOf } from './names.ts';
-import { notListed, type StoredFile, validReader, validStatus } from './stored-file.ts';
+import { alreadyListed, notListed, type StoredFile, validReader, validStatus } from './stored-file.ts';
 
 interface EpochOptions {
   readonly fileSystem: FileSystem;
@@ -112,7 +112,7 @@ export class EpochDirectory {
   }
 
   async create(name: string): Promise<OpenFile> {
-    assert(!this.#files.has(name), `${name} does not exist in ${this.path}`);
+    if (this.#files.has(name)) throw alreadyListed(join(this.path, name));
     if (isSegmentName(name) && this.#files.size >= MANIFEST_FILES_MAX)
       throw new StorageError(
         'io',

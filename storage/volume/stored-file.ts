@@ -21,3 +21,7 @@ export function validReader(file: OpenFile, stored: StoredFile): OpenFile['read'
 export function notListed(path: string): Error {
   return Object.assign(new Error(`ENOENT: ${path} is not in the manifest`), { code: 'ENOENT' });
 }
+
+export function alreadyListed(path: string): Error {
+  return Object.assign(new Error(`EEXIST: ${path} is in the manifest`), { code: 'EEXIST' });
+}

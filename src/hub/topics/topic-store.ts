@@ -1,7 +1,10 @@
 // Keeps topic metadata and topic files consistent. A deletion is marked in the MetaStore first and its entry is removed
 // last, so it can be resumed after a crash.
 import type { TopicError } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
+import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import {
   type LogStore,
   type MetaStore,
@@ -10,7 +13,7 @@ import {
   type TransactResult,
 } from '../../../storage/index.ts';
 import { BlockIdAllocator } from '../id-allocator.ts';
-import { LOG_ID_BLOCK, PARTITION_OPEN_CONCURRENCY } from '../limits.ts';
+import { LOG_ID_BLOCK, PARTITION_OPEN_CONCURRENCY, TOPIC_CREATIONS_MAX } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import {
   LEADERS_PREFIX,
@@ -39,9 +42,19 @@ interface StoredLeaders {
   readonly leaders: readonly Leadership[];
 }
 
+interface NewTopic {
+  readonly key: string;
+  readonly record: TopicRecord;
+  readonly leaders: readonly Leadership[];
+}
+
 export class TopicStore {
   readonly #options: TopicStoreOptions;
   readonly #logIds: BlockIdAllocator;
+  readonly #creations = new Semaphore(TOPIC_CREATIONS_MAX);
+  /** Concurrent creations share a transaction, and then also their directory syncs and first flushes. */
+  readonly #newTopicsWrite = new CoalescedWork(() => this.#writeNewTopics());
+  readonly #newTopics: NewTopic[] = [];
 
   constructor(options: TopicStoreOptions) {
     this.#options = options;
@@ -71,15 +84,19 @@ export class TopicStore {
   }
 
   /** Creates the metadata, then the files. Deletes the topic again if a partition cannot be created. */
-  async create(name: string, record: TopicRecord): Promise<HubTopic | TopicError> {
+  create(name: string, record: TopicRecord): Promise<HubTopic | TopicError> {
+    return this.#creations.run(() => this.#create(name, record));
+  }
+
+  async #create(name: string, record: TopicRecord): Promise<HubTopic | TopicError> {
     const leaders = record.logIds.map(() => newLeadership(this.#options.nodeId, 0));
-    const result = await this.#options.metaStore.transact({
-      if: [{ key: topicKeyOf(name), absent: true }],
-      put: [
-        { key: topicKeyOf(name), value: record },
-        { key: leadersKeyOf(record.topicId), value: leaders },
-      ],
-    });
+    const key = topicKeyOf(name);
+    let result: TransactResult;
+    // Another topic's conflict refuses the whole transaction.
+    do {
+      this.#newTopics.push({ key, record, leaders });
+      result = await this.#newTopicsWrite.run();
+    } while (result.outcome === 'refused' && result.key !== key);
     if (result.outcome !== 'applied') return toTopicError(result, `create topic ${name}`);
     const topic = buildHubTopic(name, result.revision, record, leaders.map(epochOf), this.#options);
     await this.#openAll([topic]);
@@ -87,6 +104,18 @@ export class TopicStore {
     if (unopened === undefined) return topic;
     await this.delete(topic);
     return { error: 'storage', message: `partition ${unopened.name} could not be created` };
+  }
+
+  async #writeNewTopics(): Promise<TransactResult> {
+    const topics = this.#newTopics.splice(0);
+    assert(new Set(topics.map(({ key }) => key)).size === topics.length, 'creations hold the topic lock');
+    return this.#options.metaStore.transact({
+      if: topics.map(({ key }) => ({ key, absent: true })),
+      put: topics.flatMap(({ key, record, leaders }) => [
+        { key, value: record },
+        { key: leadersKeyOf(record.topicId), value: leaders },
+      ]),
+    });
   }
 
   async delete(topic: HubTopic): Promise<undefined | TopicError> {

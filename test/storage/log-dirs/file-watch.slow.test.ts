@@ -71,3 +71,17 @@ it('does not take a renumbered directory for another one', () =>
     const pin = await PinnedDirectory.open(directory).finally(() => stat.mockRestore());
     expect(await pin.change().finally(() => pin.close())).toBeUndefined();
   }));
+
+it('shares a lookup only among the checks that precede it', () =>
+  withDirectory(async (directory) => {
+    const pin = await PinnedDirectory.open(directory);
+    const before = await fs.stat(directory, { bigint: true });
+    const stat = vi
+      .spyOn(fs, 'stat')
+      .mockResolvedValueOnce(before)
+      .mockResolvedValueOnce({ dev: 1n, ino: 1n });
+    const checks = [pin.change(), pin.change(), pin.change()];
+    const changes = await Promise.all(checks).finally(() => stat.mockRestore());
+    await pin.close();
+    expect(changes).toEqual([undefined, 'replaced', 'replaced']);
+  }));

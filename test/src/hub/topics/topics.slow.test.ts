@@ -2,6 +2,7 @@ import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { describe, expect, test } from 'vitest';
 import type { CreateTopicRequest } from '../../../../protocols/port/index.ts';
+import { topicKeyOf } from '../../../../src/hub/topics/meta-records.ts';
 import { type MetaStore, StorageError } from '../../../../storage/index.ts';
 import {
   append,
@@ -33,6 +34,25 @@ describe('creating', () => {
     expect(hub.topics.partition('b', 3)).toBeUndefined();
     expect(hub.topics.list().map(({ name }) => name)).toEqual(['a', 'b']);
     expect(changes).toEqual(['created b', 'created a']);
+  });
+
+  test('concurrent creations share transactions, survive kill -9, and fail alone on a conflict', async () => {
+    const directory = temporaryDirectory();
+    const { hub, metaStore } = await openTestHub(directory);
+    await createTopic(hub, 'first');
+    const taken = { key: topicKeyOf('t5'), value: (await metaStore.get(topicKeyOf('first')))!.value };
+    await metaStore.transact({ put: [taken] });
+    const revision = await metaStore.revision();
+    const names = Array.from({ length: 12 }, (_, index) => `t${index}`);
+    const results = await Promise.all(names.map((name) => hub.topics.create(request(name))));
+    expect(results.map((result) => ('error' in result ? result.error : result.name))).toEqual(
+      names.with(5, 'conflict'),
+    );
+    expect((await metaStore.revision()) - revision).toBeLessThanOrEqual(3);
+    await metaStore.transact({ delete: [taken.key] });
+    const restarted = await openTestHub(copyAsIfKilled(directory));
+    const idsOf = ({ topics }: typeof hub) => topics.list().map(({ topicId }) => topicId);
+    expect(idsOf(restarted.hub)).toEqual(idsOf(hub));
   });
 
   test('a partition count of -1 selects the default', async () => {

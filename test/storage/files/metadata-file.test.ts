@@ -1,0 +1,21 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { readJsonFile, writeJsonFile } from '../../../storage/files/metadata-file.ts';
+import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
+import { takeOver } from '../volume/volume-fixture.ts';
+
+it.each(['the data directory', 'a shared volume'])(
+  'replaces the temporary file of an interrupted write in %s',
+  async (place) => {
+    const { store, log } = await takeOver(new FaultyFileSystem(['/volume/logs']).process(queueMicrotask), 1);
+    onTestFinished(() => store.close());
+    const { fileSystem } = store.context;
+    const directory = place === 'a shared volume' ? log.directory : store.directory;
+    const path = `${directory}/example.json`;
+    const interrupted = await fileSystem.open(`${path}.new`, 'create');
+    await writeJsonFile(fileSystem, path, [1]);
+    await interrupted.write(Buffer.from('late'), 0, 4, 0);
+    await interrupted.close();
+    expect(await readJsonFile(fileSystem, path)).toEqual([1]);
+    expect(await fileSystem.readdir(directory)).not.toContain('example.json.new');
+  },
+);
