@@ -1,6 +1,7 @@
 // Group commit for one partition: all finished batches share a write and, if the policy requires it, a flush. Groups
 // that must be durable use O_DSYNC, which halves the thread pool round trips. A second durable write may overlap the
-// first to keep the disk busy, but results are always applied in order.
+// first to keep the disk busy, but results are always applied in order. Writing on the main thread would save the round
+// trip, but a slow or hung disk would then stop the whole hub.
 //
 // A small durable group may go through the journal instead (journal-writer.ts). Its bytes then join the backlog, which the
 // next direct write puts in the segment first. A journaled write never overlaps another.

@@ -1,6 +1,8 @@
 // Group commit across partitions: the small commits of all logs share one journal block and one flush. Logs queue in
 // order of first append and keep collecting batches until their block starts. If the journal is full or has failed, they
 // flush their own segments.
+//
+// One block is written at a time. Otherwise a valid block could follow a torn one, which would then look corrupt.
 
 import { POOLED_BUFFER_BYTES_MIN } from '../base/buffer-pool.ts';
 import type { Clock } from '../base/environment.ts';

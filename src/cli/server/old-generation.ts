@@ -6,7 +6,10 @@ const MIB = 1024 * 1024;
 const HEADROOM_BYTES = 28 * MIB;
 /** A larger heap has many connections or partitions, and needs no fixed headroom beyond this size. */
 const SMALL_HEAP_BYTES_MAX = 72 * MIB;
-/** Keeps the cost of collections proportional to allocation when the heap is large. */
+/**
+ * Keeps the cost of collections proportional to allocation when the heap is large. Faster growth would make a fleet's
+ * reconnection cheaper, but take tens of MiB more.
+ */
 const GROWTH_PERCENT_MIN = 35;
 
 /** Only a full collection finalizes an object. */
