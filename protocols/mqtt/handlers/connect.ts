@@ -13,11 +13,11 @@ import { shortened, userOf, VERSION_NAMES } from '../devices/departure.ts';
 import { chargeClientEvents } from '../devices/event-quota.ts';
 import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
 import { cacheEntriesPerClient } from '../limits/client-caches.ts';
-import type { ConnackProperties } from '../packets/cold-packets.ts';
-import { encodeConnack } from '../packets/cold-packets.ts';
 import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
 import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
+import type { ConnackProperties } from '../packets/responses.ts';
+import { encodeConnack } from '../packets/responses.ts';
 import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/session-rules.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
@@ -336,24 +336,15 @@ function checkNotSuperseded(connect: ConnectAttempt): void {
 }
 
 /** Encodes the CONNACK for an accepted client. Session Present is never set for MQTT 3.1, which lacks the flag. */
-function encodeSuccessConnack(
-  { client, packet, clientId, expirySeconds, authenticationData }: ConnectAttempt,
-  isSessionPresent: boolean,
-): Buffer {
-  const { version, authenticationMethod } = packet;
+function encodeSuccessConnack(connect: ConnectAttempt, isSessionPresent: boolean): Buffer {
+  const { version } = connect.packet;
   if (version < 5) return encodeConnack(version, REASON.SUCCESS, isSessionPresent && version > 3);
-  const properties = {
-    ...capabilities(client.context, packet, clientId, expirySeconds),
-    // [MQTT-4.12.0-5]
-    ...(authenticationMethod && authenticationData ? { authenticationMethod, authenticationData } : {}),
-  };
-  return encodeConnack(version, REASON.SUCCESS, isSessionPresent, properties);
+  return encodeConnack(version, REASON.SUCCESS, isSessionPresent, capabilities(connect));
 }
 
 /** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
 function checkConnack(connect: ConnectAttempt): boolean {
   const { client, packet } = connect;
-  // Most clients set no limit, and encoding is a large part of a CONNECT's cost.
   if (packet.packetBytesMax === Number.MAX_SAFE_INTEGER) return true;
   if (encodeSuccessConnack(connect, false).length <= packet.packetBytesMax) return true;
   client.reject(undefined, 'CONNACK is larger than the Maximum Packet Size [MQTT-3.1.2-24]');
@@ -376,28 +367,31 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
 }
 
-function capabilities(
-  context: Context,
-  packet: ConnectPacket,
-  clientId: string,
-  expirySeconds: number,
-): ConnackProperties {
+function capabilities({
+  client: { context },
+  packet,
+  clientId,
+  expirySeconds,
+  authenticationData,
+}: ConnectAttempt): ConnackProperties {
   const { options } = context;
-  const { keepAliveMaxSeconds } = effectiveKeepAlive(context, packet);
+  // Bridges ask in this way. The property must not make CONNACK too large for a client [MQTT-3.2.2-20].
+  const namesRefusals = packet.wantsProblemInformation && packet.packetBytesMax === Number.MAX_SAFE_INTEGER;
+  // [MQTT-4.12.0-5]
+  const hasAuthentication = packet.authenticationMethod && authenticationData;
   return {
     receiveMaximum: options.receiveMaximum,
-    ...(options.topicAliasMaximum > 0 ? { topicAliasMaximum: options.topicAliasMaximum } : {}),
+    topicAliasMaximum: options.topicAliasMaximum || undefined,
     retainAvailable: true,
     maximumPacketSize: options.packetBytesMax,
     sharedSubscriptionAvailable: true,
-    ...(packet.sessionExpirySeconds === expirySeconds ? {} : { sessionExpiryInterval: expirySeconds }),
-    ...(packet.wantsResponseInformation ? { responseInformation: responseTopicPrefix(clientId) } : {}),
-    // Bridges ask in this way. The property must not make CONNACK too large for a client [MQTT-3.2.2-20].
-    ...(packet.wantsProblemInformation && packet.packetBytesMax === Number.MAX_SAFE_INTEGER
-      ? { userProperties: { [REFUSALS_PROPERTY]: 'explicit' } }
-      : {}),
-    ...(packet.clientId === '' ? { assignedClientIdentifier: clientId } : {}),
-    ...(keepAliveMaxSeconds === undefined ? {} : { serverKeepAlive: keepAliveMaxSeconds }),
+    sessionExpiryInterval: packet.sessionExpirySeconds === expirySeconds ? undefined : expirySeconds,
+    responseInformation: packet.wantsResponseInformation ? responseTopicPrefix(clientId) : undefined,
+    userProperties: namesRefusals ? { [REFUSALS_PROPERTY]: 'explicit' } : undefined,
+    assignedClientIdentifier: packet.clientId === '' ? clientId : undefined,
+    serverKeepAlive: effectiveKeepAlive(context, packet).keepAliveMaxSeconds,
+    authenticationMethod: hasAuthentication ? packet.authenticationMethod : undefined,
+    authenticationData: hasAuthentication ? authenticationData : undefined,
   };
 }
 

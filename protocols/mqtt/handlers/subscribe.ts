@@ -18,8 +18,8 @@ import { busyError, closeDelayMs, protocolError } from '../errors.ts';
 import { LAST_PREFIX, stripLastPrefix } from '../last/last-filter.ts';
 import { awaitTurn, nextPortion } from '../limits/packet-turns.ts';
 import type { MqttOptions } from '../options.ts';
-import { encodeSuback } from '../packets/cold-packets.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
+import { encodeSuback } from '../packets/responses.ts';
 import type { SubscribePacket, SubscriptionRequest } from '../packets/subscribe.ts';
 import { readSubscribe } from '../packets/subscribe.ts';
 import type { QueueRefusal } from '../queue/queue-subscriptions.ts';
@@ -120,9 +120,11 @@ function sendRetained(
   repeated: ReadonlySet<string>,
 ): void {
   context.sys.sendCurrent(session, requests);
-  // The index has every message from before this packet, and an existing subscription gets later ones from the log.
+  const { isSettled } = context.retained;
+  // For a repeated filter, the index has every message from before this packet, and later ones come from the log.
   const due = requests.filter(
-    ({ filter }) => !repeated.has(filter) || mayHaveMatch(filter, context.retained),
+    ({ filter, isLast }) =>
+      isLast || !(isSettled || repeated.has(filter)) || mayHaveMatch(filter, context.retained),
   );
   if (due.length === 0) return;
   ensureRetainedDelivery(session, toRetainedContext(context)).add(due);

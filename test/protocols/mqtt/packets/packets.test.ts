@@ -9,15 +9,11 @@ import {
   readAcknowledgement,
   writeAcknowledgement,
 } from '../../../../protocols/mqtt/packets/acknowledgement.ts';
-import {
-  encodeConnack,
-  encodeDisconnect,
-  encodeSuback,
-  encodeUnsuback,
-} from '../../../../protocols/mqtt/packets/cold-packets.ts';
+import { encodeDisconnect } from '../../../../protocols/mqtt/packets/cold-packets.ts';
 import { readConnect } from '../../../../protocols/mqtt/packets/connect.ts';
 import { readDisconnect } from '../../../../protocols/mqtt/packets/disconnect.ts';
 import type { Version } from '../../../../protocols/mqtt/packets/publish.ts';
+import { encodeConnack, encodeSuback, encodeUnsuback } from '../../../../protocols/mqtt/packets/responses.ts';
 import { readSubscribe } from '../../../../protocols/mqtt/packets/subscribe.ts';
 import { readUnsubscribe } from '../../../../protocols/mqtt/packets/unsubscribe.ts';
 import { REASON } from '../../../../protocols/mqtt/reason-codes.ts';
@@ -333,6 +329,46 @@ describe('server packets', () => {
     expect(encodeUnsuback(4, 258, [0])).toEqual(hex('b0 02 0102'));
     expect(encodeUnsuback(5, 258, [0, 0x11])).toEqual(hex('b0 05 0102 00 00 11'));
     expect(encodeDisconnect(0x8b)).toEqual(hex('e0 02 8b 00'));
+  });
+
+  it.each([1, 130, 20_000])('equal those of mqtt-packet, with fields of length %i', (length) => {
+    const reasonString = 'é'.repeat(length);
+    const properties = {
+      receiveMaximum: 65_535,
+      topicAliasMaximum: 258,
+      retainAvailable: true,
+      maximumPacketSize: 268_435_455,
+      sharedSubscriptionAvailable: false,
+      sessionExpiryInterval: 0xffff_fffe,
+      responseInformation: 'response/d1/',
+      userProperties: { a: 'b', c: reasonString },
+      assignedClientIdentifier: 'auto',
+      serverKeepAlive: 0,
+      authenticationMethod: 'SCRAM-SHA-256',
+      authenticationData: Buffer.alloc(length, 0xfe),
+      reasonString,
+    };
+    const granted = Array.from({ length }, (_, at) => at % 3);
+    const expectBytes = (actual: Buffer, packet: Packet) =>
+      expect(actual.toString('hex')).toBe(encode(packet, 5).toString('hex'));
+    expectBytes(encodeConnack(5, 0, true, properties), {
+      cmd: 'connack',
+      reasonCode: 0,
+      sessionPresent: true,
+      properties,
+    });
+    expectBytes(encodeSuback(5, 65_535, granted, reasonString), {
+      cmd: 'suback',
+      messageId: 65_535,
+      granted,
+      properties: { reasonString },
+    });
+    expectBytes(encodeUnsuback(5, 1, granted), { cmd: 'unsuback', messageId: 1, granted });
+  });
+
+  it('omit a reason string that the protocol cannot carry', () => {
+    expect(encodeSuback(5, 258, [0x80], 'é'.repeat(40_000))).toEqual(hex('90 04 0102 00 80'));
+    expect(encodeSuback(4, 258, [0x80], 'refused')).toEqual(hex('90 03 0102 80'));
   });
 });
 
