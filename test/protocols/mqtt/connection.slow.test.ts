@@ -1,5 +1,5 @@
 // Connections over real sockets: CONNECT, takeover, keep alive, invalid packets and shutdown.
-import type { Socket } from 'node:net';
+import { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
@@ -8,6 +8,17 @@ import { untilTrue } from '../../helpers/wait.ts';
 import { serve } from './front-end-fixture.ts';
 
 const SUCCESS = 0;
+
+it('sends its last responses after DISCONNECT, and closes without a half-close', async () => {
+  const client = await (await serve()).client(5);
+  const end = vi.spyOn(Socket.prototype, 'end');
+  onTestFinished(() => end.mockRestore());
+  // PINGREQ and DISCONNECT.
+  client.socket.write(Buffer.from('c000e000', 'hex'));
+  await client.expect('pingresp');
+  await client.end();
+  expect(end.mock.contexts.filter((socket) => socket !== client.socket)).toHaveLength(0);
+});
 
 describe('CONNECT', () => {
   it.each([3, 4, 5] as const)('at level %i is accepted with Session Present 0', async (version) => {
