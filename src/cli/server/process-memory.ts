@@ -13,7 +13,7 @@ const MIB = 1024 * 1024;
  */
 function oldGenerationBytesMax(heapBytesMax: number): number {
   const flags = [process.env['NODE_OPTIONS'], ...process.execArgv].join(' ');
-  return Number(/.*max[-_]old[-_]space[-_]size=(\d+)/.exec(flags)?.[1]) * MIB || heapBytesMax;
+  return Number(/^.*max[-_]old[-_]space[-_]size=(\d+)/.exec(flags)?.[1]) * MIB || heapBytesMax;
 }
 
 type Collector = (options?: { type: 'minor' }) => void;
