@@ -16,6 +16,8 @@ const RECONNECT_BUCKETS = 6;
 const RECORD_BYTES = 256;
 const EVENT_BYTES = 176;
 const NO_RECONNECTS: readonly number[] = Array.from({ length: RECONNECT_BUCKETS }, () => 0);
+/** Shared by the devices that wake less often than once an hour. */
+const ONE_RECONNECT: readonly number[] = NO_RECONNECTS.with(0, 1);
 const NONE: readonly never[] = [];
 
 export class DeviceRecord {
@@ -133,8 +135,7 @@ export class DeviceRecord {
     const bucket = Math.max(this.#newestBucket, Math.floor(nowMs / RECONNECT_BUCKET_MS));
     const shift = bucket - this.#newestBucket;
     const counts = NO_RECONNECTS.map((_, age) => (age < shift ? 0 : this.#reconnects[age - shift]!));
-    counts[0]!++;
-    this.#reconnects = counts;
+    this.#reconnects = counts.some(Boolean) ? counts.with(0, counts[0]! + 1) : ONE_RECONNECT;
     this.#newestBucket = bucket;
   }
 }

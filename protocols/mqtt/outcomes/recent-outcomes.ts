@@ -160,7 +160,9 @@ export class RecentOutcomes {
     const { total, limit } = this.#blocks;
     const block = total < limit ? total : this.#evict();
     if (block * BLOCK_BYTES === this.#table.byteLength) {
-      const grown = new Uint8Array(Math.min(limit, Math.max(64, 4 * block)) * BLOCK_BYTES);
+      // Untouched pages take no memory, but both copies of the used ones do. So the last copy is made early.
+      const blocks = Math.max(64, 4 * block);
+      const grown = new Uint8Array((4 * blocks > limit ? limit : blocks) * BLOCK_BYTES);
       grown.set(new Uint8Array(this.#table.buffer));
       this.#table = new DataView(grown.buffer);
     }
