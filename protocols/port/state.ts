@@ -62,6 +62,11 @@ export interface StateTableOptions {
   readonly partitions?: number;
   /** In a cluster, every node applies and can read all partitions, and `onState` is not called. Only leaders write. */
   readonly isMirrored?: boolean;
+  /**
+   * Set if `apply` keeps no reference to its buffers, which then need not be copies.
+   * @internal
+   */
+  readonly borrowsRecords?: boolean;
   apply(
     partition: number,
     key: Buffer,

@@ -33,13 +33,14 @@ export async function openStateTable(
   options: StateTableOptions,
   { clock, log }: { readonly clock: Clock; readonly log: Logger },
 ): Promise<HubStateTable> {
-  const { apply, onState } = options;
+  const { apply, onState, borrowsRecords = false } = options;
   const table = new StoredTable({
     name: topic.name,
     partitions: topic.partitions.length,
     clock,
     log,
     apply,
+    borrowsRecords,
     ...(onState === undefined ? {} : { onState }),
   });
   if (topic.partitions.some((handle) => handle.isReplicated)) {

@@ -52,7 +52,9 @@ export interface StateTableOptions {
   readonly partitions: number;
   readonly clock: Clock;
   readonly log: Logger;
-  /** Applies one record to the owner's in-memory state. The callback may retain `key` and `value`. */
+  /** @internal Whether the buffers of `apply` are valid only during the call. Otherwise, they are copies. */
+  readonly borrowsRecords?: boolean;
+  /** Applies one record to the owner's in-memory state. */
   apply(
     partition: number,
     key: Buffer,
@@ -323,7 +325,7 @@ class StatePartition {
       this.#options.log.warn('state-record-without-key', { table: this.#name, offset });
       return;
     }
-    const { key, value } = copyRecord(cursor);
+    const { key, value } = this.#options.borrowsRecords ? viewRecord(cursor) : copyRecord(cursor);
     try {
       this.#options.apply(this.#partition, key, value, offset, timestampMs, stampOf(cursor));
     } catch (error) {
@@ -390,10 +392,14 @@ function stampOf(cursor: BatchCursor): number {
 
 /** The log's caches reuse the range's buffer, so records that outlive it must be copied. */
 function copyRecord(cursor: BatchCursor): StoredStateRecord {
-  const { bytes, keyStart, keyEnd, valueStart, valueEnd } = cursor;
+  const { key, value } = viewRecord(cursor);
+  return { key: Buffer.from(key), value: value && Buffer.from(value) };
+}
+
+function viewRecord({ bytes, keyStart, keyEnd, valueStart, valueEnd }: BatchCursor): StoredStateRecord {
   return {
-    key: Buffer.from(bytes.subarray(keyStart, keyEnd)),
-    value: valueStart < 0 ? null : Buffer.from(bytes.subarray(valueStart, valueEnd)),
+    key: bytes.subarray(keyStart, keyEnd),
+    value: valueStart < 0 ? null : bytes.subarray(valueStart, valueEnd),
   };
 }
 

@@ -39,8 +39,12 @@ export function openFakeStateTable(
   options: StateTableOptions,
   now: () => number,
 ): StateTable {
-  const apply = (partition: number, { key, value, stamp }: StateRecord, offset: number) =>
-    options.apply(partition, Buffer.from(key), value && Buffer.from(value), offset, now(), stamp);
+  const apply = (partition: number, { key, value, stamp }: StateRecord, offset: number) => {
+    const copies = [Buffer.from(key), value && Buffer.from(value)] as const;
+    options.apply(partition, ...copies, offset, now(), stamp);
+    // The log's caches reuse their buffers.
+    if (options.borrowsRecords) for (const copy of copies) copy?.fill(0xff);
+  };
   /** Records that are in the log, but not yet visible to reads. */
   const unflushed = new Set<StateRecord>();
   for (const [partition, records] of log.partitions.entries()) {

@@ -199,7 +199,8 @@ export class DurableSession implements SessionPersistence {
     if (this.#isWriting || this.#closed || !hasWork) return;
     this.#isWriting = true;
     const heldCount = this.#heldPackets.length;
-    const changes = this.#takeChanges();
+    const changes = this.#takeChanges(undefined);
+    this.#isWritingBase = changes.base !== undefined;
     const receipts = this.#session.receipts?.written();
     if (receipts !== undefined) {
       this.#gatedChanges = changes;
@@ -247,8 +248,9 @@ export class DurableSession implements SessionPersistence {
     if (this.#isWritingBase) this.#cursors.invalidateBase();
     const { sessionNumber, expirySeconds, will } = this;
     this.#writeAllCursors = true;
+    this.#deliveryChanged = true;
     const session = { sessionNumber, expirySeconds, disconnectedAtMs, will, owner: this.#owner };
-    const changes = { session, ...this.#takeSubscriptions(), ...this.#takeDelivery() };
+    const changes = this.#takeChanges(session);
     assert(!this.#session.closed, "a session's final cursors are taken before it is unregistered");
     this.#storage.connectedSessions.delete(this);
     return changes;
@@ -280,15 +282,22 @@ export class DurableSession implements SessionPersistence {
     });
   }
 
-  #takeChanges(): SessionChanges {
-    const changes: SessionChanges = this.#takeSubscriptions();
-    if (this.#deliveryChanged) Object.assign(changes, this.#takeDelivery());
-    this.#isWritingBase = changes.base !== undefined;
-    return changes;
+  #takeChanges(session: StoredSession | undefined): SessionChanges {
+    const subscriptions = this.#takeSubscriptions();
+    const change = this.#deliveryChanged ? this.#takeCursors() : undefined;
+    const delivery = change && this.#takeDelivery(change);
+    return {
+      session,
+      subscriptions,
+      base: change?.base,
+      sharedSnapshot: change?.sharedSnapshot,
+      delivery,
+      received: undefined,
+    };
   }
 
-  #takeSubscriptions(): Pick<SessionChanges, 'subscriptions'> {
-    if (!this.#chunks.hasChanged) return {};
+  #takeSubscriptions(): SessionChanges['subscriptions'] {
+    if (!this.#chunks.hasChanged) return undefined;
     this.#cursors.markPositions(this.#storedStarts);
     const chunks = new Map<number, StoredSubscription[]>();
     for (const [chunkNumber, filters] of this.#chunks.takeChanged()) {
@@ -297,26 +306,24 @@ export class DurableSession implements SessionPersistence {
       const starts = chunk.flatMap((subscription) => subscription.starts);
       if (starts.length > 0) this.#storedStarts = mergePositions(this.#storedStarts, starts);
     }
-    return { subscriptions: chunks };
+    return chunks;
   }
 
-  #takeDelivery(): Pick<SessionChanges, 'base' | 'sharedSnapshot' | 'delivery'> {
-    const { base, cursors, checkpoint, sharedSnapshot } = this.#takeCursors();
+  #takeDelivery({ cursors, checkpoint }: CursorChange): StoredDelivery {
     this.#deliveryChanged = false;
     const inFlight: StoredInFlight[] = [];
     for (const [packetId, awaited] of this.#session.inFlight.awaited()) {
       const position = this.#positions.get(packetId);
       if (position !== undefined) inFlight.push({ packetId, awaited, ...position });
     }
-    const delivery: StoredDelivery = {
+    return {
       cursors,
-      ...(this.#session.replayEnds && { replayEnds: this.#unfinishedReplays(this.#session.replayEnds) }),
+      replayEnds: this.#session.replayEnds && this.#unfinishedReplays(this.#session.replayEnds),
       lastPacketId: this.#session.inFlight.lastPacketId,
       inFlight,
       lostToRetention: this.#session.lostToRetention,
       checkpoint,
     };
-    return { delivery, ...(sharedSnapshot && { sharedSnapshot }), ...(base !== undefined && { base }) };
   }
 
   #unfinishedReplays(ends: Map<string, LogPosition>): LogPosition[] {

@@ -6,13 +6,14 @@ import { extendPrincipal } from '../../access/principals.ts';
 import type { Clock, Principal, TopicIndex } from '../../port/index.ts';
 import { loginRuleBytes } from '../limits/login-rule-limits.ts';
 import { stringBytes } from '../limits/strings.ts';
-import { summarizeDelivery } from '../state-records/delivery-record.ts';
-import { decodeSession } from '../state-records/session-records.ts';
+import { SNAPSHOT_HEAD_BYTES, summarizeDelivery } from '../state-records/delivery-record.ts';
+import { summarizeSession } from '../state-records/session-records.ts';
 import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
+import { type CacheSlot, RecordCache } from './record-cache.ts';
 import { type Deadlines, deadlinesOf, NO_DEADLINES, type SessionTimes } from './session-rules.ts';
 
 /** The `…Offset` fields are offsets in the session's state partition; −1 if there is no such record. */
-export interface IndexEntry extends SessionTimes {
+export interface IndexEntry extends SessionTimes, CacheSlot {
   sessionOffset: number;
   cursorsOffset: number;
   deliveryOffset: number;
@@ -52,6 +53,7 @@ export class SessionIndex {
   readonly sessions = new FairShare(Number.POSITIVE_INFINITY);
   readonly subscriptions = new FairShare(Number.POSITIVE_INFINITY);
   readonly bytes = new FairShare(Number.POSITIVE_INFINITY);
+  readonly #cache: RecordCache;
   readonly #clock: Clock;
   readonly #startedAtMs: number;
   readonly #isDeleted: (owner: Principal | undefined) => boolean;
@@ -59,7 +61,12 @@ export class SessionIndex {
   #topicIndex: TopicIndex | undefined;
   #stopIndexing: (() => void) | undefined;
 
-  constructor(clock: Clock, isDeleted: (owner: Principal | undefined) => boolean) {
+  constructor(
+    clock: Clock,
+    isDeleted: (owner: Principal | undefined) => boolean,
+    cache = new RecordCache(0),
+  ) {
+    this.#cache = cache;
     this.#isDeleted = isDeleted;
     this.#clock = clock;
     this.#startedAtMs = clock.now();
@@ -96,8 +103,7 @@ export class SessionIndex {
 
   /** Drops entries without a session record, left by a deletion or a failed partition load. */
   removeOrphans(): void {
-    for (const [clientId, { sessionOffset }] of this.#entries)
-      if (sessionOffset < 0) this.#entries.delete(clientId);
+    for (const [clientId, { sessionOffset }] of this.#entries) if (sessionOffset < 0) this.#delete(clientId);
   }
 
   deadlinesOf(clientId: string): Deadlines {
@@ -134,42 +140,52 @@ export class SessionIndex {
   }
 
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {
-    if (value !== null) this.#getOrCreateEntry(clientId).cursorsOffset = offset;
-    else this.#clearOffset(clientId, 'cursorsOffset');
+    const entry = this.#entryFor(clientId, value);
+    if (entry === undefined) return;
+    entry.cursorsOffset = value === null ? -1 : offset;
+    this.#cache.apply(entry, 'baseHead', value?.subarray(0, SNAPSHOT_HEAD_BYTES) ?? null);
   }
 
   applyReceived(clientId: string, value: Buffer | null, offset: number): void {
-    if (value !== null) this.#getOrCreateEntry(clientId).receivedOffset = offset;
-    else this.#clearOffset(clientId, 'receivedOffset');
+    const entry = this.#entryFor(clientId, value);
+    if (entry === undefined) return;
+    entry.receivedOffset = value === null ? -1 : offset;
+    this.#cache.apply(entry, 'received', value);
   }
 
   applySession(clientId: string, value: Buffer | null, offset: number): void {
     if (value === null) {
-      this.#count(clientId, -1);
-      this.#entries.delete(clientId);
+      this.#delete(clientId);
       this.#updateIndexing();
       return;
     }
-    const { session, subscriptions } = decodeSession(value);
-    this.#count(clientId, -1);
+    const { expirySeconds, disconnectedAtMs, willDelaySeconds, owner, inlineSubscriptionCount } =
+      summarizeSession(value);
     const entry = this.#getOrCreateEntry(clientId);
+    const changesCounts =
+      entry.sessionOffset < 0 ||
+      entry.inlineSubscriptionCount !== inlineSubscriptionCount ||
+      entry.owner?.name !== owner?.name ||
+      entry.owner?.loginRules !== owner?.loginRules;
+    if (changesCounts) this.#count(clientId, entry, -1);
     entry.sessionOffset = offset;
-    entry.expirySeconds = session.expirySeconds;
-    entry.disconnectedAtMs = session.disconnectedAtMs;
-    entry.inlineSubscriptionCount = subscriptions?.length ?? 0;
-    entry.willDelaySeconds = session.will?.delaySeconds ?? -1;
-    entry.owner = session.owner && extendPrincipal(session.owner, { clientId });
-    this.#count(clientId, 1);
+    entry.expirySeconds = expirySeconds;
+    entry.disconnectedAtMs = disconnectedAtMs;
+    entry.inlineSubscriptionCount = inlineSubscriptionCount;
+    entry.willDelaySeconds = willDelaySeconds;
+    entry.owner = owner && extendPrincipal(owner, { clientId });
+    if (changesCounts) this.#count(clientId, entry, 1);
+    this.#cache.apply(entry, 'session', value);
   }
 
   /** Returns the ID of the checkpoint to which the record refers, if any. */
   applyDelivery(clientId: string, value: Buffer | null, offset: number): string | undefined {
-    if (value === null) {
-      this.#clearOffset(clientId, 'deliveryOffset');
-      return undefined;
-    }
-    const entry = this.#getOrCreateEntry(clientId);
-    entry.deliveryOffset = offset;
+    const entry = this.#entryFor(clientId, value);
+    if (entry === undefined) return undefined;
+    entry.deliveryOffset = value === null ? -1 : offset;
+    entry.inFlightCount = 0;
+    this.#cache.apply(entry, 'delivery', value);
+    if (value === null) return undefined;
     const { inFlightCount, checkpointId } = summarizeDelivery(value);
     entry.inFlightCount = inFlightCount;
     return checkpointId;
@@ -177,21 +193,21 @@ export class SessionIndex {
 
   applySubscriptions(key: Buffer, value: Buffer | null, offset: number): void {
     const { number, clientId } = decodeSubscriptionsKey(key);
-    const entry = value === null ? this.#entries.get(clientId) : this.#getOrCreateEntry(clientId);
+    const entry = this.#entryFor(clientId, value);
     if (entry === undefined) return;
     const count = value === null ? 0 : countSubscriptions(value);
-    this.#count(clientId, -1);
+    this.#count(clientId, entry, -1);
     const { chunks } = entry;
     let at = 0;
     while (at < chunks.length && chunks[at] !== number) at += CHUNK_FIELDS;
     // Unlike `splice`, this leaves no spare capacity.
     entry.chunks = chunks.toSpliced(at, CHUNK_FIELDS, ...(value === null ? [] : [number, offset, count]));
-    this.#count(clientId, 1);
+    this.#count(clientId, entry, 1);
+    if (number === 0) this.#cache.apply(entry, 'subscriptions', value);
   }
 
-  #count(clientId: string, sign: 1 | -1): void {
-    const entry = this.#entries.get(clientId);
-    if (entry === undefined || entry.sessionOffset < 0) return;
+  #count(clientId: string, entry: IndexEntry, sign: 1 | -1): void {
+    if (entry.sessionOffset < 0) return;
     const owner = entry.owner?.name;
     const subscriptionCount = subscriptionCountOf(entry);
     this.sessions.take(owner, sign);
@@ -209,11 +225,17 @@ export class SessionIndex {
     this.#stopIndexing = undefined;
   }
 
-  #clearOffset(clientId: string, field: 'cursorsOffset' | 'deliveryOffset' | 'receivedOffset'): void {
+  #delete(clientId: string): void {
     const entry = this.#entries.get(clientId);
     if (entry === undefined) return;
-    entry[field] = -1;
-    if (field === 'deliveryOffset') entry.inFlightCount = 0;
+    this.#count(clientId, entry, -1);
+    this.#cache.delete(entry);
+    this.#entries.delete(clientId);
+  }
+
+  /** A tombstone creates no entry. */
+  #entryFor(clientId: string, value: Buffer | null): IndexEntry | undefined {
+    return value === null ? this.#entries.get(clientId) : this.#getOrCreateEntry(clientId);
   }
 
   /** Creates the entry on demand: after compaction, a session's other records may precede its session record. */
@@ -232,6 +254,7 @@ export class SessionIndex {
       inlineSubscriptionCount: 0,
       chunks: [],
       inFlightCount: 0,
+      cached: undefined,
     };
     this.#entries.set(clientId, entry);
     return entry;

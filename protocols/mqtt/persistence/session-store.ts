@@ -4,12 +4,7 @@ import { isDeleted } from '../../access/principals.ts';
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
 import { type CursorBase, CursorBases } from '../state-records/cursor-base.ts';
 import type { StoredDelivery } from '../state-records/delivery-record.ts';
-import {
-  decodeDelivery,
-  encodeDelivery,
-  SNAPSHOT_HEAD_BYTES,
-  snapshotIdOf,
-} from '../state-records/delivery-record.ts';
+import { decodeDelivery, encodeDelivery, snapshotIdOf } from '../state-records/delivery-record.ts';
 import type { DeviceStateRecords } from '../state-records/device-state.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
@@ -38,27 +33,26 @@ import { decodeStampCeiling } from '../state-records/stamp-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import {
   decodeSubscriptions,
-  decodeSubscriptionsKey,
   encodeSubscriptions,
   subscriptionsKey,
 } from '../state-records/subscription-record.ts';
 import type { WillRecords } from '../state-records/will-record.ts';
 import { type CachedKind, RecordCache } from './record-cache.ts';
-import { SessionIndex, unpackChunks } from './session-index.ts';
+import { type IndexEntry, SessionIndex, unpackChunks } from './session-index.ts';
 import { SharedCheckpoints } from './shared-checkpoints.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
 /** Changes to a client's records. `null` deletes a record; an absent field leaves it unchanged. */
 export interface SessionChanges {
-  readonly session?: StoredSession | null;
+  readonly session?: StoredSession | null | undefined;
   /** Changed subscriptions by chunk number; see subscription-chunks.ts. An empty list deletes the chunk. */
-  readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]>;
+  readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]> | undefined;
   /** The full cursor snapshot, which the delivery record overrides. */
-  readonly base?: PositionSnapshot | null;
+  readonly base?: PositionSnapshot | null | undefined;
   /** The checkpoint to which `delivery` refers. It is written only if the state partition lacks it. */
-  readonly sharedSnapshot?: PositionSnapshot;
-  readonly delivery?: StoredDelivery | null;
-  readonly received?: StoredReceived | null;
+  readonly sharedSnapshot?: PositionSnapshot | undefined;
+  readonly delivery?: StoredDelivery | null | undefined;
+  readonly received?: StoredReceived | null | undefined;
 }
 
 export interface StoredRecords {
@@ -98,7 +92,19 @@ export const EMPTY_RECORDS: Omit<StoredRecords, 'session'> = {
   received: NO_RECEIVED,
 };
 
-export type SessionTable = Pick<StateTable, 'partitionOf' | 'stateOf' | 'read' | 'write' | 'writeDeferred'>;
+export type SessionTable = Pick<
+  StateTable,
+  'partitionOf' | 'stateOf' | 'read' | 'scan' | 'write' | 'writeDeferred'
+>;
+
+interface RecordLocation {
+  /** −1 if there is no such record. */
+  readonly offset: number;
+  readonly kind: CachedKind | undefined;
+}
+
+/** A scan always reads its first batch whole. */
+const ONE_BATCH_BYTES = 1;
 
 export class SessionStore {
   readonly index: SessionIndex;
@@ -120,7 +126,7 @@ export class SessionStore {
   /** The client IDs whose stored QoS 2 state names a scan that a cluster member left unfinished. */
   readonly unscanned = new Set<string>();
   /** Device states by client ID in the order of their last write, kept until they are taken. */
-  #loadedDevices: Map<string, Buffer> | undefined = new Map();
+  #loadedDevices: Map<string, string> | undefined = new Map();
   #table: SessionTable | undefined;
   #hasBacklogIndex = false;
   /** See stamp-record.ts. */
@@ -152,9 +158,9 @@ export class SessionStore {
 
   readonly devices: DeviceStateRecords = {
     take: () => {
-      const records = this.#loadedDevices ?? [];
+      const records = this.#loadedDevices;
       this.#loadedDevices = undefined;
-      return records;
+      return records === undefined ? [] : drainValues(records);
     },
     write: async (values) => {
       const table = this.#openTable;
@@ -182,7 +188,7 @@ export class SessionStore {
     this.#cache = new RecordCache(cacheBytes);
     this.#bases = new CursorBases(cacheBytes);
     this.#log = log;
-    this.index = new SessionIndex(clock, (owner) => isDeleted(users, owner));
+    this.index = new SessionIndex(clock, (owner) => isDeleted(users, owner), this.#cache);
   }
 
   /** Resolves when the state table has been replayed. */
@@ -190,6 +196,7 @@ export class SessionStore {
     const store = new SessionStore(hub, cacheBytes);
     store.#table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
+      borrowsRecords: true,
       apply: (partition, key, value, offset) => store.apply(partition, key, value, offset),
     });
     store.index.removeOrphans();
@@ -260,13 +267,20 @@ export class SessionStore {
     if (entry === undefined) return undefined;
     const partition = this.#openTable.partitionOf(clientId);
     const { cursorsOffset, deliveryOffset } = entry;
-    const [sessionValue, baseHead, deliveryValue, receivedValue, chunks] = await Promise.all([
-      this.#readCached(partition, entry.sessionOffset, clientId, 'session'),
-      this.#readCached(partition, cursorsOffset, clientId, 'baseHead'),
-      this.#readCached(partition, deliveryOffset, clientId, 'delivery'),
-      this.#readCached(partition, entry.receivedOffset, clientId, 'received'),
-      this.#readChunks(partition, clientId, entry.chunks),
-    ]);
+    const chunks = unpackChunks(entry.chunks);
+    const locations: RecordLocation[] = [
+      { offset: entry.sessionOffset, kind: 'session' },
+      { offset: cursorsOffset, kind: 'baseHead' },
+      { offset: deliveryOffset, kind: 'delivery' },
+      { offset: entry.receivedOffset, kind: 'received' },
+    ];
+    for (const { number, offset } of chunks)
+      locations.push({ offset, kind: number === 0 ? 'subscriptions' : undefined });
+    const [sessionValue, baseHead, deliveryValue, receivedValue, ...chunkValues] = await this.#readValues(
+      partition,
+      entry,
+      locations,
+    );
     if (sessionValue === undefined) return undefined;
     const { session, subscriptions } = decodeSession(sessionValue);
     const delivery = deliveryValue === undefined ? NO_DELIVERY : decodeDelivery(deliveryValue);
@@ -282,10 +296,10 @@ export class SessionStore {
     }
     const chunked: StoredSubscription[] = [];
     const chunkByFilter = new Map<string, number>();
-    for (const [chunkNumber, chunk] of chunks) {
-      for (const subscription of chunk) {
+    for (const [at, value] of chunkValues.entries()) {
+      for (const subscription of value === undefined ? [] : decodeSubscriptions(value)) {
         chunked.push(subscription);
-        chunkByFilter.set(subscription.filter, chunkNumber);
+        chunkByFilter.set(subscription.filter, chunks[at]!.number);
       }
     }
     return {
@@ -341,8 +355,12 @@ export class SessionStore {
 
   /** Like {@link read}, for the session record alone. */
   async readSession(clientId: string): Promise<StoredSession | undefined> {
-    const offset = this.index.get(clientId)?.sessionOffset ?? -1;
-    const value = await this.#readCached(this.#openTable.partitionOf(clientId), offset, clientId, 'session');
+    const entry = this.index.get(clientId);
+    if (entry === undefined) return undefined;
+    const partition = this.#openTable.partitionOf(clientId);
+    const [value] = await this.#readValues(partition, entry, [
+      { offset: entry.sessionOffset, kind: 'session' },
+    ]);
     return value && decodeSession(value).session;
   }
 
@@ -368,21 +386,6 @@ export class SessionStore {
     if (failure === undefined) return this.read(clientId);
     const code = failure.refused === 'not-leader' ? 'closed' : failure.refused;
     throw Object.assign(new Error(`Cannot upgrade session "${clientId}": ${failure.message}`), { code });
-  }
-
-  #readChunks(
-    partition: number,
-    clientId: string,
-    chunks: readonly number[],
-  ): Promise<(readonly [number, readonly StoredSubscription[]])[]> {
-    return Promise.all(
-      unpackChunks(chunks).map(async ({ number: chunkNumber, offset }) => {
-        const value = await (chunkNumber === 0
-          ? this.#readCached(partition, offset, clientId, 'subscriptions')
-          : this.#readValue(partition, offset));
-        return [chunkNumber, value === undefined ? [] : decodeSubscriptions(value)] as const;
-      }),
-    );
   }
 
   checkpointsOf(topicId: string): readonly LogPosition[] {
@@ -425,15 +428,29 @@ export class SessionStore {
     return this.#table as SessionTable;
   }
 
-  #readCached(
+  /** Returns a value for each location. Adjacent records are usually in one batch, and then share a read. */
+  async #readValues(
     partition: number,
-    offset: number,
-    clientId: string,
-    kind: CachedKind,
-  ): Buffer | undefined | Promise<Buffer | undefined> {
-    if (offset < 0) return undefined;
-    const isServing = this.#openTable.stateOf(partition) === 'serving';
-    return (isServing ? this.#cache.get(clientId, kind) : undefined) ?? this.#readValue(partition, offset);
+    entry: Readonly<IndexEntry>,
+    locations: readonly RecordLocation[],
+  ): Promise<(Buffer | undefined)[]> {
+    const table = this.#openTable;
+    const isServing = table.stateOf(partition) === 'serving';
+    const cached = locations.map(({ kind }) =>
+      isServing && kind ? this.#cache.get(entry, kind) : undefined,
+    );
+    const missing = locations.filter(({ offset }, at) => offset >= 0 && cached[at] === undefined);
+    if (missing.length === 0) return cached;
+    const byOffset = new Map<number, Buffer | undefined>(missing.map(({ offset }) => [offset, undefined]));
+    const keep = (_key: Buffer, value: Buffer | null, offset: number): void => {
+      if (value !== null && byOffset.has(offset)) byOffset.set(offset, Buffer.from(value));
+    };
+    const readRun = async ({ offset: first }: RecordLocation): Promise<void> => {
+      for (let offset = first, readEnd = first; byOffset.has(offset); offset++)
+        if (offset >= readEnd) readEnd = await table.scan(partition, offset, ONE_BATCH_BYTES, keep);
+    };
+    await Promise.all(missing.filter(({ offset }) => !byOffset.has(offset - 1)).map(readRun));
+    return locations.map(({ offset }, at) => cached[at] ?? byOffset.get(offset));
   }
 
   async #readValue(partition: number, offset: number): Promise<Buffer | undefined> {
@@ -442,19 +459,16 @@ export class SessionStore {
     return record?.value ?? undefined;
   }
 
+  /** Keeps no reference to the buffers. */
   apply(partition: number, key: Buffer, value: Buffer | null, offset: number): void {
     const id = idOfKey(key);
     switch (key[0]) {
       case RECORD_KIND.SESSION:
         this.index.applySession(id, value, offset);
-        this.#cache.apply(id, 'session', value);
         return;
-      case RECORD_KIND.SUBSCRIPTIONS: {
+      case RECORD_KIND.SUBSCRIPTIONS:
         this.index.applySubscriptions(key, value, offset);
-        const { number: chunkNumber, clientId } = decodeSubscriptionsKey(key);
-        if (chunkNumber === 0) this.#cache.apply(clientId, 'subscriptions', value);
         return;
-      }
       case RECORD_KIND.CHECKPOINT:
         this.#sharedCheckpointsOf(partition).applyCheckpoint(id, value, offset);
         return;
@@ -466,15 +480,12 @@ export class SessionStore {
         return;
       case RECORD_KIND.CURSORS:
         this.index.applyCursors(id, value, offset);
-        this.#cache.apply(id, 'baseHead', value?.subarray(0, SNAPSHOT_HEAD_BYTES) ?? null);
         return;
       case RECORD_KIND.DELIVERY:
-        this.#cache.apply(id, 'delivery', value);
         this.#sharedCheckpointsOf(partition).applyReference(id, this.index.applyDelivery(id, value, offset));
         return;
       case RECORD_KIND.RECEIVED:
         this.index.applyReceived(id, value, offset);
-        this.#cache.apply(id, 'received', value);
         if (value !== null && hasPublishScan(value)) this.unscanned.add(id);
         else this.unscanned.delete(id);
         return;
@@ -484,21 +495,21 @@ export class SessionStore {
         return;
       case RECORD_KIND.WILL:
         if (value === null) this.#loadedWills?.delete(id);
-        else this.#loadedWills?.set(id, value);
+        else this.#loadedWills?.set(id, Buffer.from(value));
         return;
       case RECORD_KIND.PRESENCE:
         if (value === null) this.#loadedPresence?.delete(id);
-        else this.#loadedPresence?.set(id, value);
+        else this.#loadedPresence?.set(id, Buffer.from(value));
         return;
       case RECORD_KIND.DEVICE:
         this.#loadedDevices?.delete(id);
-        if (value !== null) this.#loadedDevices?.set(id, value);
+        if (value !== null) this.#loadedDevices?.set(id, value.toString('latin1'));
         return;
       case RECORD_KIND.SHARED:
-        this.#applyGroup(id, { group: value ?? undefined });
+        this.#applyGroup(id, { group: value ? Buffer.from(value) : undefined });
         return;
       case RECORD_KIND.SHARED_CURSORS:
-        this.#applyGroup(id, { cursors: value ?? undefined });
+        this.#applyGroup(id, { cursors: value ? Buffer.from(value) : undefined });
         return;
       case RECORD_KIND.QOS2_CHECKPOINT:
         if (value === null) this.#checkpoints.delete(id);
@@ -507,6 +518,14 @@ export class SessionStore {
       default:
         this.#log.debug('mqtt-session-record-unknown', { kind: key[0] });
     }
+  }
+}
+
+/** Empties a map of Latin-1 strings, so that a fleet's records are not in memory both encoded and decoded. */
+function* drainValues(texts: Map<string, string>): Iterable<readonly [string, Buffer]> {
+  for (const [id, text] of texts) {
+    texts.delete(id);
+    yield [id, Buffer.from(text, 'latin1')];
   }
 }
 

@@ -362,7 +362,10 @@ export class LocalSessions implements Sessions {
       const failure =
         durable.expirySeconds === 0 && !session.writesReceipts
           ? await this.#remove(clientId)
-          : await this.store.write(clientId, { received: durable.received.snapshot(), ...changes });
+          : await this.store.write(clientId, {
+              ...changes,
+              received: this.#finalReceived(clientId, durable),
+            });
       if (failure === undefined) return;
       this.#hasFailedFinalWrite = true;
       this.#hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });
@@ -373,6 +376,14 @@ export class LocalSessions implements Sessions {
       this.#timers.schedule(clientId);
     });
     this.#finalWrites.set(clientId, finalWrite);
+  }
+
+  /** A session that does not publish at QoS 2 needs no record of that state. Releases up to 0.5.0 stored an empty one. */
+  #finalReceived(clientId: string, durable: DurableSession): SessionChanges['received'] {
+    const received = durable.received.snapshot();
+    if (durable.hasReceivedQos2 || received.publishes.length + received.completeUpTo.length > 0)
+      return received;
+    return this.store.index.get(clientId)?.receivedOffset === -1 ? undefined : null;
   }
 
   #assertDetached(clientId: string): void {

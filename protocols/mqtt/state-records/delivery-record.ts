@@ -104,10 +104,11 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   if (delivery.cursors !== undefined)
     writePositions(writer, replayEnds?.concat(delivery.cursors) ?? delivery.cursors);
   writer.integer(delivery.lastPacketId);
-  const topicIds = [...new Set(delivery.inFlight.map(({ topicId }) => topicId))];
-  const indexByTopicId = new Map(topicIds.map((topicId, index) => [topicId, index]));
-  writer.integer(topicIds.length);
-  for (const topicId of topicIds) writer.topicId(topicId);
+  const indexByTopicId = new Map<string, number>();
+  for (const { topicId } of delivery.inFlight)
+    if (!indexByTopicId.has(topicId)) indexByTopicId.set(topicId, indexByTopicId.size);
+  writer.integer(indexByTopicId.size);
+  for (const topicId of indexByTopicId.keys()) writer.topicId(topicId);
   writer.integer(delivery.inFlight.length);
   for (const { packetId, awaited, retain, wantsReceipt, topicId, partition, offset } of delivery.inFlight) {
     writer.integer(packetId);

@@ -153,6 +153,11 @@ export class RecordParser {
     return length > 0 ? this.#text(length) : decodeUuid(this.#bytes, this.#skip(UUID_BYTES));
   }
 
+  /** Skips length-prefixed bytes or a string. */
+  skipBytes(): void {
+    this.#skip(this.count(1));
+  }
+
   skipTopicId(): void {
     this.#skip(this.count(1) || UUID_BYTES);
   }

@@ -185,6 +185,17 @@ export function decodeSession(value: Buffer): {
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
 }
 
+/** Reads the fields that are indexed, without allocating the will. `willDelaySeconds` is −1 if there is none. */
+export function summarizeSession(value: Buffer) {
+  const { version, parser } = openRecord(value, SESSION_VERSION);
+  const { hasWill, hasOwner, expirySeconds, disconnectedAtMs } = readHead(parser);
+  const willDelaySeconds = hasWill ? skipWill(parser, version) : -1;
+  const owner = hasOwner ? readOwner(parser) : undefined;
+  const inlineSubscriptionCount =
+    version > 1 ? 0 : readList(parser, 4, () => readSubscription(parser)).length;
+  return { expirySeconds, disconnectedAtMs, willDelaySeconds, owner, inlineSubscriptionCount };
+}
+
 function readOwner(parser: RecordParser): Principal {
   try {
     const [name, listener, remoteAddress, generation, subject, loginRules] = unpack(
@@ -249,6 +260,17 @@ export function readWill(parser: RecordParser, version: number): StoredWill {
     delaySeconds,
     principal,
   };
+}
+
+/** Validates the fields of {@link readWill}, and returns the delay in seconds. */
+function skipWill(parser: RecordParser, version: number): number {
+  parser.skipBytes();
+  parser.skipBytes();
+  decodeQos(parser.byte());
+  parser.skipBytes();
+  const delaySeconds = parser.integer();
+  for (let strings = version === 1 ? 0 : 3; strings > 0; strings--) parser.skipBytes();
+  return delaySeconds;
 }
 
 function readPrincipal(parser: RecordParser): Principal | undefined {

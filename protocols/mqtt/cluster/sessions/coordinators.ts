@@ -46,6 +46,7 @@ export class Coordinators {
     const { hub, multiNode } = this.#options;
     this.table = await hub.stateTable({
       topic: SESSIONS_TOPIC,
+      borrowsRecords: true,
       apply: (partition, key, value, offset) => this.#states.get(partition)?.apply(key, value, offset),
       onState: (partition, state) => this.#onState(partition, state),
     });

@@ -5,6 +5,7 @@ import { Dispatcher } from '../../../../protocols/mqtt/delivery/dispatcher.ts';
 import { DUE_SESSIONS_MAX } from '../../../../protocols/mqtt/persistence/session-timers.ts';
 import { QueueSearch } from '../../../../protocols/mqtt/reader/queue-search.ts';
 import {
+  encodeReceived,
   encodeSession,
   RECORD_KIND,
   recordKey,
@@ -83,7 +84,7 @@ async function serveFleet(unrelated: number) {
 async function count(broker: Serving, work: () => Promise<unknown>) {
   const log = stateLogOf(broker);
   const ends = log.partitions.map(({ length }) => length);
-  const earlierReads = log.reads;
+  const earlierReads = log.reads + log.scans;
   const logReads = vi.spyOn(FakePartition.prototype, 'read').mockClear();
   const lookUps = vi.spyOn(QueueSearch.prototype, 'find').mockClear();
   const matches = vi.spyOn(SubscriptionTree.prototype, 'find').mockClear();
@@ -91,7 +92,7 @@ async function count(broker: Serving, work: () => Promise<unknown>) {
   const written = log.partitions.flatMap((records, partition) => records.slice(ends[partition]));
   const own = written.filter(({ key }) => 'subcr'.includes(String.fromCharCode(key[0]!)));
   return {
-    stateReads: log.reads - earlierReads,
+    stateReads: log.reads + log.scans - earlierReads,
     logReads: logReads.mock.calls.length,
     lookUps: lookUps.mock.calls.length,
     subscribersVisited: matches.mock.results.reduce((sum, { value }) => sum + value.subscriptions.length, 0),
@@ -102,10 +103,10 @@ async function count(broker: Serving, work: () => Promise<unknown>) {
 }
 
 describe.each([0, 1000])('a fleet beside %i unrelated partitions', (unrelated) => {
-  it('leaves with three small records per device', async () => {
+  it('leaves with two small records per device', async () => {
     const fleet = await serveFleet(unrelated);
     const costs = await count(fleet.broker, fleet.vanish);
-    expect(costs).toMatchObject({ stateReads: 0, records: 3 * DEVICES });
+    expect(costs).toMatchObject({ stateReads: 0, records: 2 * DEVICES });
     expect(costs.bytes).toBeLessThan(100 * DEVICES);
     expect(costs.checkpoints).toBeLessThanOrEqual(stateLogOf(fleet.broker).partitions.length);
   });
@@ -136,6 +137,57 @@ describe.each([0, 1000])('a fleet beside %i unrelated partitions', (unrelated) =
       expect(costs.bytes).toBeLessThan(200 * DEVICES);
     },
   );
+});
+
+describe('devices that sleep', () => {
+  async function serveSleepers(options: object = {}) {
+    onTestFinished(() => void vi.restoreAllMocks());
+    const broker = await serve(options);
+    let connect = (clientId: string, fields: object) => broker.client(5, { clientId, ...fields });
+    const wakeAll = async () => {
+      for (const name of NAMES) {
+        const device = await connect(name, { ...PERSISTENT, will: willOf(name) });
+        await subscribe(device, `devices/${name}/cmd/#`);
+        device.send(publishPacket(`devices/${name}/reading`));
+        await device.expect('puback');
+        await leave(device);
+      }
+      await settle();
+    };
+    const restart = async () => {
+      connect = await crash(broker, options);
+    };
+    await wakeAll();
+    return { broker, wakeAll, restart };
+  }
+
+  it('write three records per wake, and read none with a cache of 256 bytes each', async () => {
+    const { broker, wakeAll, restart } = await serveSleepers({ sessionCacheBytesMax: 256 * DEVICES });
+    await restart();
+    const costs = await count(broker, wakeAll);
+    expect(costs).toMatchObject({ records: 3 * DEVICES, stateReads: 0 });
+    expect(costs.bytes).toBeLessThan(128 * DEVICES);
+  });
+
+  it('read two batches per wake after their eviction from the cache', async () => {
+    const { broker, wakeAll } = await serveSleepers({ sessionCacheBytesMax: 1024 });
+    expect(await count(broker, wakeAll)).toMatchObject({ records: 3 * DEVICES, stateReads: 2 * DEVICES });
+  });
+
+  it('delete the empty QoS 2 state of release 0.5.0 once', async () => {
+    const { broker, wakeAll, restart } = await serveSleepers();
+    const log = stateLogOf(broker);
+    log.partitions
+      .find((records) => records.some(({ key }) => String(key) === 'sd0'))!
+      .push({
+        key: recordKey(RECORD_KIND.RECEIVED, 'd0'),
+        value: encodeReceived({ completeUpTo: [], publishes: [] }),
+      });
+    await restart();
+    expect(await count(broker, wakeAll)).toMatchObject({ records: 3 * DEVICES + 1 });
+    expect(log.live.has('rd0')).toBe(false);
+    expect(await count(broker, wakeAll)).toMatchObject({ records: 3 * DEVICES });
+  });
 });
 
 it('rebuilds an outdated topic index once, instead of scanning the log for every device', async () => {
@@ -317,13 +369,13 @@ describe('sessions that are due together', () => {
     await untilTrue(() => broker.hub.log.entries.length >= 50_000);
     await turns(10);
     expect([...log.live.keys()].filter((key) => key.startsWith('s'))).toEqual([]);
-    expect(log.reads).toBe(0);
+    expect(log.reads + log.scans).toBe(0);
   }, 60_000);
 
   it('publish the wills of a crash before any client is accepted', async () => {
     const { broker } = await restartWith(1000, withWill(0));
     expect(recordCount(broker, 'status')).toBe(1000);
-    expect(stateLogOf(broker).reads).toBe(0);
+    expect(stateLogOf(broker)).toMatchObject({ reads: 0, scans: 0 });
   });
 
   it("publish a will whose timer has not run yet before its device's CONNACK, and only then", async () => {
