@@ -1,9 +1,14 @@
 // The shipped HAProxy configuration in front of three nodes. Only its addresses and the path of the CA are replaced.
+
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { connect } from 'node:net';
+import { createServer as createHttpsServer } from 'node:https';
+import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
 import { createCertificates } from '../helpers/certificates.ts';
+import { Child } from '../helpers/child.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connectPacket, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { addressOf, freePort } from '../helpers/ports.ts';
@@ -13,6 +18,16 @@ import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts
 
 const SHIPPED = readFileSync(new URL('../../config/deploy/cluster/haproxy.cfg', import.meta.url), 'utf8');
 const DEVICE_ADDRESS = '127.0.0.9';
+
+async function writeConfig(directory: string, ca: string, serverOf: (nodeId: number) => string) {
+  const port = await freePort();
+  const file = join(directory, 'haproxy.cfg');
+  const config = SHIPPED.replace('bind :8883', `bind ${addressOf(port)}`)
+    .replace('/etc/haproxy/polylog-ca.pem', ca)
+    .replace(/polylog-(\d):8883 port 9643/g, (_, id) => serverOf(Number(id)));
+  writeFileSync(file, config);
+  return { port, file };
+}
 
 test('HAProxy moves the devices of a vanished node, with their sessions and addresses', async (context) => {
   const directory = temporaryDirectory();
@@ -25,15 +40,10 @@ test('HAProxy moves the devices of a vanished node, with their sessions and addr
   });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   await cluster.createTopic('commands', 3);
-  const port = await freePort();
-  const file = join(directory.path, 'haproxy.cfg');
-  const text = SHIPPED.replace('bind :8883', `bind ${addressOf(port)}`)
-    .replace('/etc/haproxy/polylog-ca.pem', ca)
-    .replace(/polylog-(\d):8883 port 9643/g, (_, id) => {
-      const hub = cluster.hubs[id - 1]!;
-      return `${hub.address('mqtt')} port ${hub.port('https')}`;
-    });
-  writeFileSync(file, text);
+  const { port, file } = await writeConfig(directory.path, ca, (nodeId) => {
+    const hub = cluster.hubs[nodeId - 1]!;
+    return `${hub.address('mqtt')} port ${hub.port('https')}`;
+  });
   const haproxy = cluster.startClient('haproxy', ['haproxy', '-db', '-n', '100', '-f', file]);
 
   // Without a keep alive, only HAProxy can end a connection to a silent node.
@@ -59,4 +69,30 @@ test('HAProxy moves the devices of a vanished node, with their sessions and addr
   expect(`${(await returned.expect('publish')).payload}`).toBe('open');
   expect(haproxy.log).toContain(`ready/node-${view.nodeId} is DOWN`);
   expect(haproxy.log).not.toContain('has no server available');
+});
+
+test('HAProxy uses the live nodes while none is ready', async () => {
+  const directory = temporaryDirectory();
+  onTestFinished(directory.remove);
+  const { cert, key, ca } = (await createCertificates(directory.path)).server.files;
+  const admin = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, ({ url }, response) =>
+    response.writeHead(url === '/health/live' ? 200 : 503).end(),
+  );
+  const mqtt = createServer((socket) =>
+    socket
+      .on('error', () => {})
+      .resume()
+      .end('node'),
+  );
+  const listen = async (server: Server) => {
+    onTestFinished(() => void server.close());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    return (server.address() as AddressInfo).port;
+  };
+  const node = `${addressOf(await listen(mqtt))} port ${await listen(admin)}`;
+  const { port, file } = await writeConfig(directory.path, ca, () => node);
+  const haproxy = new Child('haproxy', ['-db', '-n', '100', '-f', file]);
+  onTestFinished(() => void haproxy.kill('SIGKILL'));
+  await haproxy.waitFor(/backend '?ready'? has no server available/);
+  await until('a node is reached', async () => (await text(connect(port, '127.0.0.1'))) === 'node');
 });
