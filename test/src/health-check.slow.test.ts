@@ -12,13 +12,15 @@ it('runs the command only for TLS or after a failure', async () => {
   writeFileSync(join(path, 'polylog'), '#!/bin/sh\necho "$@"; exit 1\n', { mode: 0o755 });
   const hub = await startHub(path);
   onTestFinished(hub.stop);
-  const check = async (address: string) => {
+  const check = async (address: string, ...flags: string[]) => {
     const environment = { POLYLOG_ADMIN: address, PATH: `${path}:${process.env['PATH']}` };
     const script = join(OWN_CHECKOUT, 'config/deploy/health-check.cjs');
-    const { code, stdout } = await new Child(script, [], { environment }).finished;
+    const { code, stdout } = await new Child(script, flags, { environment }).finished;
     return `${code} ${stdout}`;
   };
   expect(await check(hub.adminUrl)).toBe('0 live\n');
   expect(await check(`https://127.0.0.1:${hub.adminPort}`)).toBe('1 health --live\n');
   expect(await check(`127.0.0.1:${hub.mqttPort}`)).toBe('1 health --live\n');
+  expect(await check(hub.adminUrl, '--ready')).toBe('0 ready\n');
+  expect(await check(`127.0.0.1:${hub.mqttPort}`, '--ready')).toBe('1 health\n');
 });

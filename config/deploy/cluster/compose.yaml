@@ -53,7 +53,7 @@ x-hub: &hub
     init: { condition: service_completed_successfully }
   # Healthy means registered and back in sync, so `up --wait` can pace a rolling restart.
   healthcheck:
-    test: [CMD, polylog, health]
+    test: [CMD, polylog-live, --ready]
     interval: 10s
     start_period: 10m
   stop_grace_period: 30s
