@@ -1,7 +1,11 @@
 // Configuration and clients for the tests of `[[bridge]]`.
 import { expect, onTestFinished } from 'vitest';
+import { BRIDGE_CLIENT_ID_PREFIX } from '../../protocols/mapping/bridge-names.ts';
 import type { BridgeView } from '../../protocols/port/index.ts';
+import type { TestHub } from '../helpers/hub.ts';
+import type { MockConnection } from '../helpers/mock-broker.ts';
 import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
+import { eventually } from '../helpers/wait.ts';
 import type { ReloadableHub } from '../src/lifecycle/reloadable-hub.ts';
 
 export const LISTENER = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n';
@@ -14,6 +18,21 @@ type HubWithApi = Pick<ReloadableHub, 'adminUrl'>;
 
 export async function itemsOf<Item>({ adminUrl }: HubWithApi, path: string): Promise<Item[]> {
   return ((await (await fetch(`${adminUrl}/api/v1/${path}`)).json()) as { items: Item[] }).items;
+}
+
+/** The bridge's lasting connection to a mock. In a new cluster, the first one can come from an earlier coordinator. */
+export function currentLink(
+  nodes: readonly TestHub[],
+  links: readonly MockConnection[],
+): Promise<MockConnection> {
+  return eventually(async () => {
+    const owner = nodes[0]!.broker.hub.cluster.coordinatorOf('session', `${BRIDGE_CLIENT_ID_PREFIX}up`);
+    const { broker } = nodes.find(({ broker }) => broker.hub.cluster.nodeId === owner)!;
+    expect(await broker.messaging!.bridges.list()).toMatchObject([{ state: 'connected' }]);
+    const open = links.filter(({ socket }) => socket.writable);
+    expect(open).toHaveLength(1);
+    return open[0]!;
+  });
 }
 
 export interface Reading {

@@ -7,10 +7,10 @@ import { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { startCluster, type TestCluster } from '../helpers/cluster.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
 import { kafkajsOn } from '../helpers/kafka-clients.ts';
-import { type MockConnection, startMockBroker } from '../helpers/mock-broker.ts';
+import { startMockBroker } from '../helpers/mock-broker.ts';
 import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
 import { StallFreeClock } from '../helpers/stall-free-clock.ts';
-import { bridgeTo, itemsOf, LISTENER, readingsOf } from './bridge-fixture.ts';
+import { bridgeTo, currentLink, itemsOf, LISTENER, readingsOf } from './bridge-fixture.ts';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -32,7 +32,6 @@ class SteppingClock extends StallFreeClock {
 const at = (time: number) => ({ properties: { userProperties: { 'polylog.timestamp': String(time) } } });
 
 describe.each(['one node', 'a cluster'])('on %s', (mode) => {
-  const links = new Queue<MockConnection>();
   let clock: SteppingClock;
   let remote: Awaited<ReturnType<typeof startMockBroker>>;
   let cluster: TestCluster | undefined;
@@ -42,12 +41,7 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
   beforeAll(async () => {
     clock = new SteppingClock();
     directory = await mkdtemp(join(tmpdir(), 'polylog-clocks-'));
-    remote = await startMockBroker({
-      subscribe(filters, link) {
-        links.push(link);
-        return filters.map(() => 1);
-      },
-    });
+    remote = await startMockBroker({});
     const toml = bridgeTo(remote.port, 'in = ["paths/#"]');
     const settings = ['storage.check_interval=100ms', 'mqtt.delayed_publish=true'];
     if (mode === 'a cluster') cluster = await startCluster({ toml: LISTENER + toml, settings, clock });
@@ -99,7 +93,12 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
     const userProperties = [{ name: 'polylog.timestamp', value: String(timeMs) }];
     await post('mqtt/publish', { topic: 'paths/http', payload: 'x', qos: 1, userProperties });
     const message = { payload: 'x', qos: 1, ...at(timeMs) };
-    (await links.next()).send({ cmd: 'publish', topic: 'paths/bridge', messageId: 1, ...message });
+    (await currentLink(cluster?.nodes ?? [node], remote.connections)).send({
+      cmd: 'publish',
+      topic: 'paths/bridge',
+      messageId: 1,
+      ...message,
+    });
     (await connect({ will: { topic: 'paths/will', ...message } })).client.stream.destroy();
     for (let count = 0; count < 7; count++) expect(await messages.next()).toMatchObject(at(timeMs));
     await publish('paths/microseconds', 'x', startMs * 1000);

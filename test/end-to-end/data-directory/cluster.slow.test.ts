@@ -5,6 +5,7 @@ import { SHARED_VOLUME_SETTINGS, startCluster, type TestCluster } from '../../he
 import { readAll } from '../../helpers/store-fixture.ts';
 import { WAIT } from '../../helpers/volume-pool.ts';
 import { createTopic, publish } from '../../src/cluster/records.ts';
+import { trackPathCalls } from './path-calls.ts';
 
 let cluster: TestCluster;
 afterEach(() => cluster.stop());
@@ -37,10 +38,13 @@ it.for([
 ] as const)(
   "elects another leader when a disk is mounted over the leader's directory, with %s",
   async ([, settings]) => {
+    const betweenCalls = trackPathCalls();
     const leader = await startWithRecord([...settings]);
     const { dataDirectory } = cluster.configOf(leader);
-    renameSync(dataDirectory, `${dataDirectory}-covered`);
-    mkdirSync(dataDirectory);
+    await betweenCalls(() => {
+      renameSync(dataDirectory, `${dataDirectory}-covered`);
+      mkdirSync(dataDirectory);
+    });
     await expect.poll(() => cluster.leaderOf('orders').nodeId, WAIT).not.toBe(leader);
     await expect.poll(() => publish(cluster.leaderOf('orders'), 'orders'), WAIT).toBe(2);
     await cluster.node(leader).stop();

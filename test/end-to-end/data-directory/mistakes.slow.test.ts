@@ -31,6 +31,7 @@ import {
   URL,
 } from '../../src/backup/points/fixture.ts';
 import { sinkToml } from '../../src/features/sinks/sink-hub.ts';
+import { trackPathCalls } from './path-calls.ts';
 import { contentsOf, filesOf, PARTITIONS, Site } from './site.ts';
 
 const OFFSET_COMMIT = 8;
@@ -105,9 +106,12 @@ it.for(['a stop', 'a new topic', 'a new segment'])(
     const disk = await busySite();
     await disk.stop();
     const contents = contentsOf(disk.data);
+    const betweenCalls = trackPathCalls();
     const site = await (await new Site().start()).create('orders');
-    renameSync(site.data, `${site.data}-covered`);
-    renameSync(disk.data, site.data);
+    await betweenCalls(() => {
+      renameSync(site.data, `${site.data}-covered`);
+      renameSync(disk.data, site.data);
+    });
     if (event === 'a new topic') await expect(site.create('other')).rejects.toThrow();
     if (event === 'a new segment') {
       await expect(site.write('orders', 1)).rejects.toThrow();

@@ -1,28 +1,22 @@
 // Live order across leaders. Each topic has one replica, so that only the ordering protocol connects the nodes.
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { ORDER_METHOD } from '../../../src/cluster/forwarding/ordering/messages.ts';
-import { bridgeTo, LISTENER } from '../../end-to-end/bridge-fixture.ts';
+import { bridgeTo, currentLink, LISTENER } from '../../end-to-end/bridge-fixture.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
-import { type MockConnection, startMockBroker } from '../../helpers/mock-broker.ts';
+import { startMockBroker } from '../../helpers/mock-broker.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
 
 const NODES = [1, 2, 3];
 let cluster: TestCluster;
 let remote: Awaited<ReturnType<typeof startMockBroker>>;
-const bridgeLinks = new Queue<MockConnection>();
 const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
 const peersOf = (nodeId: number) => hubOf(nodeId).cluster.multiNode!.peers;
 const partitionOn = (nodeId: number) => hubOf(nodeId).topics.get(`t${nodeId}`)!.partitions[0]!;
 const numbers = (count: number) => Array.from({ length: count }, (_, index) => index);
 
 beforeAll(async () => {
-  remote = await startMockBroker({
-    subscribe(filters, link) {
-      bridgeLinks.push(link);
-      return filters.map(() => 1);
-    },
-  });
+  remote = await startMockBroker({});
   cluster = await startCluster({ toml: LISTENER + bridgeTo(remote.port, 'in = ["+/x"]') });
   for (const id of NODES)
     await hubOf(1).topics.create({
@@ -101,7 +95,7 @@ it('orders a lone publish with one request to each other node', async () => {
 });
 
 it('keeps the order of a burst that arrives over a bridge', async () => {
-  const [take, link] = await Promise.all([subscriber(3), bridgeLinks.next()]);
+  const [take, link] = await Promise.all([subscriber(3), currentLink(cluster.nodes, remote.connections)]);
   for (const index of numbers(30))
     link.send({
       cmd: 'publish',

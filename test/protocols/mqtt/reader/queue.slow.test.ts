@@ -6,6 +6,7 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { startHub } from '../../../helpers/hub.ts';
 import { connect, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { eventually } from '../../../helpers/wait.ts';
 import { leave, message, PERSISTENT } from '../persistence/sessions-fixture.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
@@ -47,8 +48,13 @@ async function start(...settings: string[]) {
     },
     /** Checks the reported count, and that exactly these messages precede a new one. */
     async expectQueue(payloads: string[], skipped = 0) {
-      const reply = await fetch(`${running.adminUrl}/api/v1/mqtt/sessions/d7`);
-      expect(await reply.json()).toMatchObject({ queued: payloads.length, queuedIsEstimate: false });
+      // The hub estimates while it is building the index. Its first exact count must be right.
+      const queued = await eventually(async () => {
+        const session = await (await fetch(`${running.adminUrl}/api/v1/mqtt/sessions/d7`)).json();
+        expect(session.queuedIsEstimate).toBe(false);
+        return session.queued;
+      });
+      expect(queued).toBe(payloads.length);
       const device = await site.device();
       const packets: IPublishPacket[] = [];
       while (packets.length <= payloads.length) {
