@@ -3,6 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { UNSET_FUTURE_LIMIT } from '../../src/config/definitions/topic-configs.ts';
 import { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { startCluster, type TestCluster } from '../helpers/cluster.ts';
 import { startHub, type TestHub } from '../helpers/hub.ts';
@@ -115,6 +116,16 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
     await publish('strict/a', 'x', timestampMs);
     await expect(publish('strict/a', 'y', timestampMs + HOUR)).rejects.toMatchObject({ code: 0x99 });
     expect(await readingsOf(node, 'strict')).toEqual([{ value: 'x', timestampMs }]);
+  });
+
+  it("corrects a device's future time, but not a producer's, in a topic from Kafka before 4.0", async () => {
+    await create('imported', { 'message.timestamp.after.max.ms': UNSET_FUTURE_LIMIT });
+    const timestampMs = clock.now() + 2 * HOUR;
+    await (await connect()).publish('imported/a', 'x', timestampMs);
+    await post('topics/imported/records', { value: 'y', timestampMs });
+    const [device, producer] = await readingsOf(node, 'imported');
+    expect(device.timestampMs).toBeLessThanOrEqual(clock.now());
+    expect(producer.timestampMs).toBe(timestampMs);
   });
 
   it('gives Prometheus the current value of a fast device', async () => {

@@ -22,6 +22,11 @@ const INT_MAX = 2n ** 31n - 1n;
 const LONG_MAX = 2n ** 63n - 1n;
 /** Long.MAX_VALUE, which Kafka uses for "unlimited". */
 export const LONG_MAX_NUMBER = Number(LONG_MAX);
+/**
+ * The `message.timestamp.after.max.ms` of a topic from a Kafka without that limit. It accepts every producer's timestamp,
+ * but counts as unset for `polylog.timestamp`. Unlike a separate config, it is valid in earlier releases.
+ */
+export const UNSET_FUTURE_LIMIT = String(LONG_MAX - 1n);
 /** The maximum array length on the JVM. */
 const JVM_ARRAY_MAX = INT_MAX - 8n;
 

@@ -18,6 +18,7 @@ import {
   LONG_MAX_NUMBER,
   STRATEGY_CONFIG,
   splitConfigList,
+  UNSET_FUTURE_LIMIT,
   VALIDATION_CONFIG,
   VOLUMES_CONFIG,
   WRITERS_REGISTER_CONFIG,
@@ -133,6 +134,12 @@ export function describeTopicConfig(topic: ConfigValues, defaults: ConfigValues)
   );
 }
 
+/** Whether a user has chosen Kafka's rule for the future times of devices. */
+export function hasChosenFutureLimit(topic: ConfigValues, defaults: ConfigValues = {}): boolean {
+  const name = 'message.timestamp.after.max.ms';
+  return (topic[name] ?? defaults[name] ?? UNSET_FUTURE_LIMIT).trim() !== UNSET_FUTURE_LIMIT;
+}
+
 /** Resolves validated configs. Precedence: topic override, hub default, built-in default. */
 export function effectiveTopicConfig(
   topic: ConfigValues,
@@ -149,9 +156,7 @@ export function effectiveTopicConfig(
       effectiveValue('message.timestamp.type') === 'LogAppendTime' ? 'LogAppendTime' : 'CreateTime',
     messageTimestampBeforeMaxMs: parseLimit(effectiveValue('message.timestamp.before.max.ms')),
     messageTimestampAfterMaxMs: parseLimit(effectiveValue('message.timestamp.after.max.ms')),
-    ...([topic, defaults].some((values) => Object.hasOwn(values, 'message.timestamp.after.max.ms')) && {
-      hasChosenFutureLimit: true,
-    }),
+    ...(hasChosenFutureLimit(topic, defaults) && { hasChosenFutureLimit: true }),
     minInsyncReplicas: Math.min(Number(effectiveValue('min.insync.replicas')), replicas),
     validation:
       bindings !== undefined || isSet(VALIDATION_CONFIG)

@@ -63,3 +63,12 @@ it('does not read the records between a future timestamp and the start', async (
   expect(await startAt(clock.now() - 10)).toBe(1 + 63 * 8);
   expect(read.mock.calls.length).toBeLessThan(20);
 });
+
+it('bounds the search through future records, and skips none that arrived in time', async () => {
+  const { append, startAt, clock } = await open(1 << 24);
+  for (let count = 0; count < 4; count++) await append([HOUR, 0, HOUR]);
+  for (let count = 0; count < 16; count++) await append([HOUR], { value: 'x'.repeat(1 << 19) });
+  await append([-HOUR]);
+  // A complete search would also find offset 11, which is dated after the time.
+  expect(await startAt(clock.now() - 10)).toBe(12);
+});
