@@ -28,8 +28,8 @@ export interface Block extends Offsets {
   /** Undefined if only the timestamps are known. */
   readonly buckets: PackedBuckets | undefined;
   readonly bucketBytes: number;
-  /** The GUID by ID of each schema that decoded a value. */
-  readonly schemas?: ReadonlyMap<number, string> | undefined;
+  /** The GUID by ID of each schema that decoded a value, and undefined for one that was missing. */
+  readonly schemas?: ReadonlyMap<number, string | undefined> | undefined;
 }
 
 export function isOutside({ minMs, maxMs }: Pick<Block, 'minMs' | 'maxMs'>, range: TimeRange): boolean {

@@ -1,16 +1,20 @@
 // Adds the readings of encoded values (registered schemas and Sparkplug B) to a block, on the main thread.
 import type { ValueDecoder } from '../../protocols/port/index.ts';
 import { encodedValue, type TopicValue } from '../features/schemas/decoding/encoded-record.ts';
+import { readSchemaId } from '../features/schemas/formats/wire.ts';
 import { type Block, BUCKET_BYTES_MAX } from './block.ts';
 import { BucketTable } from './buckets.ts';
 import { MessageReader, plainValue, type ReadingOptions } from './message-reader.ts';
 
 /** Matches the decoder's reasons for a value beyond one of its limits. An integer with too many bits is malformed. */
 const BEYOND_LIMIT = /\b(exceeds|more than) \d+ (?!bits)/;
+/** Arbitrary bytes can look like IDs, so a block remembers only this many missing schemas. */
+const MISSING_SCHEMAS_MAX = 100;
 
 export interface DecodingOptions extends ReadingOptions {
   readonly decoder: ValueDecoder;
   readonly partition: number;
+  /** Empty if the registry has no such schema. */
   guidOf(schemaId: number): string;
   mayRead(topic: string): boolean;
   isStopped(): boolean;
@@ -41,7 +45,7 @@ export async function decodeRecords(
   const reader = new MessageReader(options);
   const table = new BucketTable().addAll(block.buckets!);
   const bytesMax = table.byteLength + BUCKET_BYTES_MAX;
-  const schemas = new Map<number, string>();
+  const schemas = new Map<number, string | undefined>();
   let isFinal = true;
   let outage: string | undefined;
   for (const value of values) {
@@ -64,7 +68,12 @@ export async function decodeRecords(
       if (schemaId !== undefined) schemas.set(schemaId, options.guidOf(schemaId));
     } else if (result.refused === 'unavailable') outage = result.reason;
     else if (BEYOND_LIMIT.test(result.reason)) reader.skip();
-    else reader.read(undefined);
+    else {
+      reader.read(undefined);
+      const id = readSchemaId(value.header ?? value.value)?.id;
+      if (id !== undefined && options.guidOf(id) === '' && schemas.size < MISSING_SCHEMAS_MAX)
+        schemas.set(id, undefined);
+    }
     isFinal &&= result === undefined || (result.refused === undefined && result.warning === undefined);
   }
   return {

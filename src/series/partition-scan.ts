@@ -241,7 +241,7 @@ export class PartitionScan {
   #find(key: string, offsets: Offsets): Block[] {
     return this.#isCacheValid
       ? this.#query.engine.cache.find(key, offsets, this.partition.logStartOffset, (block) =>
-          this.#query.hasLostSchema(block),
+          this.#query.hasChangedSchema(block),
         )
       : [];
   }

@@ -106,8 +106,8 @@ export class RunningQuery {
     return !access.enforced || access.allowsMqtt(this.options.principal, 'read', mqttTopic, kafkaTopic);
   }
 
-  /** Whether a schema that decoded the block has since been deleted, or has become unreadable for the caller. */
-  hasLostSchema({ schemas: used }: Block): boolean {
+  /** Whether the caller has lost a schema that decoded the block, or has gained one that was missing. */
+  hasChangedSchema({ schemas: used }: Block): boolean {
     const { schemas } = this.engine.hub;
     const guids = this.#readableGuids;
     for (const [id, guid] of used ?? []) {
