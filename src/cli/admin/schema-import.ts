@@ -44,6 +44,7 @@ class Import {
       (await this.#attempt(`The reservation of IDs 1 to ${maxId}`, () =>
         this.#admin.request('PUT', '/schemas/max-id', { body: { maxId } }),
       ));
+    await this.#moveEarlyVersions();
     const imported = await this.#addVersions(versions);
     for (const one of imported.toReversed().filter(({ deleted }) => deleted))
       await this.#attempt(`The deletion of ${nameOf(one)}`, () => this.#delete(one));
@@ -61,6 +62,55 @@ class Import {
       failures: this.#failures,
       warnings: this.#warnings,
     };
+  }
+
+  /**
+   * A producer that registers between the reservation of the IDs and their import takes a version number of the source.
+   * Its versions keep their IDs and move after the source's, where a later registration would have put them.
+   */
+  async #moveEarlyVersions(): Promise<void> {
+    await this.#attempt('The list of subjects', async () => {
+      const subjects = await this.#admin.request<string[]>('GET', '/subjects?deleted=true');
+      const bySubject = new Map(subjects.map((subject): [string, Version[]] => [subject, []]));
+      for (const version of this.#source.versions) bySubject.get(version.subject)?.push(version);
+      for (const [subject, wanted] of bySubject)
+        if (wanted.length > 0)
+          await this.#attempt(`The renumbering of ${subject}`, () => this.#makeRoom(subject, wanted));
+    });
+  }
+
+  async #makeRoom(subject: string, wanted: readonly Version[]): Promise<void> {
+    const path = `${subjectPath(subject)}/versions`;
+    const get = <Reply>(from: string) => this.#admin.request<Reply>('GET', from);
+    const numbers = await get<number[]>(`${path}?deleted=true`);
+    const early: Version[] = [];
+    for (const number of numbers.toReversed()) {
+      const version = await get<Version>(`${path}/${number}?deleted=true`);
+      if (version.id <= this.#source.maxId) break;
+      early.unshift(version);
+    }
+    const lastWanted = Math.max(...wanted.map(({ version }) => version));
+    const blocked = wanted.find(({ version }) => version >= (early[0]?.version ?? Infinity));
+    // If the hub has used the ID itself, it was not reserved, and the two registries have separate histories.
+    if (blocked === undefined || (await get(`/schemas/ids/${blocked.id}`).catch(ignoring('40403')))) return;
+    // A reference names a version by its number.
+    for (const { version } of early)
+      if ((await get<number[]>(`${path}/${version}/referencedby`).catch(ignoring('40401', '40402')))?.length)
+        return;
+    const live = (await get<number[]>(path).catch(ignoring('40401'))) ?? [];
+    for (const [index, old] of early.entries()) {
+      const moved = { ...old, version: Math.max(lastWanted, ...numbers) + 1 + index };
+      // The copy comes first, so that the ID always has a version.
+      await this.#add(moved);
+      if (!live.includes(old.version)) await this.#delete(moved);
+      await this.#delete(old);
+      await this.#inImportMode(subject, () =>
+        this.#admin.request('DELETE', `${path}/${old.version}?permanent=true`),
+      );
+      this.#warnings.push(
+        `${nameOf(old)} was registered before this import. It is now version ${moved.version} with the same ID, and its compatibility with the imported versions was not checked.`,
+      );
+    }
   }
 
   async #addVersions(versions: readonly Version[]): Promise<Version[]> {

@@ -114,6 +114,28 @@ it('does not attach a schema to another one than it referred to', async () => {
   expect((await call('GET /schemas/ids/41')).status).toBe(404);
 });
 
+it('moves the versions that were registered after the reservation behind the imported ones', async () => {
+  await call('PUT /schemas/max-id', { maxId: 44 });
+  await call('PUT /config/early', { compatibility: 'NONE' });
+  for (const name of ['R42', 'Withdrawn']) await register('early', avro(name));
+  await call('DELETE /subjects/early/versions/2');
+  const file = JSON.stringify([version('early', 42), { ...version('early', 43), version: 2 }]);
+  for (const isFirst of [true, false]) {
+    const { exitCode, err } = await run('-', file);
+    expect([exitCode, err.includes('It is now version 3')], err).toEqual([0, isFirst]);
+    const { body } = await call('GET /schemas?subjectPrefix=early&deleted=true');
+    expect(body.map(({ version, id }) => `${version}:${id}`)).toEqual(['1:42', '2:43', '3:45', '4:46']);
+    expect((await call('GET /subjects/early/versions')).body).toEqual([1, 2, 3]);
+  }
+});
+
+it('does not move a version that another schema refers to', async () => {
+  await register('base', avro('Base'));
+  await register('derived', avroReferringTo('Base', 'base'));
+  expect((await run('-', JSON.stringify([version('base', 44)]))).err).toContain('has another schema');
+  expect((await call('GET /subjects/base/versions?deleted=true')).body).toEqual([1]);
+});
+
 const pair = [version('layout-a', 50), version('layout-b', 51)];
 const indented = (value: unknown) => JSON.stringify(value, null, 2);
 
