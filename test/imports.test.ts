@@ -35,7 +35,10 @@ const PROTOCOL_IMPORTS = [
   [/^src\/cli\/(bench|demo)\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
   [/^src\/cli\/credentials\/kafka-login\.ts$/, /^protocols\/kafka\/client\//],
   [/^src\/import\//, /^protocols\/kafka\/(client\/|wire\/|messages\/|records\/|error-codes)/],
-  [/^src\/import\//, /^protocols\/kafka\/(coordinator-state|groups\/state-records|security\/acls)\.ts$/],
+  [
+    /^src\/import\//,
+    /^protocols\/kafka\/(configs\/broker-configs|coordinator-state|groups\/state-records|security\/acls)\.ts$/,
+  ],
   [/^src\/features\/sinks\/writers\/kafka/, /^protocols\/kafka\/(client\/|messages\/|error-codes)/],
 ];
 

@@ -25,13 +25,14 @@ interface Access {
   readonly omitted: readonly string[];
 }
 
-export async function readAccess(source: KafkaSource): Promise<Access> {
+export async function readAcls(source: KafkaSource): Promise<readonly Acl[]> {
   const { errorCode, resources } = await source.request(DESCRIBE_ACLS, ALL_ACLS);
-  // Without Describe on the cluster, Kafka would also omit groups from its lists without an error.
   if (errorCode !== ERROR_CODES.SECURITY_DISABLED) checkErrorCode(errorCode, 'the ACLs');
-  const { rules, omitted } = toRules(
-    resources.flatMap(({ acls, ...resource }) => acls.map((acl) => ({ ...resource, ...acl }))),
-  );
+  return resources.flatMap(({ acls, ...resource }) => acls.map((acl) => ({ ...resource, ...acl })));
+}
+
+export async function readAccess(source: KafkaSource, acls: readonly Acl[]): Promise<Access> {
+  const { rules, omitted } = toRules(acls);
   return {
     rules,
     omitted: [...omitted, ...(await listLogins(source, rules)), ...(await listQuotas(source))],
@@ -74,7 +75,8 @@ export function ruleWarnings(rules: readonly AccessRuleView[]): string[] {
 }
 
 async function listLogins(source: KafkaSource, rules: readonly AccessRuleView[]): Promise<string[]> {
-  const scram = await source.request(DESCRIBE_USER_SCRAM_CREDENTIALS, { users: null }).catch(ifUnsupported);
+  // An empty list also means all users. Kafka never answers an unauthorized request that has a null list.
+  const scram = await source.request(DESCRIBE_USER_SCRAM_CREDENTIALS, { users: [] }).catch(ifUnsupported);
   const users = new Set([...(scram?.results ?? []), ...rules].map(({ user }) => user));
   const names = [...users].filter((user) => user !== '*' && user !== ANONYMOUS).sort();
   const known =

@@ -6,9 +6,10 @@ import { effectiveLogConfig } from '../hub/topics/configs.ts';
 import { PartitionCopy } from './partition-copy.ts';
 import type { PlannedTopic } from './plan.ts';
 import type { SourcePartition } from './positions.ts';
+import type { SchemaIds } from './schema-ids.ts';
 import type { KafkaSource } from './source.ts';
 
-const CONCURRENT_PARTITIONS = 4;
+export const CONCURRENT_PARTITIONS = 4;
 
 export interface ImportProgress {
   readonly totalOffsets: number;
@@ -19,6 +20,7 @@ export interface ImportProgress {
 interface CopiedPartition extends SourcePartition {
   readonly records: number;
   readonly bytes: number;
+  readonly diskBytes: number;
   readonly invalidTimestamps: number;
   readonly oldestSegmentTimestampMs: number;
 }
@@ -34,6 +36,7 @@ export async function copyTopics(
   source: KafkaSource,
   logs: ImportedLogs,
   planned: readonly PlannedTopic[],
+  schemaIds: SchemaIds,
   onProgress: (progress: ImportProgress) => void = () => {},
 ): Promise<CopiedTopic[]> {
   const topics = new Map<string, CopiedTopic>();
@@ -57,21 +60,22 @@ export async function copyTopics(
   const copyPartition = async (original: SourcePartition): Promise<void> => {
     source.signal.throwIfAborted();
     const { topic, partition } = original;
-    const { config, partitions, redirects } = topics.get(topic)!;
-    const log = logs.create(topic, partition, original.startOffset, effectiveLogConfig(config, {}));
+    const { limits, partitions, redirects } = topics.get(topic)!;
+    const log = logs.create(topic, partition, original.startOffset, limits);
     const copy = new PartitionCopy(source, original, log);
     await copy.copy(counter('copiedOffsets'));
-    const records = await copy.compare(
-      (record) => redirects.add(partition, record),
-      counter('comparedRecords'),
-    );
+    const records = await copy.compare((record) => {
+      redirects.add(partition, record);
+      schemaIds.add(record);
+    }, counter('comparedRecords'));
     const { startOffset, invalidTimestamps } = copy;
-    const { byteSize: bytes, oldestSegmentTimestampMs } = log;
+    const { byteSize: bytes, diskBytes, oldestSegmentTimestampMs } = log;
     partitions[partition] = {
       ...original,
       startOffset,
       records,
       bytes,
+      diskBytes,
       invalidTimestamps,
       oldestSegmentTimestampMs,
     };
@@ -92,8 +96,8 @@ function review(topic: CopiedTopic, nowMs: number): CopiedTopic {
   const config = { ...topic.config };
   const { deletes, retentionBytes, retentionMs } = effectiveLogConfig(config, {});
   const warnings: string[] = [];
-  // Kafka counts batches as their producers compressed them, so the same limit would hold fewer records.
-  const largestBytes = partitions.reduce((max, { bytes }) => Math.max(max, bytes), 0);
+  // The copy can be larger than Kafka's files, and the same limit would then hold fewer records.
+  const largestBytes = partitions.reduce((max, { diskBytes }) => Math.max(max, diskBytes), 0);
   if (deletes && largestBytes > retentionBytes) {
     config['retention.bytes'] = String(largestBytes);
     warnings.push(

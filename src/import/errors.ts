@@ -1,7 +1,7 @@
 import { ERROR_CODES, errorName } from '../../protocols/kafka/error-codes.ts';
 
 /** Only `unreachable` and `unavailable` are retried. `unsupported` means that a broker lacks an API version. */
-type ImportErrorCode = 'unreachable' | 'unavailable' | 'unsupported' | 'in-use' | 'failed';
+type ImportErrorCode = 'unreachable' | 'unavailable' | 'unsupported' | 'in-use' | 'denied' | 'failed';
 
 export class ImportError extends Error {
   readonly code: ImportErrorCode;
@@ -30,9 +30,19 @@ const RETRIABLE_CODES: readonly number[] = [
 export function checkErrorCode(errorCode: number, subject: string): void {
   if (errorCode === ERROR_CODES.NONE) return;
   const name = errorName(errorCode);
-  const fix = name.endsWith('AUTHORIZATION_FAILED')
-    ? ' The login needs Read and DescribeConfigs on the topics, and Describe on the groups and the cluster.'
-    : '';
-  const code = RETRIABLE_CODES.includes(errorCode) ? 'unavailable' : 'failed';
-  throw new ImportError(code, `Cannot read ${subject}: ${name}.${fix}`);
+  const message = `Cannot read ${subject}: ${name}.`;
+  if (name.endsWith('AUTHORIZATION_FAILED'))
+    throw new ImportError(
+      'denied',
+      `${message} The login needs Read and DescribeConfigs on the topics, and Describe on the groups and the cluster. With --topics, Read on those topics is enough.`,
+    );
+  throw new ImportError(RETRIABLE_CODES.includes(errorCode) ? 'unavailable' : 'failed', message);
 }
+
+/** Whether one item cannot be read although Kafka is available. */
+export function isFinal(error: unknown): error is ImportError {
+  return error instanceof ImportError && (error.code === 'denied' || error.code === 'failed');
+}
+
+/** Resolves with undefined, and reports the note, if the login may not read something that the import can do without. */
+export type IfPermitted = <Result>(reading: Promise<Result>, note: string) => Promise<Result | undefined>;

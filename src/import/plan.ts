@@ -2,22 +2,41 @@
 import { randomUUID } from 'node:crypto';
 import type { AccessRuleView } from '../../protocols/port/index.ts';
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
-import { illegalTopicName, isReservedTopicName } from '../config/definitions/topic-names.ts';
-import type { ConfigValues } from '../hub/topics/configs.ts';
-import { readAccess } from './access.ts';
-import { ImportError } from './errors.ts';
+import type { SegmentLimits } from '../../storage/import/index.ts';
+import { type ConfigValues, effectiveLogConfig } from '../hub/topics/configs.ts';
+import { readAccess, readAcls, ruleWarnings } from './access.ts';
+import { readBrokerConfigs, toSettings } from './broker-settings.ts';
+import { type IfPermitted, ImportError } from './errors.ts';
 import { findActivity, readPositions, type SourceGroup, type SourcePartition } from './positions.ts';
+import { REGISTRY_TOPIC } from './schema-ids.ts';
+import { mayHideTopics, selectorOf } from './selection.ts';
 import type { KafkaSource } from './source.ts';
-import { readConfigs, toOverrides } from './topic-configs.ts';
+import { KEEP_ALL, readConfigs, TIMESTAMP_AFTER, toDefaults, toOverrides } from './topic-configs.ts';
 
 const CONCURRENT_REQUESTS = 16;
 const KAFKA_STATE_TOPICS = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
-const REGISTRY_TOPIC = '_schemas';
+const UNREAD = {
+  acls: 'The ACLs: they need Describe on the cluster. Add rules with polylog access allow.',
+  groups: 'Groups may be hidden: Kafka lists only those that the login may describe.',
+  topics:
+    'Topics may be hidden: Kafka lists only those that the login may describe. Use a super user, or name each topic in --topics.',
+  settings: "The brokers' settings, such as num.partitions: they need DescribeConfigs on the cluster.",
+  configs: (topic: string) =>
+    `The configs of topic "${topic}": they need DescribeConfigs on the topic. The copy keeps all records until you set its retention and cleanup.policy.`,
+};
+
+export interface PlanOptions {
+  /** Topic names in which `*` matches any text. Undefined selects all topics. */
+  readonly topics?: readonly string[] | undefined;
+  /** False leaves all segments uncompressed. */
+  readonly compresses?: boolean;
+}
 
 export interface PlannedTopic {
   readonly name: string;
   readonly topicId: string;
   readonly config: ConfigValues;
+  readonly limits: SegmentLimits;
   readonly partitions: readonly SourcePartition[];
 }
 
@@ -26,34 +45,57 @@ export interface ImportPlan {
   readonly groups: readonly SourceGroup[];
   readonly rules: readonly AccessRuleView[];
   readonly omitted: readonly string[];
+  readonly unread: readonly string[];
+  readonly warnings: readonly string[];
+  readonly toml: string;
+  /** Whether the source has a registry's topic that is not copied. */
+  readonly skipsRegistry: boolean;
   /** Reads the source's offsets again, and describes the clients that still use it. */
   findActivity(): Promise<string[]>;
 }
 
-/** @param patterns topic names in which `*` matches any text; undefined selects all topics */
 export async function planImport(
   source: KafkaSource,
-  patterns: readonly string[] | undefined,
+  { topics: patterns, compresses = true }: PlanOptions,
 ): Promise<ImportPlan> {
+  const unread = new Set<string>();
+  // An import of a whole cluster must be complete. A selection may be all that a tenant is allowed.
+  const ifPermitted: IfPermitted = (reading, note) =>
+    reading.catch((error: unknown) => {
+      if (patterns === undefined || !(error instanceof ImportError) || error.code !== 'denied') throw error;
+      return void unread.add(note);
+    });
   // Not retried, so that a wrong address or login fails at once.
   await source.refresh();
-  const access = await source.retrying(() => readAccess(source));
+  const acls = await ifPermitted(
+    source.retrying(() => readAcls(source)),
+    UNREAD.acls,
+  );
+  if (acls === undefined) unread.add(UNREAD.groups);
+  const access = await source.retrying(() => readAccess(source, acls ?? []));
   const names = source.topics.map(({ name }) => name ?? '').sort();
   const isSelected = selectorOf(names, patterns);
-  const positions = await readPositions(source, isSelected);
+  if (await mayHideTopics(source, acls, patterns)) unread.add(UNREAD.topics);
+  const positions = await readPositions(source, isSelected, ifPermitted);
   const byTopic = new Map<string, SourcePartition[]>();
   for (const partition of positions.partitions) {
     if (!byTopic.has(partition.topic)) byTopic.set(partition.topic, []);
     byTopic.get(partition.topic)!.push(partition);
   }
-  const topics = await mapConcurrently([...byTopic], CONCURRENT_REQUESTS, async ([name, partitions]) => ({
-    name,
-    topicId: randomUUID(),
-    partitions,
-    ...toOverrides(name, await readConfigs(source, name)),
-  }));
+  const inherited = {};
+  const topics = await mapConcurrently([...byTopic], CONCURRENT_REQUESTS, async ([name, partitions]) => {
+    const entries = await ifPermitted(readConfigs(source, name), UNREAD.configs(name));
+    const { config, omitted } = entries ? toOverrides(name, entries) : { config: KEEP_ALL, omitted: [] };
+    Object.assign(inherited, toDefaults(entries ?? []));
+    const limits = { ...effectiveLogConfig(config, {}), ...(!compresses && { compresses }) };
+    return { name, topicId: randomUUID(), partitions, config, limits, omitted };
+  });
+  const brokerConfigs = await readBrokerConfigs(source);
+  const settings = toSettings(brokerConfigs ?? [], inherited);
   const omitted = new Set([
     ...access.omitted,
+    ...(brokerConfigs === undefined ? [UNREAD.settings] : []),
+    ...settings.omitted,
     ...topics.flatMap((topic) => topic.omitted),
     ...positions.shareGroups.map(
       (name) => `Share group ${JSON.stringify(name)}: let it finish its records in Kafka.`,
@@ -68,30 +110,20 @@ export async function planImport(
     omitted.add(
       'Replicas: each partition has one, until you create a cluster and run polylog partitions rebalance.',
     );
+  const warnings = [...ruleWarnings(access.rules), ...settings.warnings];
+  if (topics.some(({ config }) => TIMESTAMP_AFTER in config) || settings.toml.includes(TIMESTAMP_AFTER))
+    warnings.push(
+      `Where ${TIMESTAMP_AFTER} is set, the hub does not correct an MQTT device's future polylog.timestamp. Remove it where Kafka producers are less than an hour ahead.`,
+    );
   return {
     topics,
     groups: positions.groups,
     rules: access.rules,
     omitted: [...omitted],
-    findActivity: async () => findActivity(positions, await readPositions(source, isSelected)),
+    unread: [...unread].sort(),
+    warnings,
+    toml: settings.toml,
+    skipsRegistry: skipped.includes(REGISTRY_TOPIC),
+    findActivity: async () => findActivity(positions, await readPositions(source, isSelected, ifPermitted)),
   };
-}
-
-function selectorOf(
-  names: readonly string[],
-  patterns: readonly string[] | undefined,
-): (name: string) => boolean {
-  // A name becomes a directory, so an illegal one must never be selected.
-  const isImportable = (name: string): boolean =>
-    illegalTopicName(name) === undefined && !isReservedTopicName(name);
-  if (patterns === undefined) return isImportable;
-  const expressions = patterns.map((pattern) => {
-    const expression = new RegExp(`^${pattern.replace(/[^\w*]/g, '\\$&').replace(/\*+/g, '.*')}$`);
-    if (names.some((name) => expression.test(name) && isImportable(name))) return expression;
-    throw new ImportError(
-      'failed',
-      `"${pattern}" matches no topic that can be imported. To list the topics, use --dry-run without --topics.`,
-    );
-  });
-  return (name) => isImportable(name) && expressions.some((expression) => expression.test(name));
 }

@@ -4,7 +4,7 @@ import { OFFSETS_TOPIC } from '../../protocols/kafka/coordinator-state.ts';
 import { ERROR_CODES } from '../../protocols/kafka/error-codes.ts';
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { Address } from '../config/address.ts';
-import { checkErrorCode, ImportError } from './errors.ts';
+import { checkErrorCode, type IfPermitted, ImportError } from './errors.ts';
 import { ISOLATION, LIST_GROUPS, LIST_OFFSETS, OFFSET_FETCH } from './requests.ts';
 import type { KafkaSource } from './source.ts';
 
@@ -24,7 +24,8 @@ export interface PartitionId {
 export interface SourcePartition extends PartitionId {
   readonly startOffset: number;
   readonly endOffset: number;
-  readonly hasOpenTransaction: boolean;
+  /** Below `endOffset` while a transaction is open. */
+  readonly stableOffset: number;
 }
 
 export interface SourceGroup {
@@ -51,19 +52,22 @@ const byPartition = (a: PartitionId, b: PartitionId): number =>
 export async function readPositions(
   source: KafkaSource,
   isSelected: (topic: string) => boolean,
+  ifPermitted: IfPermitted,
 ): Promise<Positions> {
   const ids = await source.retrying(async () => {
     await source.refresh();
     return listPartitions(source, isSelected);
   });
-  const partitions = await mapConcurrently(ids, CONCURRENT_REQUESTS, async (id) => {
-    const startOffset = await readOffset(source, id, 'start');
-    const endOffset = await readOffset(source, id, 'end');
-    const hasOpenTransaction = (await readOffset(source, id, 'stable')) < endOffset;
-    return { ...id, startOffset, endOffset, hasOpenTransaction };
-  });
+  const partitions = await mapConcurrently(ids, CONCURRENT_REQUESTS, (id) => readPartition(source, id));
   const names = new Set(ids.map(partitionName));
-  return { partitions, ...(await source.retrying(() => readGroups(source, names))) };
+  return { partitions, ...(await source.retrying(() => readGroups(source, names, ifPermitted))) };
+}
+
+export async function readPartition(source: KafkaSource, id: PartitionId): Promise<SourcePartition> {
+  const startOffset = await readOffset(source, id, 'start');
+  const endOffset = await readOffset(source, id, 'end');
+  const stableOffset = Math.min(await readOffset(source, id, 'stable'), endOffset);
+  return { ...id, startOffset, endOffset, stableOffset };
 }
 
 function listPartitions(source: KafkaSource, isSelected: (topic: string) => boolean): PartitionId[] {
@@ -97,6 +101,7 @@ export function readOffset(
 async function readGroups(
   source: KafkaSource,
   partitionNames: ReadonlySet<string>,
+  ifPermitted: IfPermitted,
 ): Promise<Omit<Positions, 'partitions'>> {
   // No broker would list the groups of a leaderless partition.
   for (const { topic, partition } of listPartitions(source, (name) => name === OFFSETS_TOPIC))
@@ -111,7 +116,11 @@ async function readGroups(
       CONCURRENT_REQUESTS,
       async ({ groupId, protocolType, groupState }) => {
         if (protocolType === 'share') return void shareGroups.add(groupId);
-        const committed = await readCommitted(source, broker, groupId, partitionNames);
+        const committed = await ifPermitted(
+          readCommitted(source, broker, groupId, partitionNames),
+          `The offsets of group ${JSON.stringify(groupId)}: they need Describe on the group.`,
+        );
+        if (committed === undefined) return;
         const hasMembers = groupState !== 'Empty' && groupState !== 'Dead';
         if (committed.offsets.length > 0 || committed.hasOpenTransaction)
           groups.set(groupId, { groupId, protocolType, hasMembers, ...committed });
@@ -159,7 +168,7 @@ export function findActivity(before: Positions, now: Positions): string[] {
   };
   const written = changed(({ partitions }) => partitions.map((log) => [partitionName(log), log.endOffset]));
   const open = [
-    ...now.partitions.filter(({ hasOpenTransaction }) => hasOpenTransaction).map(partitionName),
+    ...now.partitions.filter(({ stableOffset, endOffset }) => stableOffset < endOffset).map(partitionName),
     ...now.groups.filter(({ hasOpenTransaction }) => hasOpenTransaction).map(groupName),
   ];
   const consuming = [

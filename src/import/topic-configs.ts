@@ -6,11 +6,23 @@ import { DESCRIBE_CONFIGS } from './requests.ts';
 import type { KafkaSource } from './source.ts';
 
 const TOPIC_RESOURCE = 2;
-const CONFIG_SOURCE = { topic: 1, default: 5 };
+export const CONFIG_SOURCE = { topic: 1, default: 5 };
 /** Set even if they equal the built-in defaults, so that the hub's `[topics.config]` cannot delete imported records. */
 const ALWAYS_SET = ['cleanup.policy', 'retention.bytes', 'retention.ms'];
+/** Replaced by the two limits below in Kafka 3.6 (KIP-937), and removed in 4.0. */
+export const TIMESTAMP_DIFFERENCE = 'message.timestamp.difference.max.ms';
+export const TIMESTAMP_AFTER = 'message.timestamp.after.max.ms';
+const TIMESTAMP_LIMITS = [TIMESTAMP_AFTER, 'message.timestamp.before.max.ms'];
+const UNLIMITED = String(2n ** 63n - 1n);
 
-interface ConfigEntry {
+/** For a topic whose configs are unknown. Any other retention could delete records that Kafka would keep. */
+export const KEEP_ALL: ConfigValues = {
+  'cleanup.policy': 'delete',
+  'retention.bytes': '-1',
+  'retention.ms': '-1',
+};
+
+export interface ConfigEntry {
   readonly name: string;
   readonly value: string | null;
   readonly configSource: number;
@@ -31,7 +43,7 @@ export function toOverrides(
 ): { readonly config: ConfigValues; readonly omitted: readonly string[] } {
   const config: Record<string, string> = {};
   const omitted: string[] = [];
-  for (const { name, value, configSource } of entries) {
+  for (const { name, value, configSource } of withTimestampLimits(entries)) {
     const isOverride = configSource === CONFIG_SOURCE.topic;
     const isBuiltIn = !isOverride && value === DEFINITION_BY_NAME.get(name)?.default;
     if (value === null || (isBuiltIn && !ALWAYS_SET.includes(name))) continue;
@@ -39,11 +51,33 @@ export function toOverrides(
     if (reason === undefined) config[name] = value;
     if (reason !== undefined && configSource !== CONFIG_SOURCE.default)
       omitted.push(`${name}=${value} of ${isOverride ? `topic "${topic}"` : 'the brokers'}: ${reason}.`);
-    // Only the value shows a broker's setting: Kafka reports `log.retention.hours` as a default.
-    if (reason === undefined && !isOverride && !isBuiltIn)
-      omitted.push(`${name}=${value} as the default of new topics: set it in [topics.config].`);
   }
   return { config, omitted };
+}
+
+/** The inherited configs that differ from the hub's. Only the value shows that: `log.retention.hours` counts as a default. */
+export function toDefaults(entries: readonly ConfigEntry[]): ConfigValues {
+  const defaults: Record<string, string> = {};
+  for (const { name, value, configSource } of withTimestampLimits(entries)) {
+    if (value === null || configSource === CONFIG_SOURCE.topic) continue;
+    if (value !== DEFINITION_BY_NAME.get(name)?.default && reasonToOmit(name, value) === undefined)
+      defaults[name] = value;
+  }
+  return defaults;
+}
+
+/** As in Kafka 3.6 to 3.9, the old config applies in each direction that has no limit of its own. */
+function withTimestampLimits(entries: readonly ConfigEntry[]): readonly ConfigEntry[] {
+  const byName = new Map(entries.map((entry) => [entry.name, entry]));
+  const difference = byName.get(TIMESTAMP_DIFFERENCE);
+  if (!difference?.value) return entries;
+  byName.delete(TIMESTAMP_DIFFERENCE);
+  for (const name of TIMESTAMP_LIMITS) {
+    const { value, configSource } = byName.get(name) ?? {};
+    if ((value ?? UNLIMITED) !== UNLIMITED) continue;
+    byName.set(name, { ...difference, name, ...(configSource === CONFIG_SOURCE.topic && { configSource }) });
+  }
+  return [...byName.values()];
 }
 
 function reasonToOmit(name: string, value: string): string | undefined {

@@ -5,6 +5,7 @@ import { logMetadataFiles } from '../backup/log-cut.ts';
 import type { RestoreTarget } from '../backup/restore-target.ts';
 import { fileOf } from '../backup/snapshot.ts';
 import { assert } from '../base/assert.ts';
+import { decompressedView } from '../compressed/either-form.ts';
 import { StorageError } from '../errors.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
@@ -18,12 +19,16 @@ import { COMPRESSED_SEGMENT_BYTES_MAX } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { StateRecord } from '../state/state-table.ts';
 import { IMPORT_LEADER_EPOCH, ImportEncoder, type ImportedBatch, type ImportedRecords } from './batches.ts';
+import { compressSegment } from './compression.ts';
 
 const WRITE_BYTES = 1024 * 1024;
 /** A short `segment.ms` would otherwise give each batch of a compacted topic its own file. */
 const SEGMENT_SPAN_MIN_MS = 24 * 3_600_000;
 
-export type SegmentLimits = Pick<LogConfig, 'segmentBytes' | 'segmentMs'>;
+export type SegmentLimits = Pick<LogConfig, 'segmentBytes' | 'segmentMs' | 'compresses'>;
+
+export const segmentBytesMax = ({ segmentBytes }: SegmentLimits): number =>
+  Math.min(segmentBytes, COMPRESSED_SEGMENT_BYTES_MAX);
 
 interface WrittenSegment {
   readonly path: string;
@@ -61,6 +66,8 @@ export class ImportedLogs {
 /** Empty batches cover the offsets between batches. Calls must not overlap. No file stays open between them. */
 export class ImportedLog {
   byteSize = 0;
+  /** The size of the finished segments' files. It is below `byteSize` if one is compressed. */
+  diskBytes = 0;
   readonly #target: RestoreTarget;
   readonly #directory: string;
   readonly #limits: SegmentLimits;
@@ -99,7 +106,7 @@ export class ImportedLog {
     assert(startOffset <= endOffset, 'logStart <= logEnd');
     if (this.#segments.length === 0 && endOffset > this.#endOffset) await this.#roll(-1);
     this.#skipTo(endOffset);
-    await this.#write(true);
+    await this.#finishSegment();
     const position = { leaderEpoch: IMPORT_LEADER_EPOCH, startOffset, endOffset };
     for (const [name, content] of logMetadataFiles(position, this.#segments, undefined))
       await this.#target.write(fileOf(`${this.#directory}/${name}`, content));
@@ -109,7 +116,7 @@ export class ImportedLog {
   async *read(): AsyncGenerator<BatchCursor> {
     const cursor = new BatchCursor();
     for (const { path, byteSize } of this.#segments) {
-      for await (const part of inspectBatches(nodeFileSystem, path, byteSize)) {
+      for await (const part of inspectBatches(decompressedView(nodeFileSystem), path, byteSize)) {
         if (part.kind === 'invalid')
           throw new StorageError('corrupt', `${path} is damaged at byte ${part.position}; check the disk`);
         const { bytes, view, at, byteLength } = part;
@@ -126,22 +133,21 @@ export class ImportedLog {
     this.#endOffset = batch.endOffset;
     const segment = this.#segments.at(-1)!;
     segment.maxTimestampMs = Math.max(segment.maxTimestampMs, batch.maxTimestampMs);
-    if (this.#pendingBytes >= WRITE_BYTES) await this.#write(false);
+    if (this.#pendingBytes >= WRITE_BYTES) await this.#write(segment);
   }
 
   /** Rolls by record time too, so that retention deletes old records about when the source would have. */
   #needsSegment({ bytes, maxTimestampMs }: ImportedBatch): boolean {
     const segment = this.#segments.at(-1);
-    const { segmentBytes, segmentMs } = this.#limits;
     return (
       segment === undefined ||
-      segment.byteSize + bytes.length > Math.min(segmentBytes, COMPRESSED_SEGMENT_BYTES_MAX) ||
-      maxTimestampMs - segment.firstTimestampMs > Math.max(segmentMs, SEGMENT_SPAN_MIN_MS)
+      segment.byteSize + bytes.length > segmentBytesMax(this.#limits) ||
+      maxTimestampMs - segment.firstTimestampMs > Math.max(this.#limits.segmentMs, SEGMENT_SPAN_MIN_MS)
     );
   }
 
   async #roll(firstTimestampMs: number): Promise<void> {
-    await this.#write(true);
+    await this.#finishSegment();
     const [leaderEpoch, baseOffset] = [IMPORT_LEADER_EPOCH, this.#endOffset];
     const name = names.segmentFileName(leaderEpoch, baseOffset);
     const path = await this.#target.write(fileOf(`${this.#directory}/${name}`, ''));
@@ -162,10 +168,22 @@ export class ImportedLog {
     this.byteSize += bytes.length;
   }
 
-  async #write(flush: boolean): Promise<void> {
+  async #finishSegment(): Promise<void> {
     const segment = this.#segments.at(-1);
     if (segment === undefined) return;
-    await fs.appendFile(segment.path, Buffer.concat(this.#pending), { flush });
+    await this.#write(segment);
+    const fileBytes = this.#limits.compresses
+      ? await compressSegment(segment.path, this.#endOffset)
+      : undefined;
+    if (fileBytes === undefined) {
+      const file = await fs.open(segment.path, 'r+');
+      await file.sync().finally(() => file.close());
+    }
+    this.diskBytes += fileBytes ?? segment.byteSize;
+  }
+
+  async #write(segment: WrittenSegment): Promise<void> {
+    await fs.appendFile(segment.path, Buffer.concat(this.#pending));
     this.#pending = [];
     this.#pendingBytes = 0;
   }

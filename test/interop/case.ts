@@ -25,6 +25,7 @@ export type ProgramName =
   | 'systemd-notify'
   | 'kafka-tools'
   | 'kafka-broker'
+  | 'kafka-broker-2.8'
   | 'postgres'
   | 'etcd'
   | 'java-clients'

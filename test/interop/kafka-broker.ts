@@ -12,9 +12,14 @@ const jars: JarSet = {
   pom: join(import.meta.dirname, 'kafka-broker', 'pom.xml'),
   directory: process.env['POLYLOG_KAFKA_BROKER_LIBS'] ?? join(cacheDirectory, 'kafka-broker'),
 };
+const oldJars: JarSet = {
+  pom: join(import.meta.dirname, 'kafka-broker-2.8', 'pom.xml'),
+  directory: join(cacheDirectory, 'kafka-broker-2.8'),
+};
 
 /** Returns the reason if the broker is unavailable. */
 export const prepareKafkaBroker = (): Promise<string | undefined> => prepareJars(jars);
+export const prepareOldKafkaBroker = (): Promise<string | undefined> => prepareJars(oldJars);
 
 /** Test batches have a fixed, old timestamp, so Kafka's first retention check, 30 s after its start, would delete them. */
 export const NO_RETENTION_CHECKS = { 'log.initial.task.delay.ms': 3_600_000 };
@@ -65,12 +70,7 @@ export async function startKafkaBroker(
     'share.coordinator.state.topic.min.isr': 1,
     ...settings,
   };
-  writeFileSync(
-    properties,
-    Object.entries(lines)
-      .map(([name, value]) => `${name}=${value}\n`)
-      .join(''),
-  );
+  writeProperties(properties, lines);
   const program = (className: string, ...args: string[]): string[] =>
     javaArguments([join(jars.directory, '*')], className, args, jvmOptions);
   const format = ['format', '-t', KAFKA_CLUSTER_ID, '-c', properties, ...formatArguments];
@@ -91,4 +91,56 @@ export async function startKafkaBroker(
       directory.remove();
     },
   };
+}
+
+/** Starts Kafka 2.8 and its ZooKeeper. */
+export async function startOldKafkaBroker(
+  settings: Readonly<Record<string, string | number>>,
+): Promise<KafkaBroker> {
+  const directory = temporaryDirectory();
+  const [port, clientPort] = [await freePort(), await freePort()];
+  const start = (className: string, lines: object): Child => {
+    const properties = join(directory.path, `${className}.properties`);
+    writeProperties(properties, lines);
+    const args = javaArguments([join(oldJars.directory, '*')], className, [properties]);
+    return new Child('java', ['-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaServer=info', ...args], {
+      timeoutMs: 3_600_000,
+    });
+  };
+  const zooKeeper = start('org.apache.zookeeper.server.ZooKeeperServerMain', {
+    dataDir: join(directory.path, 'zookeeper'),
+    clientPort,
+    clientPortAddress: '127.0.0.1',
+    'admin.enableServer': false,
+  });
+  const broker = start('kafka.Kafka', {
+    'broker.id': 1,
+    'zookeeper.connect': `127.0.0.1:${clientPort}`,
+    'zookeeper.connection.timeout.ms': 120_000,
+    listeners: `PLAINTEXT://127.0.0.1:${port}`,
+    'log.dirs': join(directory.path, 'data'),
+    'offsets.topic.replication.factor': 1,
+    ...settings,
+  });
+  await broker.waitFor(/KafkaServer id=1\] started/, 120_000);
+  return {
+    port,
+    pid: broker.pid,
+    async stop() {
+      for (const child of [broker, zooKeeper]) {
+        child.kill('SIGKILL');
+        await child.finished;
+      }
+      directory.remove();
+    },
+  };
+}
+
+function writeProperties(path: string, values: object): void {
+  writeFileSync(
+    path,
+    Object.entries(values)
+      .map(([name, value]) => `${name}=${value}\n`)
+      .join(''),
+  );
 }

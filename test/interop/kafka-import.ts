@@ -1,4 +1,4 @@
-// `polylog import kafka` against Apache Kafka, with an authorizer, TLS and SCRAM.
+// `polylog import kafka` against Apache Kafka, with an authorizer, TLS and SCRAM, and against Kafka 2.8.
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,10 +20,22 @@ import {
   withAdmin,
 } from '../src/import/site.ts';
 import type { InteropCase } from './case.ts';
-import { NO_RETENTION_CHECKS, startKafkaBroker } from './kafka-broker.ts';
+import { NO_RETENTION_CHECKS, startKafkaBroker, startOldKafkaBroker } from './kafka-broker.ts';
+import {
+  compressesAndEstimates,
+  copiesForTenant,
+  findsOldFormats,
+  PASSWORD,
+  printsBrokerSettings,
+  reportsHiddenTopics,
+  reservesSchemaIds,
+  runChecks,
+  SITE_SETTINGS,
+  translatesTimestampLimits,
+  USERS,
+} from './kafka-import-checks.ts';
 import { kafkaTool } from './kafka-tools.ts';
 
-const PASSWORD = 'kafka-password';
 const CODECS = ['gzip', 'snappy', 'lz4', 'zstd'];
 const READ_ORDERS = {
   resourceType: 2,
@@ -35,12 +47,12 @@ const READ_ORDERS = {
 };
 
 export const kafkaImport: InteropCase = {
-  name: 'import from Apache Kafka: Java and KafkaJS groups continue with no gap or repeat',
+  name: 'import from Apache Kafka: Java and KafkaJS groups continue with no gap or repeat; schemas, logins, sizes, settings',
   needs: ['kafka-broker', 'kafka-tools', 'kcat'],
-  timeoutMs: 240_000,
+  timeoutMs: 600_000,
   async run() {
     const directory = temporaryDirectory();
-    const { broker, startImport } = await startSource(directory.path);
+    const { broker, argumentsFor, startImport } = await startSource(directory.path);
     const { port } = broker;
     try {
       const acl = ['User:app', 'Group:ops'].map((principal) => ({ ...READ_ORDERS, principal }));
@@ -65,8 +77,8 @@ export const kafkaImport: InteropCase = {
 
       const command = startImport();
       equal((await command.finished).code, 0, command.output);
-      match(command.output, /Imported 11 topics, 2 groups and 1 ACL /);
-      match(command.output, /ACL of Group:ops.*\n.*Known users: "app", "root"/);
+      match(command.output, /Imported 11 topics, 2 groups and 1 ACL .* The copy matches Kafka/);
+      match(command.output, /ACL of Group:ops.*\n.*Known users: "app", "narrow", "root"/);
       const hub = await startHubProcess(directory.path, '[kafka]\ngroup_initial_rebalance_delay = "0s"\n');
       try {
         for (const topic of [...CODECS, 'state', 'appended', 'orders', 'payments'])
@@ -81,9 +93,34 @@ export const kafkaImport: InteropCase = {
       } finally {
         await hub.stop();
       }
+      return await runChecks({ port, argumentsFor }, [
+        reservesSchemaIds,
+        reportsHiddenTopics,
+        copiesForTenant,
+        compressesAndEstimates,
+        printsBrokerSettings,
+      ]);
     } finally {
       await broker.stop();
       directory.remove();
+    }
+  },
+};
+
+export const oldKafkaImport: InteropCase = {
+  name: 'import from Apache Kafka 2.8: timestamp limits, old message formats, settings',
+  needs: ['kafka-broker-2.8'],
+  timeoutMs: 300_000,
+  async run() {
+    const { port, stop } = await startOldKafkaBroker(SITE_SETTINGS);
+    try {
+      await until('the controller', async () =>
+        equal((await withAdmin(port, (admin) => admin.describeCluster())).controller, 1),
+      );
+      const source = { port, argumentsFor: () => `${addressOf(port)} data` };
+      return await runChecks(source, [translatesTimestampLimits, findsOldFormats, printsBrokerSettings]);
+    } finally {
+      await stop();
     }
   },
 };
@@ -96,6 +133,7 @@ async function startSource(directory: string) {
   const listeners = `PLAINTEXT://${addressOf(port)},SECURE://${addressOf(securePort)}`;
   const settings = {
     ...NO_RETENTION_CHECKS,
+    ...SITE_SETTINGS,
     listeners: `${listeners},CONTROLLER://${addressOf(controllerPort)}`,
     'advertised.listeners': listeners,
     'listener.security.protocol.map': 'CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SECURE:SASL_SSL',
@@ -106,18 +144,19 @@ async function startSource(directory: string) {
       'org.apache.kafka.common.security.scram.ScramLoginModule required;',
     'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
     'super.users': 'User:ANONYMOUS;User:root',
-    'log.retention.hours': 90 * 24,
     'log.cleaner.backoff.ms': 200,
-    'group.initial.rebalance.delay.ms': 0,
-    'offsets.topic.num.partitions': 3,
     'transaction.state.log.num.partitions': 1,
   };
-  const formatArguments = ['--add-scram', `SCRAM-SHA-512=[name=root,password=${PASSWORD}]`];
+  const formatArguments = USERS.flatMap((user) => [
+    '--add-scram',
+    `SCRAM-SHA-512=[name=${user},password=${PASSWORD}]`,
+  ]);
   const broker = await startKafkaBroker(settings, undefined, { port, controllerPort, formatArguments });
-  const login = ['--ca', caFile, '--user', 'root', '--mechanism', 'scram-sha-512'];
-  const args = [OWN_PROGRAM, 'import', 'kafka', addressOf(securePort), 'data', '--watch', '0', ...login];
+  const argumentsFor = (user: string) =>
+    `${addressOf(securePort)} data --ca ${caFile} --user ${user} --mechanism scram-sha-512`;
+  const args = [OWN_PROGRAM, 'import', 'kafka', ...argumentsFor('root').split(' '), '--watch', '0'];
   const options = { workingDirectory: directory, environment: { POLYLOG_PASSWORD: PASSWORD } };
-  return { broker, startImport: () => new Child(process.execPath, args, options) };
+  return { broker, argumentsFor, startImport: () => new Child(process.execPath, args, options) };
 }
 
 /** The broker compresses these batches itself. */

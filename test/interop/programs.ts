@@ -3,7 +3,7 @@ import { isInstalled } from '../helpers/child.ts';
 import type { ProgramName } from './case.ts';
 import { prepareGo } from './go-clients.ts';
 import { prepareAvroJava, prepareJavaClients, prepareMqttJava } from './java.ts';
-import { prepareKafkaBroker } from './kafka-broker.ts';
+import { prepareKafkaBroker, prepareOldKafkaBroker } from './kafka-broker.ts';
 import { prepareKafkaTools } from './kafka-tools.ts';
 import { prepareSequences } from './mqtt-sequences/mqtt-sequences.ts';
 import { preparePostgres } from './postgres-server.ts';
@@ -19,6 +19,7 @@ import { prepareJsSerializers } from './serializers.ts';
 type PreparedName =
   | 'kafka-tools'
   | 'kafka-broker'
+  | 'kafka-broker-2.8'
   | 'postgres'
   | 'java-clients'
   | 'java-mqtt'
@@ -49,6 +50,7 @@ const INSTALLED_BY: Readonly<Record<Exclude<ProgramName, PreparedName>, string>>
 const PREPARED_BY: Readonly<Record<PreparedName, () => Promise<string | undefined>>> = {
   'kafka-tools': prepareKafkaTools,
   'kafka-broker': prepareKafkaBroker,
+  'kafka-broker-2.8': prepareOldKafkaBroker,
   postgres: preparePostgres,
   'java-clients': prepareJavaClients,
   'java-mqtt': prepareMqttJava,

@@ -18,7 +18,7 @@ import { imageCases } from './image.ts';
 import { secureInit } from './init.ts';
 import { javaClients } from './java-clients.ts';
 import { jestCases } from './jest.ts';
-import { kafkaImport } from './kafka-import.ts';
+import { kafkaImport, oldKafkaImport } from './kafka-import.ts';
 import { kafkaSecurity } from './kafka-security.ts';
 import { kafkaToMqtt } from './kafka-to-mqtt.ts';
 import { kafkaWriterCase } from './kafka-writer.ts';
@@ -96,6 +96,7 @@ const cases: readonly InteropCase[] = [
   lostTailCase,
   restoreCase,
   kafkaImport,
+  oldKafkaImport,
   ...restarts,
   ...bridges,
   ...bridgeLimits,

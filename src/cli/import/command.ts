@@ -27,7 +27,7 @@ export function addImportCommands({ program, io, finish }: CommandLine): void {
     .description("copy Kafka's topics, groups and ACLs, with the same offsets")
     .argument('<brokers>', 'HOST:PORT, or several with commas', parseBrokers)
     .argument('<directory>', 'new or empty data directory')
-    .option('--dry-run', 'show what would be imported, and write nothing')
+    .option('--dry-run', 'show what would be imported and its size, and write nothing')
     .option(
       '--topics <names>',
       'only these topics, with commas; * matches any text (repeatable)',
@@ -40,6 +40,7 @@ export function addImportCommands({ program, io, finish }: CommandLine): void {
       5,
     )
     .option('--node-id <id>', "the hub's server.node_id", integerUpTo(NODE_ID_MAX), 1)
+    .option('--no-compression', 'leave the segments uncompressed')
     .option('--tls', 'use TLS (default: if a CA or certificate is given)')
     .option('--no-tls', 'do not use TLS')
     .addOption(outputOption('table'))

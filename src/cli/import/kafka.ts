@@ -22,6 +22,7 @@ export interface ImportFlags extends CredentialOptions, Pick<AdminOptions, 'outp
   readonly topics?: readonly string[];
   readonly watch: number;
   readonly nodeId: number;
+  readonly compression: boolean;
   readonly tls?: boolean;
 }
 
@@ -45,6 +46,7 @@ export async function runImport(
       directory: path.resolve(io.workingDirectory, directory),
       nodeId: flags.nodeId,
       topics: flags.topics,
+      compresses: flags.compression,
       isDryRun,
       watchMs: flags.watch * 1000,
       signal: io.interrupted,
@@ -75,14 +77,14 @@ function toCommandError(error: Error): CommandError {
 }
 
 function formatReport(report: ImportReport, directory: string, isDryRun: boolean): string {
-  const { topics, groups, aclCount } = report;
+  const { topics, groups, aclCount, unread, toml, space } = report;
   const headings = [
     'TOPIC',
     'PARTITIONS',
     'CLEANUP',
     'RETENTION.MS',
     'OFFSETS',
-    ...(isDryRun ? [] : ['RECORDS', 'SIZE']),
+    ...(isDryRun ? ['ESTIMATED SIZE'] : ['RECORDS', 'SIZE']),
   ];
   const rows = topics.map(({ name, config, partitions }) => {
     const total = (field: keyof ReportedPartition): number =>
@@ -93,17 +95,32 @@ function formatReport(report: ImportReport, directory: string, isDryRun: boolean
       config['cleanup.policy'] ?? null,
       config['retention.ms'] ?? null,
       total('endOffset') - total('startOffset'),
-      ...(isDryRun ? [] : [total('records'), formatByteCount(total('bytes'))]),
+      ...(isDryRun
+        ? [formatByteCount(total('estimatedBytes'))]
+        : [total('records'), formatByteCount(total('diskBytes'))]),
     ];
   });
   const contents = `${counted(topics.length, 'topic')}, ${counted(groups.length, 'group')} and ${counted(aclCount, 'ACL')} to ${directory}`;
+  const verdict =
+    unread.length === 0
+      ? 'The copy matches Kafka.'
+      : 'The copied records are exact, but the import may be incomplete.';
   return [
     table(headings, rows),
-    isDryRun ? `Would import ${contents}.\n` : `Imported ${contents}. The copy matches Kafka.\n`,
+    space ? `Would import ${contents}.\n${formatSpace(space)}\n` : `Imported ${contents}. ${verdict}\n`,
+    ...section('Not readable with this login:', unread),
     ...section('Not imported:', report.omitted),
+    ...section("To keep Kafka's settings, merge these into polylog.toml:", toml.split('\n').filter(Boolean)),
     ...section('Warnings:', report.warnings),
     ...section('The import would be refused now:', report.refusals),
   ].join('\n');
+}
+
+function formatSpace(space: NonNullable<ImportReport['space']>): string {
+  const [size, peak, free] = [space.estimatedBytes, space.estimatedPeakBytes, space.freeBytes].map((bytes) =>
+    formatByteCount(bytes),
+  );
+  return `Estimated disk space: ${size}, and ${peak} during the import. The disk has ${free} free.`;
 }
 
 const counted = (count: number, noun: string): string => `${count} ${noun}${count === 1 ? '' : 's'}`;

@@ -19,6 +19,7 @@ import { OWN_PROGRAM, temporaryDirectory } from '../../helpers/hub-process.ts';
 import { inspect } from '../../helpers/inspect.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { addressOf, freePort, LOOPBACK } from '../../helpers/ports.ts';
+import { avro, registryAt } from '../../helpers/schema-registry.ts';
 import { startSecureHub, TEST_ACTOR } from '../../helpers/secure-hub.ts';
 import { captureCommand } from '../cli/run-command.ts';
 import {
@@ -30,7 +31,9 @@ import {
   deleteRecords,
   fillSite,
   numbered,
+  readings,
   recordsOf,
+  registration,
   send,
   using,
 } from './site.ts';
@@ -116,6 +119,7 @@ describe('the copy', () => {
   });
 
   it('becomes a cluster without a first start', async () => {
+    await send(port, 'registry', [registration({ subject: 'old', version: 1, id: 7 })]);
     await imported('');
     const cluster = new TestCluster(directory, { settings: [] });
     onTestFinished(() => cluster.stop());
@@ -131,6 +135,8 @@ describe('the copy', () => {
     for (const command of ['partitions rebalance --replication-factor 2', 'nodes drain 1'])
       expect(await captureCommand(command, '', io)).toMatchObject({ exitCode: 0 });
     await checkSite(port, cluster.node(2).kafkaPort);
+    const registry = registryAt(cluster.node(2).adminUrl);
+    expect((await registry('POST /subjects/new/versions', avro('New'))).body).toMatchObject({ id: 8 });
   }, 60_000);
 
   it('lets KafkaJS reach the end of a topic that ends with a transaction', async () => {
@@ -191,6 +197,36 @@ describe('the copy', () => {
     ]);
   });
 
+  it.each([
+    ['packed', '', {}, true],
+    ['by-flag', ' --no-compression', {}, false],
+    ['by-config', '', { 'compression.type': 'uncompressed' }, false],
+  ])(
+    'of the topic %s has about the size that the dry run estimates',
+    async (topic, flag, config, isCompressed) => {
+      await createTopic(port, topic, { 'segment.bytes': '1048576', ...config });
+      for (let from = 0; from < 8000; from += 1000) await send(port, topic, readings(from, from + 1000));
+      const { space } = JSON.parse((await run(`--dry-run --output json --topics ${topic}${flag}`)).out);
+      const [{ bytes, diskBytes }] = (await imported(`--topics ${topic}${flag}`)).topics[0].partitions;
+      expect(isCompressed ? diskBytes < bytes / 5 : diskBytes === bytes).toBe(true);
+      expect(Math.abs(space.estimatedBytes / diskBytes - 1)).toBeLessThan(0.1);
+      expect(fs.readFileSync(join(directory, 'data/node.json'), 'utf8').includes('compression')).toBe(
+        isCompressed,
+      );
+    },
+  );
+
+  it.each([
+    ['value', { value: Buffer.from([0, 0, 0, 0, 7, 1]) }, 100_007],
+    ['key', { key: Buffer.from([0, 0, 0, 0, 8]), value: null }, 100_008],
+    ['header', { value: '', headers: { __value_schema_id: Buffer.from([0, 0, 0, 0, 9]) } }, 100_009],
+    ['registration', registration({ subject: 'a', version: 1, id: 2 ** 30 }), 2 ** 30],
+    ['binary', { key: '{"keytype"', value: Buffer.from([0, 127, 255, 255, 255]) }, 0],
+  ])('reserves the plausible schema ID in a %s', async (name, message, reservedSchemaId) => {
+    await send(port, `id-${name}`, [message]);
+    expect(await imported(`--topics id-${name}`)).toMatchObject({ reservedSchemaId });
+  });
+
   it('is searched for the MQTT topics that its headers name', async () => {
     await send(port, 'outbox', [{ value: 'open', headers: { 'mqtt.topic': 'valves/7' } }]);
     await imported('--topics outbox');
@@ -216,9 +252,17 @@ describe('the import', () => {
   it('shows its selection in a dry run, and writes nothing', async () => {
     const { exitCode, out } = await run('--dry-run --topics ord*,unused');
     expect([exitCode, fs.readdirSync(directory)]).toEqual([0, []]);
-    expect(out).toMatch(/^orders +2 +delete +7776000000 +17$/m);
+    expect(out).toMatch(/^orders +2 +delete +7776000000 +17 +\d+ B$/m);
     expect(out).toContain('Would import 2 topics, 1 group and 0 ACLs');
     expect(out).toMatch(/not selected: .*payments/);
+  });
+
+  it('warns in a dry run if the disk is too small', async () => {
+    const { statfs } = fs.promises;
+    vi.spyOn(fs.promises, 'statfs').mockImplementation(async (path) =>
+      path === directory ? { bavail: 1, bsize: 4096 } : statfs(path),
+    );
+    expect((await run('--dry-run --topics history')).out).toContain('may not fit');
   });
 
   it('lists the quotas, share groups and schemas that it omits', async () => {

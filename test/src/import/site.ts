@@ -18,6 +18,28 @@ const TOPICS = {
 export const numbered = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, index) => ({ key: 'k', value: String(from + index), partition: 0 }));
 
+/** JSON of about 200 bytes, with a few fields that vary. */
+export const readings = (from: number, to: number) =>
+  numbered(from, to).map(({ value }) => {
+    const count = Number(value);
+    const noise = Math.imul(count, 0x9e3779b1) >>> 8;
+    const fixed = {
+      site: 'north-plant',
+      line: 'bottling-2',
+      model: 'centrifugal-400',
+      firmware: '4.18.2',
+      state: 'running',
+    };
+    const reading = { ...fixed, count, celsius: (noise % 400) / 10, kilopascal: noise % 997, alarms: [] };
+    return { partition: 0, key: `plant/pump${count % 50}`, value: JSON.stringify(reading) };
+  });
+
+/** A version as Confluent's registry stores it in its topic. */
+export const registration = ({ subject, version, ...rest }) => ({
+  key: JSON.stringify({ keytype: 'SCHEMA', subject, version, magic: 1 }),
+  value: JSON.stringify({ subject, version, ...rest, deleted: false }),
+});
+
 export async function using(client, use) {
   await client.connect();
   try {

@@ -1,7 +1,9 @@
+import { parse } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
 import { ruleWarnings, toRules } from '../../../src/import/access.ts';
+import { toSettings } from '../../../src/import/broker-settings.ts';
 import { FetchedRecords, splitBatches } from '../../../src/import/fetched-records.ts';
-import { toOverrides } from '../../../src/import/topic-configs.ts';
+import { toDefaults, toOverrides } from '../../../src/import/topic-configs.ts';
 import { ImportEncoder } from '../../../storage/import/batches.ts';
 import { recordBatch } from '../../helpers/raw-kafka.ts';
 
@@ -22,9 +24,51 @@ it.each([
   ['unclean.leader.election.enable', 'true', 'broker', false, true],
   ['vendor.setting', 'on', 'topic', false, true],
 ])('the config %s=%s from the %s: kept %s, listed %s', (name, value, source, isKept, isListed) => {
-  expect(toOverrides('orders', [{ name, value, configSource: SOURCES[source] }])).toEqual({
+  const entries = [{ name, value, configSource: SOURCES[source] }];
+  expect(toDefaults(entries)).toEqual(isKept && isListed ? { [name]: value } : {});
+  expect(toOverrides('orders', entries)).toEqual({
     config: isKept ? { [name]: value } : {},
-    omitted: isListed ? [expect.stringContaining(`${name}=${value}`)] : [],
+    omitted: isListed && !isKept ? [expect.stringContaining(`${name}=${value}`)] : [],
+  });
+});
+
+const UNLIMITED = '9223372036854775807';
+const entriesOf = (values: object) =>
+  Object.entries(values).map(([name, value]) => ({ name, value, configSource: SOURCES.broker }));
+
+it.each([
+  [{ difference: UNLIMITED }, { after: UNLIMITED }],
+  [{ difference: '5' }, { after: '5', before: '5' }],
+  [
+    { difference: '5', after: '7', before: UNLIMITED },
+    { after: '7', before: '5' },
+  ],
+  [{ after: '3600000', before: UNLIMITED }, {}],
+])('the timestamp limits %o become %o', (given, expected) => {
+  const named = (limits: object) =>
+    Object.fromEntries(Object.entries(limits).map(([name, ms]) => [`message.timestamp.${name}.max.ms`, ms]));
+  expect(toOverrides('orders', entriesOf(named(given)))).toEqual({ config: named(expected), omitted: [] });
+});
+
+it.each([
+  [{ 'num.partitions': '1', 'log.retention.hours': '168', 'log.roll.ms': null }, ''],
+  [{ 'log.retention.minutes': '5', 'log.retention.hours': '168' }, 'topics.config."retention.ms" = "5m"'],
+  [{ 'log.retention.hours': '-1' }, 'topics.config."retention.ms" = -1'],
+  [{ 'log.cleanup.policy': 'delete,compact' }, 'topics.config."cleanup.policy" = "compact,delete"'],
+  [{ 'log.cleaner.min.cleanable.ratio': '0.1' }, 'topics.config."min.cleanable.dirty.ratio" = 0.1'],
+  [{ 'offset.metadata.max.bytes': '8192' }, 'kafka.offset_metadata_size_max = "8KiB"'],
+])('the broker settings %o become %j', (values, expected) => {
+  const { toml, omitted } = toSettings(entriesOf(values), {});
+  expect([parse(toml), omitted]).toEqual([parse(expected), []]);
+});
+
+it.each([
+  ['offsets.retention.minutes', '2147483647'],
+  ['default.replication.factor', '3'],
+])('the broker setting %s=%s is listed, because the hub would refuse it', (name, value) => {
+  expect(toSettings(entriesOf({ [name]: value }), {})).toMatchObject({
+    toml: '',
+    omitted: [expect.stringContaining(`${name}=${value}`)],
   });
 });
 
