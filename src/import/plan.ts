@@ -3,7 +3,8 @@ import { randomUUID } from 'node:crypto';
 import type { AccessRuleView } from '../../protocols/port/index.ts';
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { SegmentLimits } from '../../storage/import/index.ts';
-import { type ConfigValues, effectiveLogConfig } from '../hub/topics/configs.ts';
+import { UNSET_FUTURE_LIMIT } from '../config/definitions/topic-configs.ts';
+import { type ConfigValues, effectiveLogConfig, hasChosenFutureLimit } from '../hub/topics/configs.ts';
 import { readAccess, readAcls, ruleWarnings } from './access.ts';
 import { readBrokerConfigs, toSettings } from './broker-settings.ts';
 import { type IfPermitted, ImportError } from './errors.ts';
@@ -111,7 +112,9 @@ export async function planImport(
       'Replicas: each partition has one, until you create a cluster and run polylog partitions rebalance.',
     );
   const warnings = [...ruleWarnings(access.rules), ...settings.warnings];
-  if (topics.some(({ config }) => TIMESTAMP_AFTER in config) || settings.toml.includes(TIMESTAMP_AFTER))
+  const suggestsLimit =
+    settings.toml.includes(TIMESTAMP_AFTER) && !settings.toml.includes(UNSET_FUTURE_LIMIT);
+  if (suggestsLimit || topics.some(({ config }) => hasChosenFutureLimit(config)))
     warnings.push(
       `Where ${TIMESTAMP_AFTER} is set, the hub does not correct an MQTT device's future polylog.timestamp. Remove it where Kafka producers are less than an hour ahead.`,
     );

@@ -1,5 +1,5 @@
 // Turns the effective configs of a source topic into overrides, because the hub does not have the broker's defaults.
-import { DEFINITION_BY_NAME } from '../config/definitions/topic-configs.ts';
+import { DEFINITION_BY_NAME, UNSET_FUTURE_LIMIT } from '../config/definitions/topic-configs.ts';
 import { type ConfigValues, checkTopicConfig, isWithoutEffect } from '../hub/topics/configs.ts';
 import { checkErrorCode } from './errors.ts';
 import { DESCRIBE_CONFIGS } from './requests.ts';
@@ -77,6 +77,8 @@ function withTimestampLimits(entries: readonly ConfigEntry[]): readonly ConfigEn
     if ((value ?? UNLIMITED) !== UNLIMITED) continue;
     byName.set(name, { ...difference, name, ...(configSource === CONFIG_SOURCE.topic && { configSource }) });
   }
+  const after = byName.get(TIMESTAMP_AFTER)!;
+  if (after.value === UNLIMITED) byName.set(TIMESTAMP_AFTER, { ...after, value: UNSET_FUTURE_LIMIT });
   return [...byName.values()];
 }
 

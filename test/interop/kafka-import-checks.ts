@@ -263,7 +263,7 @@ export async function translatesTimestampLimits(site: Site) {
   await createTopic(site.port, 'clock-any');
   await createTopic(site.port, 'clock-3h', { 'message.timestamp.difference.max.ms': String(3 * HOUR_MS) });
   const { toml } = await site.report('--topics clock-*');
-  match(toml, /"message.timestamp.after.max.ms" = "9223372036854775807"/);
+  match(toml, /"message.timestamp.after.max.ms" = "9223372036854775806"/);
   for (const port of [site.port, (await site.start()).kafkaPort]) {
     const sendAt = (topic: string, hours: number) =>
       send(port, topic, [{ value: '', timestamp: String(Date.now() + hours * HOUR_MS) }]);

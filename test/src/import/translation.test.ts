@@ -1,5 +1,6 @@
 import { parse } from 'smol-toml';
 import { describe, expect, it } from 'vitest';
+import { UNSET_FUTURE_LIMIT } from '../../../src/config/definitions/topic-configs.ts';
 import { ruleWarnings, toRules } from '../../../src/import/access.ts';
 import { toSettings } from '../../../src/import/broker-settings.ts';
 import { FetchedRecords, splitBatches } from '../../../src/import/fetched-records.ts';
@@ -37,7 +38,8 @@ const entriesOf = (values: object) =>
   Object.entries(values).map(([name, value]) => ({ name, value, configSource: SOURCES.broker }));
 
 it.each([
-  [{ difference: UNLIMITED }, { after: UNLIMITED }],
+  [{ difference: UNLIMITED }, { after: UNSET_FUTURE_LIMIT }],
+  [{ difference: UNLIMITED, after: UNLIMITED, before: UNLIMITED }, { after: UNSET_FUTURE_LIMIT }],
   [{ difference: '5' }, { after: '5', before: '5' }],
   [
     { difference: '5', after: '7', before: UNLIMITED },
@@ -53,6 +55,10 @@ it.each([
 it.each([
   [{ 'num.partitions': '1', 'log.retention.hours': '168', 'log.roll.ms': null }, ''],
   [{ 'log.retention.minutes': '5', 'log.retention.hours': '168' }, 'topics.config."retention.ms" = "5m"'],
+  [
+    { 'log.message.timestamp.difference.max.ms': UNLIMITED },
+    `topics.config."message.timestamp.after.max.ms" = "${UNSET_FUTURE_LIMIT}"`,
+  ],
   [{ 'log.retention.hours': '-1' }, 'topics.config."retention.ms" = -1'],
   [{ 'log.cleanup.policy': 'delete,compact' }, 'topics.config."cleanup.policy" = "compact,delete"'],
   [{ 'log.cleaner.min.cleanable.ratio': '0.1' }, 'topics.config."min.cleanable.dirty.ratio" = 0.1'],
