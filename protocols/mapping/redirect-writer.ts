@@ -44,6 +44,11 @@ export class RedirectWriter {
     if ((await withDeadline(this.#host.clock, WAIT_MS_MAX, stored)) === 'deadline') this.#fail(topic);
   }
 
+  /** Stores a key that no producer waits for, so a slow start does not count as a failure. */
+  putInBackground(key: string, topic: string): void {
+    this.#enqueue(key, { isDeletion: false, topic });
+  }
+
   delete(key: string, topic: string): void {
     this.#enqueue(key, { isDeletion: true, topic });
   }

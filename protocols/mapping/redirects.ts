@@ -142,7 +142,7 @@ export class Redirects {
   addMark(topicId: string, mark: BackfillMark): void {
     if (this.hasMark(topicId, mark)) return;
     this.#entriesOf(topicId).set(mark, undefined);
-    void this.#writer.put(keyOf(topicId, mark), this.#host.topics.getById(topicId)?.name ?? topicId);
+    this.#writer.putInBackground(keyOf(topicId, mark), this.#host.topics.getById(topicId)?.name ?? topicId);
   }
 
   close(): void {

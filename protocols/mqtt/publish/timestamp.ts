@@ -12,6 +12,8 @@ import { REASON } from '../reason-codes.ts';
 import type { DeviceClocks } from './device-clocks.ts';
 import type { PublishRejection, Route } from './routes.ts';
 
+const IN_FUTURE = "is in the future; check the sender's clock, and that it sends milliseconds";
+
 export const TIMESTAMP_PROPERTY = 'polylog.timestamp';
 const TIMESTAMP_NAME = Buffer.from(TIMESTAMP_PROPERTY);
 const VIA_NAME = Buffer.from(VIA_PROPERTY);
@@ -55,7 +57,7 @@ export function chosenTimestamp(
   const isCapped = timestampMs > latestMs && !config.hasChosenFutureLimit;
   const rule = brokenRule(text, rules);
   if (rule === undefined) return isCapped ? undefined : timestampMs;
-  const message = `${TIMESTAMP_PROPERTY} ${JSON.stringify(text)} ${rule}`;
+  const message = `${TIMESTAMP_PROPERTY} ${JSON.stringify(text)} ${isCapped ? IN_FUTURE : rule}`;
   // A bridge cannot correct a stored record, so a refusal would block the bridge or lose the reading.
   if (!isCapped && userProperty(properties, bytes, VIA_NAME) === undefined)
     return { reasonCode: REASON.PAYLOAD_FORMAT_INVALID, message };

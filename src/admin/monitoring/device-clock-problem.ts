@@ -24,5 +24,5 @@ export function deviceClockProblem(time: DeviceTime, showsTopic: boolean): strin
   const difference = `${Math.round(differenceMs / spanMs)} ${name}`;
   return timestampMs > arrivalMs
     ? `${subject} stays ${difference} ahead; correct the sender's clock`
-    : `${subject} stays ${difference} behind, so queries find no current value; check the sender's clock and backlog`;
+    : `${subject} stays ${difference} behind, so Prometheus queries find no current value; check the sender's clock and backlog`;
 }
