@@ -26,10 +26,15 @@ const OPEN_BRACE = 0x7b;
 export class SchemaIds {
   #registeredId = 0;
   #referencedId = 0;
+  #isRegistryUnread = false;
 
   /** The highest ID to reserve, or 0. */
   get lastId(): number {
-    return this.#referencedId > this.#registeredId ? this.#referencedId + UNSEEN_IDS : this.#registeredId;
+    const isIncomplete = this.#isRegistryUnread || this.#referencedId > this.#registeredId;
+    return Math.min(
+      Math.max(this.#referencedId, this.#registeredId) + (isIncomplete ? UNSEEN_IDS : 0),
+      ID_MAX,
+    );
   }
 
   add(record: BatchCursor): void {
@@ -58,6 +63,7 @@ export class SchemaIds {
         });
     } catch (error) {
       if (!isFinal(error)) throw error;
+      this.#isRegistryUnread = true;
     }
   }
 

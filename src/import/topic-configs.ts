@@ -51,6 +51,8 @@ export function toOverrides(
     if (reason === undefined) config[name] = value;
     if (reason !== undefined && configSource !== CONFIG_SOURCE.default)
       omitted.push(`${name}=${value} of ${isOverride ? `topic "${topic}"` : 'the brokers'}: ${reason}.`);
+    if (reason === undefined && !isOverride && !isBuiltIn)
+      omitted.push(`${name}=${value} as the default of new topics: set it in [topics.config].`);
   }
   return { config, omitted };
 }

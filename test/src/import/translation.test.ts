@@ -3,7 +3,9 @@ import { describe, expect, it } from 'vitest';
 import { UNSET_FUTURE_LIMIT } from '../../../src/config/definitions/topic-configs.ts';
 import { ruleWarnings, toRules } from '../../../src/import/access.ts';
 import { toSettings } from '../../../src/import/broker-settings.ts';
+import { ImportError } from '../../../src/import/errors.ts';
 import { FetchedRecords, splitBatches } from '../../../src/import/fetched-records.ts';
+import { SchemaIds } from '../../../src/import/schema-ids.ts';
 import { toDefaults, toOverrides } from '../../../src/import/topic-configs.ts';
 import { ImportEncoder } from '../../../storage/import/batches.ts';
 import { recordBatch } from '../../helpers/raw-kafka.ts';
@@ -29,7 +31,7 @@ it.each([
   expect(toDefaults(entries)).toEqual(isKept && isListed ? { [name]: value } : {});
   expect(toOverrides('orders', entries)).toEqual({
     config: isKept ? { [name]: value } : {},
-    omitted: isListed && !isKept ? [expect.stringContaining(`${name}=${value}`)] : [],
+    omitted: isListed ? [expect.stringContaining(`${name}=${value}`)] : [],
   });
 });
 
@@ -49,7 +51,16 @@ it.each([
 ])('the timestamp limits %o become %o', (given, expected) => {
   const named = (limits: object) =>
     Object.fromEntries(Object.entries(limits).map(([name, ms]) => [`message.timestamp.${name}.max.ms`, ms]));
-  expect(toOverrides('orders', entriesOf(named(given)))).toEqual({ config: named(expected), omitted: [] });
+  expect(toOverrides('orders', entriesOf(named(given)))).toEqual({
+    config: named(expected),
+    omitted: Object.keys(expected).map(() => expect.stringContaining('as the default of new topics')),
+  });
+});
+
+it('reserves schema IDs for a registry that the login may not read', async () => {
+  const ids = new SchemaIds();
+  await ids.readRegistry({ retrying: () => Promise.reject(new ImportError('denied', 'Cannot read')) });
+  expect(ids.lastId).toBe(100_000);
 });
 
 it.each([
