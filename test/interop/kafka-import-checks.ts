@@ -144,7 +144,7 @@ export async function reservesSchemaIds(site: Site) {
   await send(kafkaPort, 'air', reading(3, 61, 22));
   deepEqual(await history(), [22]);
   const io = { environment: { POLYLOG_ADMIN: adminUrl } };
-  const { exitCode, err } = await captureCommand('schemas import -', JSON.stringify(old), io);
+  const { exitCode, err } = await captureCommand('schemas import --renumber -', JSON.stringify(old), io);
   equal(exitCode, 0, err);
   deepEqual(await history(), [21, 22]);
 }

@@ -7,6 +7,8 @@ import { type Export, type ExportedSettings, readExport, type Version } from './
 import { ignoring, subjectPath } from './schema-versions.ts';
 
 const NOT_PERMITTED = '42205';
+/** This refusal shares its code with others that renumbering would not resolve. */
+const NUMBER_TAKEN = 'has another schema';
 const COPIED_MODES = ['READWRITE', 'READONLY', 'READONLY_OVERRIDE'];
 
 export interface ImportResult {
@@ -19,19 +21,26 @@ export interface ImportResult {
   readonly warnings: readonly string[];
 }
 
-export async function importSchemas(admin: AdminClient, source: string, io: CliIo): Promise<ImportResult> {
-  return new Import(admin, await readExport(source, io)).run();
+export async function importSchemas(
+  admin: AdminClient,
+  source: string,
+  io: CliIo,
+  renumbers: boolean,
+): Promise<ImportResult> {
+  return new Import(admin, await readExport(source, io), renumbers).run();
 }
 
 class Import {
   readonly #admin: AdminClient;
   readonly #source: Export;
+  readonly #renumbers: boolean;
   readonly #failures: string[];
   readonly #warnings: string[];
 
-  constructor(admin: AdminClient, source: Export) {
+  constructor(admin: AdminClient, source: Export, renumbers: boolean) {
     this.#admin = admin;
     this.#source = source;
+    this.#renumbers = renumbers;
     this.#failures = [...source.failures];
     this.#warnings = [...source.warnings];
   }
@@ -44,7 +53,6 @@ class Import {
       (await this.#attempt(`The reservation of IDs 1 to ${maxId}`, () =>
         this.#admin.request('PUT', '/schemas/max-id', { body: { maxId } }),
       ));
-    await this.#moveEarlyVersions();
     const imported = await this.#addVersions(versions);
     for (const one of imported.toReversed().filter(({ deleted }) => deleted))
       await this.#attempt(`The deletion of ${nameOf(one)}`, () => this.#delete(one));
@@ -64,55 +72,6 @@ class Import {
     };
   }
 
-  /**
-   * A producer that registers between the reservation of the IDs and their import takes a version number of the source.
-   * Its versions keep their IDs and move after the source's, where a later registration would have put them.
-   */
-  async #moveEarlyVersions(): Promise<void> {
-    await this.#attempt('The list of subjects', async () => {
-      const subjects = await this.#admin.request<string[]>('GET', '/subjects?deleted=true');
-      const bySubject = new Map(subjects.map((subject): [string, Version[]] => [subject, []]));
-      for (const version of this.#source.versions) bySubject.get(version.subject)?.push(version);
-      for (const [subject, wanted] of bySubject)
-        if (wanted.length > 0)
-          await this.#attempt(`The renumbering of ${subject}`, () => this.#makeRoom(subject, wanted));
-    });
-  }
-
-  async #makeRoom(subject: string, wanted: readonly Version[]): Promise<void> {
-    const path = `${subjectPath(subject)}/versions`;
-    const get = <Reply>(from: string) => this.#admin.request<Reply>('GET', from);
-    const numbers = await get<number[]>(`${path}?deleted=true`);
-    const early: Version[] = [];
-    for (const number of numbers.toReversed()) {
-      const version = await get<Version>(`${path}/${number}?deleted=true`);
-      if (version.id <= this.#source.maxId) break;
-      early.unshift(version);
-    }
-    const lastWanted = Math.max(...wanted.map(({ version }) => version));
-    const blocked = wanted.find(({ version }) => version >= (early[0]?.version ?? Infinity));
-    // If the hub has used the ID itself, it was not reserved, and the two registries have separate histories.
-    if (blocked === undefined || (await get(`/schemas/ids/${blocked.id}`).catch(ignoring('40403')))) return;
-    // A reference names a version by its number.
-    for (const { version } of early)
-      if ((await get<number[]>(`${path}/${version}/referencedby`).catch(ignoring('40401', '40402')))?.length)
-        return;
-    const live = (await get<number[]>(path).catch(ignoring('40401'))) ?? [];
-    for (const [index, old] of early.entries()) {
-      const moved = { ...old, version: Math.max(lastWanted, ...numbers) + 1 + index };
-      // The copy comes first, so that the ID always has a version.
-      await this.#add(moved);
-      if (!live.includes(old.version)) await this.#delete(moved);
-      await this.#delete(old);
-      await this.#inImportMode(subject, () =>
-        this.#admin.request('DELETE', `${path}/${old.version}?permanent=true`),
-      );
-      this.#warnings.push(
-        `${nameOf(old)} was registered before this import. It is now version ${moved.version} with the same ID, and its compatibility with the imported versions was not checked.`,
-      );
-    }
-  }
-
   async #addVersions(versions: readonly Version[]): Promise<Version[]> {
     const imported: Version[] = [];
     const refused = new Set<string>();
@@ -121,12 +80,46 @@ class Import {
         // The hub may have another schema under that subject and version, which would change this one's meaning.
         const missing = version.references?.map(nameOf).find((name) => refused.has(name));
         if (missing !== undefined) throw new CommandError(`It refers to ${missing}, which was not imported.`);
-        await this.#add(version);
+        await this.#addOrRenumber(version);
       });
       if (isAdded) imported.push(version);
       else refused.add(nameOf(version));
     }
     return imported;
+  }
+
+  /** A producer that registers between the reservation of the IDs and their import takes a version number of the source. */
+  async #addOrRenumber(version: Version): Promise<void> {
+    try {
+      await this.#add(version);
+    } catch (error) {
+      if (!(error instanceof CommandError) || !error.message.includes(NUMBER_TAKEN)) throw error;
+      const path = `${subjectPath(version.subject)}/versions/${version.version}?deleted=true`;
+      if ((await this.#admin.request<Version>('GET', path)).id <= this.#source.maxId) throw error;
+      if (!this.#renumbers)
+        throw new CommandError(`${error.message} To move it after the imported versions, add --renumber.`);
+      await this.#renumber(version.subject);
+      await this.#add(version);
+    }
+  }
+
+  async #renumber(subject: string): Promise<void> {
+    const { maxId, versions } = this.#source;
+    const maxVersion = versions.reduce(
+      (max, one) => (one.subject === subject ? Math.max(max, one.version) : max),
+      0,
+    );
+    await this.#inImportMode(subject, async () => {
+      const moves = await this.#admin.request<{ from: number; to: number }[]>(
+        'POST',
+        `${subjectPath(subject)}/renumber`,
+        { body: { maxId, maxVersion } },
+      );
+      for (const { from, to } of moves)
+        this.#warnings.push(
+          `${nameOf({ subject, version: from })} is now version ${to}, with the same ID. Its compatibility with the imported versions was not checked.`,
+        );
+    });
   }
 
   async #add(version: Version): Promise<void> {

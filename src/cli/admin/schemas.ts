@@ -245,23 +245,27 @@ function addTransferCommands(cli: CommandLine, schemas: Command): void {
     'schemas import https://registry.example.com',
   ])
     .argument('<source>', "a registry's URL, a file with its GET /schemas response, or - for standard input")
+    .option('--renumber', "move the hub's colliding versions after the imported ones")
     .addHelpText('after', 'Set POLYLOG_SOURCE_AUTH to user:password if the source needs a login.\n')
     .action(
-      adminAction(cli, async (admin, options: AdminOptions, source: string) => {
-        const { importSchemas } = await import('./schema-import.ts');
-        const result = await importSchemas(admin, source, io);
-        print(
-          io,
-          options,
-          result,
-          () => `Imported ${result.versions} versions of ${result.subjects} subjects.\n`,
-        );
-        for (const warning of result.warnings) io.err(`warning: ${escapeControlCharacters(warning)}\n`);
-        if (result.failures.length > 0)
-          throw new CommandError(
-            `${result.failures.join('\n')}\nThe import is incomplete; the command can be repeated.`,
+      adminAction(
+        cli,
+        async (admin, options: AdminOptions & { readonly renumber?: boolean }, source: string) => {
+          const { importSchemas } = await import('./schema-import.ts');
+          const result = await importSchemas(admin, source, io, options.renumber === true);
+          print(
+            io,
+            options,
+            result,
+            () => `Imported ${result.versions} versions of ${result.subjects} subjects.\n`,
           );
-      }),
+          for (const warning of result.warnings) io.err(`warning: ${escapeControlCharacters(warning)}\n`);
+          if (result.failures.length > 0)
+            throw new CommandError(
+              `${result.failures.join('\n')}\nThe import is incomplete; the command can be repeated.`,
+            );
+        },
+      ),
     );
 }
 

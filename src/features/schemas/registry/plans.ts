@@ -116,6 +116,40 @@ export function planReservation({ head }: RegistryState, maxId: number): Plan<nu
   return { changes, result: Math.max(maxId, head.lastId) };
 }
 
+/**
+ * Frees the version numbers up to `maxVersion` for an import of the IDs up to `maxId`. The versions with higher IDs move
+ * to the end of the subject, and keep their order, IDs, owners and soft deletions.
+ */
+export function planRenumbering(
+  state: RegistryState,
+  subject: string,
+  maxId: number,
+  maxVersion: number,
+): Plan<{ from: number; to: number }[]> {
+  const name = `subject ${JSON.stringify(subject)}`;
+  if (state.modeOf(subject) !== 'IMPORT') throw notPermitted(`Renumbering needs ${name} in IMPORT mode.`);
+  const versions = requireVersions(state, subject, true);
+  const moved = versions.filter(({ schema }) => schema.id > maxId);
+  if (moved.every(({ version }) => version > maxVersion)) return { changes: [], result: [] };
+  const last = Math.max(maxVersion, versions.at(-1)!.version);
+  if (last + moved.length > ID_MAX) throw notPermitted(`Versions cannot exceed ${ID_MAX}.`);
+  // A reference names a version by its number, even in a soft-deleted schema.
+  for (const target of moved) {
+    const [referrer] = state.referrersOf(target);
+    if (referrer !== undefined)
+      throw new RegistryError(
+        'referenced',
+        `Version ${target.version} of ${name} cannot be renumbered, because schema ${referrer.id} refers to it.`,
+      );
+  }
+  const result = moved.map(({ version }, index) => ({ from: version, to: last + 1 + index }));
+  const changes = moved.flatMap(({ version, schema: { id }, isDeleted, owner }, index): Change[] => [
+    { key: ['version', subject, result[index]!.to], value: { id, isDeleted, owner } },
+    { key: ['version', subject, version], value: null },
+  ]);
+  return { changes, result };
+}
+
 export function describeExisting({ schema: { id, guid }, version }: StoredVersion): Registered {
   return { id, guid, version, isNew: false };
 }

@@ -103,9 +103,10 @@ export function readImported(fields: Fields): Imported | undefined {
   return { id, version, guid: guid?.toLowerCase() };
 }
 
-export function readMaxId(fields: Fields): number {
-  if (isPositive(fields['maxId'])) return fields['maxId'];
-  throw new RegistryError('bad-request', `"maxId" must be an integer from 1 to ${ID_MAX}.`);
+export function readPositive(fields: Fields, name: string): number {
+  const value = fields[name];
+  if (isPositive(value)) return value;
+  throw new RegistryError('bad-request', `"${name}" must be an integer from 1 to ${ID_MAX}.`);
 }
 
 function readReference(value: unknown, latestOf: (subject: string) => number): SchemaReference {

@@ -6,7 +6,7 @@ import { RegistryError } from './errors.ts';
 import { LISTED_BYTES_MAX, LISTED_SCHEMAS_MAX } from './limits.ts';
 import { planReservation } from './plans.ts';
 import { GLOBAL } from './records.ts';
-import { flag, page, quote, readFields, readMaxId, subjectPrefix } from './request.ts';
+import { flag, page, quote, readFields, readPositive, subjectPrefix } from './request.ts';
 import type { StoredSchema, StoredVersion } from './state.ts';
 
 export const SCHEMA_ROUTES: Routes = {
@@ -54,7 +54,7 @@ async function describe(call: Call, schema: StoredSchema): Promise<object> {
 
 async function reserveIds({ request, access, change, audit }: Call): Promise<object> {
   access.require('alter-configs', GLOBAL);
-  const asked = readMaxId(readFields(request));
+  const asked = readPositive(readFields(request), 'maxId');
   const maxId = await change((state) => planReservation(state, asked));
   audit('schema-ids-reserved', { maxId: asked });
   return { maxId };

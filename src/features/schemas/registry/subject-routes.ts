@@ -4,6 +4,7 @@ import { type Call, type Routes, schemaText, versionBody } from './call.ts';
 import { RegistryError } from './errors.ts';
 import {
   type Imported,
+  planRenumbering,
   planReservation,
   planSubjectDeletion,
   planVersionDeletion,
@@ -19,13 +20,23 @@ import {
   register,
   versionsToCheck,
 } from './registration.ts';
-import { flag, page, readContent, readFields, readImported, readVersion, subjectPrefix } from './request.ts';
+import {
+  flag,
+  page,
+  readContent,
+  readFields,
+  readImported,
+  readPositive,
+  readVersion,
+  subjectPrefix,
+} from './request.ts';
 import type { StoredVersion } from './state.ts';
 
 export const SUBJECT_ROUTES: Routes = {
   'GET subjects': listSubjects,
   'POST subjects/:subject': lookUp,
   'DELETE subjects/:subject': deleteSubject,
+  'POST subjects/:subject/renumber': renumber,
   'GET subjects/:subject/versions': listVersions,
   'POST subjects/:subject/versions': registerVersion,
   'GET subjects/:subject/versions/:version': async (call, subject, version) => {
@@ -142,6 +153,18 @@ async function addVersion(
   );
   if (isNew) call.audit(imported ? 'schema-imported' : 'schema-registered', { subject, version, id });
   return { id, guid, version };
+}
+
+/** Needs the rights to import a version and to delete one. */
+async function renumber({ request, change, access, audit }: Call, subject: string): Promise<object> {
+  access.require('alter-configs', GLOBAL);
+  access.requireNewVersion(subject, false);
+  access.require('delete', subject);
+  const fields = readFields(request);
+  const [maxId, maxVersion] = [readPositive(fields, 'maxId'), readPositive(fields, 'maxVersion')];
+  const moves = await change((state) => planRenumbering(state, subject, maxId, maxVersion));
+  for (const move of moves) audit('schema-renumbered', { subject, ...move });
+  return moves;
 }
 
 async function checkCompatibility(call: Call, subject: string, versionText?: string): Promise<object> {

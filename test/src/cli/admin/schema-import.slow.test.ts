@@ -114,26 +114,50 @@ it('does not attach a schema to another one than it referred to', async () => {
   expect((await call('GET /schemas/ids/41')).status).toBe(404);
 });
 
-it('moves the versions that were registered after the reservation behind the imported ones', async () => {
-  await call('PUT /schemas/max-id', { maxId: 44 });
+const idsOf = async (subject: string) =>
+  (await call(`GET /schemas?subjectPrefix=${subject}&deleted=true`)).body
+    .map(({ version, id, deleted }) => `${version}:${id}${deleted ? ' deleted' : ''}`)
+    .join(', ');
+
+it('moves the versions that were registered after the reservation only with --renumber', async () => {
+  await call('PUT /schemas/max-id', { maxId: 45 });
   await call('PUT /config/early', { compatibility: 'NONE' });
   for (const name of ['R42', 'Withdrawn']) await register('early', avro(name));
   await call('DELETE /subjects/early/versions/2');
-  const file = JSON.stringify([version('early', 42), { ...version('early', 43), version: 2 }]);
+  const early = [42, 43, 44].map((id, index) => ({ ...version('early', id), version: index + 1 }));
+  const file = JSON.stringify([...early, version('same-id', 42)]);
+  expect(await run('-', file)).toMatchObject({ exitCode: 1, err: expect.stringContaining('add --renumber') });
+  expect(await idsOf('early')).toBe('1:46, 2:47 deleted, 3:44');
   for (const isFirst of [true, false]) {
-    const { exitCode, err } = await run('-', file);
-    expect([exitCode, err.includes('It is now version 3')], err).toEqual([0, isFirst]);
-    const { body } = await call('GET /schemas?subjectPrefix=early&deleted=true');
-    expect(body.map(({ version, id }) => `${version}:${id}`)).toEqual(['1:42', '2:43', '3:45', '4:46']);
-    expect((await call('GET /subjects/early/versions')).body).toEqual([1, 2, 3]);
+    const { exitCode, err } = await run('--renumber -', file);
+    expect([exitCode, err.includes('early version 1 is now version 4')], err).toEqual([0, isFirst]);
+    await hub.stop();
+    await start();
+    expect(await idsOf('early')).toBe('1:42, 2:43, 3:44, 4:46, 5:47 deleted');
   }
 });
 
-it('does not move a version that another schema refers to', async () => {
+it('does not move a version that a live or soft-deleted schema refers to', async () => {
   await register('base', avro('Base'));
   await register('derived', avroReferringTo('Base', 'base'));
-  expect((await run('-', JSON.stringify([version('base', 44)]))).err).toContain('has another schema');
-  expect((await call('GET /subjects/base/versions?deleted=true')).body).toEqual([1]);
+  onTestFinished(async () => void (await call('DELETE /subjects/derived?permanent=true')));
+  for (const isDeleted of [false, true]) {
+    if (isDeleted) await call('DELETE /subjects/derived');
+    const { err } = await run('--renumber -', JSON.stringify([version('base', 45)]));
+    expect(err).toContain('schema 49 refers to it');
+    expect(await idsOf('base')).toBe('1:48');
+  }
+});
+
+it('renumbers only in IMPORT mode and within the range of versions, and ignores a repetition', async () => {
+  await register('direct', avro('Base'));
+  const renumber = async (maxVersion: unknown) =>
+    (await call('POST /subjects/direct/renumber', { maxId: 45, maxVersion })).body;
+  expect((await renumber(2)).message).toContain('IMPORT mode');
+  await call('PUT /mode/direct?force=true', { mode: 'IMPORT' });
+  expect((await renumber('2')).message).toContain('must be an integer');
+  expect((await renumber(2 ** 31 - 1)).message).toContain('cannot exceed');
+  expect([await renumber(2), await renumber(2)]).toEqual([[{ from: 1, to: 3 }], []]);
 });
 
 const pair = [version('layout-a', 50), version('layout-b', 51)];

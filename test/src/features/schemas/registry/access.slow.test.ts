@@ -54,6 +54,8 @@ it("applies a topic's rules to its subjects, their IDs and their references", as
   expect(await outcome('other', `GET /schemas/ids/${body.id}`)).toBe(40301);
   expect(await outcome('consumer', 'POST /subjects/orders-key/versions', avro('Key', 'a?'))).toBe(40301);
   expect(await outcome('producer', 'DELETE /subjects/orders-key')).toBe(40301);
+  for (const [name, code] of Object.entries({ producer: 40301, root: 42205 }))
+    expect(await outcome(name, 'POST /subjects/orders-key/renumber', { maxId: 1, maxVersion: 1 })).toBe(code);
   expect(await outcome('producer', 'PUT /config/orders-key', { compatibility: 'NONE' })).toBe(40301);
   expect(await outcome('producer', 'PUT /mode', { mode: 'READONLY' })).toBe(40301);
   expect(await outcome('producer', 'POST /subjects/orders-key/versions', { ...avro('K'), id: 9 })).toBe(
