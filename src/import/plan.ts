@@ -116,7 +116,7 @@ export async function planImport(
     settings.toml.includes(TIMESTAMP_AFTER) && !settings.toml.includes(UNSET_FUTURE_LIMIT);
   if (suggestsLimit || topics.some(({ config }) => hasChosenFutureLimit(config)))
     warnings.push(
-      `Where ${TIMESTAMP_AFTER} is set, the hub does not correct an MQTT device's future polylog.timestamp. Remove it where Kafka producers are less than an hour ahead.`,
+      `Where ${TIMESTAMP_AFTER} is set, the hub does not correct an MQTT device's future polylog.timestamp. If Kafka producers are less than an hour ahead, leave it out of polylog.toml, and run this for each imported topic: polylog topics alter TOPIC --unset ${TIMESTAMP_AFTER}`,
     );
   return {
     topics,

@@ -257,6 +257,20 @@ describe('the import', () => {
     expect(out).toMatch(/not selected: .*payments/);
   });
 
+  it('lists inherited defaults as omitted, and names the command that removes a future limit', async () => {
+    await createTopic(port, 'ahead', { 'message.timestamp.after.max.ms': '7200000' });
+    const { omitted, warnings } = await imported('--topics ahead');
+    expect(omitted).toContain(
+      'retention.ms=7776000000 as the default of new topics: set it in [topics.config].',
+    );
+    const command = /topics alter .*/.exec(warnings.join('\n'))![0].replace('TOPIC', 'ahead');
+    const { adminUrl, broker } = await startCopy();
+    const hasLimit = () => broker.hub.topics.get('ahead')!.config.hasChosenFutureLimit === true;
+    expect(hasLimit()).toBe(true);
+    await captureCommand(command, '', { environment: { POLYLOG_ADMIN: adminUrl } });
+    expect(hasLimit()).toBe(false);
+  });
+
   it('warns in a dry run if the disk is too small', async () => {
     const { statfs } = fs.promises;
     vi.spyOn(fs.promises, 'statfs').mockImplementation(async (path) =>
