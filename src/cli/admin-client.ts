@@ -4,7 +4,7 @@ import { json, text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { outputOption } from './arguments.ts';
-import { CommandError } from './command-error.ts';
+import { CommandError, exitCodeOf } from './command-error.ts';
 import {
   addCredentialOptions,
   type CredentialOptions,
@@ -49,19 +49,14 @@ export function withoutUserInfo(text: string): string {
 }
 
 /** Runs a command and returns its exit code. */
-export async function withAdmin(
+export function withAdmin(
   options: AdminOptions,
   io: CliIo,
   action: (admin: AdminClient) => Promise<void>,
 ): Promise<number> {
-  try {
-    await action(new AdminClient(options, await resolveCredentials(options, io, 'http'), io));
-    return EXIT.done;
-  } catch (error) {
-    if (!(error instanceof CommandError)) throw error;
-    if (error.message !== '') io.err(`${error.message}\n`);
-    return error.exitCode;
-  }
+  return exitCodeOf(io, async () =>
+    action(new AdminClient(options, await resolveCredentials(options, io, 'http'), io)),
+  );
 }
 
 type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';

@@ -1,4 +1,4 @@
-import { EXIT } from './terminal/cli-io.ts';
+import { type CliIo, EXIT } from './terminal/cli-io.ts';
 
 /** Ends a command with a message on stderr and an exit code. */
 export class CommandError extends Error {
@@ -18,5 +18,17 @@ export class CommandError extends Error {
     this.exitCode = exitCode;
     this.code = code;
     this.field = field;
+  }
+}
+
+/** Runs a command, and prints the message of a CommandError. */
+export async function exitCodeOf(io: Pick<CliIo, 'err'>, action: () => Promise<void>): Promise<number> {
+  try {
+    await action();
+    return EXIT.done;
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    if (error.message !== '') io.err(`${error.message}\n`);
+    return error.exitCode;
   }
 }

@@ -1,9 +1,10 @@
 import { resolve } from 'node:path';
 import { Option } from 'commander';
 import type { ConfigProblem, ReloadOutcome } from '../../config/reload-outcome.ts';
-import type { AdminClient, AdminOptions } from '../admin-client.ts';
-import { CommandError } from '../command-error.ts';
-import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
+import { type AdminOptions, withAdmin } from '../admin-client.ts';
+import { CommandError, exitCodeOf } from '../command-error.ts';
+import { addAdminCommand, type CommandLine } from '../subcommands.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
 
 interface ReloadOptions extends AdminOptions {
   readonly force?: boolean;
@@ -28,33 +29,30 @@ export function addReloadCommand(cli: CommandLine): void {
         'admin',
       ),
     )
-    .action(
-      adminAction(cli, async (admin, options: ReloadOptions) => {
-        const outcome = await reload(admin, options, io.workingDirectory);
-        if (outcome.warning !== undefined) io.err(`warning: ${outcome.warning}\n`);
-        if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
-        if (!outcome.ok) {
-          const { applied } = outcome;
-          const summary =
-            applied.length === 0
-              ? 'Nothing has changed.'
-              : `Applied despite the errors: ${applied.join(', ')}.`;
-          throw new CommandError([...outcome.problems.map(formatProblem), summary].join('\n'));
-        }
-        if (options.output === 'table') io.out(formatOutcome(outcome));
-      }),
-    );
+    .action(async (options: ReloadOptions) => cli.finish(await reload(options, io)));
 }
 
-async function reload(
-  admin: AdminClient,
-  { force = false, socket }: ReloadOptions,
-  workingDirectory: string,
-): Promise<ReloadOutcome> {
+function reload(options: ReloadOptions, io: CliIo): Promise<number> {
+  const { force = false, socket } = options;
+  const route = `/api/v1/config:reload${force ? '?force=true' : ''}`;
   if (socket === undefined)
-    return admin.request('POST', `/api/v1/config:reload${force ? '?force=true' : ''}`);
-  const { requestReload } = await import('../server/reload-socket.ts');
-  return requestReload(resolve(workingDirectory, socket), force);
+    return withAdmin(options, io, async (admin) => report(await admin.request('POST', route), options, io));
+  return exitCodeOf(io, async () => {
+    const { requestReload } = await import('../server/reload-socket.ts');
+    report(await requestReload(resolve(io.workingDirectory, socket), force), options, io);
+  });
+}
+
+function report(outcome: ReloadOutcome, options: ReloadOptions, io: CliIo): void {
+  if (outcome.warning !== undefined) io.err(`warning: ${outcome.warning}\n`);
+  if (options.output === 'json') io.out(`${JSON.stringify(outcome)}\n`);
+  if (!outcome.ok) {
+    const { applied } = outcome;
+    const summary =
+      applied.length === 0 ? 'Nothing has changed.' : `Applied despite the errors: ${applied.join(', ')}.`;
+    throw new CommandError([...outcome.problems.map(formatProblem), summary].join('\n'));
+  }
+  if (options.output === 'table') io.out(formatOutcome(outcome));
 }
 
 function formatProblem({ source, key, message, hint }: ConfigProblem): string {

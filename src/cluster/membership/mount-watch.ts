@@ -39,7 +39,7 @@ export class MountWatch {
       this.#fault = undefined;
     } catch (error) {
       if (isOutOfDescriptors(error)) return;
-      const code = errorCodeOf(error);
+      const code = errorCodeOf(error) ?? 'its marker file cannot be read';
       const reason = code === 'data-directory' ? 'its marker file is missing or corrupt' : code;
       this.#fault = `the shared volume is unusable (${reason}); check the mount of cluster.shared_dir`;
     } finally {

@@ -24,7 +24,8 @@ beforeEach(() => {
 function polylog(...argv: string[]): Child {
   const child = new Child(process.execPath, [PROGRAM, ...argv], {
     workingDirectory: directory,
-    environment: { POLYLOG_RELOAD_SOCKET: socket },
+    // The settings of the admin API must not matter.
+    environment: { POLYLOG_RELOAD_SOCKET: socket, POLYLOG_ADMIN: 'not an address' },
   });
   onTestFinished(() => void (child.ended || child.kill('SIGKILL')));
   return child;
