@@ -12,7 +12,7 @@ import type { OpenSpan } from './open-span.ts';
 const QOS_NAME = Buffer.from(ATTRIBUTE.QOS);
 const ZERO = 0x30;
 /** A batch of this size and number of runs gets an excerpt table. A smaller one is about as cheap to read whole. */
-const TABLE_BATCH_BYTES_MIN = 24 * 1024;
+const TABLE_BATCH_BYTES_MIN = 8 * 1024;
 const TABLE_RUNS_MIN = 3;
 
 /** Identifies a batch by its header, which includes its offsets, leader epoch, timestamps and checksum. */

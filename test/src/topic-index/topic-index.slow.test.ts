@@ -242,6 +242,13 @@ describe('a transaction whose outcome changes after it was indexed', () => {
 });
 
 describe('excerpts of large batches', () => {
+  it('limit the read of one command among 50 small ones to about 4 KiB', async () => {
+    const { hub, partition, find } = await open();
+    await write(partition, fleet(50, 50), {}, 150);
+    await find();
+    expect((await hub.topicIndex.readExcerpt(partition, 7)).end).toBeLessThan(4500);
+  });
+
   it('have the same records and arrival stamps, from memory and from the files', async () => {
     let site = await open();
     await write(site.partition, fleet(1500, 100), {}, 600);
