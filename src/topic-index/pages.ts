@@ -1,6 +1,6 @@
 // The format of a stored span; see README.md. Rows are Latin-1 strings.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
-import { nextTurn } from '../../storage/base/event-loop.ts';
+import { endsSlice, nextTurn } from '../../storage/base/event-loop.ts';
 import type { RunCollector } from './candidates.ts';
 import { type IndexFilter, matchesAny, TABLE_PREFIX, termsOf } from './filter.ts';
 
@@ -109,7 +109,7 @@ export async function encodeSpan(entries: Iterable<Entry>): Promise<SpanRows> {
     if (page !== '' && page.length + topic.length + chunks.length > PAGE_BYTES) {
       endPage();
       directory.push(topic[0] === TABLE_PREFIX ? topic : separator(previous, topic));
-      if (pages.length % PAGES_PER_TURN === 0) await nextTurn();
+      if (endsSlice(pages.length, PAGES_PER_TURN)) await nextTurn();
     }
     page += varint(topic.length) + topic + varint(chunks.length) + chunks;
     for (const term of termsOf(topic))

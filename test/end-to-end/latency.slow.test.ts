@@ -1,13 +1,16 @@
 // Work and waits that must stay out of a message's way.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { CatchUp } from '../../protocols/mqtt/delivery/catch-up.ts';
+import { encodeCheckpoint } from '../../protocols/mqtt/last/checkpoint.ts';
 import { Session } from '../../protocols/mqtt/session/session.ts';
 import { HttpCounters } from '../../src/admin/http/counters.ts';
 import { History } from '../../src/admin/monitoring/history.ts';
+import { encodeSpan } from '../../src/topic-index/pages.ts';
 import { FlushLinger } from '../../storage/write/flush-linger.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import { startHub } from '../helpers/hub.ts';
-import { npmMqttClients } from '../helpers/mqtt-clients.ts';
+import { mqttJsOn, npmMqttClients, Queue } from '../helpers/mqtt-clients.ts';
+import { indexedPartition, publishedRecords } from '../protocols/mqtt/last/index-fixture.ts';
 import { append, createTopic, temporaryDirectory, writeText } from '../src/hub/hub-fixture.ts';
 
 async function hubWithDevice() {
@@ -19,7 +22,7 @@ async function hubWithDevice() {
   const device = await npmMqttClients[1].subscribe(started.mqttPort, 'cmd/#', 1);
   onTestFinished(() => device.close());
   onTestFinished(() => void vi.restoreAllMocks());
-  return { broker: started.broker, hub, device, commands, readings, orders };
+  return { broker: started.broker, port: started.mqttPort, hub, device, commands, readings, orders };
 }
 
 it('ends the flush linger for a command, but not for a batch without MQTT subscribers', async () => {
@@ -58,4 +61,62 @@ it("samples the dashboard's history without visiting clients that keep up", asyn
   clock.advance(1);
   expect([history.last(1).length, target.messaging.clients.count]).toEqual([1, 1]);
   for (const visit of visits) expect(visit).not.toHaveBeenCalled();
+});
+
+it('ranks a client by backlog only while it lags', async () => {
+  const { broker, port, commands } = await hubWithDevice();
+  const slow = await mqttJsOn(port, 5, { clientId: 'slow', properties: { receiveMaximum: 1 } });
+  onTestFinished(() => slow.endAsync(true));
+  const acknowledgements = new Queue<() => void>();
+  slow.handleMessage = (_packet, acknowledge) => acknowledgements.push(acknowledge);
+  await slow.subscribeAsync('cmd/#', { qos: 1 });
+  const ranked = () => broker.messaging.clients.top('backlog', { limit: 9 }).map(({ clientId }) => clientId);
+  for (let count = 0; count < 3; count++) await append(commands, 'command');
+  await expect.poll(ranked, { timeout: 20_000 }).toEqual(['slow']);
+  for (let count = 0; count < 3; count++) (await acknowledgements.next())();
+  const visits = vi.spyOn(CatchUp.prototype, 'queueCursors');
+  const sample = () => {
+    visits.mockClear();
+    return [ranked(), visits.mock.calls.length];
+  };
+  await expect.poll(sample, { timeout: 20_000 }).toEqual([[], 0]);
+});
+
+/** The number of times that `work` calls `step` in each turn of the event loop. */
+async function stepsPerTurn(work: (step: () => void) => Promise<unknown>): Promise<number[]> {
+  const counts = [0];
+  let immediate = setImmediate(function onTurn() {
+    counts.push(0);
+    immediate = setImmediate(onTurn);
+  });
+  await work(() => counts[counts.length - 1]++).finally(() => clearImmediate(immediate));
+  return counts;
+}
+
+it.each([
+  [100, 25, 5],
+  [1000, 60, 32],
+])('encodes a topic-index span of %i pages in %i turns', async (pages, turns, pagesMax) => {
+  function* entries(step: () => void) {
+    for (let page = 0; page < pages; page++) {
+      step();
+      yield [`t/${1000 + page}`, 'x'.repeat(4000)] as const;
+    }
+  }
+  const counts = await stepsPerTurn((step) => encodeSpan(entries(step)));
+  expect([counts.length, Math.max(...counts)]).toEqual([turns, pagesMax]);
+});
+
+it.each([
+  [9000, 18, 512],
+  [25_000, 35, 4096],
+])('encodes a checkpoint of %i last values in %i turns', async (rows, turns, rowsMax) => {
+  const { index, source } = indexedPartition(1e9);
+  const topics = Array.from({ length: rows }, (_, row) => `t/${row}`);
+  index.addBatch(source, publishedRecords(topics, 0), 0);
+  const counts = await stepsPerTurn((step) => {
+    index.reserve.userOf = () => void step();
+    return encodeCheckpoint(index, 'routing');
+  });
+  expect([counts.length, Math.max(...counts)]).toEqual([turns, rowsMax]);
 });

@@ -4,7 +4,7 @@
 //   sources (ID, topic ID, partition, position, batch epoch + 1, end of the omitted records);
 //   rows until the end (source ID, name, offset, timestamp + 1, payload size + 1, arrival stamp,
 //   1 and a user if it is in the reserve or 0)
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { endsSlice, nextTurn } from '../../../storage/base/event-loop.ts';
 import type { Topics } from '../../port/index.ts';
 import { openRecord } from '../state-records/log-positions.ts';
 import { RecordWriter } from '../state-records/record-bytes.ts';
@@ -32,7 +32,7 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
     for (const field of [partition.partition, position, batchEpoch + 1, omittedEnd]) writer.integer(field);
   }
   for (let row = 1; row < table.rowEnd; row++) {
-    if (row % ROWS_PER_TURN === 0) {
+    if (endsSlice(row, ROWS_PER_TURN)) {
       pieces.push(writer.finish());
       writer = new RecordWriter();
       await nextTurn();

@@ -16,7 +16,7 @@ const COLLECTION_MS_MIN = 125;
 export const FLUSHES_PER_TURN = 128;
 /** Age at which a session's full set of cursors is rewritten, if any have moved. */
 const REFRESH_AGE_MS = 60_000;
-/** At most REFRESHES_MAX sessions are refreshed per interval. They share one checkpoint. */
+/** At most REFRESHES_MAX sessions are refreshed per interval. Those of a slice share one checkpoint. */
 const REFRESH_INTERVAL_MS = 5000;
 const REFRESHES_MAX = 200;
 /** A refresh pauses after this many visits, or SLICE_SESSIONS writes. A message needs several turns, so one is too short. */
