@@ -1,7 +1,6 @@
 // One client connection: frames input, dispatches packets, applies backpressure and closes. Bad input affects only this
 // connection.
 
-import { Socket } from 'node:net';
 import { pollSockets } from '../../storage/base/event-loop.ts';
 import { LazyMap } from '../../storage/base/lazy-map.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
@@ -579,24 +578,11 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.output.close();
     this.#keepAlive?.close();
     this.#closeTimer?.cancel();
-    if (this.#mayCloseAtOnce()) {
-      this.#socket.destroy();
-      return;
-    }
     this.#closeTimer = this.context.hub.clock.setTimer(this.context.options.closeTimeoutMs, () =>
       this.#socket.destroy(),
     );
     this.#socket.end();
     this.#socket.resume();
-  }
-
-  /**
-   * Input that follows a close resets the connection, but a client sends none after DISCONNECT [MQTT-3.14.4-1]. The kernel
-   * still sends the output that it has. TLS and WebSocket have closing handshakes of their own.
-   */
-  #mayCloseAtOnce(): boolean {
-    const socket = this.#socket;
-    return this.#cause === CLIENT_DISCONNECT && socket.writableLength === 0 && socket.constructor === Socket;
   }
 
   /** Unregisters the session. Its pending publishes are still written to the log. */

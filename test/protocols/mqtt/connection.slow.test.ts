@@ -1,5 +1,5 @@
 // Connections over real sockets: CONNECT, takeover, keep alive, invalid packets and shutdown.
-import { Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { Readable } from 'node:stream';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
@@ -9,15 +9,17 @@ import { serve } from './front-end-fixture.ts';
 
 const SUCCESS = 0;
 
-it('sends its last responses after DISCONNECT, and closes without a half-close', async () => {
+// A reset would discard output that the client has not received yet.
+it('does not reset a client that acknowledges messages after its DISCONNECT', async () => {
   const client = await (await serve()).client(5);
-  const end = vi.spyOn(Socket.prototype, 'end');
-  onTestFinished(() => end.mockRestore());
-  // PINGREQ and DISCONNECT.
-  client.socket.write(Buffer.from('c000e000', 'hex'));
-  await client.expect('pingresp');
-  await client.end();
-  expect(end.mock.contexts.filter((socket) => socket !== client.socket)).toHaveLength(0);
+  client.socket.allowHalfOpen = true;
+  client.send({ cmd: 'pingreq' }, { cmd: 'disconnect' });
+  expect(await client.end()).toMatchObject([{ cmd: 'pingresp' }]);
+  // A write reports the reset that the previous one caused.
+  for (const messageId of [1, 2, 3]) {
+    const puback = client.encode({ cmd: 'puback', messageId });
+    expect(await new Promise((resolve) => client.socket.write(puback, resolve))).toBeFalsy();
+  }
 });
 
 describe('CONNECT', () => {
