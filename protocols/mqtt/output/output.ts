@@ -202,7 +202,7 @@ export class Output {
   /** Copies a complete packet. */
   write(packet: Buffer): void {
     const at = this.reserve(packet.length);
-    copyBytes(packet, 0, packet.length, this.bytes, at);
+    this.bytes.set(packet, at);
     this.commit(packet.length);
   }
 
@@ -366,7 +366,7 @@ export class Output {
       return;
     }
     this.#setBuffer(this.#buffers.take(sharedPacket.length + nextPacketBytes));
-    copyBytes(sharedPacket, 0, sharedPacket.length, this.bytes, 0);
+    this.bytes.set(sharedPacket);
     this.#writePosition = sharedPacket.length;
   }
 
