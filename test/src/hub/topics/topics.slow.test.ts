@@ -295,17 +295,19 @@ describe('when the outcome of a MetaStore transaction is unknown', () => {
   }
 
   test.each([true, false])(
-    'a creation reports it, and a restart resolves it (stored: %s)',
+    'concurrent creations report it, and a restart resolves it (stored: %s)',
     async (applied) => {
       const directory = temporaryDirectory();
       const { wrapMetaStore, begin } = unknownOutcomes(applied);
       const first = await openTestHub(directory, { wrapMetaStore });
       begin();
-      expect(await first.hub.topics.create(request('t'))).toMatchObject({ error: 'unknown-outcome' });
-      expect(first.hub.topics.get('t')).toBeUndefined();
+      const names = ['a', 'b', 'c'];
+      const results = await Promise.all(names.map((name) => first.hub.topics.create(request(name))));
+      expect(results).toMatchObject(names.map(() => ({ error: 'unknown-outcome' })));
+      expect(first.hub.topics.list()).toEqual([]);
       await first.close();
       const { hub } = await openTestHub(directory);
-      expect(hub.topics.get('t') !== undefined).toBe(applied);
+      expect(hub.topics.list().map(({ name }) => name)).toEqual(applied ? names : []);
     },
   );
 
