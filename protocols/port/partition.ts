@@ -233,8 +233,10 @@ export interface Partition {
    */
   deleteRecords(beforeOffset: number): Promise<RecordsDeleted | ReadRejected>;
 
+  /** First record below `upTo` with timestamp ≥ `timestampMs`. Rejects when the log cannot be read. */
+  offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined>;
   /**
-   * First record below `upTo` with timestamp ≥ `timestampMs`. Rejects when the log cannot be read.
+   * @internal
    * @param purpose `replay` moves the result past every record that is both dated and stored before that time. A leader
    * that runs release 0.5.0 ignores it.
    */
