@@ -14,7 +14,7 @@ export const LIVENESS_RULES: Readonly<Record<string, SafetyRule>> = {
   },
   'stalled-disk-is-reported': {
     faults: ['hung-disk'],
-    edits: [[HEALTH, 'this.#checkWrites();', '']],
+    edits: [[HEALTH, 'this.#checkDisk();', '']],
   },
   'cut-link-is-reported': {
     faults: ['cut-link'],
