@@ -73,6 +73,14 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
     await cluster?.settled();
   }
 
+  /** The nodes exchange their times at once. Otherwise, outdated reports would outvote a clock after two quick steps. */
+  function stepClocks(): void {
+    clock.step();
+    const guards = cluster ? [1, 2, 3].map((nodeId) => cluster.node(nodeId).broker.hub.clock.guard) : [];
+    for (const [index, sender] of guards.entries())
+      for (const guard of guards) if (guard !== sender) guard.onPeerReport(index + 1, sender.report(), 3);
+  }
+
   async function connect(options = {}) {
     const client = await mqttJsOn(node.mqttPort, 5, options);
     onTestFinished(() => client.endAsync(true));
@@ -149,7 +157,7 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
     else if (topic === 'http') await post('topics/http/records', { value: 'x', timestampMs });
     else await producer.send({ topic, messages: [{ value: 'x', timestamp: String(timestampMs) }] });
     await Promise.all(Array.from({ length: 20 }, () => publish(`${topic}/valve`, 'old')));
-    clock.step();
+    stepClocks();
     const fromMs = clock.now();
     expect(JSON.stringify(await get(`/api/v1/topics/${topic}/offsets?at=${fromMs}`))).toContain(
       '"offset":21',
@@ -232,7 +240,7 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
       );
     for (let round = 0; round < 3; round++) {
       expect(await problems()).toEqual([]);
-      clock.step();
+      stepClocks();
       // The lag grows, so that a stall of this process cannot look like an upload.
       await slow.publish('fleet/slow', '1', clock.now() - 20 * MINUTE + (2 - round) * 25_000);
       await uploading.publish('fleet/uploading', '1', clock.now() - (9 - round) * HOUR);
