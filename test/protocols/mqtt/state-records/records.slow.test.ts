@@ -307,7 +307,10 @@ describe('state record codecs', () => {
     await subscribe(client, 'a');
     await subscribe(client, 'b');
     await leave(client);
-    await untilTrue(() => stateLogOf(broker).live.size === 4);
+    const { sessions } = broker.frontEnd.messaging;
+    await untilTrue(() => sessions.get('one')?.connected === false);
+    // The read waits for the session's final write.
+    await sessions.read('one');
     toVersionOne(broker, 'one');
     const connect = await crash(broker);
     await broker.hub.produce('a', { value: 'new' });
@@ -317,7 +320,7 @@ describe('state record codecs', () => {
     resumed.send(publishPacket('b', { payload: 'more', qos: 0 }));
     expect((await message(resumed)).topic).toBe('b');
     const kinds = [...stateLogOf(broker).live.keys()].map((key) => key[0]);
-    expect(kinds.sort()).toEqual(['c', 'r', 's', 'u']);
+    expect(kinds.sort()).toEqual(['c', 's', 'u']);
   });
 });
 
