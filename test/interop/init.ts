@@ -38,7 +38,7 @@ async function runPrintedCommands(workingDirectory: string): Promise<void> {
     const script = `polylog() { "${process.execPath}" "${program}" "$@"; }\n${commands}`;
     const environment = { POLYLOG_ADMIN: withFreePorts('127.0.0.1:9640') };
     match(
-      `${await run('bash', ['-ec', script], { workingDirectory, environment })}`,
+      `${await run('bash', ['--norc', '-ec', script], { workingDirectory, environment })}`,
       /^hello over TLS\n.*"partition":0/s,
     );
   } finally {

@@ -193,7 +193,8 @@ class Terminal {
       environment: this.#environment,
       timeoutMs: EXAMPLE_MS,
     };
-    return new Child('bash', ['-o', 'pipefail', '-c', script], options);
+    // Bash can read ~/.bashrc when its input is a socket, and that may put other programs first on the PATH.
+    return new Child('bash', ['--norc', '-o', 'pipefail', '-c', script], options);
   }
 
   async #until(problemOf: () => Promise<string | undefined> | string | undefined): Promise<void> {

@@ -48,7 +48,7 @@ function pattern(line: string): RegExp {
 
 export async function runTryIt(steps: readonly TryIt[], hub: HubProcess): Promise<void> {
   for (const step of steps) {
-    const child = new Child('bash', ['-c', onHub(step.command, hub)]);
+    const child = new Child('bash', ['--norc', '-c', onHub(step.command, hub)]);
     const { code } = await child.finished;
     if (code !== 0) throw new Error(`${step.command}: exit ${code}\n${child.output}`);
     await child.waitFor(new RegExp(step.prints.map((line) => pattern(line).source).join('[^]*')));
