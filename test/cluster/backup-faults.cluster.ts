@@ -146,7 +146,7 @@ test.for(SEEDS.flatMap((seed) => CASES.map((row) => [seed, ...row] as const)))(
     });
     const backupToml = `[backup]\n${settings.map(([key, value]) => `${key} = "${value}"\n`).join('')}`;
     const environment = Object.fromEntries(
-      settings.map(([key, value]) => [`POLYLOG_BACKUP_FAULT_${key.toUpperCase()}`, value]),
+      settings.map(([key, value]) => [`POLYLOG_BACKUP_${key.toUpperCase()}`, value]),
     );
     const polylog = async (command: string) => {
       const { exitCode, out, err } = await captureCommand(command, '', {
