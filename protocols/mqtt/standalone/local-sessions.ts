@@ -32,7 +32,11 @@ import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import { checkOwner } from '../security/session-owner.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import { SESSION_NUMBER_LIMIT, type StoredSession } from '../state-records/session-records.ts';
+import {
+  SESSION_NUMBER_LIMIT,
+  type StoredReceived,
+  type StoredSession,
+} from '../state-records/session-records.ts';
 import type { WillContext } from '../system/will.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
@@ -60,10 +64,10 @@ export class LocalSessions implements Sessions {
   readonly #finalWrites = new Map<string, Promise<void>>();
   readonly #connectedSessions: ConnectedSessions;
   /**
-   * Set if a session could not be stored on disconnect. QoS 2 checkpoints then stop advancing, because only the
-   * recovery scan can find that session's publishes.
+   * The inbound QoS 2 state of offline sessions whose final write failed. It must be stored before the session resumes,
+   * and before a checkpoint advances, because after a crash only the recovery scan can find those publishes.
    */
-  #hasFailedFinalWrite = false;
+  readonly #unstoredReceived = new Map<string, StoredReceived>();
 
   private constructor(store: SessionStore, wills: Wills, options: SessionsOptions) {
     const { hub, clients } = options;
@@ -225,7 +229,7 @@ export class LocalSessions implements Sessions {
     await this.#finalWrites.get(clientId);
     // Check the CONNACK size first, so that a rejection leaves the stored session unchanged.
     if (!client.isAwaitingConnect || !request.checkConnack()) return;
-    const rejection = request.clean ? undefined : await this.#qos2Recovery.applyRecovered(clientId);
+    const rejection = request.clean ? undefined : await this.#completeReceived(clientId);
     if (rejection !== undefined) throw unavailableError(rejection.message);
     const previous = await this.#load(clientId);
     checkOwner(this.#hub.access, principal, previous?.session.owner);
@@ -280,6 +284,7 @@ export class LocalSessions implements Sessions {
     const removals = resumed === undefined ? this.store.removals(clientId) : {};
     const failure = await this.store.write(clientId, { session, ...removals });
     if (failure !== undefined) throw unavailableError(failure.message);
+    this.#unstoredReceived.delete(clientId);
     return { ...(resumed ?? EMPTY_RECORDS), session };
   }
 
@@ -367,7 +372,9 @@ export class LocalSessions implements Sessions {
               received: this.#finalReceived(clientId, durable),
             });
       if (failure === undefined) return;
-      this.#hasFailedFinalWrite = true;
+      if (durable.hasReceivedQos2) this.#unstoredReceived.set(clientId, durable.received.snapshot());
+      // The stored record still has the will, which has been published or discarded.
+      if (durable.will === undefined) this.store.index.clearWill(clientId);
       this.#hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });
       this.store.index.noteDisconnected(clientId, atMs);
     };
@@ -384,6 +391,15 @@ export class LocalSessions implements Sessions {
     if (durable.hasReceivedQos2 || received.publishes.length + received.completeUpTo.length > 0)
       return received;
     return this.store.index.get(clientId)?.receivedOffset === -1 ? undefined : null;
+  }
+
+  /** Stores the QoS 2 state that a failed final write or a crash has left out of the session. Call within its queue. */
+  async #completeReceived(clientId: string): Promise<AppendRejected | undefined> {
+    const received = this.#unstoredReceived.get(clientId);
+    if (received === undefined) return this.#qos2Recovery.applyRecovered(clientId);
+    const failure = await this.store.write(clientId, { received });
+    if (failure === undefined) this.#unstoredReceived.delete(clientId);
+    return failure;
   }
 
   #assertDetached(clientId: string): void {
@@ -407,6 +423,7 @@ export class LocalSessions implements Sessions {
   async #remove(clientId: string): Promise<AppendRejected | undefined> {
     const failure = await this.store.remove(clientId);
     if (failure !== undefined) return failure;
+    this.#unstoredReceived.delete(clientId);
     this.#qos2Recovery.sessionEnded(clientId);
     this.#options.onEnded(clientId);
     return undefined;
@@ -460,7 +477,10 @@ export class LocalSessions implements Sessions {
     const writeResults = await this.#connectedSessions.writeReceived();
     // Also await the final writes of sessions that have disconnected.
     await Promise.all(this.#finalWrites.values());
-    if (this.#hasFailedFinalWrite || writeResults.includes(undefined)) return undefined;
+    await mapConcurrently([...this.#unstoredReceived.keys()], DUE_SESSIONS_MAX, (clientId) =>
+      this.#operations.enqueue(clientId, () => this.#completeReceived(clientId)),
+    );
+    if (this.#unstoredReceived.size > 0 || writeResults.includes(undefined)) return undefined;
     return writeResults.flatMap((pendingAppends) => pendingAppends ?? []);
   }
 }

@@ -178,6 +178,57 @@ describe('inbound QoS 2', () => {
   });
 });
 
+describe('a session that cannot be stored when its connection ends', () => {
+  async function leaveOnFullDisk(options = {}) {
+    const broker = await serve();
+    const client = await broker.client(5, { clientId: 'p', ...PERSISTENT, ...options });
+    client.send(FIRST);
+    await client.expect('pubrec');
+    const log = stateLogOf(broker);
+    log.rejection = { refused: 'disk-full', message: 'the disk is full' };
+    await leave(client);
+    await untilTrue(() => broker.hub.log.entries.some(({ event }) => event === 'mqtt-session-not-stored'));
+    log.rejection = undefined;
+    return broker;
+  }
+
+  it('still recognises a repeated QoS 2 publish', async () => {
+    const broker = await leaveOnFullDisk();
+    const resumed = await broker.client(5, { clientId: 'p', ...PERSISTENT });
+    resumed.send(DUPLICATE);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(1);
+  });
+
+  it('stores its packet IDs with the next checkpoint, which then advances', async () => {
+    const broker = await leaveOnFullDisk();
+    const position = () => stateLogOf(broker).live.get('qid-of-t');
+    const before = position();
+    broker.hub.clock.advance(10_001);
+    await expect.poll(position).not.toEqual(before);
+    const resumed = await (await crash(broker))('p');
+    resumed.send(DUPLICATE);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(1);
+  });
+
+  it('passes no packet ID to the session of a clean start', async () => {
+    const broker = await leaveOnFullDisk();
+    await leave(await broker.client(5, { clientId: 'p', ...PERSISTENT, clean: true }));
+    const resumed = await broker.client(5, { clientId: 'p', ...PERSISTENT });
+    resumed.send(FIRST);
+    await resumed.expect('pubrec');
+    expect(recordCount(broker, 't')).toBe(2);
+  });
+
+  it('does not publish the will that DISCONNECT discarded', async () => {
+    const broker = await leaveOnFullDisk({ will: { topic: 't', payload: Buffer.from('gone'), qos: 1 } });
+    broker.hub.clock.advance(1000);
+    await ping(await broker.client(5, { clientId: 'p', ...PERSISTENT }));
+    expect(recordCount(broker, 't')).toBe(1);
+  });
+});
+
 describe('outbound QoS 2', () => {
   it('does not resend a message after a crash if its redelivery got PUBREC', async () => {
     const broker = await serve();
