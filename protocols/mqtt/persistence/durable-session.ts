@@ -59,8 +59,8 @@ export class DurableSession implements SessionPersistence {
   #isWriting = false;
   #pendingWrite: Promise<unknown> = Promise.resolve();
   #isWritingBase = false;
-  /** Changes that have been taken, and wait for the receipts of the messages that they pass. */
-  #gatedChanges: SessionChanges | undefined;
+  /** Subscription changes that have been taken but not stored. The final write includes them, to match its cursors. */
+  #unstoredChunks: SessionChanges['subscriptions'];
   #closed = false;
 
   constructor(
@@ -201,19 +201,17 @@ export class DurableSession implements SessionPersistence {
     const heldCount = this.#heldPackets.length;
     const changes = this.#takeChanges(undefined);
     this.#isWritingBase = changes.base !== undefined;
+    this.#unstoredChunks = changes.subscriptions;
     const receipts = this.#session.receipts?.written();
-    if (receipts !== undefined) {
-      this.#gatedChanges = changes;
-      // Receipts are given up only when the connection has ended.
-      if (!(await receipts) || this.#closed) return;
-      this.#gatedChanges = undefined;
-    }
+    // Receipts are given up only when the connection has ended.
+    if (receipts !== undefined && (!(await receipts) || this.#closed)) return;
     // Taken last, because `writeReceived` does not wait for receipts.
     if (this.#receivedChanged) Object.assign(changes, { received: this.received.snapshot() });
     this.#receivedChanged = false;
     const written = this.#storage.write(changes);
     this.#pendingWrite = written;
     const failure = await written;
+    if (failure === undefined) this.#unstoredChunks = undefined;
     this.#isWriting = false;
     if (this.#closed) return;
     if (failure !== undefined) {
@@ -263,9 +261,9 @@ export class DurableSession implements SessionPersistence {
   async afterReceipts(changes: SessionChanges): Promise<SessionChanges> {
     if ((await this.#session.receipts?.settle()) === false)
       return changes.session ? { session: changes.session } : {};
-    const gated = this.#gatedChanges?.subscriptions;
-    if (gated === undefined) return changes;
-    return { ...changes, subscriptions: new Map([...gated, ...(changes.subscriptions ?? [])]) };
+    const unstored = this.#unstoredChunks;
+    if (unstored === undefined) return changes;
+    return { ...changes, subscriptions: new Map([...unstored, ...(changes.subscriptions ?? [])]) };
   }
 
   #markDirty(): void {

@@ -109,7 +109,10 @@ function resend(
   return undefined;
 }
 
-/** In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. */
+/**
+ * In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. A single node
+ * waits while it reopens the partition.
+ */
 export async function readDelivered(
   hub: Hub,
   session: Pick<Session, 'closed'>,
@@ -134,7 +137,8 @@ export async function tryReadDelivered(
 ): Promise<ReadResult | 'unavailable'> {
   const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
   const isRemoved = log.deleted || offset < log.logStartOffset;
-  if (hub.cluster.multiNode === undefined || isRemoved || session.closed) return range;
+  if (isRemoved || session.closed) return range;
+  if (hub.cluster.multiNode === undefined && range.refused !== 'not-leader') return range;
   if (range.refused === undefined) {
     if (range.nextOffset > offset) return range;
     range.release?.();

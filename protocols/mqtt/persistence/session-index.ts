@@ -7,7 +7,7 @@ import type { Clock, Principal, TopicIndex } from '../../port/index.ts';
 import { loginRuleBytes } from '../limits/login-rule-limits.ts';
 import { stringBytes } from '../limits/strings.ts';
 import { SNAPSHOT_HEAD_BYTES, summarizeDelivery } from '../state-records/delivery-record.ts';
-import { summarizeSession } from '../state-records/session-records.ts';
+import { type StoredSession, summarizeSession } from '../state-records/session-records.ts';
 import { countSubscriptions, decodeSubscriptionsKey } from '../state-records/subscription-record.ts';
 import { type CacheSlot, RecordCache } from './record-cache.ts';
 import { type Deadlines, deadlinesOf, NO_DEADLINES, type SessionTimes } from './session-rules.ts';
@@ -133,10 +133,13 @@ export class SessionIndex {
     if (entry !== undefined) entry.willDelaySeconds = -1;
   }
 
-  /** Starts the expiry clock when the disconnect could not be stored. */
-  noteDisconnected(clientId: string, atMs: number): void {
+  /** Applies the deadlines of an offline session whose record could not be stored. */
+  noteDisconnected(clientId: string, { disconnectedAtMs, expirySeconds, will }: StoredSession): void {
     const entry = this.#entries.get(clientId);
-    if (entry !== undefined) entry.disconnectedAtMs = atMs;
+    if (entry === undefined) return;
+    entry.disconnectedAtMs = disconnectedAtMs;
+    entry.expirySeconds = expirySeconds;
+    entry.willDelaySeconds = will?.delaySeconds ?? -1;
   }
 
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {

@@ -41,6 +41,7 @@ import type { WillContext } from '../system/will.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
 import { ReceivedPublishes } from './received-publishes.ts';
 import { type ReleaseWill, Wills } from './wills.ts';
+import { WriteRetries } from './write-retries.ts';
 
 const RETRY_DELAY_MS = 10_000;
 /** A share of the shutdown's 5 s. The next start writes the client events that remain. */
@@ -49,6 +50,15 @@ const EVENTS_WAIT_MS = 1000;
 const INDEX_WAIT_MS = 10_000;
 /** While the disk stalls, the admin API shows the last stored state after this long. */
 const PEEK_WAIT_MS = 5000;
+
+interface UnstoredRecords {
+  session: StoredSession;
+  /**
+   * Must be stored before the session resumes, and before a checkpoint advances, because after a crash only the recovery
+   * scan can find those publishes.
+   */
+  readonly received: StoredReceived | undefined;
+}
 
 export class LocalSessions implements Sessions {
   readonly stopWaitMs = 0;
@@ -63,11 +73,9 @@ export class LocalSessions implements Sessions {
   /** The pending final write of each client's last connection. */
   readonly #finalWrites = new Map<string, Promise<void>>();
   readonly #connectedSessions: ConnectedSessions;
-  /**
-   * The inbound QoS 2 state of offline sessions whose final write failed. It must be stored before the session resumes,
-   * and before a checkpoint advances, because after a crash only the recovery scan can find those publishes.
-   */
-  readonly #unstoredReceived = new Map<string, StoredReceived>();
+  /** The records of offline sessions whose write failed. They take precedence over the stored ones. */
+  readonly #unstored = new Map<string, UnstoredRecords>();
+  readonly #retries: WriteRetries;
 
   private constructor(store: SessionStore, wills: Wills, options: SessionsOptions) {
     const { hub, clients } = options;
@@ -77,6 +85,7 @@ export class LocalSessions implements Sessions {
     this.#options = options;
     this.limits = new SessionLimits(hub, options.settings, store.index, () => store.index.size);
     this.#connectedSessions = new ConnectedSessions(hub.clock);
+    this.#retries = new WriteRetries(hub.clock);
     this.#timers = new SessionTimers(hub.clock, {
       retryDelayMs: RETRY_DELAY_MS,
       dueAtMs: (id) => (clients.has(id) ? Number.POSITIVE_INFINITY : store.index.deadlinesOf(id).nextAtMs),
@@ -206,6 +215,7 @@ export class LocalSessions implements Sessions {
       const writes = [...this.#finalWrites.values(), ...this.#operations.pending.values()];
       await Promise.all(writes.map((write) => write.then(onProgress)));
     }
+    await this.#retries.close();
     await withDeadline(this.#hub.clock, EVENTS_WAIT_MS, devices.settled());
     devices.close();
     onProgress();
@@ -255,13 +265,14 @@ export class LocalSessions implements Sessions {
     );
     if (client.session !== undefined || records === undefined) return;
     const disconnectedAtMs = this.#hub.clock.now();
-    await this.store.write(clientId, { session: { ...records.session, will: undefined, disconnectedAtMs } });
+    await this.#storeWithoutWill(clientId, { ...records.session, disconnectedAtMs });
   }
 
   /** Returns undefined if the session is missing or has expired. */
   async #load(clientId: string): Promise<StoredRecords | undefined> {
     const { index } = this.store;
     if (!index.has(clientId)) return undefined;
+    this.#indexUnstored(clientId);
     if (index.deadlinesOf(clientId).endAtMs > this.#hub.clock.now()) {
       // The will may still wait for its round of timers.
       if (this.#hasDueWill(clientId)) await this.#runDue(clientId);
@@ -284,7 +295,7 @@ export class LocalSessions implements Sessions {
     const removals = resumed === undefined ? this.store.removals(clientId) : {};
     const failure = await this.store.write(clientId, { session, ...removals });
     if (failure !== undefined) throw unavailableError(failure.message);
-    this.#unstoredReceived.delete(clientId);
+    this.#unstored.delete(clientId);
     return { ...(resumed ?? EMPTY_RECORDS), session };
   }
 
@@ -372,11 +383,9 @@ export class LocalSessions implements Sessions {
               received: this.#finalReceived(clientId, durable),
             });
       if (failure === undefined) return;
-      if (durable.hasReceivedQos2) this.#unstoredReceived.set(clientId, durable.received.snapshot());
-      // The stored record still has the will, which has been published or discarded.
-      if (durable.will === undefined) this.store.index.clearWill(clientId);
-      this.#hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });
-      this.store.index.noteDisconnected(clientId, atMs);
+      const received = durable.hasReceivedQos2 ? durable.received.snapshot() : undefined;
+      // The final changes always include the session record.
+      this.#keepUnstored(clientId, { session: changes.session!, received }, failure);
     };
     const finalWrite = write().finally(() => {
       this.#finalWrites.delete(clientId);
@@ -394,11 +403,43 @@ export class LocalSessions implements Sessions {
   }
 
   /** Stores the QoS 2 state that a failed final write or a crash has left out of the session. Call within its queue. */
-  async #completeReceived(clientId: string): Promise<AppendRejected | undefined> {
-    const received = this.#unstoredReceived.get(clientId);
-    if (received === undefined) return this.#qos2Recovery.applyRecovered(clientId);
-    const failure = await this.store.write(clientId, { received });
-    if (failure === undefined) this.#unstoredReceived.delete(clientId);
+  #completeReceived(clientId: string): Promise<AppendRejected | undefined> {
+    return this.#unstored.get(clientId)?.received === undefined
+      ? this.#qos2Recovery.applyRecovered(clientId)
+      : this.#writeUnstored(clientId);
+  }
+
+  /** Stores an offline session whose will has been published or discarded. Call within its queue. */
+  async #storeWithoutWill(clientId: string, stored: StoredSession): Promise<void> {
+    const unstored = this.#unstored.get(clientId);
+    const session = { ...(unstored?.session ?? stored), will: undefined };
+    const records = { session, received: unstored?.received };
+    const failure = await this.store.write(clientId, records);
+    if (failure === undefined) this.#unstored.delete(clientId);
+    else this.#keepUnstored(clientId, records, failure);
+  }
+
+  #keepUnstored(clientId: string, records: UnstoredRecords, failure: AppendRejected): void {
+    this.#hub.log.error('mqtt-session-not-stored', { clientId, ...failure });
+    this.#unstored.set(clientId, records);
+    this.#indexUnstored(clientId);
+    this.#retries.add(clientId, () =>
+      this.#operations.enqueue(clientId, () => this.#writeUnstored(clientId)),
+    );
+  }
+
+  /** Call before acting on a deadline, because reloading a state partition resets the index to the stored records. */
+  #indexUnstored(clientId: string): void {
+    const session = this.#unstored.get(clientId)?.session;
+    if (session !== undefined) this.store.index.noteDisconnected(clientId, session);
+  }
+
+  /** Call within the session's queue. */
+  async #writeUnstored(clientId: string): Promise<AppendRejected | undefined> {
+    const records = this.#unstored.get(clientId);
+    if (records === undefined) return undefined;
+    const failure = await this.store.write(clientId, records);
+    if (failure === undefined) this.#unstored.delete(clientId);
     return failure;
   }
 
@@ -411,10 +452,13 @@ export class LocalSessions implements Sessions {
   /** Publishes any delayed will [MQTT-3.1.3-9] and deletes the session. */
   async #end(clientId: string, reason: EndReason): Promise<AppendRejected | undefined> {
     this.#assertDetached(clientId);
+    this.#indexUnstored(clientId);
     if (this.store.index.deadlinesOf(clientId).willAtMs < Number.POSITIVE_INFINITY) {
       await this.#publishWill(clientId);
       // If the deletion fails, the retry must not publish the will again.
       this.store.index.clearWill(clientId);
+      const unstored = this.#unstored.get(clientId);
+      if (unstored !== undefined) unstored.session = { ...unstored.session, will: undefined };
     }
     const message = await this.#options.ended.dropMessages(this.store, clientId, reason);
     return message === undefined ? this.#remove(clientId) : { refused: 'storage', message };
@@ -423,7 +467,7 @@ export class LocalSessions implements Sessions {
   async #remove(clientId: string): Promise<AppendRejected | undefined> {
     const failure = await this.store.remove(clientId);
     if (failure !== undefined) return failure;
-    this.#unstoredReceived.delete(clientId);
+    this.#unstored.delete(clientId);
     this.#qos2Recovery.sessionEnded(clientId);
     this.#options.onEnded(clientId);
     return undefined;
@@ -456,6 +500,7 @@ export class LocalSessions implements Sessions {
 
   async #runDue(clientId: string): Promise<void> {
     const { clock, log } = this.#hub;
+    this.#indexUnstored(clientId);
     const { endAtMs, willAtMs } = this.store.index.deadlinesOf(clientId);
     if (endAtMs <= clock.now()) {
       const failure = await this.#end(clientId, 'session-expired');
@@ -465,10 +510,7 @@ export class LocalSessions implements Sessions {
       log.info('mqtt-session-expired', { clientId });
     } else if (willAtMs <= clock.now()) {
       const session = await this.#publishWill(clientId);
-      if (session === undefined) return;
-      const failure = await this.store.write(clientId, { session: { ...session, will: undefined } });
-      if (failure !== undefined) log.error('mqtt-session-not-stored', { clientId, ...failure });
-      this.store.index.clearWill(clientId);
+      if (session !== undefined) await this.#storeWithoutWill(clientId, session);
     }
   }
 
@@ -477,10 +519,11 @@ export class LocalSessions implements Sessions {
     const writeResults = await this.#connectedSessions.writeReceived();
     // Also await the final writes of sessions that have disconnected.
     await Promise.all(this.#finalWrites.values());
-    await mapConcurrently([...this.#unstoredReceived.keys()], DUE_SESSIONS_MAX, (clientId) =>
-      this.#operations.enqueue(clientId, () => this.#completeReceived(clientId)),
+    const incomplete = () => [...this.#unstored].filter(([, { received }]) => received !== undefined);
+    await mapConcurrently(incomplete(), DUE_SESSIONS_MAX, ([clientId]) =>
+      this.#operations.enqueue(clientId, () => this.#writeUnstored(clientId)),
     );
-    if (this.#unstoredReceived.size > 0 || writeResults.includes(undefined)) return undefined;
+    if (incomplete().length > 0 || writeResults.includes(undefined)) return undefined;
     return writeResults.flatMap((pendingAppends) => pendingAppends ?? []);
   }
 }

@@ -34,6 +34,8 @@ export class ReceivedPublishes implements ReceivedState {
 
   /** Records an append that is not yet durable. */
   recordAppend(packetId: number, { topicId, partition }: Partition, offset: number): void {
+    // An append that was refused at once has no offset, and must not reset the session's position.
+    if (offset < 0) return;
     this.#publishes.set(packetId, { topicId, partition, offset, isStored: false });
     const nextPosition = { topicId, partition, offset: offset + 1 };
     this.#nextPositions.set(topicPartitionKey(nextPosition), nextPosition);

@@ -27,9 +27,12 @@ interface WaitingWill {
   attempt?: Promise<void> | undefined;
 }
 
+type DeleteRecord = (clientId: string, recordId: string) => Promise<void>;
+
 export class WillRetries {
   readonly #context: WillContext;
   readonly #records: WillRecords;
+  readonly #deleteRecord: DeleteRecord;
   /** In the order in which they became due. A client ID has several only after a restart. */
   readonly #waiting = new Map<string, WaitingWill[]>();
   readonly #bytesByUser = new Map<string | undefined, number>();
@@ -37,9 +40,10 @@ export class WillRetries {
   #round: Promise<void> | undefined;
   #closed = false;
 
-  constructor(context: WillContext, records: WillRecords) {
+  constructor(context: WillContext, records: WillRecords, deleteRecord: DeleteRecord) {
     this.#context = context;
     this.#records = records;
+    this.#deleteRecord = deleteRecord;
   }
 
   has(clientId: string): boolean {
@@ -105,7 +109,7 @@ export class WillRetries {
       if (!isOverdue && !entry.isSuperseded) return this.#store(clientId, entry);
       hub.log.error('mqtt-will-refused', { clientId, topic: entry.will.topic, dropped: true });
     }
-    if (entry.isStored) await this.#records.write(clientId, entry.recordId, null);
+    if (entry.isStored) await this.#deleteRecord(clientId, entry.recordId);
     const entries = this.#waiting.get(clientId)!;
     entries.shift();
     if (entries.length === 0) this.#waiting.delete(clientId);

@@ -6,6 +6,7 @@ import type { StoredWill } from '../state-records/session-records.ts';
 import { decodeWillRecord, encodeWillRecord, type WillRecords } from '../state-records/will-record.ts';
 import { tryPublishWill, type WillContext } from '../system/will.ts';
 import { WillRetries } from './will-retries.ts';
+import { WriteRetries } from './write-retries.ts';
 
 /** Deletes a stored will once `published` has resolved, so that a crash can duplicate the will but never lose it. */
 export type ReleaseWill = (published?: Promise<void>) => void;
@@ -17,6 +18,7 @@ export class Wills {
   readonly #firstAttempts = new Map<string, Promise<void>>();
   readonly #onWritten: () => void;
   readonly #retries: WillRetries;
+  readonly #deletions: WriteRetries;
   readonly #records: WillRecords;
   readonly #unrecovered: (readonly [recordId: string, value: Buffer])[];
 
@@ -25,7 +27,8 @@ export class Wills {
     this.#context = context;
     this.#records = records;
     this.#unrecovered = [...records.take()];
-    this.#retries = new WillRetries(context, records);
+    this.#retries = new WillRetries(context, records, (...ids) => this.#delete(...ids));
+    this.#deletions = new WriteRetries(context.hub.clock);
   }
 
   /** Publishes the wills that a crash left. Call before accepting clients, whose messages must follow their old wills. */
@@ -33,7 +36,7 @@ export class Wills {
     for (const [recordId, value] of this.#unrecovered.splice(0)) {
       try {
         const { clientId, will } = decodeWillRecord(value);
-        this.#release(clientId, recordId, this.publish(clientId, will));
+        this.#release(clientId, recordId, true, this.publish(clientId, will));
       } catch (error) {
         this.#context.hub.log.error('mqtt-session-unreadable', { error });
       }
@@ -46,13 +49,13 @@ export class Wills {
   /** Stores the will of a client without a persistent session. A failure is only logged, so the client still connects. */
   async store(clientId: string, will: StoredWill): Promise<ReleaseWill> {
     const recordId = this.#context.hub.random.uuid();
-    await this.#write(clientId, recordId, encodeWillRecord(clientId, will));
-    return (published) => this.#release(clientId, recordId, published);
+    const isStored = await this.#write(clientId, recordId, encodeWillRecord(clientId, will));
+    return (published) => this.#release(clientId, recordId, isStored, published);
   }
 
-  #release(clientId: string, recordId: string, published = Promise.resolve()): void {
+  #release(clientId: string, recordId: string, isStored: boolean, published = Promise.resolve()): void {
     const deletion = published
-      .then(() => this.#write(clientId, recordId, null))
+      .then(() => this.#delete(clientId, recordId, isStored))
       .finally(() => this.#finish(deletion));
     this.#pendingWrites.add(deletion);
   }
@@ -62,10 +65,18 @@ export class Wills {
     this.#onWritten();
   }
 
-  async #write(clientId: string, recordId: string, value: Buffer | null): Promise<void> {
+  /** The next start would publish a remaining record. Only stored wills are retried, which bounds the retries. */
+  async #delete(clientId: string, recordId: string, isStored = true): Promise<void> {
+    if (!(await this.#write(clientId, recordId, null)) && isStored)
+      this.#deletions.add(recordId, () => this.#records.write(clientId, recordId, null));
+  }
+
+  /** Returns whether the write succeeded. */
+  async #write(clientId: string, recordId: string, value: Buffer | null): Promise<boolean> {
     const failure = await this.#records.write(clientId, recordId, value);
     if (failure !== undefined)
       this.#context.hub.log.error('mqtt-session-not-stored', { clientId, message: failure.message });
+    return failure === undefined;
   }
 
   /** Resolves when the will is in the log, is refused for good or waits for a retry. Never rejects. */
@@ -107,5 +118,6 @@ export class Wills {
 
   async close(): Promise<void> {
     await Promise.all([this.#retries.close(), this.settled()]);
+    await this.#deletions.close();
   }
 }
