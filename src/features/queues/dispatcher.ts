@@ -448,9 +448,9 @@ export class Dispatcher {
       this.#offer(partition);
     }
     this.deadLetters.retry();
-    if (queue.writer.isIdle) return;
+    // Also if the writer is idle: after a failure, another caller's flush may have stored the start offsets.
     void queue.storeStarts();
-    void queue.flush();
+    if (!queue.writer.isIdle) void queue.flush();
   }
 
   close(): void {
