@@ -4,6 +4,7 @@ import { startCluster } from '../helpers/cluster.ts';
 import { subscribe } from '../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
+import { StallFreeClock } from '../helpers/stall-free-clock.ts';
 import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import { acknowledge, commandSite, PATIENT } from './commands-fixture.ts';
 
@@ -34,13 +35,16 @@ describe.each(['one node', 'a cluster'])('on %s', (mode) => {
   let stop: () => Promise<void>;
   beforeAll(async () => {
     if (mode === 'one node') {
-      const node = await startSecureHub(SETTINGS + ['mqtt', 'kafka', 'http'].map(listener).join(''));
+      // A clean start scans the discarded queue for at most a second, which a pause of this process must not use up.
+      const clock = new StallFreeClock();
+      const toml = SETTINGS + ['mqtt', 'kafka', 'http'].map(listener).join('');
+      const node = await startSecureHub(toml, { clock });
       const adminUrl = `http://127.0.0.1:${node.port('secure-http')}`;
       site = commandSite(
         { kafkaPort: node.port('secure-kafka'), mqttPort: node.port('secure-mqtt'), adminUrl },
         PASSWORD,
       );
-      stop = node.stop;
+      stop = () => node.stop().finally(() => clock.stop());
       return;
     }
     const cluster = await startCluster({
