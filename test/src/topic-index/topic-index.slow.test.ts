@@ -11,6 +11,8 @@ import {
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
 import { describe, expect, it } from 'vitest';
+import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
+import { TestClock } from '../../helpers/clocks.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { eventually } from '../../helpers/wait.ts';
 import {
@@ -41,7 +43,12 @@ const RULE = {
 } as const;
 
 async function open(directory = temporaryDirectory(), config = {}) {
-  const opened = await openTestHub(directory, { topics: { config: { 'retention.ms': '-1', ...config } } });
+  // With real deadlines, a stop on a slow disk would discard the open spans.
+  const clock = { ...SYSTEM_CLOCK, realTime: new TestClock() };
+  const opened = await openTestHub(directory, {
+    clock,
+    topics: { config: { 'retention.ms': '-1', ...config } },
+  });
   const { hub } = opened;
   const partition = hub.topics.partition('site', 0) ?? (await createPartition(hub, 'site'));
   return {
