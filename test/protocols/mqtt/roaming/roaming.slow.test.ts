@@ -184,6 +184,8 @@ describe('a client ID in a cluster', () => {
     resumeWrites();
     expect(await previous.end()).toMatchObject(TAKEN_OVER);
     expect(await watcher.rest()).toEqual([]);
+    // The controller would otherwise move the coordinators back during a later test.
+    await nodes.cluster.electPreferred();
   });
 
   it('is not taken from an unreachable node that may still append its QoS 2 publishes', async () => {
