@@ -81,6 +81,7 @@ export class RetainedTailer {
   /** Set while table writes are failing. */
   #failure: AppendRejected | undefined;
   #cancelRetryDelay: (() => void) | undefined;
+  #shortenRetryDelay: (() => void) | undefined;
   #name: KafkaTopicName | undefined;
   /** Counts lost tails. A range that was read before the last one must not move the position. */
   #rewinds = 0;
@@ -137,6 +138,13 @@ export class RetainedTailer {
   /** Resolves when all currently readable records have been processed, or on failure. */
   settled(): Promise<Published | AppendRejected> {
     return this.waitForOffset(this.#readableEndOffset() - 1);
+  }
+
+  /** Like {@link settled}, but retries a failed write early and waits for the result, because the fault may have ended. */
+  settledAfterRetry(): Promise<Published | AppendRejected> {
+    if (this.#failure === undefined || !this.isBehind) return this.settled();
+    this.#shortenRetryDelay?.();
+    return new Promise((resolve) => this.#waiters.push({ offset: this.#readableEndOffset() - 1, resolve }));
   }
 
   #readableEndOffset(): number {
@@ -327,8 +335,16 @@ export class RetainedTailer {
   }
 
   #delay(delayMs: number): Promise<void> {
+    const { clock } = this.#options.hub;
+    // The minimum delay always applies, which bounds the writes that subscriptions can cause.
+    const earliestMs = clock.monotonic() + RETRY_DELAY_MIN_MS;
     return new Promise((resolve) => {
-      const timer = this.#options.hub.clock.setTimer(delayMs, resolve);
+      let timer = clock.setTimer(delayMs, resolve);
+      this.#shortenRetryDelay = () => {
+        this.#shortenRetryDelay = undefined;
+        timer.cancel();
+        timer = clock.setTimer(Math.max(0, earliestMs - clock.monotonic()), resolve);
+      };
       this.#cancelRetryDelay = () => {
         timer.cancel();
         resolve();

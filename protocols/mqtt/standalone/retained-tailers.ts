@@ -96,14 +96,18 @@ export class RetainedTailers implements RetainedIndexing {
 
   /** Resolves when all tailers have caught up. Returns undefined if they already have. */
   settled(): Promise<unknown> | undefined {
+    return this.#awaitLagging((tailer) => tailer.settled());
+  }
+
+  #awaitLagging(wait: (tailer: RetainedTailer) => Promise<unknown>): Promise<unknown> | undefined {
     const catchUps: Promise<unknown>[] = [];
-    for (const tailer of this.#laggingTailers) if (tailer.isBehind) catchUps.push(tailer.settled());
+    for (const tailer of this.#laggingTailers) if (tailer.isBehind) catchUps.push(wait(tailer));
     return catchUps.length === 0 ? undefined : Promise.all(catchUps);
   }
 
   /** Returns undefined if the index is current. */
   backlog(): IndexBacklog | undefined {
-    const settled = this.settled();
+    const settled = this.#awaitLagging((tailer) => tailer.settledAfterRetry());
     if (settled === undefined && this.#stalePartitions.size + this.#unrecoveredSources.size === 0)
       return undefined;
     const endOffsets = new Map<SourcePartition, number>();
