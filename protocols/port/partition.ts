@@ -129,6 +129,8 @@ export interface RecordsDeleted {
 
 export interface ReadRejected {
   readonly refused: ReadRejection;
+  /** @internal Whether the fault ends without a repair. By default, only `not-leader` does. */
+  readonly isTemporary?: boolean;
   readonly message: string;
 }
 

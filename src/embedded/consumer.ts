@@ -21,7 +21,7 @@ interface Position {
   readonly endOffset: number;
   /** The requested start time. Cleared once a record at or after that time is found. */
   seekTimeMs: number | undefined;
-  /** Set while the partition has no leader. */
+  /** Set while the partition has no leader, or a temporary fault. */
   retryTimer?: Timer | undefined;
 }
 
@@ -117,8 +117,8 @@ export class Consumer {
       result.release?.();
       return records;
     }
-    // A single node reports this while it reopens a failed partition.
-    if (result.refused === 'not-leader' && this.#options.follow !== false) {
+    // A single node reports `not-leader` while it reopens a failed partition.
+    if ((result.refused === 'not-leader' || result.isTemporary) && this.#options.follow !== false) {
       position.retryTimer = this.#hub.clock.setTimer(LEADER_RETRY_MS, () => {
         position.retryTimer = undefined;
         this.#wake?.();

@@ -194,6 +194,7 @@ export class HubPartition implements Partition {
   open(log: PartitionLog, onFailed?: () => void): void {
     if (this.#log !== undefined) detach(this.#log);
     this.#log = log;
+    this.#openFailure = undefined;
     this.#leaderEpoch = log.leaderEpoch;
     this.#unavailableRejection = { refused: 'not-leader', message: `${this.name} is not open` };
     if (this.#isInternal) this.#rejectAsInternal();
@@ -240,8 +241,7 @@ export class HubPartition implements Partition {
 
   /** @internal Whether the log could not be opened because the process had no free descriptor, or the disk was full. */
   get isOpenErrorTransient(): boolean {
-    const failure = this.#openFailure;
-    return this.openError !== undefined && (isOutOfDescriptors(failure) || failure?.code === 'disk-full');
+    return this.openError !== undefined && isShortage(this.#openFailure);
   }
 
   /** Whether the log could not be opened because of a pool volume. */
@@ -467,7 +467,10 @@ export class HubPartition implements Partition {
   /** Like {@link read}, but never asks another node. */
   async readLocal(options: ReadOptions): Promise<ReadResult> {
     const log = this.#log;
-    if (log === undefined || this.openError !== undefined) return this.#unavailableRejection;
+    if (log === undefined || this.openError !== undefined)
+      return this.isOpenErrorTransient
+        ? { ...this.#unavailableRejection, isTemporary: true }
+        : this.#unavailableRejection;
     const { offset, maxBytes } = options;
     const end = visibleEndOffset(log, options.upTo);
     const isolation = isolationOf(options.upTo);
@@ -492,8 +495,16 @@ export class HubPartition implements Partition {
       if (!(error instanceof StorageError)) throw error;
       if (error.code === 'closed') await this.reopening;
       const isReopened = error.code === 'closed' && !this.#isReplicated && this.#log !== log;
-      return isReopened ? this.readLocal(options) : toReadRejection(error);
+      return isReopened ? this.readLocal(options) : this.#classifyReadError(error);
     }
+  }
+
+  #classifyReadError(error: StorageError): ReadRejected {
+    const rejection = toReadRejection(error);
+    // A failed log stays closed for as long as it cannot be reopened.
+    if (error.code === 'closed' && !this.#isReplicated && this.#openFailure !== undefined)
+      return { ...rejection, isTemporary: isShortage(this.#openFailure) };
+    return isShortage(error) ? { ...rejection, isTemporary: true } : rejection;
   }
 
   async readInThread<Result extends SpanProgress>(
@@ -691,4 +702,9 @@ function toAppendResult(error: StorageError | undefined): Published | AppendReje
 function toRejectionOrThrow(error: unknown): AppendRejected {
   if (error instanceof StorageError) return toAppendRejection(error);
   throw error;
+}
+
+/** Whether the error is a lack of descriptors or disk space, as opposed to damage. */
+function isShortage(error: StorageError | undefined): boolean {
+  return isOutOfDescriptors(error) || error?.code === 'disk-full';
 }

@@ -111,7 +111,7 @@ function resend(
 
 /**
  * In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. A single node
- * waits while it reopens the partition.
+ * waits only during a temporary fault, so that a damaged partition cannot block the client.
  */
 export async function readDelivered(
   hub: Hub,
@@ -138,7 +138,8 @@ export async function tryReadDelivered(
   const range = await log.read({ offset, maxBytes, upTo: 'highWatermark' });
   const isRemoved = log.deleted || offset < log.logStartOffset;
   if (isRemoved || session.closed) return range;
-  if (hub.cluster.multiNode === undefined && range.refused !== 'not-leader') return range;
+  const isTemporary = range.refused !== undefined && (range.isTemporary ?? range.refused === 'not-leader');
+  if (hub.cluster.multiNode === undefined && !isTemporary) return range;
   if (range.refused === undefined) {
     if (range.nextOffset > offset) return range;
     range.release?.();

@@ -88,20 +88,41 @@ describe('while only a data partition is unavailable', () => {
     expect(recordCount(broker, 't')).toBe(2);
   });
 
-  it.each(['t', '$share/g/t'])('an unacknowledged message of %s waits for the reopening', async (filter) => {
-    const broker = await serve();
-    const [partition] = broker.hub.topics.getOrCreate('t').partitions;
-    const client = await connect(broker);
-    await subscribe(client, filter);
-    await publish(await broker.client(5), 't');
-    await message(client);
-    await leave(client);
-    const read = vi.spyOn(partition, 'read').mockResolvedValue({ refused: 'not-leader', message: 'closed' });
-    const resumed = await connect(broker);
-    await untilTrue(() => read.mock.calls.length > 0);
-    await ping(resumed);
-    read.mockRestore();
-    broker.hub.clock.advance(500);
-    expect(await message(resumed)).toMatchObject({ topic: 't' });
+  describe.each(['t', '$share/g/t'])('an unacknowledged message of %s', (filter) => {
+    async function resumeWithFailingReads(rejection: object) {
+      const broker = await serve();
+      const [partition] = broker.hub.topics.getOrCreate('t').partitions;
+      const client = await connect(broker);
+      await subscribe(client, filter);
+      await publish(await broker.client(5), 't');
+      await message(client);
+      await leave(client);
+      const read = vi.spyOn(partition, 'read').mockResolvedValue({ ...rejection, message: 'unreadable' });
+      const resumed = await connect(broker);
+      await untilTrue(() => read.mock.calls.length > 0);
+      await ping(resumed);
+      return { broker, read, resumed };
+    }
+
+    it.each([{ refused: 'not-leader' }, { refused: 'storage', isTemporary: true }])(
+      'waits for the end of %j',
+      async (rejection) => {
+        const { broker, read, resumed } = await resumeWithFailingReads(rejection);
+        read.mockRestore();
+        broker.hub.clock.advance(500);
+        expect(await message(resumed)).toMatchObject({ topic: 't' });
+      },
+    );
+
+    it.each([{ refused: 'storage' }, { refused: 'not-leader', isTemporary: false }])(
+      'does not block other messages after %j',
+      async (rejection) => {
+        const { broker, resumed } = await resumeWithFailingReads(rejection);
+        await logged(broker, 'mqtt-exchange-lost');
+        await subscribe(resumed, 'other');
+        await publish(await broker.client(5), 'other');
+        expect(await message(resumed)).toMatchObject({ topic: 'other' });
+      },
+    );
   });
 });

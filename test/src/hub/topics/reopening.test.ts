@@ -18,6 +18,7 @@ import {
   textsOf,
 } from '../hub-fixture.ts';
 
+const FIRST_BATCH = { offset: 0, maxBytes: 1, upTo: 'highWatermark' } as const;
 const MIB = 1024 * 1024;
 const TEXT = 'x'.repeat(10_000);
 
@@ -245,6 +246,7 @@ describe('without a reserve', () => {
     await until(machine, () => log.events('error').includes('partition-not-opened'));
     expect(hub.faults()).toHaveLength(1);
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'not-leader' });
+    expect(await partition.read(FIRST_BATCH)).toMatchObject({ refused: 'not-leader', isTemporary: false });
     await until(machine, () => hub.faults().length === 0);
     expect(partition.leaderEpoch).toBe(2);
     expect(await readTexts(hub, partition)).toEqual(['kept']);
@@ -292,6 +294,8 @@ describe.each(['EMFILE', 'ENFILE'])('%s', (code) => {
       const { hub } = opened;
       const partition = hub.topics.get('t')!.partitions[0]!;
       expect(await append(partition, 'refused')).toHaveProperty('refused');
+      if (step === 'recovery')
+        expect(await partition.read(FIRST_BATCH)).toMatchObject({ refused: 'storage', isTemporary: true });
       failuresLeft = 3;
       await until({ ...opened, files, clock }, () => hub.faults().length === 0);
       await append(partition, 'kept');
