@@ -315,6 +315,10 @@ it('repeats a message whose node failed before it wrote the receipt', async () =
   roaming.cluster.kill(coordinator);
   const returned = await vi.waitFor(() => survivor.device(id), PATIENT);
   expect(await acknowledge(returned)).toBe('b');
+  expect(String((await message(returned)).payload)).toBe('c');
+  // Receipts are written at least once. A takeover discards a late release, and an incomplete scan is repeated.
+  await subscribe(returned, 'stores/progress/again');
+  await roaming.cluster.settled();
   await leave(returned);
   await vi.waitFor(() => survivor.device(id, {}), PATIENT);
   await survivor.expectReceipts(id, ['a acknowledged', 'b acknowledged', 'c clean-start']);
