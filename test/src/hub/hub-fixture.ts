@@ -1,5 +1,5 @@
 // A hub on a real store in a temporary directory, with helpers for text records.
-import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { onTestFinished } from 'vitest';
@@ -58,28 +58,11 @@ export function temporaryDirectory(): string {
   return directory;
 }
 
-function fileSizesIn(directory: string): string {
-  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
-    .map((name) => `${name} ${statSync(path.join(directory, name), { throwIfNoEntry: false })?.size}`)
-    .join();
-}
-
-/**
- * Copies the directory as kill -9 would leave it. LevelDB compacts on its own thread, so a copy shows one instant only if
- * no file changed meanwhile. The changes end, because the hub's thread is blocked.
- */
+/** Copies the directory as kill -9 would leave it. */
 export function copyAsIfKilled(directory: string): string {
   const copy = path.join(temporaryDirectory(), 'data');
-  for (;;) {
-    const sizes = fileSizesIn(directory);
-    try {
-      copyCrashImage(directory, copy);
-      if (fileSizesIn(directory) === sizes) return copy;
-    } catch (error) {
-      if (fileSizesIn(directory) === sizes) throw error;
-    }
-    rmSync(copy, { recursive: true, force: true });
-  }
+  copyCrashImage(directory, copy);
+  return copy;
 }
 
 export async function openTestHub(directory: string, options: TestHubOptions = {}): Promise<TestHub> {
