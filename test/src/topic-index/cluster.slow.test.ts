@@ -1,5 +1,7 @@
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { TestClock } from '../../helpers/clocks.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { StallFreeClock } from '../../helpers/stall-free-clock.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { createTopic } from '../cluster/records.ts';
 import { candidates, fleet, indexMetric, matches, recordsOf, write } from './index-fixture.ts';
@@ -17,7 +19,9 @@ const find = (nodeId: number) =>
 const readBytes = (nodeId: number) => indexMetric(hubOf(nodeId), 'read_bytes_total');
 
 beforeAll(async () => {
-  cluster = await startCluster();
+  // With real deadlines, a stop on a slow disk would discard the open spans.
+  const clock = Object.assign(new StallFreeClock(), { realTime: new TestClock() });
+  cluster = await startCluster({ clock });
   await createTopic(cluster.node(LEADER), 'site', {
     replicationFactor: 2,
     assignments: [[LEADER, FOLLOWER]],
