@@ -18,6 +18,7 @@ import { nextTurn } from '../../storage/base/event-loop.ts';
 import { createCertificates, type TestCertificates } from '../helpers/certificates.ts';
 import { testSocketSource } from '../helpers/io-threads.ts';
 import { certify, type Entity, revocationList } from '../helpers/pki.ts';
+import { eventually } from '../helpers/wait.ts';
 
 let directory: string;
 let certificates: TestCertificates;
@@ -505,9 +506,14 @@ test.runIf(process.platform === 'linux')(
       .join(' ');
     const isInKernel = async () => (await readFile('/proc/self/net/tcp', 'latin1')).includes(addresses);
     stalled.socket.pause().write(Buffer.alloc(1024 * 1024));
-    await expect.poll(() => SOCKET_MEMORY.findBuffered()[0]?.sendBytes).toBeGreaterThan(256 * 1024);
-    expect(await isInKernel()).toBe(true);
-    SOCKET_MEMORY.findBuffered()[0]!.reset();
+    // One read of the kernel's table can miss a socket while other processes close theirs.
+    await expect.poll(isInKernel).toBe(true);
+    const buffered = await eventually(() => {
+      const [socket] = SOCKET_MEMORY.findBuffered();
+      expect(socket?.sendBytes).toBeGreaterThan(256 * 1024);
+      return socket!;
+    });
+    buffered.reset();
     await connections(1);
     await expect.poll(isInKernel).toBe(false);
     await expectEcho(other.socket);
