@@ -44,7 +44,7 @@ export async function loadSimulation(edits: SafetyRule['edits'] = []): Promise<t
     target: 'node20',
     packages: 'external',
     supported: { 'dynamic-import': false },
-    define: { 'import.meta.url': JSON.stringify(import.meta.url) },
+    define: { 'import.meta.url': JSON.stringify(import.meta.url), 'import.meta.dirname': 'undefined' },
     plugins: [
       {
         name: 'remove-rule',

@@ -76,11 +76,10 @@ const damageTwoAndReplaceThird =
     assert.equal((await producer.client.readAll(target)).length, 1 + VALUES.length);
   };
 
-export const REPAIR_SCHEDULES: Record<string, Schedule> = {
-  'two-damaged-replicas': damageTwoAndReplaceThird(1, 4),
-
-  /** Both replicas find their damage when they open the log, and withdraw before either can ask the other for the range. */
-  async 'two-damaged-replicas-before-repair'(world) {
+/** Both replicas find their damage when they open the log, and withdraw before either can ask the other for the range. */
+const damageTwoBeforeRepair =
+  (startNodes: (world: World, target: Parameters<World['recordOf']>[0]) => Promise<void>): Schedule =>
+  async (world) => {
     world.storeOptions = { ...world.storeOptions, checkpointBytes: 1 << 20 };
     const { producer, target } = await writeAndPowerOff(world, { 'segment.bytes': `${1 << 20}` });
     world.expectedErrors.add('log.failed').add('replica-failed');
@@ -88,14 +87,30 @@ export const REPAIR_SCHEDULES: Record<string, Schedule> = {
     flipBitOf(world, 2, VALUES[4]!);
     world.node(3).replaceDisk();
     const heals = world.nodes.map((node) => cutFromPeers(world, node));
-    for (const node of world.nodes) node.start();
-    await world.clock.sleep(2 * SETTLE_MS);
-    const { isr, elr } = world.recordOf(target);
-    assert.deepEqual([...isr, ...elr].sort(), [1, 2], 'both replicas can lead once they are repaired');
+    await startNodes(world, target);
     for (const heal of heals) heal();
     await assertRepaired(world);
     assert.equal((await producer.client.readAll(target)).length, 1 + VALUES.length);
-  },
+  };
+
+export const REPAIR_SCHEDULES: Record<string, Schedule> = {
+  'two-damaged-replicas': damageTwoAndReplaceThird(1, 4),
+
+  'two-damaged-replicas-before-repair': damageTwoBeforeRepair(async (world, target) => {
+    // While node 3 still counts towards the minimum ISR, a replica that withdraws rightly loses its eligibility.
+    world.node(3).start();
+    await world.clock.sleep(SETTLE_MS);
+    assert(!world.recordOf(target).isr.includes(3), 'node 3 has reported its new disk');
+    for (const nodeId of [1, 2]) world.node(nodeId).start();
+    await world.clock.sleep(2 * SETTLE_MS);
+    const { isr, elr } = world.recordOf(target);
+    assert.deepEqual([...isr, ...elr].sort(), [1, 2], 'both replicas can lead once they are repaired');
+  }),
+
+  'two-damaged-replicas-race-new-disk': damageTwoBeforeRepair(async (world) => {
+    for (const node of world.nodes) node.start();
+    await world.clock.sleep(2 * SETTLE_MS);
+  }),
 
   /** Only the leader has its last two segments, and the first is damaged before the followers can get it. */
   async 'damaged-uncommitted-batch'(world) {
