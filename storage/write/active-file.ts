@@ -81,7 +81,9 @@ export class ActiveFile {
     // `begin` has set `#segment`.
     const lease = files.lease(
       this.#segment!.path,
-      synchronous,
+      // O_DSYNC covers only its own range, and recovery can mistake a torn batch before an intact one for damage. The
+      // fdatasync that the earlier bytes need covers this range too.
+      synchronous && !this.hasUnsyncedBytes,
       usesSecondDescriptor ? 'concurrent' : 'shared',
     );
     let isSynchronous = false;

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest';
 import { emptyBatch } from '../../../storage/format/empty-batch.ts';
 import { GAP_REPORT_MS, UNKNOWN_END_MARGIN } from '../../../storage/limits.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
-import { append, PARTITION, readAll, record } from '../../helpers/store-fixture.ts';
+import { append, logConfig, PARTITION, readAll, record } from '../../helpers/store-fixture.ts';
 import { turns } from '../../helpers/turns.ts';
 import { CompressingLog, readings } from '../compression/compressing-log.ts';
 import { ProducerLog } from '../producers/producer-fixture.ts';
@@ -88,6 +88,29 @@ it.each([
   expect((await machine.reopen()).store.scrubStatus.lost).toMatchObject([{ offset, endOffset: 5 }]);
   machine.clock.skewMs = GAP_REPORT_MS;
   expect(machine.store.scrubStatus.lost).toEqual([]);
+});
+
+it('reports no damage after a power cut during a durable write that follows unflushed records', async () => {
+  const values = ['first', 'second', 'durable'];
+  for (let seed = 1; seed <= 30; seed++) {
+    const machine = await new CompressingLog(RELAXED, { tailCacheBytes: 1 << 20 }).open();
+    for (const value of values.slice(0, 2)) await append(machine.log, [record(value)]).committed;
+    await turns(1);
+    expect(machine.log.flushedOffset).toBe(0);
+    machine.log.setConfig(logConfig({ flushMessages: 1 }));
+    await new Promise<void>((resolve) => {
+      machine.onOperation = () => {
+        if (!machine.disk.bytesOf(machine.path).includes('durable')) return;
+        machine.onOperation = () => {};
+        machine.disk.crash('anything', seededRandom(seed));
+        resolve();
+      };
+      append(machine.log, [record('durable')]);
+    });
+    const { log } = await machine.open();
+    expect(await machine.values(), `seed ${seed}`).toEqual(values.slice(0, log.logEndOffset));
+    expect(log.damagedSegments).toEqual([]);
+  }
 });
 
 it('takes no batch from the value of a torn record', async () => {
