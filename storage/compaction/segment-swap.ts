@@ -8,6 +8,8 @@
 // 4. The file is durably renamed over the first old segment. After a crash, it is read up to the second one.
 // 5. The other old segments are deleted oldest first, each durably before the next. If the third were deleted while the
 //    second remained, the third's records would be hidden past the end of the first.
+// 6. The new index rows are written. Earlier, they could survive a power loss that restores the old file. If step 4 or 5
+//    fails after the rename, the index stays in memory.
 
 import { join } from 'node:path';
 import { ageMs } from '../base/wall-time.ts';
@@ -41,9 +43,9 @@ export async function replaceSegments(
   const obsoletePaths = replaced.slice(1).map(({ path }) => path);
   for (const path of obsoletePaths) obsoleteFiles.push(path);
   for (const path of obsoletePaths) context.files.drop(path);
-  if (!replacement.isRemoved) log.background.add('indexing', log.indexBuilder.closeSegment(replacement));
   if (obsoleteFiles.length === 0) await context.fileSystem.syncDirectory(log.directory);
   await deleteObsoleteFiles(context, log.directory, obsoleteFiles);
+  if (!replacement.isRemoved) log.background.add('indexing', log.indexBuilder.closeSegment(replacement));
   return true;
 }
 
