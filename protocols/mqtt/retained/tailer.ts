@@ -1,6 +1,7 @@
 // Tails one partition and copies its retained records (MQTT RETAIN, or the header `mqtt.retain: 1`) to the table.
 // Messages enter the table only this way, so recovery just resumes tailing.
 
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ATTRIBUTE } from '../../mapping/attribute-names.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import type {
@@ -19,6 +20,8 @@ const READ_BYTES = 256 * 1024;
 /** Exponential backoff for failed table writes. */
 const RETRY_DELAY_MIN_MS = 100;
 const RETRY_DELAY_MAX_MS = 10_000;
+/** How long one retry may delay requests. In a cluster, a write can take many seconds to fail. */
+const RETRY_WAIT_MAX_MS = 1000;
 
 /** Look-ahead (reading past an open transaction) pauses after clearing this many topics, until the transaction ends. */
 const LOOK_AHEAD_CLEARS_MAX = 10_000;
@@ -82,6 +85,8 @@ export class RetainedTailer {
   #failure: AppendRejected | undefined;
   #cancelRetryDelay: (() => void) | undefined;
   #shortenRetryDelay: (() => void) | undefined;
+  /** When requests stop waiting for the pending retry. Set by the first of them. */
+  #retryDeadlineMs: number | undefined;
   #name: KafkaTopicName | undefined;
   /** Counts lost tails. A range that was read before the last one must not move the position. */
   #rewinds = 0;
@@ -127,8 +132,24 @@ export class RetainedTailer {
     return isRecovering && (this.#closed || this.#failure !== undefined);
   }
 
-  /** Resolves when the record at `offset` has been processed, or with the failure. Never rejects. */
-  waitForOffset(offset: number): Promise<Published | AppendRejected> {
+  /**
+   * Resolves when the record at `offset`, by default the last readable one, has been processed, or with the failure.
+   * A failed write is first retried early, because the fault may have ended. Never rejects.
+   */
+  waitForOffset(offset = this.#readableEndOffset() - 1): Promise<Published | AppendRejected> {
+    if (this.#failure === undefined || !this.isBehind || offset < this.#processedOffset())
+      return this.#waitUnlessFailing(offset);
+    const { clock } = this.#options.hub;
+    this.#retryDeadlineMs ??= clock.monotonic() + RETRY_WAIT_MAX_MS;
+    const remainingMs = Math.ceil(this.#retryDeadlineMs - clock.monotonic());
+    if (remainingMs <= 0) return Promise.resolve(this.#failure);
+    const processed = this.#retryAndWait(offset);
+    return withDeadline(clock, remainingMs, processed).then((result) =>
+      result === 'deadline' ? (this.#failure ?? processed) : result,
+    );
+  }
+
+  #waitUnlessFailing(offset: number): Promise<Published | AppendRejected> {
     if (offset < this.#processedOffset()) return Promise.resolve(SUCCESS);
     if (this.#failure !== undefined) return Promise.resolve(this.#failure);
     if (this.#closed) return Promise.resolve(PARTITION_CLOSED);
@@ -137,14 +158,18 @@ export class RetainedTailer {
 
   /** Resolves when all currently readable records have been processed, or on failure. */
   settled(): Promise<Published | AppendRejected> {
-    return this.waitForOffset(this.#readableEndOffset() - 1);
+    return this.#waitUnlessFailing(this.#readableEndOffset() - 1);
   }
 
   /** Like {@link settled}, but retries a failed write early and waits for the result, because the fault may have ended. */
   settledAfterRetry(): Promise<Published | AppendRejected> {
     if (this.#failure === undefined || !this.isBehind) return this.settled();
+    return this.#retryAndWait(this.#readableEndOffset() - 1);
+  }
+
+  #retryAndWait(offset: number): Promise<Published | AppendRejected> {
     this.#shortenRetryDelay?.();
-    return new Promise((resolve) => this.#waiters.push({ offset: this.#readableEndOffset() - 1, resolve }));
+    return new Promise((resolve) => this.#waiters.push({ offset, resolve }));
   }
 
   #readableEndOffset(): number {
@@ -326,6 +351,7 @@ export class RetainedTailer {
         this.#options.hub.log.error('mqtt-retained-not-written', { topic, partition, ...failure });
       }
       this.#failure = failure;
+      this.#retryDeadlineMs = undefined;
       this.#failWaiters(failure);
       await this.#delay(delayMs);
       if (this.#closed) return;
@@ -336,7 +362,7 @@ export class RetainedTailer {
 
   #delay(delayMs: number): Promise<void> {
     const { clock } = this.#options.hub;
-    // The minimum delay always applies, which bounds the writes that subscriptions can cause.
+    // The minimum delay always applies, which bounds the writes that requests can cause.
     const earliestMs = clock.monotonic() + RETRY_DELAY_MIN_MS;
     return new Promise((resolve) => {
       let timer = clock.setTimer(delayMs, resolve);

@@ -133,6 +133,25 @@ const pendingRetainedChange: Schedule = async (world) => {
   assert.equal(payloads[0], 'new', 'stale retained value');
 };
 
+/** A client subscribes while the leader waits to retry a refused table write: during the fault, and just after it. */
+const refusedRetainedChange: Schedule = async (world) => {
+  const { session, payloads } = await arrangeRetained(world);
+  await electLeaders(world, { status: 2 });
+  const peers = world.node(2).process!.member.hub.cluster.multiNode!.peers;
+  const request = peers.request.bind(peers);
+  const reply = { refused: 'disk-full', message: 'The disk is full' } as never;
+  peers.request = async (...call) => (call[1] === 'mqtt.retained.write' ? { reply } : request(...call));
+  const publish = { topic: 'status/device', payload: 'off', qos: 0, dup: false, retain: true } as const;
+  session.connection!.send({ cmd: 'publish', ...publish });
+  await world.clock.sleep(RETAINED_WAIT_MS);
+  await session.subscribe('status/device', 0);
+  await world.until('the client is served during the fault', () => payloads.length === 1);
+  peers.request = request;
+  await session.subscribe('status/device', 0);
+  await world.until('the client is served after the fault', () => payloads.length === 2);
+  assert.deepEqual(payloads, ['on', 'off']);
+};
+
 /**
  * A client repeats a retained QoS 2 publish that is committed, but that its leader cannot copy to the table yet. The
  * duplicate reaches node 1, which may have missed the election, or may map the topic to a partition added since.
@@ -381,6 +400,7 @@ export const MQTT_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'deposed-retained-leader': isolatedRetainedIndex(1),
   'retained-without-etcd': retainedWithoutEtcd,
   'pending-retained-change': pendingRetainedChange,
+  'refused-retained-change': refusedRetainedChange,
   'late-retained-catch-up': lateRetainedCatchUp,
   'repeated-retained-publish': repeatedRetainedPublish(),
   'retained-duplicate-at-deposed-leader': repeatedRetainedPublish('missed-election'),

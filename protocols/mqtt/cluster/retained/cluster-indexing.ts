@@ -210,7 +210,7 @@ export class ClusterIndexing implements RetainedIndexing {
     const handle = this.#hub.topics.getById(topicId)?.partitions[partition];
     const tailer = handle?.leaderEpoch === leaderEpoch ? this.#tailers.tailerOf(handle) : undefined;
     if (tailer === undefined) return undefined;
-    const result = await (offset === undefined ? tailer.settled() : tailer.waitForOffset(offset));
+    const result = await tailer.waitForOffset(offset);
     const isDeposed =
       result.refused === 'fenced-epoch' || this.#tailers.tailerOf(tailer.partition) !== tailer;
     return isDeposed ? undefined : result;
