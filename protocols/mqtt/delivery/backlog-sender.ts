@@ -29,6 +29,7 @@ export interface SenderHost {
   suspend(): void;
   readonly resume: () => void;
   retryLater(): void;
+  isHeld(source: LogSource): boolean;
   onCaughtUp(source: LogSource): void;
 }
 
@@ -121,6 +122,10 @@ export class BacklogSender implements QueueConsumer {
   onEnd(cursor: QueueCursor): void {
     this.#noteOnTime(cursor);
     this.#host.onCaughtUp(cursor.source);
+  }
+
+  isHeld(source: LogSource): boolean {
+    return this.#host.isHeld(source);
   }
 
   onUnreadable(): void {

@@ -2,7 +2,7 @@
 // delivery at the dispatchers' positions.
 import { assert } from '../../../storage/base/assert.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { Timer } from '../../port/index.ts';
+import type { Partition, Timer } from '../../port/index.ts';
 import { QueueCursor } from '../reader/queue-cursor.ts';
 import { QueueReader, type QueueReaderOptions } from '../reader/queue-reader.ts';
 import type { Session } from '../session/session.ts';
@@ -22,12 +22,14 @@ export class CatchUp implements Lag, SenderHost {
   readonly #sender: BacklogSender;
   /** Exists only while the session lags. */
   #reader: QueueReader | undefined;
-  /** No cursors and no pause. In a large fan-out, asking the reader would cost CPU cache misses for each delivery. */
+  /** No cursors, pause or hold. In a large fan-out, asking the reader would cost CPU cache misses for each delivery. */
   #isLive = true;
   /** Restored cursors that were ahead of their dispatchers. The session is live there, but must not store a lower one. */
   #aheadOffsets: Map<LogSource, number> | undefined;
   /** True while in-flight messages are being resent. */
   #isPaused = false;
+  /** The partitions whose in-flight messages are postponed. */
+  #held: ReadonlySet<Partition> | undefined;
   #isRunning = false;
   /** Whether {@link resume} was called since the sender last had to wait. */
   #isPassDue = false;
@@ -69,8 +71,16 @@ export class CatchUp implements Lag, SenderHost {
     const cursor = this.#reader?.cursors.get(source);
     if (cursor !== undefined) cursor.noteMatch(offset);
     else if (this.#isPaused || this.#reader?.hasWork) this.begin(source, offset);
-    else return false;
+    else if (this.isHeld(source)) {
+      this.begin(source, offset);
+      // The other partitions wait until a pass has set this cursor aside.
+      this.resume();
+    } else return false;
     return true;
+  }
+
+  isHeld({ partition }: LogSource): boolean {
+    return this.#held?.has(partition) === true;
   }
 
   begin(source: LogSource, offset: number): void {
@@ -126,7 +136,7 @@ export class CatchUp implements Lag, SenderHost {
     this.#options.lagging.delete(this.#session);
     this.#reader?.close();
     this.#reader = undefined;
-    this.#isLive = true;
+    this.#isLive = this.#held === undefined;
   }
 
   queueCursors(): QueueCursor[] {
@@ -137,7 +147,9 @@ export class CatchUp implements Lag, SenderHost {
     this.#reader?.resetSearch();
   }
 
-  start(): void {
+  start(held?: ReadonlySet<Partition>): void {
+    if (this.#held !== undefined && this.#held.size !== held?.size) this.#reader?.retryUnreadable();
+    this.#held = held;
     this.#isPaused = false;
     // Cursors without a backlog should neither defer live messages nor wait for a pass.
     this.#reader?.seekAll();

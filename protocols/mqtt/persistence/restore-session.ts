@@ -1,6 +1,7 @@
 // Restores stored state into a live session, and starts to persist its changes.
 
 import { assert } from '../../../storage/base/assert.ts';
+import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import type { Session } from '../session/session.ts';
@@ -11,6 +12,7 @@ import { ownCursors, type StoredRecords } from './session-store.ts';
 
 /** A quarter of the packet IDs. The actual number is random, because two crashes can restore the same state. */
 const SKIPPED_IDS_MIN = 16_384;
+const POSTPONED_RETRY_MS = 1000;
 
 export interface RestoreOptions {
   readonly hub: Hub;
@@ -60,7 +62,15 @@ async function catchUp(
   const { resumption, dispatchers } = options;
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-    await resendInFlight(session, inFlight, { sourceOf, turns: dispatchers.turns, ...resumption });
+    const resendOptions = { sourceOf, turns: dispatchers.turns, ...resumption };
+    let postponed = await resendInFlight(session, inFlight, resendOptions);
+    while (postponed.entries.length > 0 && !session.closed) {
+      session.lag?.start(postponed.partitions);
+      session.onUnblocked();
+      await delay(options.hub.clock, POSTPONED_RETRY_MS);
+      if (session.closed) return;
+      postponed = await resendInFlight(session, postponed.entries, resendOptions);
+    }
   } catch (error) {
     options.hub.log.error('mqtt-resumption-failed', { clientId: session.clientId, error });
   }

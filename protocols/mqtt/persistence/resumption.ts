@@ -1,4 +1,5 @@
 // Resends a resumed session's in-flight messages in their original order (section 4.4), before catch-up starts.
+// On a single node, those of a failed partition are postponed, and the other partitions overtake them.
 
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
@@ -33,26 +34,53 @@ export interface ResumptionOptions {
 const READ_BYTES = 1;
 const RETRY_DELAY_MAX_MS = 500;
 
-/** Resolves when everything has been resent or the session has closed. Never rejects. */
+export interface Postponed {
+  readonly entries: StoredInFlight[];
+  readonly partitions: Set<Partition>;
+}
+
+/** Resolves when every message has been resent or postponed, or the session has closed. */
 export async function resendInFlight(
   session: Session,
   inFlight: readonly StoredInFlight[],
   options: ResumptionOptions,
-): Promise<void> {
+): Promise<Postponed> {
   const copies = options.copiesOf(session, inFlight);
+  const postponed: Postponed = { entries: [], partitions: new Set() };
   for (const entry of inFlight) {
     const { packetId, awaited } = entry;
+    if (!session.inFlight.awaitsResend(packetId)) continue;
     if (awaited === 'pubcomp') {
       if (session.inFlight.reactivate(packetId) === 'pubcomp') session.resendPubrel(packetId);
       continue;
     }
-    const turn = options.turns.take(session.owner, STEPS_PER_SUBSCRIPTION * session.subscriptions.size);
-    if (turn !== undefined) await turn;
-    do {
-      while (!session.canResend && !session.closed) await session.waitForCapacity();
-      if (session.closed) return;
-    } while ((await resendPublish(session, entry, copies, options)) === 'blocked');
-    if (session.closed) return;
+    const partition = options.sourceOf(entry)?.partition;
+    const followsPostponed = partition !== undefined && postponed.partitions.has(partition);
+    if (followsPostponed || (await resendWhenAllowed(session, entry, copies, options)) === 'failed') {
+      session.inFlight.postpone(packetId);
+      postponed.entries.push(entry);
+      if (partition !== undefined) postponed.partitions.add(partition);
+    }
+    if (session.closed) break;
+  }
+  return postponed;
+}
+
+async function resendWhenAllowed(
+  session: Session,
+  entry: StoredInFlight,
+  copies: InFlightCopies,
+  options: ResumptionOptions,
+): Promise<'failed' | undefined> {
+  // Other messages must not fill the window while the record is read.
+  session.inFlight.endPostponement(entry.packetId);
+  const turn = options.turns.take(session.owner, STEPS_PER_SUBSCRIPTION * session.subscriptions.size);
+  if (turn !== undefined) await turn;
+  for (;;) {
+    while (!session.canResend && !session.closed) await session.waitForCapacity();
+    if (session.closed) return undefined;
+    const result = await resendPublish(session, entry, copies, options);
+    if (result !== 'blocked') return result;
   }
 }
 
@@ -61,10 +89,11 @@ async function resendPublish(
   entry: StoredInFlight,
   copies: InFlightCopies,
   { hub, reader, sourceOf }: ResumptionOptions,
-): Promise<'blocked' | undefined> {
+): Promise<'blocked' | 'failed' | undefined> {
   const { offset } = entry;
   const source = sourceOf(entry);
-  const range = source && (await readDelivered(hub, session, source.partition, offset));
+  const range = source && (await untilAvailable(hub, () => readOnce(hub, session, source.partition, offset)));
+  if (source && range && isPartitionFailure(range, source.partition, offset)) return 'failed';
   if (source !== undefined && range !== undefined && range.refused === undefined) {
     try {
       reader.open(range);
@@ -98,7 +127,7 @@ function resend(
   const { topicName, propertiesLength, payloadStart, payloadEnd } = message;
   const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;
   if (!session.reserveForResend(bytes) || (access.enforced && session.holdsDenied())) return 'blocked';
-  if (session.closed || session.inFlight.reactivate(packetId) === undefined) return undefined;
+  if (!reactivatePublish(session, packetId)) return undefined;
   if (session.mayRead(topicName, kafkaTopic)) {
     const delivery = scanSubscriptions(session, topicName) ?? {
       ...WITHOUT_SUBSCRIPTION,
@@ -109,19 +138,28 @@ function resend(
   return undefined;
 }
 
-/**
- * In a cluster, waits while this node is behind the one that sent the record, or cannot reach a replica. A single node
- * waits only during a temporary fault, so that a damaged partition cannot block the client.
- */
-export async function readDelivered(
+/** Returns false if the client has left or answered. After an answer, the packet ID may belong to another message. */
+function reactivatePublish({ closed, inFlight }: Session, packetId: number): boolean {
+  return !closed && inFlight.awaitsResend(packetId) && inFlight.reactivate(packetId) !== 'pubcomp';
+}
+
+/** Waits while the partition cannot be read, or this node is behind the one that sent the record. */
+export function readDelivered(
   hub: Hub,
   session: Pick<Session, 'closed'>,
   log: Partition,
   offset: number,
   maxBytes = READ_BYTES,
 ): Promise<ReadResult> {
+  return untilAvailable(hub, () => tryReadDelivered(hub, session, log, offset, maxBytes));
+}
+
+async function untilAvailable(
+  hub: Hub,
+  read: () => Promise<ReadResult | 'unavailable'>,
+): Promise<ReadResult> {
   for (let delayMs = 2; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
-    const range = await tryReadDelivered(hub, session, log, offset, maxBytes);
+    const range = await read();
     if (range !== 'unavailable') return range;
     await delay(hub.clock, delayMs);
   }
@@ -129,6 +167,24 @@ export async function readDelivered(
 
 /** One attempt of {@link readDelivered}. */
 export async function tryReadDelivered(
+  hub: Hub,
+  session: Pick<Session, 'closed'>,
+  log: Partition,
+  offset: number,
+  maxBytes = READ_BYTES,
+): Promise<ReadResult | 'unavailable'> {
+  const range = await readOnce(hub, session, log, offset, maxBytes);
+  if (range === 'unavailable' || session.closed) return range;
+  return isPartitionFailure(range, log, offset) ? 'unavailable' : range;
+}
+
+/** Whether the record may be readable again when its volume returns or its partition is repaired. */
+function isPartitionFailure({ refused }: ReadResult, log: Partition, offset: number): boolean {
+  return (refused === 'storage' || refused === 'not-leader') && !log.deleted && offset >= log.logStartOffset;
+}
+
+/** On a single node, only a fault that ends without a repair counts as `unavailable`. */
+async function readOnce(
   hub: Hub,
   session: Pick<Session, 'closed'>,
   log: Partition,
@@ -149,7 +205,7 @@ export async function tryReadDelivered(
 
 /** The record is no longer available, for example after retention or topic deletion. */
 function dropUnavailableMessage(hub: Hub, session: Session, entry: StoredInFlight): void {
-  if (session.closed || session.inFlight.reactivate(entry.packetId) === undefined) return;
+  if (!reactivatePublish(session, entry.packetId)) return;
   session.lostToRetention++;
   hub.log.warn('mqtt-exchange-lost', { clientId: session.clientId, ...entry });
   session.perClient.skippedOffsets++;

@@ -213,7 +213,7 @@ export class QueueMember implements RecordOutlet {
   /** How long the window has been full without a PUBACK; 0 if it has room. */
   #stalledMs(): number {
     const session = this.#session;
-    const isFull = this.#held.size >= this.#heldMax() || session.inflightCount >= session.inflightMax;
+    const isFull = this.#held.size >= this.#heldMax() || session.inFlight.windowCount >= session.inflightMax;
     if (!isFull || this.#held.size === 0) return 0;
     return this.#context.hub.clock.monotonic() - Math.max(this.#sentAtMs, this.#jobs.answeredAtMs);
   }
@@ -281,7 +281,7 @@ export class QueueMember implements RecordOutlet {
     if (!session.hasCapacity || !this.#isAllowed()) return 0;
     return Math.max(
       0,
-      Math.min(session.inflightMax - session.inflightCount, this.#heldMax() - this.#held.size),
+      Math.min(session.inflightMax - session.inFlight.windowCount, this.#heldMax() - this.#held.size),
     );
   }
 

@@ -61,6 +61,8 @@ export interface QueueConsumer {
   onDeleted?(cursor: QueueCursor, toOffset: number, count: number, queuedCount: number): void;
   /** The cursor has reached its end, and has been removed. */
   onEnd?(cursor: QueueCursor): void;
+  /** Whether to leave the partition out until {@link QueueReader.retryUnreadable}, although it may be readable. */
+  isHeld?(source: LogSource): boolean;
   /** A partition cannot be read, and is left out until {@link QueueReader.retryUnreadable}. */
   onUnreadable(): void;
   /** A record or the rest of a range is skipped, because decoding it again would fail the same way. */
@@ -181,7 +183,8 @@ export class QueueReader {
         await nextTurn();
         if (bytesRead >= PASS_BYTES) break;
         yieldAtBytes = bytesRead + PASS_BYTES / 4;
-      } else if (this.#seek(cursor)) bytesRead += await this.#read(cursor);
+      } else if (this.#consumer.isHeld?.(cursor.source)) this.#merged.delete(cursor);
+      else if (this.#seek(cursor)) bytesRead += await this.#read(cursor);
       else if (cursor.heapIndex >= 0) break;
     }
     return undefined;

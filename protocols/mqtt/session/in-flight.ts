@@ -38,6 +38,8 @@ export class InFlightMessages {
   #lastPacketId = 0;
   /** Packet IDs restored from the previous connection and not yet resent. */
   #idsAwaitingResend: Set<number> | undefined;
+  /** The subset of `#idsAwaitingResend` that waits for a failed partition. */
+  #postponedIds: Set<number> | undefined;
 
   get size(): number {
     return this.#size;
@@ -46,6 +48,12 @@ export class InFlightMessages {
   /** The number of messages that count towards the client's Receive Maximum. */
   get activeCount(): number {
     return this.#size - (this.#idsAwaitingResend?.size ?? 0);
+  }
+
+  /** The number of messages that limit new deliveries. Postponed ones count only if no packet ID is free. */
+  get windowCount(): number {
+    const postponed = this.#postponedIds;
+    return postponed === undefined || this.#size === 65_535 ? this.#size : this.#size - postponed.size;
   }
 
   get lastPacketId(): number {
@@ -73,7 +81,8 @@ export class InFlightMessages {
       this.#soleId = 0;
       this.#size = 0;
     }
-    if (this.#idsAwaitingResend?.size) this.#idsAwaitingResend.delete(packetId);
+    if (this.#idsAwaitingResend?.size && this.#idsAwaitingResend.delete(packetId))
+      this.endPostponement(packetId);
   }
 
   /** Allocates the next unused packet ID [MQTT-2.2.1-4]. Fewer than 65,535 must be in use. */
@@ -98,6 +107,17 @@ export class InFlightMessages {
 
   awaitsResend(packetId: number): boolean {
     return this.#idsAwaitingResend?.has(packetId) === true;
+  }
+
+  /** Takes a restored message out of {@link windowCount}. Call {@link endPostponement} before resending it. */
+  postpone(packetId: number): void {
+    if (!this.awaitsResend(packetId)) return;
+    this.#postponedIds ??= new Set();
+    this.#postponedIds.add(packetId);
+  }
+
+  endPostponement(packetId: number): void {
+    this.#postponedIds?.delete(packetId);
   }
 
   /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */

@@ -305,7 +305,7 @@ export class Session implements Recipient {
       !this.#isStarved &&
       this.#accessHold?.isActive !== true &&
       this.receipts?.isBlocked !== true &&
-      this.inFlight.size < this.#inflightMax &&
+      this.inFlight.windowCount < this.#inflightMax &&
       this.#readQuota?.isExhausted !== true &&
       this.#pendingBytes() <= this.#outputBytesMax >> 1
     );
@@ -391,7 +391,7 @@ export class Session implements Recipient {
       return this.drop('not-authorized', message, origin);
     }
     const qos = this.qosOf(message, delivery);
-    if (qos > 0 && this.inFlight.size >= this.#inflightMax) return false;
+    if (qos > 0 && this.inFlight.windowCount >= this.#inflightMax) return false;
     if (this.#readQuota?.isExhausted === true) return this.#dropUnlessStored(qos, origin);
     const pendingBytes = this.#pendingBytes();
     if (pendingBytes > this.#outputBytesMax) return this.#dropUnlessStored(qos, origin);
@@ -757,7 +757,7 @@ export class Session implements Recipient {
       this.#wakeCapacityWaiters();
     this.#capacityFreed = true;
     // With half of the window free, a log read is worthwhile without waiting for more acknowledgements.
-    if (this.inFlight.size <= this.#inflightMax >> 1) this.#resumeDelivery();
+    if (this.inFlight.windowCount <= this.#inflightMax >> 1) this.#resumeDelivery();
   }
 
   /**

@@ -47,7 +47,8 @@ export interface Lag {
   restoreCursor(source: LogSource, offset: number): boolean;
   /** Replaces the cursor, and pauses delivery. */
   moveCursor(source: LogSource, offset: number): void;
-  start(): void;
+  /** Ends the pause. The messages of the `held` partitions stay in the log until a later call omits them. */
+  start(held?: ReadonlySet<Partition>): void;
   /**
    * Lets the messages queued while the client was offline precede retained messages, and resolves when they have been
    * sent. Returns undefined if there are none. Calls must not overlap.

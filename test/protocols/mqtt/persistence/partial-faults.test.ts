@@ -1,6 +1,6 @@
 // Sessions on a single node whose data partitions and state partitions fail or recover at different times.
 import { describe, expect, it, vi } from 'vitest';
-import { publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { type Connected, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { type Serving, serve } from '../front-end-fixture.ts';
 import { crash, leave, message, PERSISTENT, ping, recordCount, stateLogOf } from './sessions-fixture.ts';
@@ -115,14 +115,88 @@ describe('while only a data partition is unavailable', () => {
     );
 
     it.each([{ refused: 'storage' }, { refused: 'not-leader', isTemporary: false }])(
-      'does not block other messages after %j',
+      'outlasts %j without blocking other messages',
       async (rejection) => {
-        const { broker, resumed } = await resumeWithFailingReads(rejection);
-        await logged(broker, 'mqtt-exchange-lost');
+        const { broker, read, resumed } = await resumeWithFailingReads(rejection);
         await subscribe(resumed, 'other');
         await publish(await broker.client(5), 'other');
         expect(await message(resumed)).toMatchObject({ topic: 'other' });
+        read.mockRestore();
+        broker.hub.clock.advance(1000);
+        expect(await message(resumed)).toMatchObject({ topic: 't' });
       },
     );
+  });
+});
+
+describe('a session that resumes with a full window of messages from a failed partition', () => {
+  async function resume(queued: readonly string[] = [], qos: 1 | 2 = 1) {
+    const broker = await serve();
+    const [partition] = broker.hub.topics.getOrCreate('t').partitions;
+    const reconnect = () => connect(broker, { properties: { ...PERSISTENT.properties, receiveMaximum: 2 } });
+    const publisher = await broker.client(5);
+    const send = (topic: string, payload: string) => publish(publisher, topic, { payload, qos });
+    const client = await reconnect();
+    await subscribe(client, { topic: 't', qos }, 'other');
+    for (const payload of ['a', 'b', ...queued]) await send('t', payload);
+    const ids = [(await message(client)).messageId!, (await message(client)).messageId!];
+    await leave(client);
+    await send('other', 'overtakes');
+    const read = vi.spyOn(partition, 'read').mockResolvedValue({ refused: 'storage', message: 'offline' });
+    const resumed = await reconnect();
+    await take(resumed, 'overtakes');
+    await ping(resumed);
+    return { broker, read, resumed, reconnect, send, ids };
+  }
+
+  async function take(client: Connected, payload: string) {
+    const packet = await message(client);
+    expect(String(packet.payload)).toBe(payload);
+    client.send({ cmd: 'puback', messageId: packet.messageId! });
+    return packet;
+  }
+
+  it.each([[[]], [['queued']]])('gets them before the backlog %j and later messages', async (queued) => {
+    const { broker, read, resumed, send, ids } = await resume(queued);
+    broker.hub.clock.advance(60_000);
+    await ping(resumed);
+    read.mockRestore();
+    await send('t', 'later');
+    await send('other', 'live');
+    await take(resumed, 'live');
+    broker.hub.clock.advance(1000);
+    expect(await take(resumed, 'a')).toMatchObject({ dup: true, messageId: ids[0] });
+    expect(await take(resumed, 'b')).toMatchObject({ dup: true, messageId: ids[1] });
+    for (const payload of [...queued, 'later']) await take(resumed, payload);
+  });
+
+  it('keeps them for its next connection', async () => {
+    const { read, resumed, reconnect } = await resume(['queued']);
+    await leave(resumed);
+    read.mockRestore();
+    const next = await reconnect();
+    for (const payload of ['a', 'b', 'queued']) await take(next, payload);
+  });
+
+  it('stays within its Receive Maximum when the partition returns', async () => {
+    const { broker, read, resumed, send } = await resume();
+    for (const payload of ['x', 'y', 'z']) await send('other', payload);
+    const { messageId } = await message(resumed);
+    await message(resumed);
+    read.mockRestore();
+    broker.hub.clock.advance(1000);
+    await ping(resumed);
+    resumed.send({ cmd: 'puback', messageId: messageId! });
+    expect(String((await message(resumed)).payload)).toBe('a');
+    await ping(resumed);
+  });
+
+  it('does not get a QoS 2 message again that it has answered meanwhile', async () => {
+    const { broker, read, resumed, ids } = await resume([], 2);
+    resumed.send({ cmd: 'pubrec', messageId: ids[0]! });
+    await resumed.expect('pubrel');
+    read.mockRestore();
+    broker.hub.clock.advance(1000);
+    expect(await message(resumed)).toMatchObject({ messageId: ids[1], qos: 2 });
   });
 });
