@@ -192,6 +192,8 @@ export interface Partition {
   onArrival(listener: (mark: ArrivalMark | undefined) => void): () => void;
   /** The error message if the log could not be opened. All offsets then read as 0, unless it was open before. */
   readonly openError?: string | undefined;
+  /** @internal Whether {@link openError} ends without a repair. */
+  readonly isOpenErrorTransient?: boolean;
 
   /** Confirms that no other node had taken over the partition when the call was made. Never rejects. */
   confirmLeadership(): Promise<boolean>;

@@ -25,11 +25,18 @@ interface Position {
   retryTimer?: Timer | undefined;
 }
 
+/** A partition whose offsets are unknown until a temporary fault ends. */
+interface PendingStart {
+  from: ConsumeOptions['from'];
+  readonly stopListening: () => void;
+}
+
 export class Consumer {
   readonly #hub: Hub;
   readonly #topic: string;
   readonly #options: ConsumeOptions;
   readonly #positions = new Map<number, Position>();
+  readonly #pendingStarts = new Map<Partition, PendingStart>();
   #isClosed = false;
   #wake: (() => void) | undefined;
 
@@ -43,6 +50,7 @@ export class Consumer {
 
   close(): void {
     this.#isClosed = true;
+    for (const { stopListening } of this.#pendingStarts.values()) stopListening();
     this.#wake?.();
   }
 
@@ -56,6 +64,7 @@ export class Consumer {
       if (from !== 'latest') this.#addPartitions(from);
     }
     while (!this.#isClosed) {
+      for (const partition of this.#pendingStarts.keys()) requireExisting(partition);
       // A partition created after consume() was called holds only new records, so `latest` reads it from the start.
       if (follow) this.#addPartitions(from === 'latest' ? 'earliest' : from);
       const readablePositions = [...this.#positions.values()].filter(isReadable);
@@ -82,30 +91,54 @@ export class Consumer {
     }
     for (const partition of selectedPartition === undefined ? partitions : [partitions[selectedPartition]!]) {
       if (this.#positions.has(partition.partition)) continue;
-      requireOpen(partition);
+      const pending = this.#pendingStarts.get(partition);
+      if (!follow || !partition.isOpenErrorTransient) requireOpen(partition);
+      else if (!partition.hasKnownEnd) {
+        if (pending === undefined) this.#startWhenOpen(partition, from);
+        continue;
+      }
+      pending?.stopListening();
+      this.#pendingStarts.delete(partition);
       this.#positions.set(partition.partition, {
         partition,
-        offset: startOffset(partition, from),
+        offset: startOffset(partition, pending?.from ?? from),
         endOffset: follow ? Number.POSITIVE_INFINITY : partition.lastStableOffset,
         seekTimeMs: from instanceof Date ? from.getTime() : undefined,
       });
     }
   }
 
+  #startWhenOpen(partition: Partition, from: ConsumeOptions['from']): void {
+    const pending: PendingStart = {
+      from,
+      stopListening: partition.onAdvance(() => {
+        if (!partition.hasKnownEnd) return;
+        pending.stopListening();
+        // Records may be produced before the application next reads.
+        if (pending.from === 'latest') pending.from = partition.lastStableOffset;
+        this.#wake?.();
+      }),
+    };
+    this.#pendingStarts.set(partition, pending);
+  }
+
   async #waitForChange(): Promise<void> {
     const wake = () => this.#wake?.();
     const removers = [...this.#positions.values()].map(({ partition }) => partition.onAdvance(wake));
     removers.push(this.#hub.topics.onChange(wake));
+    // No event reports that a temporary fault has become permanent.
+    const timer = this.#pendingStarts.size > 0 ? this.#hub.clock.setTimer(LEADER_RETRY_MS, wake) : undefined;
     await new Promise<void>((resolve) => {
       this.#wake = resolve;
     });
+    timer?.cancel();
     for (const remove of removers) remove();
   }
 
   /** Advances `position` by one step: a read, a seek by time, or a skip to the log start. */
   async #read(position: Position): Promise<ConsumedRecord[]> {
     const { partition, offset, seekTimeMs } = position;
-    if (partition.deleted) throw new PolylogError('not_found', `Topic "${this.#topic}" was deleted.`);
+    requireExisting(partition);
     if (seekTimeMs !== undefined) {
       await seek(position, seekTimeMs);
       return [];
@@ -157,6 +190,10 @@ export async function refreshTopic(hub: Hub, topic: string, partition?: number):
 /** Throws if the partition could not be opened. Such a partition would otherwise appear empty. */
 export function requireOpen({ openError }: Partition): void {
   if (openError !== undefined) throw new PolylogError('storage', openError);
+}
+
+function requireExisting({ deleted, topic }: Partition): void {
+  if (deleted) throw new PolylogError('not_found', `Topic "${topic}" was deleted.`);
 }
 
 /** A deleted partition counts as readable, so that the read reports the deletion. */
