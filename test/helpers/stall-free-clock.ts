@@ -10,11 +10,15 @@ const STEP_MAX_MS = 100;
  * The wall time stays that of the system, which the test's clients use too.
  */
 export class StallFreeClock implements Clock {
+  readonly #isStalled: () => boolean;
+  #stepMaxMs = STEP_MAX_MS;
   #tickedAtMs = SYSTEM_CLOCK.monotonic();
   #stalledMs = 0;
   #ticker: Timer | undefined;
 
-  constructor() {
+  /** @param isStalled sampled at every tick; while it holds, the monotonic time and the timers stand still */
+  constructor(isStalled = () => false) {
+    this.#isStalled = isStalled;
     this.#tick();
   }
 
@@ -23,7 +27,7 @@ export class StallFreeClock implements Clock {
   }
 
   monotonic(): number {
-    const limitMs = this.#ticker ? this.#tickedAtMs + STEP_MAX_MS : Number.POSITIVE_INFINITY;
+    const limitMs = this.#ticker ? this.#tickedAtMs + this.#stepMaxMs : Number.POSITIVE_INFINITY;
     return Math.min(SYSTEM_CLOCK.monotonic(), limitMs) - this.#stalledMs;
   }
 
@@ -46,7 +50,8 @@ export class StallFreeClock implements Clock {
 
   #tick(): void {
     const nowMs = SYSTEM_CLOCK.monotonic();
-    this.#stalledMs += Math.max(0, nowMs - this.#tickedAtMs - STEP_MAX_MS);
+    this.#stalledMs += Math.max(0, nowMs - this.#tickedAtMs - this.#stepMaxMs);
+    this.#stepMaxMs = this.#isStalled() ? 0 : STEP_MAX_MS;
     this.#tickedAtMs = nowMs;
     this.#ticker = SYSTEM_CLOCK.setTimer(TICK_MS, () => this.#tick());
   }

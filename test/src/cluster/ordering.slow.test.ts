@@ -6,6 +6,7 @@ import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { kafkajsOn } from '../../helpers/kafka-clients.ts';
 import { startMockBroker } from '../../helpers/mock-broker.ts';
 import { mqttJsOn, Queue } from '../../helpers/mqtt-clients.ts';
+import { StallFreeClock } from '../../helpers/stall-free-clock.ts';
 
 const NODES = [1, 2, 3];
 let cluster: TestCluster;
@@ -14,10 +15,13 @@ const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
 const peersOf = (nodeId: number) => hubOf(nodeId).cluster.multiNode!.peers;
 const partitionOn = (nodeId: number) => hubOf(nodeId).topics.get(`t${nodeId}`)!.partitions[0]!;
 const numbers = (count: number) => Array.from({ length: count }, (_, index) => index);
+const isWaitingForDisk = () => process.getActiveResourcesInfo().some((name) => name.startsWith('FSReq'));
 
 beforeAll(async () => {
   remote = await startMockBroker({});
-  cluster = await startCluster({ toml: LISTENER + bridgeTo(remote.port, 'in = ["+/x"]') });
+  // The nodes give up the order after a stall of one second, so the time that the disk takes must not count.
+  const clock = new StallFreeClock(isWaitingForDisk);
+  cluster = await startCluster({ clock, toml: LISTENER + bridgeTo(remote.port, 'in = ["+/x"]') });
   for (const id of NODES)
     await hubOf(1).topics.create({
       name: `t${id}`,
