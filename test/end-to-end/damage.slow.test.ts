@@ -321,3 +321,28 @@ it('gives no new schema the ID of one whose registration is damaged', async () =
   await hub.stop();
   expect(await register(await start(directory, BASE), 'Next')).toBe(id + 1);
 });
+
+it('resends the in-flight messages of a session that resumed without their volume', async () => {
+  const directory = temporaryDirectory();
+  mkdirSync(join(directory, 'cold'));
+  const toml = `${BASE}[[volume]]\nname = "cold"\npath = "cold"\n`;
+  const first = await start(directory, toml);
+  await polylog(first, 'topics create jobs --config polylog.volumes=cold');
+  const client = await resume(first, 'session');
+  await subscribe(client, 'jobs/#', 'other');
+  await send(first, ['in flight']);
+  await client.expect('publish');
+  client.send({ cmd: 'disconnect' });
+  await client.end();
+  await send(first, ['queued']);
+  await first.stop();
+
+  const mount = unmount(join(directory, 'cold'));
+  const hub = await start(directory, toml);
+  const resumed = await resume(hub, 'session');
+  await publish(await connect(hub.mqttPort), 'other');
+  expect(await resumed.expect('publish')).toMatchObject({ topic: 'other' });
+  mount();
+  await checkVolumes(hub);
+  expect(await receive(resumed, 'queued')).toEqual(['in flight', 'queued']);
+});
