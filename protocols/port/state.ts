@@ -1,5 +1,5 @@
 // Keyed state stored in compacted internal topics.
-import type { StatePartitionState } from '../../storage/base/log-types.ts';
+import type { StateKeyFilter, StatePartitionState } from '../../storage/base/log-types.ts';
 import type { AppendRejected } from './partition.ts';
 
 export interface StateRecord {
@@ -46,6 +46,7 @@ export interface StateTable {
    * Visits records in offset order, including superseded ones. `onRecord` must be synchronous, and its buffers are
    * valid only during the call. Rejects like {@link read}, or with the error that `onRecord` throws.
    * @param maxBytes read limit; the first batch is always read whole
+   * @param keyFilter selects the records to visit; all by default
    * @returns the offset to continue from, which is the high watermark when the scan is complete
    */
   scan(
@@ -53,6 +54,7 @@ export interface StateTable {
     fromOffset: number,
     maxBytes: number,
     onRecord: (key: Buffer, value: Buffer | null, offset: number) => void,
+    keyFilter?: StateKeyFilter,
   ): Promise<number>;
 }
 

@@ -55,11 +55,13 @@ export class MirroredStateTable implements StateTable {
     return this.#mirrors[partition]!.read(offset, 1, (range) => stateRecordAt(range, offset));
   }
 
-  scan(...[partition, fromOffset, maxBytes, onRecord]: Parameters<StateTable['scan']>): Promise<number> {
+  scan(
+    ...[partition, fromOffset, maxBytes, onRecord, keyFilter]: Parameters<StateTable['scan']>
+  ): Promise<number> {
     const mirror = this.#mirrors[partition]!;
     const offset = Math.max(fromOffset, mirror.handle.logStartOffset);
     return mirror.read(offset, maxBytes, (range) => {
-      forEachStateRecord(range, offset, onRecord);
+      forEachStateRecord(range, offset, onRecord, keyFilter);
       return range.nextOffset;
     });
   }

@@ -134,13 +134,8 @@ export class HubStateTable implements StateTable {
     return this.#table.read(partition, offset);
   }
 
-  scan(
-    partition: number,
-    fromOffset: number,
-    maxBytes: number,
-    onRecord: (key: Buffer, value: Buffer | null, offset: number) => void,
-  ): Promise<number> {
-    return this.#table.scan(partition, fromOffset, maxBytes, onRecord);
+  scan(...args: Parameters<StateTable['scan']>): Promise<number> {
+    return this.#table.scan(...args);
   }
 
   /** Names of the partitions that failed to load. */

@@ -107,6 +107,9 @@ export interface EpochEnd {
 
 export type StatePartitionState = 'loading' | 'serving' | 'gone';
 
+/** Tests the key at `bytes[start, end)`, so that a scan allocates nothing for the records that it skips. */
+export type StateKeyFilter = (bytes: Uint8Array, start: number, end: number) => boolean;
+
 /** Batch-level fields of an append. */
 export interface BatchOptions {
   /** The caller's leader epoch, for fencing. Omit to skip the check. */

@@ -5,7 +5,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { Clock, Logger } from '../base/environment.ts';
-import type { BatchOptions, RecordRange, StatePartitionState } from '../base/log-types.ts';
+import type { BatchOptions, RecordRange, StateKeyFilter, StatePartitionState } from '../base/log-types.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import type { BatchWriter } from '../write/batch-writer.ts';
@@ -131,8 +131,14 @@ export class StateTable {
    * @param onRecord must be synchronous; its buffers are reused after it returns
    * @returns the next offset to scan, which is the high watermark at the end of the log
    */
-  scan(partition: number, fromOffset: number, maxBytes: number, onRecord: OnStateRecord): Promise<number> {
-    return this.#getPartition(partition).scan(fromOffset, maxBytes, onRecord);
+  scan(
+    partition: number,
+    fromOffset: number,
+    maxBytes: number,
+    onRecord: OnStateRecord,
+    keyFilter?: StateKeyFilter,
+  ): Promise<number> {
+    return this.#getPartition(partition).scan(fromOffset, maxBytes, onRecord, keyFilter);
   }
 
   /** Call when the partition's high watermark advances. */
@@ -231,14 +237,19 @@ class StatePartition {
     return record;
   }
 
-  async scan(fromOffset: number, maxBytes: number, onRecord: OnStateRecord): Promise<number> {
+  async scan(
+    fromOffset: number,
+    maxBytes: number,
+    onRecord: OnStateRecord,
+    keyFilter?: StateKeyFilter,
+  ): Promise<number> {
     const log = this.#servingLog;
     const offset = Math.max(fromOffset, log.logStartOffset);
     if (offset >= log.highWatermark) return log.highWatermark;
     const range = await log.read(offset, maxBytes, log.highWatermark);
     try {
       assert(range.nextOffset > offset, `read of ${this.#name} made no progress at ${offset}`);
-      forEachStateRecord(range, offset, onRecord);
+      forEachStateRecord(range, offset, onRecord, keyFilter);
     } finally {
       range.release?.();
     }
@@ -370,14 +381,19 @@ export function stateRecordAt(range: RecordRange, offset: number): StoredStateRe
   return undefined;
 }
 
-export function forEachStateRecord(range: RecordRange, fromOffset: number, onRecord: OnStateRecord): void {
+export function forEachStateRecord(
+  range: RecordRange,
+  fromOffset: number,
+  onRecord: OnStateRecord,
+  keyFilter?: StateKeyFilter,
+): void {
   const cursor = new BatchCursor();
   cursor.reset(range);
   while (cursor.nextBatch()) {
     if (cursor.batchIsControl) continue;
     while (cursor.nextRecord()) {
       const { bytes, keyStart, keyEnd, valueStart, valueEnd, offset } = cursor;
-      if (offset < fromOffset || keyStart < 0) continue;
+      if (offset < fromOffset || keyStart < 0 || keyFilter?.(bytes, keyStart, keyEnd) === false) continue;
       const value = valueStart < 0 ? null : bytes.subarray(valueStart, valueEnd);
       onRecord(bytes.subarray(keyStart, keyEnd), value, offset, cursor.timestampMs, stampOf(cursor));
     }

@@ -64,13 +64,14 @@ export function openFakeStateTable(
       const record = log.partitions[partition]?.[offset];
       return record === undefined || unflushed.has(record) ? undefined : record;
     },
-    scan: async (partition, fromOffset, _maxBytes, onRecord) => {
+    scan: async (partition, fromOffset, _maxBytes, onRecord, keyFilter) => {
       log.scans++;
       const records = log.partitions[partition] ?? [];
       const end = Math.min(records.length, fromOffset + SCAN_RECORDS);
       for (let offset = fromOffset; offset < end; offset++) {
         if (unflushed.has(records[offset]!)) return offset;
         const { key, value } = records[offset]!;
+        if (keyFilter?.(key, 0, key.length) === false) continue;
         onRecord(Buffer.from(key), value && Buffer.from(value), offset);
       }
       return end;

@@ -327,5 +327,19 @@ describe.each([
       expect(await table.read(1, 0)).toMatchObject(stateRecord('a', '1'));
       expect(await table.read(1, 1)).toMatchObject(stateRecord('a', null));
     });
+
+    test('a scan visits only the keys that its filter accepts, and advances past the others', async () => {
+      const { table } = await openTable();
+      await table.write(1, [stateRecord('a', '1'), stateRecord('bb', '2'), stateRecord('c', '3')]);
+      const visited: string[] = [];
+      const nextOffset = await table.scan(
+        1,
+        0,
+        1 << 20,
+        (key, value) => visited.push(`${key}=${value}`),
+        (bytes, start, end) => Buffer.from('bb').equals(bytes.subarray(start, end)),
+      );
+      expect({ visited, nextOffset }).toEqual({ visited: ['bb=2'], nextOffset: 3 });
+    });
   });
 });

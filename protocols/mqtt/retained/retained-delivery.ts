@@ -246,12 +246,16 @@ export class RetainedDelivery implements RetainedSender {
       return [];
     }
     const { clock } = this.#options;
-    return this.#options.retained.scanNext(scan, (topic, name) => {
-      const state = snapshot.stateOf(topic);
-      return state !== undefined && !hasExpired(state.entry!, clock) && matchesFilter(filter, name)
-        ? state
-        : undefined;
-    });
+    return this.#options.retained.scanNext(
+      scan,
+      (topic, name) => {
+        const state = snapshot.stateOf(topic);
+        return state !== undefined && !hasExpired(state.entry!, clock) && matchesFilter(filter, name)
+          ? state
+          : undefined;
+      },
+      filter,
+    );
   }
 
   /** Returns the next unexpired topics of the snapshot. */

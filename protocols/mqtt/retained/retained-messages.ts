@@ -289,8 +289,9 @@ export class RetainedMessages {
   scanNext(
     scan: TableScan,
     select: (topic: RetainedTopic, name: string) => RetainedTopic | undefined,
+    filter?: string,
   ): Promise<MatchedMessage[]> {
-    return this.#table.scanNext(scan, select);
+    return this.#table.scanNext(scan, select, filter);
   }
 
   find(topic: string): RetainedTopic | undefined {

@@ -5,6 +5,7 @@ import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
 import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../../storage/base/slabs.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Clock, Hub, StateRecord, StateTable } from '../../port/index.ts';
+import { matchesName } from '../last/name-order.ts';
 import { ChangeOrder, type StampedChange } from './change-order.ts';
 import {
   decodeOwner,
@@ -378,12 +379,15 @@ export class RetainedTable {
   /**
    * Reads the next matching messages of a scan. Rejects if the log cannot be read.
    * @param select returns the state of the topic to read, or undefined to skip the topic
+   * @param filter `select` is called only for topics that match it, apart from the rule for names that start with `$`
    */
   async scanNext(
     scan: TableScan,
     select: (topic: RetainedTopic, name: string) => RetainedTopic | undefined,
+    filter = '#',
   ): Promise<MatchedMessage[]> {
     const { partition } = scan;
+    const filterBytes = Buffer.from(filter);
     const messages: MatchedMessage[] = [];
     const nextOffset = await this.#openTable.scan(
       partition,
@@ -401,6 +405,7 @@ export class RetainedTable {
         if (message === undefined) return;
         messages.push({ topic, version: state.version, stored: { topic: Buffer.from(key), message } });
       },
+      (bytes, start, end) => matchesName(filterBytes, bytes, start, end),
     );
     scan.moveTo(nextOffset);
     return messages;

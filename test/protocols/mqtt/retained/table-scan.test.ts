@@ -51,6 +51,30 @@ it('finds every topic once', async () => {
   expect(await readAll(table, table.scan())).toEqual(TOPICS.toSorted());
 });
 
+it.each([
+  ['+/7', ['t/7']],
+  ['t/7/#', ['t/7']],
+  ['größe/+/ü', ['größe//ü', 'größe/é/ü']],
+  ['t/+/+', []],
+])('looks up only the topics that match %s', async (filter, matching) => {
+  const { table } = await openFilled();
+  await table.write(
+    ['größe//ü', 'größe/é/ü', 'größe/é/ö'].map((topic) => ({ topic, value: retainedValue('x') })),
+  );
+  const names: string[] = [];
+  for (const scan = table.scan(); !scan.ended; ) {
+    await table.scanNext(
+      scan,
+      (state, name) => {
+        names.push(name);
+        return state;
+      },
+      filter,
+    );
+  }
+  expect(names.sort()).toEqual(matching);
+});
+
 it('skips a partition that was truncated', async () => {
   const { table, log } = await openFilled();
   const scan = table.scan();
