@@ -57,10 +57,8 @@ async function restartWithoutDescriptors() {
   }
   const retryOpening = (code = '') => {
     fault.code = code;
-    return untilTrue(() => {
-      if (partition.reopening === undefined) clock.advance(100);
-      return !partition.isOpenErrorTransient;
-    });
+    clock.advance(1000);
+    return untilTrue(() => !partition.isOpenErrorTransient);
   };
   return { hub, clock, partition, consume, retryOpening };
 }
