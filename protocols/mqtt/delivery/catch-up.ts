@@ -28,6 +28,7 @@ export class CatchUp implements Lag, SenderHost {
   #aheadOffsets: Map<LogSource, number> | undefined;
   /** True while in-flight messages are being resent. */
   #isPaused = false;
+  #hasMovedCursor = false;
   /** The partitions whose in-flight messages are postponed. */
   #held: ReadonlySet<Partition> | undefined;
   #isRunning = false;
@@ -108,6 +109,7 @@ export class CatchUp implements Lag, SenderHost {
 
   moveCursor(source: LogSource, offset: number): void {
     this.pause();
+    this.#hasMovedCursor = true;
     this.#openReader().add(this.#createOfflineCursor(source, offset));
   }
 
@@ -148,6 +150,7 @@ export class CatchUp implements Lag, SenderHost {
   }
 
   start(held?: ReadonlySet<Partition>): void {
+    if (this.#hasMovedCursor) return;
     if (this.#held !== undefined && this.#held.size !== held?.size) this.#reader?.retryUnreadable();
     this.#held = held;
     this.#isPaused = false;

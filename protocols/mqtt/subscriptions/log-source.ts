@@ -45,7 +45,7 @@ export interface Lag {
   pause(): void;
   /** Restores a paused session's cursor. Returns false, and stays live there, if the partition has nothing for it. */
   restoreCursor(source: LogSource, offset: number): boolean;
-  /** Replaces the cursor, and pauses delivery. */
+  /** Replaces the cursor, and pauses delivery for the rest of the connection. */
   moveCursor(source: LogSource, offset: number): void;
   /** Ends the pause. The messages of the `held` partitions stay in the log until a later call omits them. */
   start(held?: ReadonlySet<Partition>): void;

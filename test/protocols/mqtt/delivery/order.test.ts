@@ -191,6 +191,19 @@ describe('catch-up', () => {
     expect(client.payloads).toEqual(['a', 'b']);
   });
 
+  it('stays paused after a cursor has been moved, although a resumption ends later', async () => {
+    const fixture = new DeliveryFixture();
+    const client = fixture.client('resetting');
+    fixture.subscribe(client, '#');
+    fixture.publish('a', 'a', 'first');
+    await settle();
+    client.session.lag!.moveCursor(fixture.dispatchers.sourceOf(fixture.partition('a'))!, 0);
+    client.session.lag!.start();
+    fixture.publish('a', 'a', 'second');
+    await settle();
+    expect(client.payloads).toEqual(['first']);
+  });
+
   it('reads interleaved partitions once, however small the window', async () => {
     const fixture = new DeliveryFixture();
     const client = fixture.holdingClient('slow', '#', { inflightMax: 2, qos: 1 });
