@@ -46,9 +46,15 @@ export interface StateTable {
    * Visits records in offset order, including superseded ones. `onRecord` must be synchronous, and its buffers are
    * valid only during the call. Rejects like {@link read}, or with the error that `onRecord` throws.
    * @param maxBytes read limit; the first batch is always read whole
-   * @param keyFilter selects the records to visit; all by default
    * @returns the offset to continue from, which is the high watermark when the scan is complete
    */
+  scan(
+    partition: number,
+    fromOffset: number,
+    maxBytes: number,
+    onRecord: (key: Buffer, value: Buffer | null, offset: number) => void,
+  ): Promise<number>;
+  /** @internal Visits only the records that `keyFilter` accepts. */
   scan(
     partition: number,
     fromOffset: number,

@@ -39,7 +39,7 @@ export class PartitionState {
       partitionOf: () => partition,
       stateOf: () => (this.isLoaded ? 'serving' : 'gone'),
       read: (_, offset) => table().read(partition, offset),
-      scan: (_, ...args) => table().scan(partition, ...args),
+      scan: (...[, ...args]: Parameters<StateTable['scan']>) => table().scan(partition, ...args),
       // An operation can outlive the leadership under which it read its state.
       write: (_, records) => (this.isLoaded ? table().write(partition, records) : Promise.resolve(UNLOADED)),
     };
