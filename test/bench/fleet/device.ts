@@ -13,6 +13,9 @@ const FIRST_READING_ID = 4;
 const READING_IDS = 60_000;
 /** One source address has too few ephemeral ports for a large fleet that reconnects. */
 const DEVICES_PER_ADDRESS = 500;
+/** All devices share one thread, which cannot finish thousands of interleaved TLS handshakes before they time out. */
+const HANDSHAKES_MAX = 500;
+const handshakes = new Set<Socket>();
 
 export interface DeviceOptions {
   readonly ports: readonly number[];
@@ -72,11 +75,19 @@ export class Device {
   }
 
   #connect(): void {
+    if (handshakes.size >= HANDSHAKES_MAX) {
+      this.start();
+      return;
+    }
     const { ports, secureContext, login, readsSettings, retryMs } = this.#options;
     const port = ports[(this.#number + this.attempts++) % ports.length]!;
     const localAddress = `127.0.0.${1 + Math.floor(this.#number / DEVICES_PER_ADDRESS)}`;
     const address = { host: LOOPBACK, port, localAddress };
     const socket = secureContext ? connectTls({ ...address, secureContext }) : connect(address);
+    if (secureContext) {
+      handshakes.add(socket);
+      for (const event of ['secureConnect', 'close']) socket.once(event, () => handshakes.delete(socket));
+    }
     this.#socket = socket.setNoDelay();
     this.#unacknowledged.clear();
     this.#awaited.add('subscribe').add('online');
