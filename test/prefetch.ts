@@ -8,6 +8,7 @@ import {
   LEVEL_2_RELEASE,
   LEVEL_3_RELEASE,
   LEVEL_4_RELEASE,
+  LEVEL_5_RELEASE,
   releasedProgram,
 } from './release/released-program.ts';
 
@@ -16,6 +17,7 @@ const results = await Promise.allSettled([
   installMinio(),
   releasedProgram(LAST_RELEASE)
     .then(() => releasedProgram(LEVEL_4_RELEASE))
+    .then(() => releasedProgram(LEVEL_5_RELEASE))
     .then(() => releasedProgram(LEVEL_3_RELEASE))
     .then(() => releasedProgram(LEVEL_2_RELEASE)),
   installFromConda('rclone'),

@@ -1,29 +1,32 @@
-// Sessions with backlogs from the last release, while its nodes are upgraded one by one, and on the way back.
-import { beforeAll, expect, it } from 'vitest';
+// Sessions with backlogs from an earlier release, while its nodes are upgraded one by one, and on the way back.
+import { beforeAll, describe, expect, it } from 'vitest';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
 import { oneNode, threeProcesses } from '../order/sites.ts';
 import { Twins } from '../order/twins.ts';
-import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
+import { LAST_RELEASE, LEVEL_5_RELEASE, releasedProgram } from '../release/released-program.ts';
 
-let released: string;
-beforeAll(async () => {
-  released = await releasedProgram(LAST_RELEASE);
-}, 600_000);
+describe.each([LEVEL_5_RELEASE, LAST_RELEASE])('release %s', (release) => {
+  let released: string;
+  beforeAll(async () => {
+    released = await releasedProgram(release);
+  }, 600_000);
 
-it.each([
-  ['one node', oneNode],
-  ['three nodes', threeProcesses],
-])(
-  'sessions lose and repeat nothing at the upgrade and downgrade of %s',
-  { timeout: 900_000 },
-  async (_, open) => {
-    const twins = await Twins.start(() => open('', released), 1);
-    await replaceProgram(twins, OWN_PROGRAM);
-    await replaceProgram(twins, released);
-  },
-);
+  it.each([
+    ['one node', oneNode],
+    ['three nodes', threeProcesses],
+  ])(
+    'sessions lose and repeat nothing at the upgrade and downgrade of %s',
+    { timeout: 900_000 },
+    async (_, open) => {
+      const twins = await Twins.start(() => open('', released), 1);
+      const hasStamps = release !== LEVEL_5_RELEASE;
+      await replaceProgram(twins, OWN_PROGRAM, hasStamps);
+      await replaceProgram(twins, released, hasStamps);
+    },
+  );
+});
 
-async function replaceProgram(twins: Twins, program: string): Promise<void> {
+async function replaceProgram(twins: Twins, program: string, hasStamps: boolean): Promise<void> {
   const { site, history, senders, choices } = twins;
   const [offline, caughtUp, roaming, stalled] = twins.pairs.map(({ device }) => device);
   await offline.leave();
@@ -54,8 +57,9 @@ async function replaceProgram(twins: Twins, program: string): Promise<void> {
       await roaming.leave();
     }
   }
-  // The release has no order across partitions.
-  history.orderedFromMs = program === OWN_PROGRAM ? performance.now() : Number.POSITIVE_INFINITY;
+  // A release without arrival stamps has no order across partitions.
+  if (!hasStamps)
+    history.orderedFromMs = program === OWN_PROGRAM ? performance.now() : Number.POSITIVE_INFINITY;
   await twins.traffic();
 
   expect(await twins.violations()).toEqual([]);

@@ -13,6 +13,7 @@ import {
   LAST_RELEASE,
   LEVEL_3_RELEASE,
   LEVEL_4_RELEASE,
+  LEVEL_5_RELEASE,
   releasedProgram,
 } from '../release/released-program.ts';
 import { checkSecuredData, writeSecuredData } from '../release/secured-data.ts';
@@ -55,6 +56,7 @@ test('release 20cf921e refuses a trial, whose bridges and sinks it would run', a
 const CASES = CLUSTER_MODES.flatMap((mode) => [
   [mode, LEVEL_3_RELEASE, false] as const,
   [mode, LEVEL_4_RELEASE, true] as const,
+  [mode, LEVEL_5_RELEASE, true] as const,
   [mode, LAST_RELEASE, true] as const,
 ]);
 

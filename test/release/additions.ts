@@ -2,11 +2,6 @@
 // Make any other new member private, or mark it `@internal`.
 export const ADDITIONS = {
   'package entries': [],
-  'declared types': [
-    'polylog type Logger.debugEnabled',
-    'polylog type PolylogOptions.log.debugEnabled',
-    'polylog type PolylogConfig.mqtt.receipts_topic',
-    'polylog type Hub.quotas.meter(2)=receipts',
-  ],
+  'declared types': [],
   'runtime members': [],
 };

@@ -75,6 +75,8 @@ describe.each([
   { release: '20cf921e', shutdown: 'clean-stop', starts: 2 },
   { release: '94673f31', shutdown: 'killed', starts: 1 },
   { release: '94673f31', shutdown: 'clean-stop', starts: 2 },
+  { release: '33eefbcc', shutdown: 'killed', starts: 1 },
+  { release: '33eefbcc', shutdown: 'clean-stop', starts: 2 },
 ] as const)('data of release $release: $shutdown, start $starts', ({ release, shutdown, starts }) => {
   let directory: ReturnType<typeof temporaryDirectory>;
 

@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '94673f31';
+export const LAST_RELEASE = '33eefbcc';
+/** Version 0.5.0, which has no arrival stamps. */
+export const LEVEL_5_RELEASE = '94673f31';
 /** Version 0.4.0, which knows neither trials nor the features of cluster level 5. */
 export const LEVEL_4_RELEASE = '20cf921e';
 /** Version 0.3.0, which knows neither merged segments, last values nor the features of cluster level 4. */
