@@ -2,8 +2,11 @@
 // before the next event. The real event loop does not turn during a run, so nothing outside can change the order.
 
 import type { Clock, Timer } from '../../protocols/port/index.ts';
+import { thread } from '../../storage/base/scheduler.ts';
 import { delay } from '../../storage/base/timeout.ts';
 import { timers } from '../../storage/base/timers.ts';
+import { WorkScheduler } from '../../storage/base/work-scheduler.ts';
+import { countingClock } from '../helpers/work-clock.ts';
 
 const START_TIME_MS = 1_764_000_000_000;
 const IMMEDIATE_DELAY_MS = 0.01;
@@ -40,6 +43,11 @@ export class Actor implements Clock {
   backlog: ScheduledEvent[] | undefined;
   /** Offset of the wall clock. */
   skewMs = 0;
+  readonly work = new WorkScheduler({
+    now: countingClock(),
+    atTurnEnd: (callback) => void this.setTimer(IMMEDIATE_DELAY_MS, callback),
+    afterTask: (callback) => void this.setTimer(0, callback),
+  });
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler;
@@ -115,6 +123,8 @@ export class Scheduler {
     const setImmediate = (callback: () => void): Timer => this.current.setTimer(IMMEDIATE_DELAY_MS, callback);
     Object.assign(globalThis, { setImmediate });
     timers.setImmediate = setImmediate;
+    const realScheduler = Object.getOwnPropertyDescriptor(thread, 'scheduler')!;
+    Object.defineProperty(thread, 'scheduler', { get: () => this.current.work });
     main().then(() => {
       this.#outcome ??= {};
     }, this.fail);
@@ -133,6 +143,7 @@ export class Scheduler {
     });
     globalThis.setImmediate = realSetImmediate;
     timers.setImmediate = realSetImmediate;
+    Object.defineProperty(thread, 'scheduler', realScheduler);
     await new Promise((resolve) => realSetImmediate(resolve));
     process.off('unhandledRejection', onUnhandled);
     const error = unhandled[0] ?? this.#outcome?.error;

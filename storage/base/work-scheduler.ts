@@ -1,0 +1,230 @@
+// Gives all bulk work one time budget per turn of the event loop, and divides it by kind and then by owner.
+//
+// While nothing waits, work runs at once until the budget is spent. Deferred work resumes at the end of a turn, one piece at
+// a time. A piece lasts until its microtasks have run, so callers need not report its end.
+import { OwnerLanes } from './owner-lanes.ts';
+
+/** Competing kinds get time in these proportions. Work that follows the log outweighs the writers, so that it keeps up. */
+const SHARES = {
+  requests: 4,
+  produce: 1,
+  fetch: 2,
+  'mqtt-input': 1,
+  'mqtt-output': 2,
+  'fan-out': 4,
+  backlog: 2,
+  retained: 1,
+  connections: 2,
+  indexes: 4,
+  schemas: 1,
+  queues: 2,
+  sinks: 2,
+  queries: 1,
+  maintenance: 2,
+  backup: 1,
+} as const;
+
+export type WorkKind = keyof typeof SHARES;
+
+export const BUDGET_MS = 2;
+/** The budget once no small request has arrived for QUIET_MS. Longer turns make for larger writes. */
+export const QUIET_BUDGET_MS = 8;
+export const QUIET_MS = 250;
+/** A client that sends again sooner than this is a stream, for which throughput matters more than latency. */
+const REQUEST_PAUSE_MS_MIN = 20;
+/** Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece. */
+const BALANCE_MS_MAX = 8;
+/** A piece that overruns the budget also uses up that of this many following turns at most. */
+const OWED_TURNS_MAX = 4;
+const AVERAGED_TURNS = 16;
+export const LONG_TURN_MS = 250;
+
+export interface EventLoop {
+  /** Monotonic milliseconds. */
+  now(): number;
+  /** Calls back after the next poll for I/O, or after the current one. */
+  atTurnEnd(callback: () => void): void;
+  /** Calls back after the current callback and its microtasks. */
+  afterTask(callback: () => void): void;
+}
+
+export interface LongTurn {
+  readonly durationMs: number;
+  /** The kind that took the most time. `other` is everything outside the scheduler. */
+  readonly kind: WorkKind | 'other';
+  readonly kindMs: number;
+}
+
+class Group {
+  readonly kind: WorkKind;
+  readonly lanes = new OwnerLanes();
+  /** Time used, divided by the kind's shares. */
+  virtualMs = 0;
+  turnMs = 0;
+  totalMs = 0;
+
+  constructor(kind: WorkKind) {
+    this.kind = kind;
+  }
+}
+
+export class WorkScheduler {
+  readonly longTurnListeners = new Set<(turn: LongTurn) => void>();
+  readonly #loop: EventLoop;
+  readonly #groups = (Object.keys(SHARES) as WorkKind[]).map((kind) => new Group(kind));
+  readonly #byKind = new Map(this.#groups.map((group) => [group.kind, group]));
+  #waitingCount = 0;
+  #virtualMs = 0;
+
+  /** While a turn is open, its end is scheduled, so the event loop does not sleep. */
+  #isTurnOpen = false;
+  #turnStartMs = 0;
+  #spentMs = 0;
+  /** The average time of a turn outside the scheduler. */
+  #otherMs = 0;
+  #quietFromMs = 0;
+  #isPostponed = false;
+  #resumedAtMs = 0;
+
+  /** The running piece. */
+  #group: Group | undefined;
+  #owner: string | undefined;
+  #pieceStartMs = 0;
+  #isJustResumed = false;
+
+  constructor(loop: EventLoop) {
+    this.#loop = loop;
+  }
+
+  /** The time that each kind has taken so far. */
+  get totals(): readonly { readonly kind: WorkKind; readonly totalMs: number }[] {
+    return this.#groups;
+  }
+
+  mayRun(kind: WorkKind, owner: string | undefined): boolean {
+    const nowMs = this.#loop.now();
+    const budgetMs = this.#budgetAt(nowMs);
+    const pieceMs = this.#group === undefined ? 0 : nowMs - this.#pieceStartMs;
+    const hasBudget = this.#spentMs + pieceMs < budgetMs;
+    if (this.#group?.kind === kind && this.#owner === owner) {
+      const mustProgress = this.#isJustResumed;
+      this.#isJustResumed = false;
+      return mustProgress || (hasBudget && (this.#waitingCount === 0 || pieceMs < budgetMs / 2));
+    }
+    if (!hasBudget || this.#waitingCount > 0) return false;
+    this.#openTurn(nowMs);
+    if (this.#group === undefined) this.#loop.afterTask(this.#onInlinePieceEnd);
+    this.#endPiece(nowMs);
+    this.#startPiece(this.#byKind.get(kind)!, owner, nowMs);
+    return true;
+  }
+
+  defer(kind: WorkKind, owner: string | undefined, resume: () => void): void {
+    const group = this.#byKind.get(kind)!;
+    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - BALANCE_MS_MAX);
+    group.lanes.add(owner, resume);
+    this.#waitingCount++;
+    if (!this.#isTurnOpen) this.#openTurn(this.#loop.now());
+  }
+
+  hasWaiting(kind: WorkKind, owner: string | undefined): boolean {
+    return this.#waitingCount > 0 && this.#byKind.get(kind)!.lanes.has(owner);
+  }
+
+  /** Keeps the turns short for a while. @param pauseMs the time since the client's previous input */
+  noteSmallRequest(pauseMs: number): void {
+    if (pauseMs >= REQUEST_PAUSE_MS_MIN) this.#quietFromMs = this.#loop.now() + QUIET_MS;
+  }
+
+  /**
+   * Keeps deferred work out of this turn, unless it has already waited for BUDGET_MS. libuv accepts one connection per
+   * listener and turn, so each connection in the kernel's queue would otherwise wait for a whole budget more.
+   */
+  noteAccepted(): void {
+    this.#isPostponed = this.#waitingCount > 0;
+  }
+
+  /** Bulk work gets at least as much time as all other work, so that a flood of small requests cannot starve it. */
+  #budgetAt(nowMs: number): number {
+    return Math.max(nowMs < this.#quietFromMs ? BUDGET_MS : QUIET_BUDGET_MS, this.#otherMs);
+  }
+
+  #openTurn(nowMs: number): void {
+    if (this.#isTurnOpen) return;
+    this.#isTurnOpen = true;
+    this.#turnStartMs = nowMs;
+    this.#loop.atTurnEnd(this.#resumeNext);
+  }
+
+  #startPiece(group: Group, owner: string | undefined, nowMs: number): void {
+    this.#group = group;
+    this.#owner = owner;
+    this.#pieceStartMs = nowMs;
+  }
+
+  readonly #onInlinePieceEnd = (): void => this.#endPiece(this.#loop.now());
+
+  #endPiece(nowMs: number): void {
+    const group = this.#group;
+    if (group === undefined) return;
+    const elapsedMs = nowMs - this.#pieceStartMs;
+    this.#group = undefined;
+    this.#isJustResumed = false;
+    this.#spentMs += elapsedMs;
+    group.turnMs += elapsedMs;
+    group.totalMs += elapsedMs;
+    group.lanes.charge(this.#owner, elapsedMs);
+    if (this.#waitingCount === 0) return;
+    const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
+    group.virtualMs = Math.min(virtualMs, this.#virtualMs + BALANCE_MS_MAX);
+  }
+
+  readonly #resumeNext = (): void => {
+    const nowMs = this.#loop.now();
+    this.#endPiece(nowMs);
+    const isPostponed = this.#isPostponed && this.#turnStartMs - this.#resumedAtMs < BUDGET_MS;
+    this.#isPostponed = false;
+    if (this.#waitingCount === 0 || this.#spentMs >= this.#budgetAt(nowMs) || isPostponed) {
+      if (!isPostponed) this.#resumedAtMs = nowMs;
+      this.#endTurn(nowMs);
+      return;
+    }
+    const group = this.#leastServed();
+    const { owner, resume } = group.lanes.shift();
+    this.#waitingCount--;
+    this.#virtualMs = Math.max(this.#virtualMs, group.virtualMs);
+    this.#startPiece(group, owner, nowMs);
+    this.#isJustResumed = true;
+    this.#loop.afterTask(this.#resumeNext);
+    resume();
+  };
+
+  #leastServed(): Group {
+    let least: Group | undefined;
+    for (const group of this.#groups)
+      if (group.lanes.waitingCount > 0 && (least === undefined || group.virtualMs < least.virtualMs))
+        least = group;
+    return least!;
+  }
+
+  #endTurn(nowMs: number): void {
+    const durationMs = nowMs - this.#turnStartMs;
+    let otherMs = durationMs;
+    for (const group of this.#groups) otherMs -= group.turnMs;
+    if (durationMs >= LONG_TURN_MS) this.#reportLongTurn(durationMs, otherMs);
+    for (const group of this.#groups) group.turnMs = 0;
+    const budgetMs = this.#budgetAt(nowMs);
+    const owedMs = Math.min(Math.max(0, this.#spentMs - budgetMs), OWED_TURNS_MAX * budgetMs);
+    this.#otherMs += (Math.min(otherMs, LONG_TURN_MS) - this.#otherMs) / AVERAGED_TURNS;
+    this.#spentMs = this.#waitingCount > 0 ? owedMs : 0;
+    this.#isTurnOpen = false;
+    if (this.#waitingCount > 0) this.#openTurn(nowMs);
+  }
+
+  #reportLongTurn(durationMs: number, otherMs: number): void {
+    let turn: LongTurn = { durationMs, kind: 'other', kindMs: otherMs };
+    for (const { kind, turnMs } of this.#groups)
+      if (turnMs > turn.kindMs) turn = { durationMs, kind, kindMs: turnMs };
+    for (const listener of this.longTurnListeners) listener(turn);
+  }
+}

@@ -1,0 +1,162 @@
+import { expect, test } from 'vitest';
+import { NODE_LOOP } from '../../../storage/base/scheduler.ts';
+import {
+  BUDGET_MS,
+  LONG_TURN_MS,
+  type LongTurn,
+  QUIET_BUDGET_MS,
+  QUIET_MS,
+  type WorkKind,
+  WorkScheduler,
+} from '../../../storage/base/work-scheduler.ts';
+
+const ITEM_MS = 0.125;
+
+/** An event loop that the test turns, with a clock that only work advances. */
+class Loop {
+  nowMs = 0;
+  readonly #immediates: (() => void)[] = [];
+  readonly #ticks: (() => void)[] = [];
+  readonly scheduler = new WorkScheduler({
+    now: () => this.nowMs,
+    atTurnEnd: (callback) => this.#immediates.push(callback),
+    afterTask: (callback) => this.#ticks.push(callback),
+  });
+
+  get isIdle(): boolean {
+    return this.#immediates.length === 0;
+  }
+
+  /** Returns the duration of each turn. */
+  turn(count = 1, poll: () => void = () => this.scheduler.noteSmallRequest(1000)): number[] {
+    return Array.from({ length: count }, () => {
+      const startMs = this.nowMs;
+      this.#run(poll);
+      for (const immediate of this.#immediates.splice(0)) this.#run(immediate);
+      return this.nowMs - startMs;
+    });
+  }
+
+  /** Starts work that never ends. */
+  load(kind: WorkKind, owner?: string, itemMs = ITEM_MS): { ms: number } {
+    const used = { ms: 0 };
+    const work = (): void => {
+      for (; this.scheduler.mayRun(kind, owner); used.ms += itemMs) this.nowMs += itemMs;
+      this.scheduler.defer(kind, owner, work);
+    };
+    this.scheduler.defer(kind, owner, work);
+    return used;
+  }
+
+  #run(task: () => void): void {
+    task();
+    while (this.#ticks.length > 0) this.#ticks.shift()!();
+  }
+}
+
+test('all kinds and owners together get one budget per turn, and none starves', () => {
+  const loop = new Loop();
+  const loads = loop.scheduler.totals.flatMap(({ kind }) => [loop.load(kind, 'a'), loop.load(kind, 'b')]);
+  expect(new Set(loop.turn(50))).toEqual(new Set([BUDGET_MS]));
+  expect(loads.filter(({ ms }) => ms === 0)).toEqual([]);
+});
+
+test('time is divided by kind, and then by owner whatever the number and size of its pieces', () => {
+  const loop = new Loop();
+  const greedy = Array.from({ length: 50 }, () => loop.load('produce', 'greedy', 5));
+  const ordinary = loop.load('produce', 'ordinary');
+  const indexes = loop.load('indexes');
+  loop.turn(2000);
+  expect(greedy.reduce((sum, { ms }) => sum + ms, 0) / ordinary.ms).toBeCloseTo(1, 1);
+  expect(indexes.ms / loop.nowMs).toBeCloseTo(0.8, 1);
+});
+
+test('occasional work resumes in order and in its own turn beside bulk work', () => {
+  const loop = new Loop();
+  for (let user = 0; user < 100; user++) loop.load('produce', `user-${user}`);
+  loop.turn(20);
+  const order: number[] = [];
+  expect(loop.scheduler.mayRun('requests', 'a')).toBe(false);
+  for (const item of [1, 2, 3]) loop.scheduler.defer('requests', 'a', () => order.push(item));
+  expect(['a', 'b'].map((owner) => loop.scheduler.hasWaiting('requests', owner))).toEqual([true, false]);
+  loop.turn();
+  expect(order).toEqual([1, 2, 3]);
+});
+
+test('work runs at once while nothing waits, and leaves the loop idle', () => {
+  const loop = new Loop();
+  const durations = loop.turn(2, () => {
+    while (loop.scheduler.mayRun('queries', undefined)) loop.nowMs += ITEM_MS;
+  });
+  expect(durations).toEqual([QUIET_BUDGET_MS, QUIET_BUDGET_MS]);
+  expect(loop.isIdle).toBe(true);
+});
+
+test('the budget grows while only streams send, and shrinks with the next small request', () => {
+  const loop = new Loop();
+  loop.load('produce');
+  loop.turn();
+  expect(loop.turn(QUIET_MS, () => loop.scheduler.noteSmallRequest(1)).at(-1)).toBe(QUIET_BUDGET_MS);
+  expect(loop.turn()).toEqual([BUDGET_MS]);
+});
+
+test('bulk work gets half of the time under a flood of small requests', () => {
+  const loop = new Loop();
+  const maintenance = loop.load('maintenance');
+  loop.turn(500, () => {
+    loop.scheduler.noteSmallRequest(1000);
+    loop.nowMs += 40;
+  });
+  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
+});
+
+test('an oversized piece is followed by turns without bulk work', () => {
+  const loop = new Loop();
+  loop.load('queries', 'a', 100);
+  expect(loop.turn(6)).toEqual([100, 0, 0, 0, 0, 100]);
+});
+
+test('a queue of new connections shares the time with bulk work', () => {
+  const loop = new Loop();
+  const produce = loop.load('produce');
+  loop.turn(1000, () => {
+    loop.scheduler.noteSmallRequest(1000);
+    loop.scheduler.noteAccepted();
+    loop.nowMs += ITEM_MS;
+  });
+  expect(produce.ms / loop.nowMs).toBeCloseTo(0.5, 1);
+});
+
+test('a long turn is reported with the kind that took most of it', () => {
+  const loop = new Loop();
+  const turns: LongTurn[] = [];
+  loop.scheduler.longTurnListeners.add((turn) => turns.push(turn));
+  for (const [backupMs, otherMs] of [
+    [LONG_TURN_MS, 1],
+    [1, 1],
+    [1, LONG_TURN_MS],
+  ] as const) {
+    loop.scheduler.defer('backup', undefined, () => {
+      loop.nowMs += backupMs;
+    });
+    loop.turn(1, () => {
+      loop.nowMs += otherMs;
+    });
+  }
+  expect(turns).toEqual(
+    ['backup', 'other'].map((kind) => ({ durationMs: LONG_TURN_MS + 1, kind, kindMs: LONG_TURN_MS })),
+  );
+});
+
+test("on Node's event loop, a piece includes its microtasks and their ticks", async () => {
+  let nowMs = 0;
+  const scheduler = new WorkScheduler({ ...NODE_LOOP, now: () => nowMs });
+  scheduler.defer('fetch', undefined, async () => {
+    for (let step = 0; step < 5; step++) nowMs += await Promise.resolve(1);
+    process.nextTick(() => nowMs++);
+  });
+  await new Promise<void>((resolve) => scheduler.defer('backup', undefined, resolve));
+  expect(scheduler.totals.filter(({ totalMs }) => totalMs > 0)).toMatchObject([
+    { kind: 'fetch', totalMs: 6 },
+  ]);
+});
