@@ -24,11 +24,22 @@ export interface ArrivalMark {
 /** Marks kept per partition. Forgetting one only makes a lower bound less exact. */
 export const ARRIVAL_MARKS_MAX = 8;
 
-/** Collects the leaders' reports in a cluster. */
+/** The partitions that a subscriber can receive. `partitions` is a new array after each change. */
+export interface ArrivalScope {
+  readonly partitions: readonly { readonly topicId: string; readonly partition: number }[];
+}
+
+/** Reports the appends of a cluster. The default scope is every partition. */
 export interface ArrivalSync {
   /**
-   * Resolves with a stamp above {@link Arrivals.latest}, once every record with a lower one has been reported. The records
-   * of a node that does not answer in time, or that runs release 0.5.0, are left out. Never rejects. Calls must not overlap.
+   * For each record of the scope that is readable now and has at most this stamp, all records of the scope that must
+   * precede it have been reported. The value can fall when more records arrive, so it is valid only until the next `await`.
    */
-  run(): Promise<number>;
+  reportedStamp(scope?: ArrivalScope): number;
+  /**
+   * Raises {@link reportedStamp} to {@link Arrivals.latest}, unless the scope or its leaders change meanwhile. A leader
+   * that does not answer in time, or that runs release 0.5.0, is left out. Never rejects. Calls may overlap.
+   * @returns the new `reportedStamp`
+   */
+  run(scope?: ArrivalScope): Promise<number>;
 }

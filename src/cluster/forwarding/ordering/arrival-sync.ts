@@ -2,6 +2,7 @@
 import type { ArrivalMark, ArrivalSync } from '../../../../protocols/port/arrivals.ts';
 import type { ArrivalListener } from '../../../../protocols/port/data-plane.ts';
 import type { Partition } from '../../../../protocols/port/index.ts';
+import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type { ForwardingContext } from '../context.ts';
 import { REPORT_WAIT_MS } from './limits.ts';
@@ -22,6 +23,8 @@ export class LeaderReports implements ArrivalSync {
   readonly #peers: PromptPeers<ReportRequest, ReportReply>;
   /** By node. */
   readonly #positions = new Map<number, { readonly brokerEpoch: number; readonly version: number }>();
+  readonly #pulls = new CoalescedWork(() => this.#pullAll());
+  #reportedStamp = 0;
   #isEtcdReachable = true;
 
   constructor(context: ForwardingContext, local: LocalLeader, find: Find, listener: ArrivalListener) {
@@ -32,10 +35,19 @@ export class LeaderReports implements ArrivalSync {
     this.#peers = new PromptPeers(context, ORDER_METHOD.REPORT, REPORT_WAIT_MS);
   }
 
-  async run(): Promise<number> {
+  reportedStamp(): number {
+    return this.#reportedStamp;
+  }
+
+  run(): Promise<number> {
+    return this.#pulls.run();
+  }
+
+  async #pullAll(): Promise<number> {
     const { arrivals, view } = this.#context;
     const stamp = arrivals.next();
     await Promise.all(Array.from(view.live, ([nodeId, brokerEpoch]) => this.#pull(nodeId, brokerEpoch)));
+    this.#reportedStamp = stamp;
     return stamp;
   }
 
