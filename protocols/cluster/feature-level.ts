@@ -29,6 +29,8 @@ export const FEATURE_LEVELS = {
   'queue-dismissal': 4,
   /** An older node would write no receipts, and let clients write to their topic. */
   receipts: 6,
+  /** An older node would ignore `mqtt.receipts_for`. */
+  'receipt-filters': 7,
   /** Every node indexes the redirects that it writes. */
   'redirect-index': 5,
   /** Schemas that an older node cannot parse, so that it would refuse the records of their topics. */

@@ -62,6 +62,8 @@ export interface HubSettings {
   readonly clientEventsTopic?: string | undefined;
   /** The topic of `mqtt.receipts_topic`, which is closed to other writers in the same way. @internal */
   readonly receiptsTopic?: string | undefined;
+  /** `mqtt.receipts_for`; undefined if every MQTT topic gets receipts. @internal */
+  readonly receiptFilters?: readonly string[] | undefined;
   /** All of `[[schema_binding]]`. `TopicConfig.validation` has those of one topic. */
   readonly schemaBindings?: readonly SchemaBinding[];
   /** Partition count of each internal topic. */

@@ -115,6 +115,8 @@ export class NodeSettings {
         throw new ClusterError(`a [[mapping]] with escape = "minimal", or a downlink rule, ${AFTER_UPGRADE}`);
       if (next.topics.receiptsTopic !== undefined && !allows('receipts'))
         throw new ClusterError(`mqtt.receipts_topic ${AFTER_UPGRADE}`);
+      if (next.topics.receiptFilters !== undefined && !allows('receipt-filters'))
+        throw new ClusterError(`mqtt.receipts_for ${AFTER_UPGRADE}`);
       const needsUpgrade = checkFeatureConfigs(next.topics.config, allows);
       if (needsUpgrade) throw new ClusterError(needsUpgrade);
       checkDefaults(next.topics);

@@ -87,6 +87,8 @@ export interface TopicDefaults {
   readonly clientEventsTopic?: string;
   /** `mqtt.receipts_topic`, for the same reason. @internal */
   readonly receiptsTopic?: string;
+  /** `mqtt.receipts_for`. @internal */
+  readonly receiptFilters?: readonly string[];
   /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;
   /** Kafka topic configs, without units: `{ 'segment.bytes': '1073741824' }`. */

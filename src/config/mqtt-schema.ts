@@ -1,6 +1,7 @@
 // The `[mqtt]` section: its schema and resolved form.
 
 import * as z from 'zod';
+import { isTopicFilter } from '../../protocols/mapping/topic-filter.ts';
 import { HEADERS_MAX } from '../../protocols/writes/topic-rules.ts';
 import { illegalTopicName } from './definitions/topic-names.ts';
 import { DAY_MS, duration, MIB, size } from './value-kinds.ts';
@@ -155,6 +156,21 @@ export const mqttSchema = z
       description:
         'Topic that receives the outcome of each message that has the header `polylog.receipt`, as a JSON record for each subscriber. Only the hub can write to it. Default: no receipts.',
     }),
+    receipts_for: z
+      .array(
+        z
+          .string()
+          .refine(
+            (filter) => isTopicFilter(filter) && !/^\$(share|queue|replay|last|delayed)\//.test(filter),
+            'must be a plain MQTT topic filter, such as "commands/#"',
+          ),
+      )
+      .max(100)
+      .optional()
+      .meta({
+        description:
+          'MQTT topic filters of the messages that get receipts, such as `["commands/#"]`. Leave out the topics on which devices publish. Default: all topics.',
+      }),
     sys_interval: duration(0, DAY_MS).prefault('10s').meta({
       description: 'Update interval of the $SYS/broker/ topics. "0s" disables them.',
     }),

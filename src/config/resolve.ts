@@ -64,6 +64,7 @@ export function resolveBroker(
       ...(topics.replication_factor && { replicationFactor: topics.replication_factor }),
       autoCreate: topics.auto_create,
       ...(mqtt.receipts_topic && { receiptsTopic: mqtt.receipts_topic }),
+      ...(mqtt.receipts_for && { receiptFilters: mqtt.receipts_for }),
       ...(mqtt.client_events_topic && { clientEventsTopic: mqtt.client_events_topic }),
       autoCreateLimit: topics.auto_create_limit,
       config: {

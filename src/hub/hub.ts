@@ -58,6 +58,7 @@ import { Tailer, type TailerOptions } from './tailer.ts';
 import type { TopicBackend } from './topics/backend.ts';
 import { checkTopicConfig } from './topics/configs.ts';
 import { DeclaredTopics } from './topics/declared-topics.ts';
+import { createEventTopics } from './topics/event-topics.ts';
 import { LocalTopicBackend } from './topics/local-backend.ts';
 import { FROM_CLUSTER_KEY } from './topics/meta-records.ts';
 import { TopicRegistry } from './topics/registry.ts';
@@ -136,6 +137,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   onLogFailed = (partition) => reopener.onLogFailed(partition);
   for (const partition of failedAtStart) onLogFailed(partition);
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
+  await createEventTopics(topics, live.defaults, log);
   const cluster = createSingleNodeCluster({
     clusterId: store.identity.clusterId,
     nodeId,
@@ -397,6 +399,7 @@ export class LocalHub implements Hub {
     this.#declaredTopics.replace(declaredTopics);
     this.#liveSettings.advertised = advertised;
     this.topics.applyDefaults();
+    await createEventTopics(this.topics, topics, this.log);
   }
 
   /** Reasons why the hub is not ready; empty if it is. */
@@ -454,6 +457,9 @@ function createSettingsView(
     },
     get receiptsTopic() {
       return live.defaults.receiptsTopic;
+    },
+    get receiptFilters() {
+      return live.defaults.receiptFilters;
     },
     get clientEventsTopic() {
       return live.defaults.clientEventsTopic;

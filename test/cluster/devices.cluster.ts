@@ -38,12 +38,11 @@ test('a cluster reports devices from any node, through takeovers and the loss of
     etcdMembers: 1,
     cluster: NO_FALSE_EVICTIONS,
     listeners: { mqtt: {} },
-    toml: TOML,
+    toml: `${TOML}\n[[topic]]\nname = "presence"\npartitions = 3\n`,
   };
   const cluster = await ProcessCluster.start(options);
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   const [first, second, third] = cluster.hubs as [HubNode, HubNode, HubNode];
-  await cluster.createTopic('presence', 3);
   await cluster.createTopic('plant', 1);
   // A change of coordinator would reset the counts of reconnects.
   await settleLeaders(cluster);

@@ -2,6 +2,6 @@
 // Make any other new member private, or mark it `@internal`.
 export const ADDITIONS = {
   'package entries': [],
-  'declared types': [],
+  'declared types': ['polylog type PolylogConfig.mqtt.receipts_for'],
   'runtime members': [],
 };

@@ -1,4 +1,4 @@
-// The topic of the client events, or of the receipts. It is created on first use, even if `topics.auto_create` is off.
+// The topic of the client events, or of the receipts. A record creates it if it is missing, even if `topics.auto_create` is off.
 
 import type { AppendRejected, Hub, TopicError, TopicView } from '../../port/index.ts';
 import { topicRules } from '../../writes/topic-rules.ts';

@@ -2,6 +2,7 @@
 
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Hub, MetricSink } from '../../port/index.ts';
+import { getsReceipts } from '../../records/receipts.ts';
 import type { MqttCounters } from '../counters.ts';
 import { EventTopic } from '../events/event-topic.ts';
 import type { MqttOptions } from '../options.ts';
@@ -110,7 +111,7 @@ export class Outcomes {
     if (completes && client.receipts?.expects(packetId))
       client.receipts.complete(packetId, outcome, details?.detail);
     else if (message?.hasHeaders && origin !== undefined && (completes || outcome !== 'not-authorized'))
-      this.#requestReceipt(client, outcome, message, origin, packetId);
+      this.#requestReceipt(client, outcome, message, origin, packetId, details?.detail);
   }
 
   /** A bridge also acknowledges the messages that it drops, so clients in this process cause no receipts. */
@@ -151,7 +152,9 @@ export class Outcomes {
     if (origin === undefined || origin.isReplay || !this.writesReceipts(client)) return undefined;
     // An in-flight message has no log source, and knows whether it was replayed.
     const replayEnd = origin.logSource && client.replayEnds?.get(topicPartitionKey(origin.source));
-    return replayEnd && origin.sourceOffset < replayEnd.offset ? undefined : message.receiptId;
+    if (replayEnd && origin.sourceOffset < replayEnd.offset) return undefined;
+    const id = message.receiptId;
+    return id !== undefined && getsReceipts(this.#hub.settings, message.topicName) ? id : undefined;
   }
 
   #writerOf(client: Recipient): ReceiptWriter {
@@ -165,7 +168,8 @@ export class Outcomes {
     message: MessageView,
     origin: Origin,
     packetId: number,
-  ) {
+    detail: string | undefined,
+  ): void {
     const id = this.#receiptId(client, message, origin);
     if (id === undefined) return;
     const address = { mqttTopic: message.topicName, ...this.#positionOf(origin) };
@@ -174,7 +178,7 @@ export class Outcomes {
       this.#hub.log.warn('mqtt-receipt-id-invalid', { ...address, reason });
     } else if (outcome === 'sent' && packetId !== 0)
       this.#writerOf(client).expect(packetId, { id, ...address });
-    else this.#writerOf(client).add({ id, ...address }, outcome);
+    else this.#writerOf(client).add({ id, ...address }, outcome, detail);
   }
 
   #countLoss(

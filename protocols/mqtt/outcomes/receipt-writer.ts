@@ -124,9 +124,9 @@ export class ReceiptWriter {
     this.#enqueue(request, outcome, detail);
   }
 
-  add(request: ReceiptRequest, outcome: Outcome): void {
+  add(request: ReceiptRequest, outcome: Outcome, detail: string | undefined): void {
     this.#charge(request);
-    this.#enqueue(request, outcome, undefined);
+    this.#enqueue(request, outcome, detail);
   }
 
   /** Resolves with whether the receipts so far reached the log. Undefined if they all have already. */

@@ -3,7 +3,7 @@
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ownerOf } from '../../access/owners.ts';
-import { anonymousPrincipal } from '../../access/principals.ts';
+import { anonymousPrincipal, isDeleted } from '../../access/principals.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub } from '../../port/index.ts';
@@ -74,7 +74,8 @@ export class EndedSessions {
       receipts: undefined,
       onUnblocked() {},
     };
-    const cause = entry.expirySeconds === 0 ? 'disconnected' : reason;
+    const ownCause = entry.expirySeconds === 0 ? 'disconnected' : reason;
+    const cause = isDeleted(hub.users, entry.owner) ? 'session-deleted' : ownCause;
     if (outcomes.writesReceipts(client)) {
       const problem = await this.#dropAll(store, entry, client, cause);
       if (problem !== undefined) return problem;

@@ -120,7 +120,7 @@ async function resendPublish(
 function resend(
   { access }: Hub,
   session: Session,
-  { packetId, retain }: StoredInFlight,
+  { packetId, awaited, retain }: StoredInFlight,
   message: MessageView,
   kafkaTopic: string,
 ): 'blocked' | undefined {
@@ -128,13 +128,17 @@ function resend(
   const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;
   if (!session.reserveForResend(bytes) || (access.enforced && session.holdsDenied())) return 'blocked';
   if (!reactivatePublish(session, packetId)) return undefined;
-  if (session.mayRead(topicName, kafkaTopic)) {
+  // A QoS 2 exchange is completed, because the client may hold its packet ID [MQTT-4.3.3-7].
+  const hasExpired = awaited === 'puback' && message.remainingMs <= 0;
+  if (!session.mayRead(topicName, kafkaTopic)) session.abandon(packetId, 'not-authorized', message);
+  else if (hasExpired) session.abandon(packetId, 'expired', message);
+  else {
     const delivery = scanSubscriptions(session, topicName) ?? {
       ...WITHOUT_SUBSCRIPTION,
       subscriber: session,
     };
     session.redeliver(message, packetId, retain, delivery);
-  } else session.abandon(packetId, 'not-authorized', message);
+  }
   return undefined;
 }
 

@@ -195,7 +195,7 @@ export class RecordReader implements Origin {
     return true;
   }
 
-  /** Decodes an in-flight message for resending. Message expiry no longer applies. */
+  /** Decodes an in-flight message for resending. */
   readForResend(match: Match<Session>, withProperties: boolean, omittedProperty?: Buffer): MessageView {
     this.read(match);
     if (withProperties) this.message.buildProperties(this.#cursor, omittedProperty);

@@ -245,7 +245,7 @@ export class MessageView implements PublishParts {
     if (this.#payloadFormat >= 0) block.byte(PROPERTY.PAYLOAD_FORMAT_INDICATOR, this.#payloadFormat);
     // Round the remaining time up, because the message has not expired (section 3.3.2.3.3).
     if (this.#expirySeconds >= 0) {
-      // A resent in-flight message may already be past its expiry.
+      // A resent QoS 2 message may already be past its expiry.
       const seconds = Math.max(0, Math.ceil(this.remainingMs / 1000));
       block.fourBytes(PROPERTY.MESSAGE_EXPIRY_INTERVAL, seconds);
       this.expiryAt = block.length - 4;

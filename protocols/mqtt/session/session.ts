@@ -239,6 +239,8 @@ export class Session implements Recipient {
   #received: Map<number, 'storing' | 'stored'> | undefined;
   /** Created by the first denied or resent message. */
   #accessHold: AccessHold | undefined;
+  /** Reason codes that arrived before their messages were resent, by packet ID. They count if there is no resend. */
+  #earlyAnswers: Map<number, number> | undefined;
   #closed = false;
 
   constructor(options: SessionOptions) {
@@ -599,8 +601,11 @@ export class Session implements Recipient {
 
   /** Frees the packet ID of a message that cannot be resent. With a reason, the message counts as dropped. */
   abandon(packetId: number, reason?: DropReason, message?: MessageView): void {
-    if (reason !== undefined)
-      this.#outcomes.record(this, reason, message, this.#storedOrigin(packetId), packetId);
+    const origin = this.#storedOrigin(packetId);
+    const earlyCode = this.#earlyAnswers?.get(packetId);
+    if (earlyCode !== undefined) this.#recordCode(packetId, earlyCode, message, origin);
+    else if (reason !== undefined) this.#outcomes.record(this, reason, message, origin, packetId);
+    this.receipts?.admits();
     this.#freePacketId(packetId);
   }
 
@@ -634,11 +639,19 @@ export class Session implements Recipient {
    */
   #recordAnswer(packetId: number, reasonCode: number): boolean {
     const origin = this.inFlight.awaitsResend(packetId) ? this.#storedOrigin(packetId) : undefined;
-    if (origin?.isReplay === false && this.writesReceipts) return false;
+    if (origin?.isReplay === false && this.writesReceipts) {
+      this.#earlyAnswers ??= new Map();
+      this.#earlyAnswers.set(packetId, reasonCode);
+      return false;
+    }
+    this.#recordCode(packetId, reasonCode, undefined, origin);
+    return true;
+  }
+
+  #recordCode(packetId: number, reasonCode: number, message: MessageView | undefined, origin?: Origin): void {
     const outcome: Outcome = isFailure(reasonCode) ? 'refused' : 'acknowledged';
     const details = outcome === 'refused' ? { detail: describeReason(reasonCode) } : undefined;
-    this.#outcomes.record(this, outcome, undefined, origin, packetId, details);
-    return true;
+    this.#outcomes.record(this, outcome, message, origin, packetId, details);
   }
 
   /** Completes a QoS 1 delivery. An unknown packet ID is ignored. A refused message is not sent again [MQTT-4.4.0-2]. */
@@ -747,6 +760,7 @@ export class Session implements Recipient {
 
   #freePacketId(packetId: number): void {
     this.inFlight.delete(packetId);
+    this.#earlyAnswers?.delete(packetId);
     this.durable?.recordCompleted(packetId);
     this.shared?.onDeliveryCompleted(packetId);
     this.#onCapacity();

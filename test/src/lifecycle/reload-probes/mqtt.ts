@@ -90,6 +90,10 @@ export const MQTT_PROBES: Probes = {
     file: 'end-to-end/receipts.slow.test.ts',
     title: 'starts when a reload names the topic',
   },
+  'mqtt.receipts_for': {
+    file: 'end-to-end/commands.slow.test.ts',
+    title: 'writes receipts only for the topics of mqtt.receipts_for',
+  },
   'mqtt.max_packet_size': probe(
     ['1MiB', '1KiB'],
     [0, 'closed'],
