@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander';
 import type { AccessRule } from '../../../protocols/port/index.ts';
 import type { DecisionItem, RuleItem } from '../../admin/security/rules.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import { collect } from '../arguments.ts';
 import { CommandError } from '../command-error.ts';
 import {
   addAdminCommand,
@@ -19,13 +20,13 @@ import { type Cell, table } from '../terminal/table.ts';
 import { readImportFile, rejectInvalidLines } from './import-file.ts';
 
 interface ResourceOptions extends AdminOptions {
-  readonly mqtt?: string;
-  readonly topic?: string;
-  readonly group?: string;
-  readonly transactionalId?: string;
+  readonly mqtt?: readonly string[];
+  readonly topic?: readonly string[];
+  readonly group?: readonly string[];
+  readonly transactionalId?: readonly string[];
   readonly cluster?: true;
   readonly from?: string;
-  readonly clientId?: string;
+  readonly clientId?: readonly string[];
 }
 
 interface ImportOptions extends AdminOptions {
@@ -41,6 +42,7 @@ const RULES_PER_REQUEST = 500;
 const RULE_HEADINGS = ['USER', 'EFFECT', 'OPERATIONS', 'KIND', 'NAME', 'FROM'];
 const HEADINGS = ['ID', ...RULE_HEADINGS, 'SOURCE'];
 const OPERATIONS = 'read, write, create, delete, alter, describe, describe-configs or alter-configs';
+const RESOURCE_FLAGS = '--mqtt, --topic, --group, --transactional-id, --cluster and --client-id';
 const EXAMPLES = `
 Examples:
   polylog access allow '*' read,write --mqtt 'plant/{user}/#'
@@ -90,21 +92,33 @@ function addRuleCommand(cli: CommandLine, parent: Command, effect: AccessRule['e
     `add a rule to ${effect} operations; a name ending in * is a prefix`,
     [
       `access ${effect} pump7 read,write --mqtt 'plant/7/#'`,
+      `access ${effect} billing read --topic orders --topic payments`,
       `access ${effect} billing read --group 'billing-*' --from 10.0.0.0/8`,
     ],
   );
-  addResourceOptions(command)
+  addResourceOptions(command, 'Resource (one kind; repeat it for several rules):')
     .argument('<user>', 'a user name, or * for every user')
     .argument('<operations>', `comma-separated: all, ${OPERATIONS}`)
     .option('--from <cidr>', 'apply only to these client addresses')
     .action(
       adminAction(cli, async (admin, options: ResourceOptions, user: string, operationList: string) => {
-        const { kind, name } = selectedResource(options);
-        const prefixed = kind !== 'mqtt' && name !== '*' && name.endsWith('*');
         const operations = operationList.split(',').map((operation) => operation.trim().toLowerCase());
-        const resource = { kind, name: prefixed ? name.slice(0, -1) : name, prefixed };
-        const body = { rules: [{ user, from: options.from, effect, operations, ...resource }] };
-        const { items } = await admin.request<{ items: RuleItem[] }>('POST', RULES_PATH, { body });
+        const rules = namedResources(options).map(({ kind, name }) => {
+          const prefixed = kind !== 'mqtt' && name !== '*' && name.endsWith('*');
+          return {
+            user,
+            from: options.from,
+            effect,
+            operations,
+            kind,
+            name: prefixed ? name.slice(0, -1) : name,
+            prefixed,
+          };
+        });
+        // `--mqtt a --client-id b` reads like one rule with a condition, and two rules would grant more.
+        if (new Set(rules.map(({ kind }) => kind)).size !== 1)
+          throw new CommandError(`Specify exactly one of ${RESOURCE_FLAGS}. It can be repeated.`, EXIT.usage);
+        const { items } = await admin.request<{ items: RuleItem[] }>('POST', RULES_PATH, { body: { rules } });
         await printItems(cli.io, options, items, HEADINGS, itemCells);
       }),
     );
@@ -120,18 +134,20 @@ function addTestCommand(cli: CommandLine, parent: Command): void {
       'access test billing read --topic orders --from 10.0.0.5',
     ],
   );
-  addResourceOptions(command)
+  addResourceOptions(command, 'Resource (exactly one):')
     .argument('<user>')
     .argument('<operation>', OPERATIONS)
     .option('--from <address>', "the client's address (default: this machine's)")
     .action(
       adminAction(cli, async (admin, options: ResourceOptions, user: string, operation: string) => {
         const { from, clientId, ...others } = options;
+        if (clientId !== undefined && clientId.length > 1)
+          throw new CommandError('A test takes --client-id only once.', EXIT.usage);
         const body = {
           user,
           operation: operation.toLowerCase(),
           from,
-          clientId,
+          clientId: clientId?.[0],
           ...selectedResource(namedResources(others).length > 0 ? others : options),
         };
         const decision = await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body });
@@ -144,7 +160,7 @@ function addTestCommand(cli: CommandLine, parent: Command): void {
     );
 }
 
-function addResourceOptions(command: Command): Command {
+function addResourceOptions(command: Command, heading: string): Command {
   const options = [
     new Option('--mqtt <filter>', 'an MQTT topic or filter'),
     new Option('-t, --topic <name>', 'a Kafka topic, in every protocol'),
@@ -157,11 +173,8 @@ function addResourceOptions(command: Command): Command {
     ),
   ];
   for (const option of options) {
-    // Keeping only the last value would silently drop a rule.
-    option.argParser((value, previous) =>
-      previous === undefined ? value : command.error(`error: ${option.long} can be given only once`),
-    );
-    command.addOption(option.helpGroup('Resource (exactly one):'));
+    if (option.required) option.argParser(collect);
+    command.addOption(option.helpGroup(heading));
   }
   return command;
 }
@@ -184,19 +197,16 @@ function namedResources({
     topic,
     group,
     'transactional-id': transactionalId,
-    cluster: cluster && '*',
+    cluster: cluster && ['*'],
     'client-id': clientId,
   };
-  return Object.entries(names).flatMap(([kind, name]) => (name === undefined ? [] : { kind, name }));
+  return Object.entries(names).flatMap(([kind, values = []]) => values.map((name) => ({ kind, name })));
 }
 
 function selectedResource(options: ResourceOptions): Resource {
   const [resource, ...extraResources] = namedResources(options);
   if (resource !== undefined && extraResources.length === 0) return resource;
-  throw new CommandError(
-    'Specify exactly one of --mqtt, --topic, --group, --transactional-id, --cluster and --client-id.',
-    EXIT.usage,
-  );
+  throw new CommandError(`Specify exactly one of ${RESOURCE_FLAGS}.`, EXIT.usage);
 }
 
 async function importRules(

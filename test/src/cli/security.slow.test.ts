@@ -106,7 +106,7 @@ describe('credentials', () => {
     ['bench kafka --user b --password-stdin', 1, 'login failed'],
     ['pub a --user admin --password-stdin', 2, 'holds the data'],
     ['produce a --user admin --password-stdin', 2, 'holds the data'],
-    ['access deny a read --topic a --topic b', 2, 'only once'],
+    ['access test a read --topic a --topic b', 2, 'exactly one'],
     ['access deny a read --topic a --cluster', 2, 'exactly one'],
   ])('%s exits with code %i', async (command, exitCode, message) => {
     expect(await run(command, 'wrong', {})).toMatchObject({
