@@ -181,7 +181,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Replace the certificate and key files; a peer listener also needs polylog reload. If they are already replaced, look for tls-certificate-refused in the log."
+          description: "Run polylog init --renew, or replace the certificate and key files; a peer listener also needs polylog reload. If they are already replaced, look for tls-certificate-refused in the log."
       - alert: PolylogRevocationListExpiring
         expr: polylog_tls_crl_expiry_timestamp_seconds - time() < 4 * 3600
         for: 10m

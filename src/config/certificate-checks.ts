@@ -76,7 +76,7 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
     if (expiresAtMs < nowMs + EXPIRY_WARNING_MS)
       yield warning(
         `${expiresAtMs < nowMs ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}`,
-        'renew it',
+        'renew it; for a certificate from polylog init, run polylog init --renew',
       );
     if (Date.parse(certificate.validFrom) > nowMs)
       yield warning(`is not valid until ${certificate.validFrom}`, 'check the system clock');

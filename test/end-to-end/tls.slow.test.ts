@@ -1,6 +1,6 @@
 // Runs a hub from the files of `polylog init --secure` and connects to each of its listeners.
 
-import { randomBytes, X509Certificate } from 'node:crypto';
+import { createPrivateKey, randomBytes, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
@@ -14,6 +14,7 @@ import { parse as parseToml } from 'smol-toml';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
+import { createLocalCa, serverRequest } from '../../src/cli/init/local-ca.ts';
 import { runCommandLine } from '../../src/cli/program.ts';
 import { certificateWarnings } from '../../src/config/certificate-checks.ts';
 import { readConfig } from '../../src/config/load.ts';
@@ -182,6 +183,75 @@ describe('polylog init', () => {
     await once(socket, 'secureConnect');
     expect(new X509Certificate(read('rsa/ca.pem')).publicKey.asymmetricKeyType).toBe('rsa');
     expect((await polylog('init', '--rsa', 'other')).code).toBe(2);
+  });
+
+  test.each([[], ['--edge'], ['--secure'], ['--edge', '--secure']].map((flags) => ({ flags })))(
+    'turns receipts on with $flags',
+    async ({ flags }) => {
+      const name = `receipts${flags.join('')}`;
+      await polylog('init', ...flags, name);
+      expect(parseToml(read(`${name}/polylog.toml`))).toMatchObject({ mqtt: { receipts_topic: 'receipts' } });
+    },
+  );
+
+  test.each(['ecdsa', 'rsa'])('--renew replaces only the %s certificate, and adds names', async (keyType) => {
+    const name = `renewed-${keyType}`;
+    await polylog('init', '--secure', ...(keyType === 'rsa' ? ['--rsa'] : []), '--host', 'hub.example', name);
+    const otherFiles = () =>
+      readdirSync(pathOf(name)).map((file) => file === 'hub.pem' || read(`${name}/${file}`));
+    const before = otherFiles();
+    const { output } = await polylog('init', '--secure', '--host', '192.0.2.7', name);
+    expect(output).toContain('init --renew');
+    expect(output).not.toContain('remove');
+
+    expect((await polylog('init', '--renew', '--host', '192.0.2.7', name)).code).toBe(0);
+    const renewed = new X509Certificate(read(`${name}/hub.pem`));
+    const ca = new X509Certificate(read(`${name}/ca.pem`));
+    expect(renewed.checkIssued(ca) && renewed.verify(ca.publicKey)).toBe(true);
+    expect(renewed.checkPrivateKey(createPrivateKey(read(`${name}/hub.key`)))).toBe(true);
+    expect(renewed.subjectAltName).toBe(
+      'DNS:hub.example, DNS:localhost, IP Address:127.0.0.1, IP Address:0:0:0:0:0:0:0:1, IP Address:192.0.2.7, DNS:127.0.0.1, DNS:192.0.2.7',
+    );
+    expect(otherFiles()).toEqual(before);
+  });
+
+  test('--renew extends an expired certificate, but not beyond its CA', async () => {
+    const renewAfter = async (years: number) => {
+      const ca = await createLocalCa(Date.now() - years * 365 * 86_400_000);
+      const { cert } = await ca.issue(serverRequest(['localhost']));
+      mkdirSync(pathOf('aged'), { recursive: true });
+      for (const [file, pem] of Object.entries({
+        'aged/ca.pem': ca.cert,
+        'offline.key': ca.key,
+        'aged/hub.pem': cert,
+      }))
+        writeFileSync(pathOf(file), pem);
+      const result = await polylog('init', '--renew', '--ca-key', 'offline.key', 'aged');
+      const leftMs = Date.parse(new X509Certificate(read('aged/hub.pem')).validTo) - Date.now();
+      return { ...result, daysLeft: Math.round(leftMs / 86_400_000) };
+    };
+    expect(await renewAfter(3)).toMatchObject({ code: 0, daysLeft: 730 });
+    expect(await renewAfter(9)).toEqual({
+      code: 0,
+      daysLeft: 365,
+      output: expect.stringContaining('the CA also expires'),
+    });
+    expect(await renewAfter(11)).toMatchObject({ code: 1, output: expect.stringContaining('expired on') });
+  });
+
+  test("--renew refuses a missing or wrong key, and another CA's certificate", async () => {
+    await polylog('init', '--secure', 'foreign');
+    writeFileSync(pathOf('foreign/hub.pem'), read('hub.pem'));
+    for (const [key, message] of [
+      ['missing.key', '--ca-key'],
+      ['ca.key', 'is not the key of'],
+      ['foreign/ca.key', 'was not issued by'],
+    ] as const)
+      expect(await polylog('init', '--renew', '--ca-key', key, 'foreign')).toEqual({
+        code: 1,
+        output: expect.stringContaining(message),
+      });
+    expect(read('foreign/hub.pem')).toBe(read('hub.pem'));
   });
 
   test('--host opens the listeners and names the certificate', async () => {

@@ -1,10 +1,12 @@
 // Defines `polylog init`.
 import { isIP } from 'node:net';
 import { domainToASCII } from 'node:url';
-import { InvalidArgumentError } from 'commander';
+import { InvalidArgumentError, Option } from 'commander';
 import { isWildcard } from '../../config/address.ts';
+import { exitCodeOf } from '../command-error.ts';
 import type { CommandLine } from '../subcommands.ts';
 import type { InitOptions } from './init.ts';
+import type { RenewOptions } from './renew.ts';
 
 const EXAMPLES = `
 Examples:
@@ -12,8 +14,9 @@ Examples:
   polylog init --edge                                    flush less often, for an SD card or eMMC
   polylog init --secure                                  add TLS and an admin user, on loopback
   polylog init --secure --host hub.example,192.0.2.7 /etc/polylog
+  polylog init --renew --host other.example              renew the certificate, and add a name to it
 
-Existing files are never overwritten.
+Only --renew replaces an existing file, hub.pem.
 `;
 
 export function addInitCommand({ program, io, finish }: CommandLine): void {
@@ -26,21 +29,31 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
       'for an SD card or eMMC: flush every 10 seconds and keep 2 GiB; a power loss can lose acknowledged messages',
     )
     .option('--secure', 'also write a local CA, a certificate and a random admin password')
-    .option(
-      '--host <name>',
-      'with --secure: accept remote clients under this name or IP address (repeatable)',
-      addHosts,
+    .option('--host <name>', 'accept remote clients under this name or IP address (repeatable)', addHosts)
+    .option('--rsa', 'use RSA keys instead of ECDSA, for devices such as the ESP8266')
+    .addOption(
+      new Option(
+        '--renew',
+        'only issue a new hub.pem from the existing CA, for its names and each --host',
+      ).conflicts(['edge', 'rsa']),
     )
-    .option('--rsa', 'with --secure: use RSA keys instead of ECDSA, for devices such as the ESP8266')
+    .option('--ca-key <file>', "with --renew: the CA's key (default: ca.key in the directory)")
     .addHelpText('after', EXAMPLES)
-    .action(async (directory: string, options: InitOptions, command) => {
-      for (const name of ['host', 'rsa'] as const) {
-        if (options[name] !== undefined && options.secure !== true)
-          command.error(`error: --${name} requires --secure`);
-      }
-      const { init } = await import('./init.ts');
-      finish(await init(directory, options, io));
-    });
+    .action(
+      async (directory: string, options: InitOptions & RenewOptions & { readonly renew?: true }, command) => {
+        if (options.renew) {
+          const { renew } = await import('./renew.ts');
+          return finish(await exitCodeOf(io, () => renew(directory, options, io)));
+        }
+        if (options.caKey !== undefined) command.error('error: --ca-key requires --renew');
+        for (const name of ['host', 'rsa'] as const) {
+          if (options[name] !== undefined && options.secure !== true)
+            command.error(`error: --${name} requires --secure`);
+        }
+        const { init } = await import('./init.ts');
+        finish(await init(directory, options, io));
+      },
+    );
 }
 
 function addHosts(list: string, previous: readonly string[] = []): readonly string[] {

@@ -1,4 +1,5 @@
 // `polylog init`: writes a new configuration, either completely or not at all.
+import { existsSync } from 'node:fs';
 import { mkdir, open, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expandHome } from '../../config/data-directory.ts';
@@ -12,6 +13,9 @@ export interface InitOptions {
   readonly rsa?: boolean;
   readonly host?: readonly string[];
 }
+
+const KEEP_CA =
+  'keep ca.pem, which clients trust. To renew the certificate or add a name, run polylog init --renew [--host NAME]. For a new hub, name another directory';
 
 export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
   const directory = path.resolve(io.workingDirectory, expandHome(target));
@@ -27,8 +31,10 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
     await writeAll(directory, files);
   } catch (error) {
     const { code, message, path: file } = error as NodeJS.ErrnoException;
-    const reason =
-      code === 'EEXIST' ? `${file} already exists; remove it or name another directory` : message;
+    const advice = existsSync(path.join(directory, 'ca.pem'))
+      ? KEEP_CA
+      : 'remove it or name another directory';
+    const reason = code === 'EEXIST' ? `${file} already exists; ${advice}` : message;
     io.err(`polylog: ${reason}. No files were written.\n`);
     return EXIT.failed;
   }

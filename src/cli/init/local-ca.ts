@@ -1,6 +1,6 @@
 // A minimal certificate authority with ECDSA P-256 or RSA keys.
 import 'reflect-metadata';
-import { KeyObject, webcrypto } from 'node:crypto';
+import { KeyObject, webcrypto, type X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import * as x509 from '@peculiar/x509';
 
@@ -41,21 +41,19 @@ export interface LocalCa extends KeyPair {
 
 export function serverRequest(hosts: readonly string[]): CertificateRequest {
   const altNames = hosts.map((value) => ({ type: isIP(value) === 0 ? 'dns' : 'ip', value }) as const);
+  // Mbed TLS 2.28 compares the host only with DNS names. They come last, because a strict client may stop at one.
+  for (const value of hosts) if (isIP(value) !== 0 && value !== '::1') altNames.push({ type: 'dns', value });
   return { usage: 'serverAuth', subject: [{ CN: ['Polylog'] }], altNames };
 }
 
 export async function createLocalCa(nowMs: number, keyType: KeyType = 'ecdsa'): Promise<LocalCa> {
   const algorithm = ALGORITHMS[keyType];
   const generateKeys = () => webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
-  // Cipher suites with RSA key exchange encrypt to the certificate's key.
-  const keyUsage =
-    x509.KeyUsageFlags.digitalSignature | (keyType === 'rsa' ? x509.KeyUsageFlags.keyEncipherment : 0);
   const caKeys = await generateKeys();
-  // Backdated for clients whose clocks are behind.
-  const commonFields = { signingAlgorithm: algorithm, notBefore: new Date(nowMs - DAY_MS) };
   const keyId = await x509.SubjectKeyIdentifierExtension.create(caKeys.publicKey);
   const ca = await x509.X509CertificateGenerator.createSelfSigned({
-    ...commonFields,
+    signingAlgorithm: algorithm,
+    notBefore: validFrom(nowMs),
     name: `CN=Polylog local CA ${keyId.keyId.slice(0, 8)}`,
     keys: caKeys,
     notAfter: new Date(nowMs + CA_VALIDITY_DAYS * DAY_MS),
@@ -67,27 +65,71 @@ export async function createLocalCa(nowMs: number, keyType: KeyType = 'ecdsa'): 
   });
   return {
     ...toPem(ca, caKeys),
-    async issue({ usage, subject, altNames, expiresAtMs = nowMs + CERTIFICATE_VALIDITY_DAYS * DAY_MS }) {
+    async issue(request) {
       const keys = await generateKeys();
-      const certificate = await x509.X509CertificateGenerator.create({
-        ...commonFields,
-        subject,
-        issuer: ca.subjectName,
-        publicKey: keys.publicKey,
-        signingKey: caKeys.privateKey,
-        notAfter: new Date(expiresAtMs),
-        extensions: [
-          new x509.BasicConstraintsExtension(false, undefined, true),
-          new x509.KeyUsagesExtension(keyUsage, true),
-          new x509.ExtendedKeyUsageExtension([usage].flat().map((name) => x509.ExtendedKeyUsage[name])),
-          new x509.AuthorityKeyIdentifierExtension(keyId.keyId),
-          await x509.SubjectKeyIdentifierExtension.create(keys.publicKey),
-          ...(altNames.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(altNames)]),
-        ],
-      });
-      return toPem(certificate, keys);
+      return toPem(await sign(ca, caKeys.privateKey, keys.publicKey, request, nowMs), keys);
     },
   };
+}
+
+/** The host names and addresses that a certificate covers. */
+export function hostsOf({ raw }: X509Certificate): string[] {
+  const names =
+    new x509.X509Certificate(raw).getExtension(x509.SubjectAlternativeNameExtension)?.names.items ?? [];
+  return [...new Set(names.filter(({ type }) => type === 'dns' || type === 'ip').map(({ value }) => value))];
+}
+
+/** Returns a new server certificate for the key of `previous`, in PEM format. */
+export async function reissue(
+  ca: X509Certificate,
+  caKey: KeyObject,
+  previous: X509Certificate,
+  hosts: readonly string[],
+  nowMs: number,
+): Promise<string> {
+  const algorithm = ALGORITHMS[caKey.asymmetricKeyType === 'rsa' ? 'rsa' : 'ecdsa'];
+  const pkcs8 = caKey.export({ type: 'pkcs8', format: 'der' });
+  const signingKey = await webcrypto.subtle.importKey('pkcs8', pkcs8, algorithm, false, ['sign']);
+  const { publicKey } = new x509.X509Certificate(previous.raw);
+  const issuer = new x509.X509Certificate(ca.raw);
+  return (await sign(issuer, signingKey, publicKey, serverRequest(hosts), nowMs)).toString('pem');
+}
+
+async function sign(
+  ca: x509.X509Certificate,
+  signingKey: webcrypto.CryptoKey,
+  publicKey: webcrypto.CryptoKey | x509.PublicKey,
+  { usage, subject, altNames, expiresAtMs }: CertificateRequest,
+  nowMs: number,
+): Promise<x509.X509Certificate> {
+  // Cipher suites with RSA key exchange encrypt to the certificate's key.
+  const isRsa = publicKey.algorithm.name === ALGORITHMS.rsa.name;
+  const keyUsage = x509.KeyUsageFlags.digitalSignature | (isRsa ? x509.KeyUsageFlags.keyEncipherment : 0);
+  const caKeyId = ca.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
+  return x509.X509CertificateGenerator.create({
+    signingAlgorithm: { name: signingKey.algorithm.name, hash: 'SHA-256' },
+    subject,
+    issuer: ca.subjectName,
+    publicKey,
+    signingKey,
+    notBefore: validFrom(nowMs),
+    notAfter: new Date(
+      expiresAtMs ?? Math.min(nowMs + CERTIFICATE_VALIDITY_DAYS * DAY_MS, ca.notAfter.getTime()),
+    ),
+    extensions: [
+      new x509.BasicConstraintsExtension(false, undefined, true),
+      new x509.KeyUsagesExtension(keyUsage, true),
+      new x509.ExtendedKeyUsageExtension([usage].flat().map((name) => x509.ExtendedKeyUsage[name])),
+      ...(caKeyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(caKeyId)]),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      ...(altNames.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(altNames)]),
+    ],
+  });
+}
+
+/** Backdated for clients whose clocks are behind. */
+function validFrom(nowMs: number): Date {
+  return new Date(nowMs - DAY_MS);
 }
 
 function toPem(certificate: x509.X509Certificate, { privateKey }: webcrypto.CryptoKeyPair): KeyPair {

@@ -14,10 +14,18 @@ export const EDGE_NOTICE = `To reduce flash wear, the hub flushes every 10 secon
 Above 2 GiB, it deletes the oldest records, even unread ones. Both settings are under [storage].
 `;
 
-/** Omits the schema directive, whose path is relative to the package. */
+/** Not in the packaged files: existing hubs run from those, and their clients may write to a topic of this name. */
+export const RECEIPTS_SETTING = `# A message with the header polylog.receipt gets a receipt in this topic.
+receipts_topic = "receipts"
+`;
+
+/** Turns receipts on. Omits the schema directive, whose path is relative to the package. */
 export async function packagedConfig(profile: Profile): Promise<string> {
   const text = await readFile(packageFile('config', ...FILES[profile]), 'utf8');
-  return text.replaceAll('\r\n', '\n').replace(/^#:schema .*\n/, '');
+  return text
+    .replaceAll('\r\n', '\n')
+    .replace(/^#:schema .*\n/, '')
+    .replace(/^\[mqtt\]\n/m, `$&${RECEIPTS_SETTING}`);
 }
 
 /** The edge profile's opening comment on its trade-offs, and its storage and topic tables. */

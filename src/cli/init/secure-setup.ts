@@ -4,6 +4,7 @@ import path from 'node:path';
 import { formatAddress, isLoopback } from '../../config/address.ts';
 import { hashPassword } from '../../security/users/hashing.ts';
 import { createLocalCa, type KeyType, serverRequest } from './local-ca.ts';
+import { RECEIPTS_SETTING } from './profiles.ts';
 
 export interface NewFile {
   readonly name: string;
@@ -103,7 +104,7 @@ delayed_publish = true
 queues = true
 last_values = true
 denied_action = "drop"
-
+${RECEIPTS_SETTING}
 [[user]]
 name = "admin"
 role = "admin"
