@@ -10,6 +10,31 @@ export const TABLE_PREFIX = '\xff';
 
 /** A lookup scans the log instead of making more comparisons of a filter with a topic or a page. */
 export const COMPARISONS_MAX = 1_000_000;
+/** A search can pause after this many comparisons. */
+const COMPARISONS_PER_CHECK = 1024;
+const CHARACTERS_PER_COMPARISON = 64;
+
+/** A long topic counts as several comparisons, because a filter can read all of it. */
+export const comparisonsOf = (topicLength: number): number =>
+  1 + Math.floor(topicLength / CHARACTERS_PER_COMPARISON);
+
+/** Counts the work of one search. */
+export class Comparisons {
+  #count = 0;
+  #checkAt = COMPARISONS_PER_CHECK;
+
+  get isExcessive(): boolean {
+    return this.#count > COMPARISONS_MAX;
+  }
+
+  /** Returns whether the search should offer to pause. */
+  add(count: number): boolean {
+    this.#count += count;
+    if (this.#count < this.#checkAt) return false;
+    this.#checkAt = this.#count + COMPARISONS_PER_CHECK;
+    return true;
+  }
+}
 
 /** A term is a hash of a literal level and its depth. A matching topic has all terms of its filter. Terms are stored. */
 export function termsOf(text: string): number[] {
@@ -76,8 +101,10 @@ export class IndexFilter {
     for (let index = 0; index < text.length; index++) {
       const code = text.charCodeAt(index);
       if (code === HASH) return true;
-      if (code === PLUS) while (at < end && source.charCodeAt(at) !== SLASH) at++;
-      else if (at === end) return code === SLASH && text.charCodeAt(index + 1) === HASH;
+      if (code === PLUS) {
+        const slashAt = source.indexOf('/', at);
+        at = slashAt < 0 || slashAt > end ? end : slashAt;
+      } else if (at === end) return code === SLASH && text.charCodeAt(index + 1) === HASH;
       else if (source.charCodeAt(at++) !== code) return false;
     }
     return at === end;

@@ -1,6 +1,6 @@
 // Indexes new records in the background, in batches, while the tail cache still has them.
 import type { Partition, Timer, TopicView } from '../../protocols/port/index.ts';
-import { nextTurn } from '../../storage/base/event-loop.ts';
+import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
 import type { IndexHost } from './context.ts';
 import type { PartitionIndex } from './partition-index.ts';
 
@@ -11,7 +11,6 @@ export const INDEX_DELAY_MS = 200;
 const RESUMED_BYTES_MAX = 256 * 1024 * 1024;
 /** Less of the log than this is cheaper to index again at a start than to store at a stop. */
 export const SMALL_LOG_BYTES = 64 * 1024;
-const PARTITIONS_PER_TURN = 32;
 
 interface Followed {
   readonly partition: Partition;
@@ -94,13 +93,13 @@ export class Follower {
 
   #enqueue(followed: Followed): void {
     this.#due.add(followed);
-    // A partition's listeners are called in the middle of a commit.
-    this.running ??= Promise.resolve().then(() => this.#run());
+    this.running ??= this.#run();
   }
 
   /** Visits the due partitions round-robin. One that fails is retried when it next advances. Never rejects. */
   async #run(): Promise<void> {
-    let visits = 0;
+    // A partition's listeners are called in the middle of a commit.
+    await nextSlice('indexes');
     for (const followed of this.#due) {
       this.#due.delete(followed);
       const work = this.#advance(followed);
@@ -108,7 +107,7 @@ export class Follower {
         this.#due.add(followed);
         await work;
       }
-      if (++visits % PARTITIONS_PER_TURN === 0) await nextTurn();
+      if (!mayRun('indexes')) await nextSlice('indexes');
     }
     this.running = undefined;
   }

@@ -3,7 +3,9 @@ import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { GAP_TOPIC, KIND, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
 import {
   COMPARISONS_MAX,
+  Comparisons,
   commonLevel,
+  comparisonsOf,
   firstLevelOf,
   type IndexFilter,
   matchesAny,
@@ -143,25 +145,24 @@ export class OpenSpan {
     this.runCount++;
   }
 
-  /** Returns false, without a result, if the search would take too long. */
-  search(filters: readonly IndexFilter[], collector: RunCollector): boolean {
+  /**
+   * Yields where it can pause, and the span may grow meanwhile. Returns false, with an incomplete result, if the search
+   * takes too many comparisons.
+   */
+  *search(filters: readonly IndexFilter[], collector: RunCollector): Generator<void, boolean> {
     // An offset is in at most two runs.
     const first = Math.max(0, this.#runsBefore(collector.from + 1) - 2);
     const end = this.#runsBefore(collector.to);
     const byRuns = (end - first) * filters.length;
-    const topics =
-      byRuns <= DIRECT_COMPARISONS_MAX ? undefined : filters.map((filter) => this.#topicsFor(filter));
+    const isDirect = byRuns <= DIRECT_COMPARISONS_MAX;
+    if (!isDirect && filters.some((filter) => !filter.isLiteral && filter.terms.length > 0))
+      yield* this.#addTerms();
+    const topics = isDirect ? undefined : filters.map((filter) => this.#topicsFor(filter));
     const byTopics = topics?.reduce((sum, ids) => sum + (ids ?? this.#topics).length, 0) ?? byRuns;
     if (Math.min(byRuns, byTopics) > COMPARISONS_MAX) return false;
-    if (topics === undefined || byRuns <= byTopics) {
-      for (let at = first * FIELDS; at < end * FIELDS; at += FIELDS)
-        if (matchesAny(filters, this.#topics[this.#runs[at + TOPIC]!]!)) this.#collect(at, collector);
-      return true;
-    }
-    for (const id of this.#matching(filters, topics))
-      for (let at = this.#lastRuns[id]!; at >= first * FIELDS; at = this.#runs[at + PREVIOUS]!)
-        this.#collect(at, collector);
-    return true;
+    return yield* topics === undefined || byRuns <= byTopics
+      ? this.#searchRuns(filters, first, end, collector)
+      : this.#searchTopics(filters, topics, first, collector);
   }
 
   /** In key order. */
@@ -179,19 +180,46 @@ export class OpenSpan {
     yield* this.#tables;
   }
 
-  #matching(
+  *#searchRuns(
+    filters: readonly IndexFilter[],
+    first: number,
+    end: number,
+    collector: RunCollector,
+  ): Generator<void, boolean> {
+    const work = new Comparisons();
+    for (let at = first * FIELDS; at < end * FIELDS; at += FIELDS) {
+      if (work.isExcessive) return false;
+      const topic = this.#topics[this.#runs[at + TOPIC]!]!;
+      if (matchesAny(filters, topic)) this.#collect(at, collector);
+      if (work.add(filters.length * comparisonsOf(topic.length))) yield;
+    }
+    return true;
+  }
+
+  *#searchTopics(
     filters: readonly IndexFilter[],
     topics: readonly (readonly number[] | undefined)[],
-  ): Set<number> {
+    first: number,
+    collector: RunCollector,
+  ): Generator<void, boolean> {
+    const work = new Comparisons();
     const matching = new Set<number>();
     if (this.hasGaps) matching.add(this.idOf(GAP_TOPIC));
     for (const [index, filter] of filters.entries()) {
       for (const id of topics[index] ?? this.#topics.keys()) {
+        if (work.isExcessive) return false;
         const topic = this.#topics[id]!;
         if (filter.matches(topic, 0, topic.length)) matching.add(id);
+        if (work.add(comparisonsOf(topic.length))) yield;
       }
     }
-    return matching;
+    for (const id of matching) {
+      for (let at = this.#lastRuns[id]!; at >= first * FIELDS; at = this.#runs[at + PREVIOUS]!) {
+        this.#collect(at, collector);
+        if (work.add(1)) yield;
+      }
+    }
+    return true;
   }
 
   #isTopic(id: number, bytes: Buffer, start: number, end: number): boolean {
@@ -216,7 +244,6 @@ export class OpenSpan {
   /** The topics that have the filter's rarest term; undefined for all topics. */
   #topicsFor(filter: IndexFilter): readonly number[] | undefined {
     if (filter.isLiteral) return this.#ids.has(filter.text) ? [this.idOf(filter.text)] : NO_TOPICS;
-    if (filter.terms.length > 0) this.#addTerms();
     let rarest: readonly number[] | undefined;
     for (const term of filter.terms) {
       const ids = this.#byTerm.get(term) ?? NO_TOPICS;
@@ -225,15 +252,19 @@ export class OpenSpan {
     return rarest;
   }
 
-  #addTerms(): void {
+  *#addTerms(): Generator<void> {
+    const work = new Comparisons();
     while (this.#topicsWithTerms < this.#topics.length) {
       const id = this.#topicsWithTerms++;
-      for (const term of termsOf(this.#topics[id]!)) {
+      const topic = this.#topics[id]!;
+      const terms = termsOf(topic);
+      for (const term of terms) {
         const ids = this.#byTerm.get(term);
         if (ids === undefined) this.#byTerm.set(term, [id]);
         else ids.push(id);
         this.#heapBytes += ids === undefined ? TERM_BYTES : TERM_USE_BYTES;
       }
+      if (work.add(terms.length + comparisonsOf(topic.length))) yield;
     }
   }
 }

@@ -1,11 +1,17 @@
 // The format of a stored span; see README.md. Rows are Latin-1 strings.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
-import { endsSlice, nextTurn } from '../../storage/base/event-loop.ts';
+import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
 import type { RunCollector } from './candidates.ts';
-import { type IndexFilter, matchesAny, TABLE_PREFIX, termsOf } from './filter.ts';
+import {
+  type Comparisons,
+  comparisonsOf,
+  type IndexFilter,
+  matchesAny,
+  TABLE_PREFIX,
+  termsOf,
+} from './filter.ts';
 
 const PAGE_BYTES = 4096;
-export const PAGES_PER_TURN = 32;
 const RUN_BYTES_MAX = 9;
 const BLOOM_BYTES = 256;
 /** Each probe uses eleven of a term's thirty bits. */
@@ -109,7 +115,7 @@ export async function encodeSpan(entries: Iterable<Entry>): Promise<SpanRows> {
     if (page !== '' && page.length + topic.length + chunks.length > PAGE_BYTES) {
       endPage();
       directory.push(topic[0] === TABLE_PREFIX ? topic : separator(previous, topic));
-      if (endsSlice(pages.length, PAGES_PER_TURN)) await nextTurn();
+      if (!mayRun('indexes')) await nextSlice('indexes');
     }
     page += varint(topic.length) + topic + varint(chunks.length) + chunks;
     for (const term of termsOf(topic))
@@ -146,7 +152,13 @@ export function mayHaveTerms(blooms: string, page: number, terms: readonly numbe
   return true;
 }
 
-export function searchPage(page: string, filters: readonly IndexFilter[], collector: RunCollector): void {
+/** Yields where it can pause. */
+export function* searchPage(
+  page: string,
+  filters: readonly IndexFilter[],
+  collector: RunCollector,
+  work: Comparisons,
+): Generator<void> {
   const reader = new RowReader(page);
   while (reader.at < page.length) {
     const topicEnd = reader.fieldEnd();
@@ -154,9 +166,14 @@ export function searchPage(page: string, filters: readonly IndexFilter[], collec
     const topic = matchesAny(filters, page, reader.at, topicEnd)
       ? page.slice(reader.at, topicEnd)
       : undefined;
+    if (work.add(filters.length * comparisonsOf(topicEnd - reader.at))) yield;
     reader.at = topicEnd;
     const entryEnd = reader.fieldEnd();
-    while (topic !== undefined && reader.at < entryEnd) collectChunk(reader, topic, collector);
+    while (topic !== undefined && reader.at < entryEnd) {
+      const chunkStart = reader.at;
+      collectChunk(reader, topic, collector);
+      if (work.add(reader.at - chunkStart)) yield;
+    }
     reader.at = entryEnd;
   }
 }

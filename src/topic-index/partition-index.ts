@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import type { Partition, RecordRange } from '../../protocols/port/index.ts';
 import { assert } from '../../storage/base/assert.ts';
 import { partitionPoint } from '../../storage/base/binary-search.ts';
-import { nextTurn } from '../../storage/base/event-loop.ts';
+import { runSliced, yieldIfDue } from '../../storage/base/scheduler.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { SPAN_OFFSETS_MAX } from './candidates.ts';
@@ -19,8 +19,7 @@ import { planMerge, type StoredSpan } from './stored-spans.ts';
 /** Raise it when the rows change, or when a release gives stored records other MQTT topics. */
 const FORMAT_VERSION = 1;
 const READ_BYTES = 1024 * 1024;
-/** The most that is indexed without yielding to the event loop. */
-const SYNC_BYTES = 256 * 1024;
+const CACHED_READ_BYTES = 256 * 1024;
 /** A partition's first span is stored early, so that background indexing knows where to continue after a crash. */
 const FIRST_SPAN_LOG_BYTES = 1024 * 1024;
 /** Spans below the log start are kept up to this size, so that a returning session can count what it has lost. */
@@ -162,7 +161,13 @@ export class PartitionIndex {
     const span = this.#openSpanEndingAt(start);
     if (span.work !== undefined) return span.work;
     const range = span.isFull ? undefined : this.#readCached(start);
-    if (range !== undefined && !this.#add(span, range)) return undefined;
+    const added = range && runSliced('indexes', undefined, this.#add(span, range));
+    if (added === false) return undefined;
+    if (added instanceof Promise)
+      return this.#startWork(
+        span,
+        added.then(() => this.#extend(span, target)),
+      );
     if (span.to >= target && !this.#isDue(span)) return undefined;
     return this.#startWork(span, this.#extend(span, target));
   }
@@ -233,7 +238,7 @@ export class PartitionIndex {
 
   #readCached(offset: number): RecordRange | undefined {
     try {
-      return this.partition.readCached(offset, SYNC_BYTES, 'lastStable');
+      return this.partition.readCached(offset, CACHED_READ_BYTES, 'lastStable');
     } catch {
       // The log is closed, which an asynchronous read reports as a result.
       return undefined;
@@ -285,24 +290,24 @@ export class PartitionIndex {
       if (span.to >= this.partition.logStartOffset) this.#pause();
       return;
     }
-    const isLarge = range.end - range.start > SYNC_BYTES / 8;
-    if (this.has(span)) this.#add(span, range);
+    await yieldIfDue('indexes');
+    if (this.has(span)) await runSliced('indexes', undefined, this.#add(span, range));
     else range.release?.();
-    if (isLarge) await nextTurn();
   }
 
   /** Releases the range. If it cannot be indexed, pauses and returns false. */
-  #add(span: OpenSpan, range: RecordRange): boolean {
+  *#add(span: OpenSpan, range: RecordRange): Generator<void, boolean> {
     const { hub, budget, counters } = this.#context;
     const { topic, partition } = this.partition;
     const { to: start, logBytes } = span;
     try {
       const indexer = new RangeIndexer(span, hub.mapping.mappings, hub.mapping.nameOf(topic, partition));
-      if (range.end > range.start) indexer.add(range, this.#limitOf(span), this.#mayReturn);
       for (const { lastOffset } of range.aborted ?? []) {
         const end = this.#log.reads.byOffset.hasProvisionalAborts ? Number.MAX_SAFE_INTEGER : lastOffset + 1;
         span.abortsEnd = Math.max(span.abortsEnd, end);
       }
+      const limitOf = () => (this.has(span) ? this.#limitOf(span) : span.to);
+      if (range.end > range.start) yield* indexer.add(range, limitOf, this.#mayReturn);
       counters.indexedBytes += span.logBytes - logBytes;
     } catch (error) {
       hub.log.warn('mqtt-backlog-not-indexed', { topic, partition, error });

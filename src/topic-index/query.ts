@@ -1,5 +1,6 @@
 // Answers the lookups of one set of filters: from a span, by building one, through the leader, or by advising a scan.
 import type { Candidates, Partition, TopicQuery } from '../../protocols/port/index.ts';
+import { runSliced } from '../../storage/base/scheduler.ts';
 import type { SizedCache } from '../../storage/base/sized-cache.ts';
 import { everyOffset, KIND, type Lookup, RunCollector, type RunSelector, RunWindow } from './candidates.ts';
 import { type IndexContext, isRemote } from './context.ts';
@@ -125,7 +126,7 @@ export class IndexQuery implements TopicQuery {
     span: Span,
     requested: Lookup,
   ): Candidates | Promise<Candidates | undefined> {
-    const { stored, budget, results } = this.#context;
+    const { stored, results } = this.#context;
     const lookup = clip(requested, span.from, span.to);
     const offset = firstOffsetOf(lookup);
     const cached =
@@ -141,12 +142,10 @@ export class IndexQuery implements TopicQuery {
       collector.add('', span.from, span.queuedCount, KIND.QUEUED);
       return finish(true);
     }
-    if (span instanceof OpenSpan) {
-      const isComplete = span.search(this.#filters, collector);
-      budget.update(span);
-      return finish(isComplete);
-    }
-    const result = stored.search(span, this.#filters, collector);
+    const result =
+      span instanceof OpenSpan
+        ? runSliced('backlog', undefined, this.#searchOpen(span, collector))
+        : stored.search(span, this.#filters, collector);
     if (typeof result === 'boolean') return finish(result);
     return result.then(
       (isComplete) => (index.isValid ? finish(isComplete) : undefined),
@@ -157,6 +156,12 @@ export class IndexQuery implements TopicQuery {
         return fallback(lookup);
       },
     );
+  }
+
+  *#searchOpen(span: OpenSpan, collector: RunCollector): Generator<void, boolean> {
+    const isComplete = yield* span.search(this.#filters, collector);
+    this.#context.budget.update(span);
+    return isComplete;
   }
 
   #bound(index: PartitionIndex, found: RunWindow, lookup: Lookup): RunWindow {

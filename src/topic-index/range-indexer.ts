@@ -14,6 +14,7 @@ const ZERO = 0x30;
 /** A batch of this size and number of runs gets an excerpt table. A smaller one is about as cheap to read whole. */
 const TABLE_BATCH_BYTES_MIN = 8 * 1024;
 const TABLE_RUNS_MIN = 3;
+const RECORDS_PER_CHECK = 256;
 
 /** Identifies a batch by its header, which includes its offsets, leader epoch, timestamps and checksum. */
 export function anchorOf({ bytes }: RecordRange, batchStart: number): string {
@@ -25,6 +26,7 @@ export class RangeIndexer {
   readonly #name: KafkaTopicName;
   readonly #record: RecordTopic;
   readonly #cursor = new BatchCursor();
+  #uncheckedRecords = 0;
 
   constructor(span: OpenSpan, mappings: Mappings, name: KafkaTopicName) {
     this.#span = span;
@@ -33,16 +35,22 @@ export class RangeIndexer {
   }
 
   /**
-   * Extends the span up to `limit` at most.
+   * Extends the span, and yields where it can pause.
+   * @param limitOf the offset at which the span must end, which can fall during a pause
    * @param mayReturn whether the records of a range without any may have been lost, as opposed to compacted
    */
-  add(range: RecordRange, limit: number, mayReturn: (from: number, to: number) => boolean): void {
+  *add(
+    range: RecordRange,
+    limitOf: () => number,
+    mayReturn: (from: number, to: number) => boolean,
+  ): Generator<void> {
+    let limit = limitOf();
     const span = this.#span;
     const cursor = this.#cursor;
     const aborted = range.aborted && new AbortedBatches(range.aborted);
     cursor.reset(range);
     while (span.to < limit && cursor.nextBatch()) {
-      const end = Math.min(limit, cursor.batchLastOffset + 1);
+      let end = Math.min(limit, cursor.batchLastOffset + 1);
       if (end <= span.to) continue;
       // A damaged range is read as empty batches, and as markers without a timestamp.
       const isEmpty =
@@ -52,24 +60,30 @@ export class RangeIndexer {
         span.add(span.idOf(GAP_TOPIC), span.to, gapEnd - span.to, KIND.UNCERTAIN);
       const isAborted =
         cursor.batchIsTransactional && aborted?.has(cursor.batchProducerId, cursor.batchBaseOffset);
-      const { runCount } = span;
-      if (!cursor.batchIsControl) this.#addRecords(end, isAborted ? KIND.ABORTED : 0);
-      if (!isAborted && span.runCount - runCount >= TABLE_RUNS_MIN) this.#addTable(range);
+      const { runCount, to: start } = span;
+      while (!cursor.batchIsControl && !this.#addRecords(end, isAborted ? KIND.ABORTED : 0)) {
+        span.to = cursor.offset + 1;
+        yield;
+        limit = limitOf();
+        end = Math.min(end, limit);
+      }
+      if (!isAborted && span.runCount - runCount >= TABLE_RUNS_MIN) this.#addTable(range, start);
       span.logBytes += cursor.batchByteLength;
       span.to = end;
     }
     span.anchor = anchorOf(range, cursor.batchStart);
   }
 
-  #addTable(range: RecordRange & { readonly location?: { readonly position: number } }): void {
+  #addTable(range: RecordRange & { readonly location?: { readonly position: number } }, start: number): void {
     const { batchStart, batchByteLength, batchBaseOffset } = this.#cursor;
     if (batchByteLength < TABLE_BATCH_BYTES_MIN || range.location === undefined) return;
     const table = encodeTable(range, batchStart, range.location.position + batchStart - range.start);
     // Two spans that share a batch give it different keys, so that a merge keeps the tables apart.
-    this.#span.addTable(tableKey(Math.max(batchBaseOffset, this.#span.to)), table);
+    this.#span.addTable(tableKey(Math.max(batchBaseOffset, start)), table);
   }
 
-  #addRecords(end: number, flags: number): void {
+  /** Returns false if it has stopped early, for a pause. */
+  #addRecords(end: number, flags: number): boolean {
     const span = this.#span;
     const cursor = this.#cursor;
     while (cursor.nextRecord() && cursor.offset < end) {
@@ -81,7 +95,11 @@ export class RangeIndexer {
       const legacyId = isPublish ? id : (this.#legacyId() ?? id);
       span.add(id, cursor.offset, 1, legacyId === id ? flags | this.#readKind(isPublish) : KIND.UNCERTAIN);
       if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
+      if (++this.#uncheckedRecords < RECORDS_PER_CHECK) continue;
+      this.#uncheckedRecords = 0;
+      return false;
     }
+    return true;
   }
 
   /** Defined if the record is from release 0.5.0 or earlier, which may have given it another MQTT topic. */

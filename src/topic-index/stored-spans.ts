@@ -1,12 +1,12 @@
 // Searches and merges stored spans, through a cache of their rows.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
-import { inSlices } from '../../storage/base/event-loop.ts';
+import { runSliced, yieldIfDue } from '../../storage/base/scheduler.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { SizedCache } from '../../storage/base/sized-cache.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
-import { COMPARISONS_MAX, type IndexFilter } from './filter.ts';
-import { floorTable, mayHaveTerms, PAGES_PER_TURN, pageRange, type SpanRows, searchPage } from './pages.ts';
+import { COMPARISONS_MAX, Comparisons, type IndexFilter } from './filter.ts';
+import { floorTable, mayHaveTerms, pageRange, type SpanRows, searchPage } from './pages.ts';
 import type { RowStore } from './row-store.ts';
 
 const CACHE_BYTES = 8 * 1024 * 1024;
@@ -19,6 +19,7 @@ const SEARCHES_MAX = 4;
 const UNFILTERED_PAGES_MAX = 2;
 /** Searching a page costs about as much as scanning this many records. */
 const RECORDS_PER_PAGE = 8;
+const PAGES_PER_READ = 32;
 const PAGE_SEARCHES_MAX = 20_000;
 
 const MERGED_SPANS_MIN = 4;
@@ -95,16 +96,25 @@ export class StoredSpans {
     collector: RunCollector,
   ): boolean | Promise<boolean> {
     if (!filters.some((filter) => filter.mayStartWith(span.firstLevel))) return true;
-    const plan = this.#plan(span, filters, collector);
+    const finish = (isComplete: boolean | undefined) =>
+      isComplete ?? this.#searches.run(() => this.#readAndSearch(span, filters, collector));
+    const result = runSliced('backlog', undefined, this.#searchCached(span, filters, collector));
+    return result instanceof Promise ? result.then(finish) : finish(result);
+  }
+
+  /** Returns undefined if the search needs many pages, or a row that is not cached. */
+  *#searchCached(
+    span: StoredSpan,
+    filters: readonly IndexFilter[],
+    collector: RunCollector,
+  ): Generator<void, boolean | undefined> {
+    const plan = yield* this.#plan(span, filters, collector);
     if (plan === undefined) return false;
-    if (typeof plan !== 'string' && sum(plan, ([, { length }]) => length) <= PAGES_PER_TURN) {
-      const pages = plan.map(([name]) => this.#rows.get(name));
-      if (!pages.includes(undefined)) {
-        for (const [at, page] of pages.entries()) searchPage(page!, plan[at]![1], collector);
-        return true;
-      }
-    }
-    return this.#searches.run(() => this.#readAndSearch(span, filters, collector));
+    if (typeof plan === 'string' || plan.length > PAGES_PER_READ) return undefined;
+    const pages = plan.map(([name]) => this.#rows.get(name));
+    if (!pages.every((page) => page !== undefined)) return undefined;
+    yield* searchPages(plan, pages, collector);
+    return true;
   }
 
   async #readAndSearch(
@@ -113,25 +123,27 @@ export class StoredSpans {
     collector: RunCollector,
   ): Promise<boolean> {
     const loaded = new Map<string, string>();
-    let plan = this.#plan(span, filters, collector);
-    while (typeof plan === 'string') {
+    const makePlan = () => runSliced('backlog', undefined, this.#plan(span, filters, collector, loaded));
+    let plan = await makePlan();
+    for (; typeof plan === 'string'; plan = await makePlan())
       loaded.set(plan, (await this.#read([plan]))[0]!);
-      plan = this.#plan(span, filters, collector, loaded);
+    if (plan === undefined) return false;
+    for (let start = 0; start < plan.length; start += PAGES_PER_READ) {
+      const part = plan.slice(start, start + PAGES_PER_READ);
+      const pages = await this.#read(part.map(([name]) => name));
+      await yieldIfDue('backlog');
+      await runSliced('backlog', undefined, searchPages(part, pages, collector));
     }
-    for await (const slice of inSlices(plan ?? [], PAGES_PER_TURN)) {
-      const pages = await this.#read(slice.map(([name]) => name));
-      for (const [at, page] of pages.entries()) searchPage(page, slice[at]![1], collector);
-    }
-    return plan !== undefined;
+    return true;
   }
 
   /** Returns the name of a row that must be loaded first, or undefined if a scan is cheaper. */
-  #plan(
+  *#plan(
     span: StoredSpan,
     filters: readonly IndexFilter[],
     { from, to }: RunCollector,
     loaded?: ReadonlyMap<string, string>,
-  ): Plan | string | undefined {
+  ): Generator<void, Plan | string | undefined> {
     const directory = this.#directoryOf(span, loaded);
     if (directory === undefined) return `${span.name}d`;
     const ranges = filters.map((filter) => pageRange(directory, filter));
@@ -140,9 +152,11 @@ export class StoredSpans {
     const blooms = needsBlooms ? (loaded?.get(`${span.name}b`) ?? this.#rows.get(`${span.name}b`)) : '';
     if (blooms === undefined) return `${span.name}b`;
     const pages = new Map<number, IndexFilter[]>(span.hasGaps ? [[0, []]] : []);
-    let searchesLeft = Math.min(PAGE_SEARCHES_MAX, PAGES_PER_TURN + (to - from) / RECORDS_PER_PAGE);
+    let searchesLeft = Math.min(PAGE_SEARCHES_MAX, PAGES_PER_READ + (to - from) / RECORDS_PER_PAGE);
+    const work = new Comparisons();
     for (const [at, filter] of filters.entries()) {
       for (let [page, end] = ranges[at]!; page < end; page++) {
+        if (work.add(1)) yield;
         if (needsBlooms && !mayHaveTerms(blooms, page, filter.terms)) continue;
         if (--searchesLeft < 0) return undefined;
         if (pages.get(page)?.push(filter) === undefined) pages.set(page, [filter]);
@@ -179,6 +193,11 @@ export class StoredSpans {
   #cache(name: string, value: string): void {
     this.#rows.set(name, value, CACHE_ENTRY_BYTES + value.length);
   }
+}
+
+function* searchPages(plan: Plan, pages: readonly string[], collector: RunCollector): Generator<void> {
+  const work = new Comparisons();
+  for (const [at, page] of pages.entries()) yield* searchPage(page, plan[at]![1], collector, work);
 }
 
 /**

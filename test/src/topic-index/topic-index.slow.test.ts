@@ -10,10 +10,13 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
+import { IndexFilter } from '../../../src/topic-index/filter.ts';
+import { QUIET_BUDGET_MS } from '../../../storage/base/work-scheduler.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
+import { mostPerTurn, useWorkClock } from '../../helpers/turns.ts';
 import { eventually } from '../../helpers/wait.ts';
 import {
   copyAsIfKilled,
@@ -448,5 +451,52 @@ describe('deleted records', () => {
     const { offsets } = await site.find();
     expect(offsets).toContain(7907);
     expect(offsets).not.toContain(7);
+  });
+});
+
+describe('long work', () => {
+  it.each([
+    ['an open span', 500, 1000],
+    ['an open span', 100, 100],
+    ['a stored span', 100, 10],
+  ])('is spread over turns in %s with %i long topics and %i deep filters', async (span, topics, count) => {
+    const levels = `${'x'.repeat(170)}/`.repeat(11);
+    const messages = Array.from({ length: topics }, (_, at) => ({ topic: `site/${levels}t${at}`, qos: 1 }));
+    const filters = Array.from({ length: count }, (_, at) => `${'+/'.repeat(12)}t${at === 0 ? 7 : -at}`);
+    const site = await open(
+      span === 'a stored span' ? (await indexed([...messages, ...fleet(10_000, 1)])).directory : undefined,
+    );
+    // A partition's first span is stored early, so the long topics go into the second.
+    if (span === 'an open span') await write(site.partition, fleet(300, 1), {}, 4096);
+    await site.find();
+    const from = span === 'an open span' ? site.partition.highWatermark : 0;
+    if (from > 0) await write(site.partition, messages);
+    await site.find();
+    let characters = 0;
+    const { matches: original } = IndexFilter.prototype;
+    onTestFinished(() => void Object.assign(IndexFilter.prototype, { matches: original }));
+    IndexFilter.prototype.matches = function (source, start, end) {
+      characters += end - start;
+      return original.call(this, source, start, end);
+    };
+    useWorkClock(() => characters / 1000);
+    const most = await mostPerTurn(
+      () => characters,
+      async () => expect((await site.find(filters, { from })).offsets).toContain(from + 7),
+    );
+    expect(most).toBeLessThan(characters / 10);
+    expect(characters).toBeLessThan(100_000_000);
+  });
+
+  it('gives exact results to lookups that start while a batch is partly indexed', async () => {
+    const site = await open();
+    const messages = fleet(30_000, 20);
+    await write(site.partition, messages);
+    let readings = 0;
+    useWorkClock(() => ++readings * QUIET_BUDGET_MS);
+    const searches = [{ from: 0 }, { from: 25_013 }, { from: 1111 }, { isBackward: true }];
+    const found = await Promise.all(searches.map((search) => site.find(DEVICE, search)));
+    expect(found).toEqual(searches.map((search) => matches(messages, DEVICE, search)));
+    expect(readings).toBeGreaterThan(100);
   });
 });
