@@ -31,6 +31,8 @@ export const FEATURE_LEVELS = {
   receipts: 6,
   /** An older node would ignore `mqtt.receipts_for`. */
   'receipt-filters': 7,
+  /** Every node announces new redirects to its peers. The live nodes' own levels decide, without `cluster upgrade`. */
+  'redirect-announcements': 7,
   /** Every node indexes the redirects that it writes. */
   'redirect-index': 5,
   /** Schemas that an older node cannot parse, so that it would refuse the records of their topics. */

@@ -1,6 +1,7 @@
 // Remembers replaced rules for as long as the logs hold records that were written under them.
 import type { Hub, Partition, TopicView } from '../port/index.ts';
 import { filterPattern, rulesAffecting } from './reach.ts';
+import type { Redirects } from './redirects.ts';
 import { type CompiledRule, compileRules, layoutOf, type MappingRule } from './rule.ts';
 
 /** The metadata key of the rules in effect, by which a single node detects a change at its next start. */
@@ -62,7 +63,11 @@ export function needsExactEnd(topic: string, rules: readonly CompiledRule[]): bo
  * @param isOffline whether the partition's end is unknown
  */
 export function extendHistory(
-  { topics, log }: Pick<Hub, 'topics' | 'log'>,
+  {
+    topics,
+    log,
+    mapping,
+  }: Pick<Hub, 'topics' | 'log'> & { readonly mapping: { readonly redirects: Redirects } },
   history: readonly EarlierRules[],
   replaced: readonly MappingRule[],
   affected: readonly TopicView[],
@@ -99,7 +104,11 @@ export function extendHistory(
   let bytesLeft = HISTORY_BYTES_MAX;
   for (const earlier of needed) {
     const bytes = Buffer.byteLength(JSON.stringify(earlier));
-    if (bytes > bytesLeft || kept.length === CHANGES_MAX) continue;
+    if (bytes > bytesLeft || kept.length === CHANGES_MAX) {
+      // The records keep the MQTT topics that they were published to, and readers must still find them.
+      for (const id of Object.keys(earlier.endOffsets)) void mapping.redirects.add(id, 'record', '#');
+      continue;
+    }
     bytesLeft -= bytes;
     kept.push(earlier);
   }

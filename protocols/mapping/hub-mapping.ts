@@ -19,6 +19,7 @@ import type { RedirectStore } from './redirect-writer.ts';
 import { Redirects, type WritePosition } from './redirects.ts';
 import type { KafkaTopicName } from './reverse-mapping.ts';
 import { looksCopied, routingOf } from './routing-headers.ts';
+import { Scopes } from './scopes.ts';
 import { isShared, isTopicFilter, isValidSharedFilter, stripSharePrefix } from './topic-filter.ts';
 import { searchTopics } from './topic-search.ts';
 import { UnmatchedKeys } from './unmatched-keys.ts';
@@ -36,6 +37,8 @@ export class HubMapping implements Mapping {
   readonly redirects: Redirects;
   /** @internal */
   readonly unmatchedKeys: UnmatchedKeys;
+  /** @internal */
+  readonly scopes: Scopes;
   readonly #topics: Hub['topics'];
   readonly #record: RecordTopic;
   readonly #listeners = new Set<() => void>();
@@ -49,6 +52,7 @@ export class HubMapping implements Mapping {
     };
     this.mappings = mappings;
     this.redirects = new Redirects(host, store, notify);
+    this.scopes = new Scopes(host.topics, mappings, this.redirects);
     this.unmatchedKeys = new UnmatchedKeys(mappings, host.clock);
     this.#topics = host.topics;
     this.#record = new RecordTopic(mappings);

@@ -1,22 +1,24 @@
 // Adds the redirects that no writer has indexed: those of releases before 0.5.0, and those of rebuilt metadata.
 //
-// The first start after an upgrade marks the existing topics as `unindexed`. Each is read once, when a reader first needs the whole index.
+// The first start after an upgrade marks the existing topics as `unindexed`. Each is read once, when a scope or a query first needs it.
 // No start offsets are added, so existing queues do not deliver these records.
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import { allowsFeature } from '../cluster/feature-level.ts';
-import type { Hub, Partition, TopicView } from '../port/index.ts';
+import type { Hub, Partition, Timer, TopicView } from '../port/index.ts';
 import { readRanges } from '../records/read-ranges.ts';
 import { mappingOf } from './hub-mapping.ts';
 import { RecordTopic } from './record-topic.ts';
 import { ALL_TOPICS } from './redirects.ts';
 
 const SEEN_LENGTH_MAX = 1024 * 1024;
+const RETRY_MS = 60_000;
 
 export class RedirectBackfill {
   readonly #hub: Hub;
   readonly #work = new CoalescedWork(() => this.#indexTopics());
   /** The offset to continue from. */
   readonly #offsets = new WeakMap<Partition, number>();
+  #retry: Timer | undefined;
   #isClosed = false;
 
   constructor(hub: Hub) {
@@ -30,7 +32,18 @@ export class RedirectBackfill {
     return this.#pendingTopics().length === 0 ? undefined : this.#work.run();
   }
 
+  /** Completes the index in the background, as soon as the cluster and the partitions allow it. @internal */
+  start(): void {
+    if (this.#retry !== undefined || this.#isClosed) return;
+    this.#retry = this.#hub.clock.setTimer(RETRY_MS, () => {
+      this.#retry = undefined;
+      if (!this.#isListed || this.#pendingTopics().length > 0) this.start();
+    });
+    if (allowsFeature(this.#hub.cluster, 'redirect-index')) queueMicrotask(() => void this.run());
+  }
+
   close(): void {
+    this.#retry?.cancel();
     this.#isClosed = true;
   }
 
@@ -51,10 +64,9 @@ export class RedirectBackfill {
 
   #pendingTopics(): TopicView[] {
     const { redirects } = mappingOf(this.#hub);
-    const isPending = (id: string) => redirects.hasMark(id, 'unindexed') && !redirects.hasMark(id, 'indexed');
     return this.#hub.topics
       .list()
-      .filter(({ topicId, internal }) => !internal && (!this.#isListed || isPending(topicId)));
+      .filter(({ topicId, internal }) => !internal && (!this.#isListed || redirects.isUnindexed(topicId)));
   }
 
   async #indexTopics(): Promise<boolean> {

@@ -45,6 +45,10 @@ interface Start {
 type Host = Pick<Hub, 'topics' | 'clock' | 'log'>;
 
 export class Redirects {
+  /** Increases with each new level or mark. @internal */
+  version = 0;
+  /** Set in a cluster. Sends a new entry to the other nodes, and never rejects. @internal */
+  announce: ((topicId: string, entry: string) => Promise<unknown>) | undefined;
   readonly #host: Host;
   readonly #writer: RedirectWriter;
   readonly #onAdded: () => void;
@@ -78,10 +82,17 @@ export class Redirects {
         continue;
       }
       const entries = this.#entriesOf(topicId);
-      hasAdded ||= !entries.has(entry);
+      if (entries.has(entry)) continue;
       entries.set(entry, undefined);
+      hasAdded = true;
+      this.version++;
     }
     if (hasAdded) this.#onAdded();
+  }
+
+  /** Adds another node's entry. It is stored from here too, because that node may have lost etcd. @internal */
+  adopt(topicId: string, entry: string): void {
+    if (this.#addInBackground(topicId, entry)) this.#onAdded();
   }
 
   /** Returns a promise, which never rejects, while the entry is being stored. @param mqttTopic or `#` for any */
@@ -91,10 +102,12 @@ export class Redirects {
     const entries = this.#entriesOf(topicId);
     const entry = entryToAdd(entries, kind, mqttTopic);
     if (entries.has(entry)) return entries.get(entry);
-    const stored = this.#writer.put(keyOf(topicId, entry), topic.name).then(() => {
+    const written = this.#writer.put(keyOf(topicId, entry), topic.name);
+    const stored = Promise.all([written, this.announce?.(topicId, entry)]).then(() => {
       entries.set(entry, undefined);
     });
     entries.set(entry, stored);
+    this.version++;
     this.#onAdded();
     return stored;
   }
@@ -134,19 +147,42 @@ export class Redirects {
     return entries.has(entryOf(kind, first.text)) || entries.has(entryOf(kind, EVERY_LEVEL));
   }
 
+  /** Includes every topic that has a redirect or a mark. @internal */
+  topicIds(): Iterable<string> {
+    return this.#entries.keys();
+  }
+
+  /** Whether the topic holds a redirect of either kind. @internal */
+  hasAny(topicId: string): boolean {
+    return [...(this.#entries.get(topicId)?.keys() ?? [])].some((entry) => entry.includes(':'));
+  }
+
+  /** Whether the topic's older records have yet to be searched for redirects. @internal */
+  isUnindexed(topicId: string): boolean {
+    return this.hasMark(topicId, 'unindexed') && !this.hasMark(topicId, 'indexed');
+  }
+
   hasMark(topicId: string, mark: BackfillMark): boolean {
     return this.#entries.get(topicId)?.has(mark) === true;
   }
 
   /** Entries are stored in order, so a stored mark implies those that were added before it. */
   addMark(topicId: string, mark: BackfillMark): void {
-    if (this.hasMark(topicId, mark)) return;
-    this.#entriesOf(topicId).set(mark, undefined);
-    this.#writer.putInBackground(keyOf(topicId, mark), this.#host.topics.getById(topicId)?.name ?? topicId);
+    this.#addInBackground(topicId, mark);
   }
 
   close(): void {
     this.#writer.close();
+  }
+
+  /** Returns whether the entry is new. */
+  #addInBackground(topicId: string, entry: string): boolean {
+    const entries = this.#entriesOf(topicId);
+    if (entries.has(entry)) return false;
+    entries.set(entry, undefined);
+    this.version++;
+    this.#writer.putInBackground(keyOf(topicId, entry), this.#host.topics.getById(topicId)?.name ?? topicId);
+    return true;
   }
 
   #startOf(topicId: string, partition: number): Start {

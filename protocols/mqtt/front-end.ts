@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { FairShare } from '../../storage/base/fair-share.ts';
 import { mappingOf } from '../mapping/hub-mapping.ts';
+import { RedirectBackfill } from '../mapping/redirect-backfill.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import type { SocketSource } from '../net/socket-source.ts';
 import type {
@@ -124,6 +125,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly #listeners: MqttListener[] = [];
   readonly #connections: Connections;
   #bridges: Bridges | undefined;
+  #backfill: RedirectBackfill | undefined;
   #wills: Wills | undefined;
   #stopListening: (() => void)[] | undefined;
   #cacheTimer: Timer | undefined;
@@ -277,6 +279,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     // If the context never opened, there is nothing more to close.
     const context = await this.#opening?.catch(() => undefined);
     this.#cacheTimer?.cancel();
+    this.#backfill?.close();
     await this.#bridges?.close();
     context?.sys.close();
     context?.directory.close();
@@ -303,9 +306,11 @@ class ListeningFrontEnd implements MqttFrontEnd {
   async #openContext(hub: Hub, options: MqttOptions): Promise<Context> {
     const { counters } = this;
     const tree = new SubscriptionTree<SessionSubscription>(({ owner }) => owner);
-    const { mappings } = mappingOf(hub);
+    const { mappings, scopes } = mappingOf(hub);
+    this.#backfill = new RedirectBackfill(hub);
+    scopes.onUnindexed = () => this.#backfill?.start();
     const matches = new MatchCache<Session>(tree, mappings, options.cachedMatchesMax);
-    const topics = new RecordTopics(matches, mappings, hub.log);
+    const topics = new RecordTopics(matches, mappings, hub.log, scopes);
     const nameCache = new MatchCache<Session>(new SubscriptionTree(), mappings);
     const names = new RecordTopics(nameCache, mappings);
     const createReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics, names });
@@ -315,6 +320,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       matches.clear();
       nameCache.clear();
       mappings.clearCachedKeys();
+      scopes.clearCache();
     };
     hub.memory.pressure.caches.add(clearCaches);
     const clearCachesLater = () => {

@@ -2,7 +2,6 @@
 
 import { FEATURE_LEVEL } from '../../protocols/cluster/feature-level.ts';
 import { Mappings } from '../../protocols/mapping/mappings.ts';
-import { REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
 import type { Clock, Endpoint, Logger, MetricSink, Random, Security } from '../../protocols/port/index.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
 import type { LogStore } from '../../storage/index.ts';
@@ -40,6 +39,7 @@ import { createReplicas } from './replication/replicas.ts';
 import { Catalog } from './topics/catalog.ts';
 import { declarationReconciler } from './topics/declarations.ts';
 import { TopicMirror } from './topics/mirror.ts';
+import { shareRedirects } from './topics/shared-redirects.ts';
 import { attachVolume } from './volume/attach.ts';
 import { VolumeReplicas } from './volume/volume-replicas.ts';
 
@@ -321,9 +321,8 @@ class ClusterNode {
     });
     this.#closeSteps.push(() => this.hub.close());
     this.#closeSteps.push(() => this.hub.topicIndex.close());
-    const { redirects } = this.hub.mapping;
-    redirects.load(metadata.cachedList(REDIRECTS_PREFIX));
-    this.#closeSteps.push(metadata.onChange((changes) => redirects.load(changes)));
+    const holdsLease = () => clock.monotonic() < (this.#registration.current?.lease.heldUntilMs ?? 0);
+    this.#closeSteps.push(shareRedirects(this.hub, this.context, holdsLease));
     const captures = new LeaderCaptures(this.backupParts);
     this.#captures = captures;
     this.#closeSteps.push(() => captures.close());

@@ -42,6 +42,8 @@ export interface Match<Subscriber> {
   readonly defaultQos: QoS;
   /** The subscription tree's version at which the match was last known to be valid. */
   version: number;
+  /** The Kafka topic with which `Scopes.observe` last saw this topic. */
+  observedIn: string | undefined;
   /** Lazily built index of `deliveries`. */
   bySubscriber: Map<Subscriber, Delivery<Subscriber>> | undefined;
 }
@@ -129,6 +131,7 @@ export class MatchCache<Subscriber> {
       ignoresRetain: rule?.retain === 'ignore',
       defaultQos: rule?.qos ?? DEFAULT_QOS,
       version: this.#tree.version,
+      observedIn: undefined,
       bySubscriber: undefined,
     };
     if (subscriptions.length >= match.deliveries.length + OVERLAPS_MAX) this.#deferOverlaps(subscriptions);

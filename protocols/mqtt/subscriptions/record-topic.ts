@@ -5,6 +5,7 @@ import { NO_MAPPINGS } from '../../mapping/mappings.ts';
 import { RecordTopic } from '../../mapping/record-topic.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import { isTopicField } from '../../mapping/routing-headers.ts';
+import type { Scopes } from '../../mapping/scopes.ts';
 import type { PartitionId } from '../../mapping/topic-name.ts';
 import type { Logger, RecordCursor } from '../../port/index.ts';
 import type { Match, MatchCache } from './deliveries.ts';
@@ -13,12 +14,19 @@ export class RecordTopics<Subscriber> {
   readonly #matches: MatchCache<Subscriber>;
   readonly #mappings: Mappings;
   readonly #log: Logger | undefined;
+  readonly #scopes: Scopes | undefined;
   readonly #record: RecordTopic;
   /** Variants of cached matches for copied records, which are never retained. */
   readonly #copyMatches = new WeakMap<Match<Subscriber>, Match<Subscriber>>();
   #hasReportedCopy = false;
 
-  constructor(matches: MatchCache<Subscriber>, mappings: Mappings = NO_MAPPINGS, log?: Logger) {
+  constructor(
+    matches: MatchCache<Subscriber>,
+    mappings: Mappings = NO_MAPPINGS,
+    log?: Logger,
+    scopes?: Scopes,
+  ) {
+    this.#scopes = scopes;
     this.#log = log;
     this.#matches = matches;
     this.#record = new RecordTopic(mappings);
@@ -36,11 +44,12 @@ export class RecordTopics<Subscriber> {
   match(cursor: RecordCursor, name: KafkaTopicName): Match<Subscriber> {
     const record = this.#record.read(cursor, name);
     const { bytes, start, end, copy } = record;
-    if (record.by === 'publish') return this.matchValidTopic(bytes, start, end);
+    if (record.by === 'publish') return this.#observe(this.matchValidTopic(bytes, start, end), name);
     const downlink = name.isDownlink ? this.#mappings.findDownlink(record.text, name.text) : undefined;
     const match = this.matchValidTopic(bytes, start, end, downlink && this.#mappings.rules.indexOf(downlink));
     if (record.isImitation(match.topic))
       return { ...match, delivers: false, deliveries: [], deferred: undefined, bySubscriber: undefined };
+    this.#observe(match, name);
     if (copy === 'followed' && !this.#hasReportedCopy) this.#reportCopy(name.text, match.topic);
     return copy === 'ignored' ? this.#withoutRetain(match) : match;
   }
@@ -53,6 +62,13 @@ export class RecordTopics<Subscriber> {
   matchedByAttribute(cursor: RecordCursor): boolean {
     const { nameStart, attributesStart, attributesEnd } = cursor;
     return nameStart > attributesStart && nameStart < attributesEnd && isTopicField(cursor);
+  }
+
+  #observe(match: Match<Subscriber>, { text }: KafkaTopicName): Match<Subscriber> {
+    if (match.observedIn === text) return match;
+    match.observedIn = text;
+    this.#scopes?.observe(text, match.topic, this.#record.copy === 'followed' ? 'copy' : 'record');
+    return match;
   }
 
   #reportCopy(topic: string, mqttTopic: string): void {

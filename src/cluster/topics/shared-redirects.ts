@@ -1,0 +1,60 @@
+// Keeps a node's index of redirects current. A watch on etcd can lag behind the records, so a writer also announces each new
+// entry to the live nodes before it acknowledges the record.
+import { levelAllows } from '../../../protocols/cluster/feature-level.ts';
+import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
+import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
+import type { Hub } from '../../../protocols/port/index.ts';
+import type { NodeContext } from '../metadata/context.ts';
+
+const ANNOUNCE = 'mapping.announce-redirect';
+/** A node that does not answer learns of the entry from etcd, or from the record. */
+const ANNOUNCE_TIMEOUT_MS = 500;
+
+interface Announcement {
+  readonly topicId: string;
+  readonly entry: string;
+}
+
+/** Returns a function that stops it. @param holdsLease false once the node has lost contact with etcd */
+export function shareRedirects(
+  hub: Hub,
+  { metadata, view, nodeId }: NodeContext,
+  holdsLease: () => boolean,
+): () => void {
+  const { redirects, scopes } = mappingOf(hub);
+  const { peers } = hub.cluster.multiNode!;
+  const otherNodes = () => [...view.live.keys()].filter((id) => id !== nodeId);
+  let doAllAnnounce: boolean | undefined;
+  /** Writers do not wait for these nodes until they have answered again. */
+  const lateNodes = new Set<number>();
+
+  function announce(id: number, announcement: Announcement): Promise<void> | undefined {
+    const answered = peers.request(id, ANNOUNCE, announcement, ANNOUNCE_TIMEOUT_MS).then(({ failed }) => {
+      if (failed === 'timeout') lateNodes.add(id);
+      else lateNodes.delete(id);
+    });
+    return lateNodes.has(id) ? undefined : answered;
+  }
+
+  redirects.load(metadata.cachedList(REDIRECTS_PREFIX));
+  const stopWatching = metadata.onChange((changes) => {
+    doAllAnnounce = undefined;
+    redirects.load(changes);
+  });
+  const stopServing = peers.handle(ANNOUNCE, ({ topicId, entry }: Announcement) => {
+    redirects.adopt(topicId, entry);
+    return null;
+  });
+  redirects.announce = (topicId, entry) =>
+    Promise.all(otherNodes().map((id) => announce(id, { topicId, entry })));
+  scopes.hasCurrentRedirects = () => {
+    doAllAnnounce ??= otherNodes().every((id) =>
+      levelAllows(view.nodes.get(id)?.value.featureLevel ?? 0, 'redirect-announcements'),
+    );
+    return doAllAnnounce && holdsLease();
+  };
+  return () => {
+    stopWatching();
+    stopServing();
+  };
+}
