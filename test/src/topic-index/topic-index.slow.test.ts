@@ -16,8 +16,8 @@ import { IndexFilter } from '../../../src/topic-index/filter.ts';
 import { QUIET_BUDGET_MS } from '../../../storage/base/work-scheduler.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
-import { mostPerTurn, useWorkClock } from '../../helpers/turns.ts';
 import { eventually } from '../../helpers/wait.ts';
+import { mostPerTurn, useWorkClock } from '../../helpers/work-turns.ts';
 import {
   copyAsIfKilled,
   createPartition,
