@@ -423,6 +423,8 @@ export class HubPartition implements Partition {
     try {
       const aborts = outcome === 'abort';
       const append = log.endTransaction({ producerId, producerEpoch, aborts, coordinatorEpoch });
+      // A marker has no stamp, but it releases records that later ones must follow.
+      this.#notifyArrival({ offset: append.baseOffset, stamp: 0 });
       const replicated = this.#leadership?.whenCommitted(append.committed, log.logEndOffset);
       const result = toAppendResult(await append.committed);
       return result.refused === undefined ? (replicated ?? result) : result;

@@ -1,81 +1,56 @@
 // Sends or drops the messages that the reader finds for a lagging session, and reports the losses.
 
 import type { CandidateSelection, Hub } from '../../port/index.ts';
-import type { PublishOrder } from '../order/publish-order.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
-import type { QueueConsumer } from '../reader/queue-reader.ts';
 import { type Queues, selectSendable } from '../reader/queues.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import { deliveredQos, type Verdict } from '../reader/rule.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
+import type { ClientPace } from './client-pace.ts';
 import { LoadShedding } from './load-shedding.ts';
 
 export interface BacklogSenderOptions {
   readonly hub: Hub;
-  readonly order: PublishOrder;
   readonly queues: Queues;
   /** 0 = no limit. */
   qos0LagMaxMs(): number;
 }
 
-/** Schedules the reader's passes; see catch-up.ts. */
-export interface SenderHost {
-  /** Set while retained messages wait for the offline queue. */
-  readonly isQueueFirst: boolean;
-  yieldToRetained(): void;
-  /** Starts no further pass until `resume`. */
-  suspend(): void;
-  readonly resume: () => void;
-  retryLater(): void;
-  isHeld(source: LogSource): boolean;
-  onCaughtUp(source: LogSource): void;
-}
-
-export class BacklogSender implements QueueConsumer {
+export class BacklogSender {
   readonly #session: Session;
   readonly #options: BacklogSenderOptions;
-  readonly #host: SenderHost;
+  readonly #pace: ClientPace;
   /** Set from the first late QoS 0 message until the partition of the latest one is on time again. */
   #shedding: LoadShedding | undefined;
   #lateCursor: QueueCursor | undefined;
   /** The ranges with messages over the queue's limits that have not been logged. */
   #limited: Map<LogSource, { readonly fromOffset: number; toOffset: number }> | undefined;
 
-  constructor(session: Session, options: BacklogSenderOptions, host: SenderHost) {
+  constructor(session: Session, options: BacklogSenderOptions, pace: ClientPace) {
     this.#session = session;
     this.#options = options;
-    this.#host = host;
-  }
-
-  get ageMaxMs(): number {
-    return this.#options.queues.limitsOf(this.#session).queueAgeMaxMs;
+    this.#pace = pace;
   }
 
   selectionAt(cursor: QueueCursor): CandidateSelection {
     return this.#session.writesReceipts ? 'all' : selectSendable(cursor);
   }
 
-  take(cursor: QueueCursor, record: RecordReader, delivery: Delivery<unknown>, verdict: Verdict): boolean {
-    const { order } = this.#options;
-    const { stamp } = record;
-    // An earlier message may not have been dispatched yet.
-    if (stamp > 0 && order.hasPendingBefore(stamp)) order.onceProgressed(this.#host.resume);
-    else if (this.#send(cursor, record, delivery as Delivery<Session>, verdict)) return true;
-    else if (cursor.offset >= cursor.offlineEnd) this.#host.yieldToRetained();
-    this.#host.suspend();
-    return false;
-  }
-
   /** Returns false if the client is blocked. */
-  #send(cursor: QueueCursor, record: RecordReader, delivery: Delivery<Session>, verdict: Verdict): boolean {
+  send(
+    cursor: QueueCursor,
+    record: RecordReader,
+    delivery: Delivery<Session>,
+    verdict: Verdict,
+    precedesRetained: boolean,
+  ): boolean {
     const session = this.#session;
     if (verdict === 'send' && deliveredQos(session, delivery, record.message) === 0) {
       if (!session.hasCapacity) return false;
       if (this.#sheds(cursor, record)) return session.drop('slow', record.message, record);
     }
-    const precedesRetained = this.#host.isQueueFirst && cursor.offset < cursor.offlineEnd;
     if (!record.settle(session, delivery, verdict, precedesRetained)) return false;
     if (verdict === 'queue-limit') this.#noteLimited(cursor);
     return true;
@@ -119,19 +94,6 @@ export class BacklogSender implements QueueConsumer {
     session.noteSkipped(source);
   }
 
-  onEnd(cursor: QueueCursor): void {
-    this.#noteOnTime(cursor);
-    this.#host.onCaughtUp(cursor.source);
-  }
-
-  isHeld(source: LogSource): boolean {
-    return this.#host.isHeld(source);
-  }
-
-  onUnreadable(): void {
-    this.#host.retryLater();
-  }
-
   onFault({ partition: source }: LogSource, offset: number, error: unknown): void {
     const { topic, partition } = source;
     this.#options.hub.log.error('mqtt-delivery-failed', { topic, partition, offset, error });
@@ -140,13 +102,13 @@ export class BacklogSender implements QueueConsumer {
 
   #sheds(cursor: QueueCursor, record: RecordReader): boolean {
     const { message } = record;
-    const lagMaxMs = this.#options.qos0LagMaxMs();
+    const lagMaxMs = this.#pace.handOver === undefined ? this.#options.qos0LagMaxMs() : 0;
+    const sinceMs = Math.max(cursor.sinceMs, this.#pace.slowSinceMs);
     // A Kafka producer can set any timestamp, so a message counts as no older than the lag itself.
-    const lagMs = record.nowMs - Math.max(message.receivedAtMs, cursor.sinceMs);
-    const isClockJump = () =>
-      Math.min(record.ageMs(message.receivedAtMs), record.ageMs(cursor.sinceMs)) <= lagMaxMs;
+    const lagMs = record.nowMs - Math.max(message.receivedAtMs, sinceMs);
+    const isClockJump = () => Math.min(record.ageMs(message.receivedAtMs), record.ageMs(sinceMs)) <= lagMaxMs;
     if (lagMaxMs === 0 || lagMs <= lagMaxMs || cursor.isReplay || isClockJump()) {
-      this.#noteOnTime(cursor);
+      this.noteOnTime(cursor);
       return false;
     }
     this.#lateCursor = cursor;
@@ -154,7 +116,7 @@ export class BacklogSender implements QueueConsumer {
     return this.#shedding.drops(message.topicName, message.payloadEnd - message.payloadStart);
   }
 
-  #noteOnTime(cursor: QueueCursor): void {
+  noteOnTime(cursor: QueueCursor): void {
     if (cursor !== this.#lateCursor) return;
     this.#lateCursor = undefined;
     this.#shedding = undefined;

@@ -2,47 +2,100 @@
 // delivery at the dispatchers' positions.
 import { assert } from '../../../storage/base/assert.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { Partition, Timer } from '../../port/index.ts';
+import type { Scope, Scopes } from '../../mapping/scopes.ts';
+import type { CandidateSelection, Partition, Timer } from '../../port/index.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import type { OrderWait } from '../order/wait-queue.ts';
 import { QueueCursor } from '../reader/queue-cursor.ts';
-import { QueueReader, type QueueReaderOptions } from '../reader/queue-reader.ts';
+import { type QueueConsumer, QueueReader } from '../reader/queue-reader.ts';
+import type { QueuesOptions } from '../reader/queues.ts';
+import type { RecordReader } from '../reader/record-reader.ts';
+import type { Verdict } from '../reader/rule.ts';
 import type { Session } from '../session/session.ts';
-import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
-import { BacklogSender, type BacklogSenderOptions, type SenderHost } from './backlog-sender.ts';
+import { type Delivery, hasFewFilters } from '../subscriptions/deliveries.ts';
+import { type HandOverCause, type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
+import type { Audiences } from './audiences.ts';
+import { BacklogSender, type BacklogSenderOptions } from './backlog-sender.ts';
+import { ClientPace } from './client-pace.ts';
 
 const RETRY_MS = 1000;
 /** Minimum interval between two checks of a session's count limit. */
 const LIMIT_INTERVAL_MS = 1000;
 
 export type CatchUpOptions = BacklogSenderOptions &
-  QueueReaderOptions & { readonly lagging: Set<Session>; readonly passes: Semaphore };
+  QueuesOptions & {
+    readonly order: PublishOrder;
+    readonly scopes: Scopes;
+    readonly audiences: Audiences;
+    readonly lagging: Set<Session>;
+    readonly passes: Semaphore;
+    /** For the recipients of bursts, so that other backlogs do not queue behind them. */
+    readonly burstPasses: Semaphore;
+  };
 
-export class CatchUp implements Lag, SenderHost {
+/** README.md describes the states. */
+type State = 'live' | 'set-aside' | 'sending' | 'blocked' | 'ordering' | 'paused' | 'stopped' | 'closed';
+
+const NEXT_STATES: Record<State, readonly State[]> = {
+  live: ['set-aside', 'blocked', 'paused', 'stopped', 'closed'],
+  'set-aside': ['live', 'blocked', 'paused', 'stopped', 'closed'],
+  sending: ['live', 'set-aside', 'blocked', 'ordering', 'paused', 'stopped', 'closed'],
+  blocked: ['live', 'set-aside', 'sending', 'paused', 'stopped', 'closed'],
+  ordering: ['live', 'set-aside', 'blocked', 'paused', 'stopped', 'closed'],
+  paused: ['blocked', 'stopped', 'closed'],
+  stopped: ['closed'],
+  closed: [],
+};
+
+export class CatchUp implements Lag, QueueConsumer {
+  scope: Scope | undefined;
   readonly #session: Session;
   readonly #options: CatchUpOptions;
-  readonly #sender: BacklogSender;
-  /** Exists only while the session lags. */
+  #state: State = 'live';
+  /** These three exist only while the session lags. */
   #reader: QueueReader | undefined;
-  /** No cursors, pause or hold. In a large fan-out, asking the reader would cost CPU cache misses for each delivery. */
-  #isLive = true;
+  #sender: BacklogSender | undefined;
+  #pace: ClientPace | undefined;
   /** Restored cursors that were ahead of their dispatchers. The session is live there, but must not store a lower one. */
   #aheadOffsets: Map<LogSource, number> | undefined;
-  /** True while in-flight messages are being resent. */
-  #isPaused = false;
-  #hasMovedCursor = false;
   /** The partitions whose in-flight messages are postponed. */
   #held: ReadonlySet<Partition> | undefined;
-  #isRunning = false;
-  /** Whether {@link resume} was called since the sender last had to wait. */
-  #isPassDue = false;
+  /** The loop of passes. Its last pass can outlast the state `sending`. */
+  #passLoop: Promise<void> | undefined;
+  /** Set in the state `ordering`. */
+  #orderWait: OrderWait | undefined;
   #limitDueAtMs = 0;
   #retryTimer: Timer | undefined;
+  /** Set while retained messages wait for the offline queue. */
   #onQueueSent: (() => void) | undefined;
-  #closed = false;
 
   constructor(session: Session, options: CatchUpOptions) {
     this.#session = session;
     this.#options = options;
-    this.#sender = new BacklogSender(session, options, this);
+  }
+
+  #enter(state: State): void {
+    if (state === this.#state) return;
+    assert(NEXT_STATES[this.#state].includes(state), 'a lagging session makes only the listed transitions');
+    assert(state !== 'live' || this.#reader === undefined, 'a live session has no cursors');
+    this.#state = state;
+    this.#pace?.setBlocked(state === 'blocked');
+    this.#options.order.cancel(this.#orderWait);
+    this.#orderWait = undefined;
+  }
+
+  #isSuspended(): boolean {
+    return this.#state === 'paused' || this.#hasEnded();
+  }
+
+  #hasEnded(): boolean {
+    return this.#state === 'stopped' || this.#state === 'closed';
+  }
+
+  get isHandedOver(): boolean {
+    if (this.#pace?.handOver === undefined) return false;
+    this.#pace.check(this.#options.settings.queueAgeMaxMs, this.#options.qos0LagMaxMs());
+    return this.#pace.handOver !== undefined;
   }
 
   isLagging(source: LogSource): boolean {
@@ -63,29 +116,40 @@ export class CatchUp implements Lag, SenderHost {
   }
 
   pause(): void {
-    this.#isPaused = true;
-    this.#isLive = false;
+    if (!this.#hasEnded()) this.#enter('paused');
   }
 
-  defers(source: LogSource, offset: number): boolean {
-    if (this.#isLive) return false;
+  defers(source: LogSource, offset: number, stamp: number): boolean {
+    if (this.#state === 'live') return false;
     const cursor = this.#reader?.cursors.get(source);
     if (cursor !== undefined) cursor.noteMatch(offset);
-    else if (this.#isPaused || this.#reader?.hasWork) this.begin(source, offset);
+    else if (this.#isSuspended() || this.#reader?.hasWork) this.begin(source, offset);
     else if (this.isHeld(source)) {
       this.begin(source, offset);
       // The other partitions wait until a pass has set this cursor aside.
       this.resume();
     } else return false;
+    if (this.#orderWait !== undefined && stamp < this.#orderWait.stamp)
+      this.#options.order.cancel(this.#orderWait);
     return true;
   }
 
-  isHeld({ partition }: LogSource): boolean {
-    return this.#held?.has(partition) === true;
+  handOver(source: LogSource, offset: number, stamp: number, cause: HandOverCause): void {
+    const wasLagging = this.defers(source, offset, stamp);
+    if (!wasLagging) this.begin(source, offset);
+    this.#pace?.noteHandOver(cause);
+    if (!wasLagging) this.resume();
+  }
+
+  extend(source: LogSource, lastOffset: number, count: number): void {
+    if (this.#state === 'closed') return;
+    const cursor = this.#reader?.cursors.get(source);
+    assert(cursor !== undefined, 'a cursor does not end before it has all matches of a burst');
+    cursor.noteMatches(lastOffset, count);
   }
 
   begin(source: LogSource, offset: number): void {
-    if (this.#closed) return;
+    if (this.#state === 'closed') return;
     assert(!this.isLagging(source), 'a live message never overtakes the backlog of its partition');
     const cursor = this.#createCursor(source, offset);
     cursor.noteMatch(offset);
@@ -93,7 +157,7 @@ export class CatchUp implements Lag, SenderHost {
   }
 
   rewind(source: LogSource, offset: number): void {
-    if (this.#closed) return;
+    if (this.#state === 'closed') return;
     const cursor = this.#createCursor(source, offset);
     const previousEnd = this.#reader?.cursors.get(source)?.replayEnd ?? 0;
     cursor.isReplay = true;
@@ -103,13 +167,17 @@ export class CatchUp implements Lag, SenderHost {
   }
 
   restoreCursor(source: LogSource, offset: number): boolean {
-    assert(this.#isPaused && !this.isLagging(source), 'a cursor is restored once, before delivery starts');
-    return this.#openReader().addUnlessEmpty(this.#createOfflineCursor(source, offset));
+    assert(
+      this.#isSuspended() && !this.isLagging(source),
+      'a cursor is restored once, before delivery starts',
+    );
+    const hasBacklog = this.#openReader().addUnlessEmpty(this.#createOfflineCursor(source, offset));
+    if (hasBacklog) this.#pace!.markSlow();
+    return hasBacklog;
   }
 
   moveCursor(source: LogSource, offset: number): void {
-    this.pause();
-    this.#hasMovedCursor = true;
+    if (!this.#hasEnded()) this.#enter('stopped');
     this.#openReader().add(this.#createOfflineCursor(source, offset));
   }
 
@@ -128,40 +196,53 @@ export class CatchUp implements Lag, SenderHost {
   }
 
   #openReader(): QueueReader {
-    this.#isLive = false;
-    if (!this.#closed) this.#options.lagging.add(this.#session);
-    this.#reader ??= new QueueReader(this.#session, this.#sender, this.#options);
+    if (this.#reader === undefined) {
+      this.#pace = new ClientPace(this.#options.hub.clock);
+      this.#sender = new BacklogSender(this.#session, this.#options, this.#pace);
+      this.#reader = new QueueReader(this.#session, this, this.#options);
+      if (this.#state !== 'closed') this.#options.lagging.add(this.#session);
+    }
+    if (this.#state === 'live' || this.#state === 'set-aside') this.#enter('blocked');
     return this.#reader;
   }
 
   #closeReader(): void {
     this.#options.lagging.delete(this.#session);
     this.#reader?.close();
-    this.#reader = undefined;
-    this.#isLive = this.#held === undefined;
+    this.#sender?.logLimited();
+    this.#reader = this.#sender = this.#pace = undefined;
   }
 
   queueCursors(): QueueCursor[] {
     return [...(this.#reader?.cursors.values() ?? [])].filter(({ isReplay }) => !isReplay);
   }
 
-  subscriptionsChanged(): void {
+  subscriptionsChanged(addedFilters?: Iterable<string>): void {
+    const { scopes, order } = this.#options;
+    const { subscriptions } = this.#session;
     this.#reader?.resetSearch();
+    order.cancel(this.#orderWait);
+    if (subscriptions.size === 0 || this.#state === 'closed') this.#setScope(undefined);
+    // A session with many filters keeps a scope that is too wide, or removing them one by one would be quadratic.
+    else if (this.scope === undefined || hasFewFilters(this.#session))
+      this.#setScope(scopes.of(subscriptions.keys()));
+    else if (addedFilters !== undefined) this.#setScope(scopes.with(this.scope, addedFilters));
+  }
+
+  #setScope(scope: Scope | undefined): void {
+    this.#options.audiences.move(this.scope, scope);
+    this.scope = scope;
   }
 
   start(held?: ReadonlySet<Partition>): void {
-    if (this.#hasMovedCursor) return;
+    if (this.#hasEnded()) return;
     if (this.#held !== undefined && this.#held.size !== held?.size) this.#reader?.retryUnreadable();
     this.#held = held;
-    this.#isPaused = false;
+    if (this.#state === 'paused') this.#enter('blocked');
     // Cursors without a backlog should neither defer live messages nor wait for a pass.
     this.#reader?.seekAll();
     this.#goLiveIfDone();
     this.resume();
-  }
-
-  get isQueueFirst(): boolean {
-    return this.#onQueueSent !== undefined;
   }
 
   sendQueueFirst(): Promise<void> | undefined {
@@ -172,55 +253,117 @@ export class CatchUp implements Lag, SenderHost {
     });
   }
 
-  yieldToRetained(): void {
+  #yieldToRetained(): void {
     this.#onQueueSent?.();
     this.#onQueueSent = undefined;
   }
 
-  readonly resume = (): void => {
+  resume(): void {
     if (!this.#reader?.hasWork) {
-      this.yieldToRetained();
+      this.#yieldToRetained();
       return;
     }
-    if (this.#isPaused || (this.#session.retained?.isSending && !this.isQueueFirst)) return;
-    this.#isPassDue = true;
-    if (!this.#isRunning) void this.#run();
-  };
-
-  suspend(): void {
-    this.#isPassDue = false;
+    if (this.#isSuspended() || this.#state === 'sending') return;
+    this.#enter('blocked');
+    if (this.#session.retained?.isSending && this.#onQueueSent === undefined) return;
+    this.#enter('sending');
+    this.#passLoop ??= this.#runPasses();
   }
 
   close(): void {
-    this.#closed = true;
-    this.yieldToRetained();
+    this.#enter('closed');
+    this.#setScope(undefined);
+    this.#yieldToRetained();
     this.#retryTimer?.cancel();
     this.#closeReader();
   }
 
   /** Never rejects. */
-  async #run(): Promise<void> {
-    const { hub, passes, queues } = this.#options;
-    const session = this.#session;
-    this.#isRunning = true;
+  async #runPasses(): Promise<void> {
     try {
-      while (this.#isPassDue && !this.#isPaused && this.#reader?.hasWork) {
-        if (queues.limitsOf(session).queueCountMax > 0 && hub.clock.monotonic() >= this.#limitDueAtMs) {
-          await queues.markDisplaced(queues.ofSession(session), () => session.holdsDenied());
-          this.#limitDueAtMs = hub.clock.monotonic() + LIMIT_INTERVAL_MS;
-        }
-        await this.#reader?.pass(passes);
-      }
+      do await this.#pass();
+      while (this.#state === 'sending' && this.#reader?.hasWork);
     } catch (error) {
-      hub.log.error('mqtt-queue-not-read', { clientId: session.clientId, error });
-      this.retryLater();
+      this.#options.hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
+      this.onUnreadable();
     }
-    this.#isRunning = false;
-    this.#sender.logLimited();
-    if (!this.#reader?.hasWork) this.yieldToRetained();
+    this.#passLoop = undefined;
+    if (this.#state === 'sending') this.#enter(this.#reader?.hasWork ? 'blocked' : 'set-aside');
+    this.#sender?.logLimited();
+    if (!this.#reader?.hasWork) this.#yieldToRetained();
   }
 
-  onCaughtUp(source: LogSource): void {
+  async #pass(): Promise<void> {
+    const { hub, passes, burstPasses, queues } = this.#options;
+    const session = this.#session;
+    if (queues.limitsOf(session).queueCountMax > 0 && hub.clock.monotonic() >= this.#limitDueAtMs) {
+      await queues.markDisplaced(queues.ofSession(session), () => session.holdsDenied());
+      this.#limitDueAtMs = hub.clock.monotonic() + LIMIT_INTERVAL_MS;
+    }
+    await this.#reader?.pass(this.#pace?.handOver === 'burst' ? burstPasses : passes);
+  }
+
+  #goLiveIfDone(): void {
+    if (this.#isSuspended() || this.#reader?.cursors.size) return;
+    this.#closeReader();
+    this.#enter(this.#held === undefined ? 'live' : 'set-aside');
+  }
+
+  #waitForOrder(scope: Scope, stamp: number): void {
+    this.#enter('ordering');
+    const wait = this.#options.order.wait(scope, stamp);
+    this.#orderWait = wait;
+    void wait.ended.then(() => {
+      if (wait === this.#orderWait) this.resume();
+    });
+  }
+
+  // The reader calls the rest.
+
+  get ageMaxMs(): number {
+    return this.#options.queues.limitsOf(this.#session).queueAgeMaxMs;
+  }
+
+  take(cursor: QueueCursor, record: RecordReader, delivery: Delivery<unknown>, verdict: Verdict): boolean {
+    if (this.#state !== 'sending') return false;
+    const { scope } = this;
+    const { stamp } = record;
+    if (scope !== undefined && stamp > 0 && this.#options.order.hasPendingBefore(scope, stamp)) {
+      this.#waitForOrder(scope, stamp);
+      return false;
+    }
+    const wasOffline = cursor.offset < cursor.offlineEnd;
+    const precedesRetained = wasOffline && this.#onQueueSent !== undefined;
+    if (this.#sender!.send(cursor, record, delivery as Delivery<Session>, verdict, precedesRetained))
+      return true;
+    if (!wasOffline) this.#yieldToRetained();
+    if (!this.#isSuspended()) this.#enter('blocked');
+    return false;
+  }
+
+  isHeld({ partition }: LogSource): boolean {
+    return this.#held?.has(partition) === true;
+  }
+
+  selectionAt(cursor: QueueCursor): CandidateSelection {
+    return this.#sender?.selectionAt(cursor) ?? 'all';
+  }
+
+  onUnselected(...skipped: Parameters<BacklogSender['onUnselected']>): void {
+    this.#sender?.onUnselected(...skipped);
+  }
+
+  onDeleted(...deleted: Parameters<BacklogSender['onDeleted']>): void {
+    this.#sender?.onDeleted(...deleted);
+  }
+
+  onFault(...fault: Parameters<BacklogSender['onFault']>): void {
+    this.#sender?.onFault(...fault);
+  }
+
+  onEnd(cursor: QueueCursor): void {
+    const { source } = cursor;
+    this.#sender?.noteOnTime(cursor);
     for (const { starts } of this.#session.subscriptions.values()) {
       const start = starts.get(source);
       if (start !== undefined && start <= source.position) starts.delete(source);
@@ -228,13 +371,8 @@ export class CatchUp implements Lag, SenderHost {
     this.#goLiveIfDone();
   }
 
-  #goLiveIfDone(): void {
-    if (this.#isPaused || this.#reader?.cursors.size) return;
-    this.#closeReader();
-  }
-
-  retryLater(): void {
-    if (this.#closed) return;
+  onUnreadable(): void {
+    if (this.#state === 'closed') return;
     this.#retryTimer ??= this.#options.hub.clock.setTimer(RETRY_MS, () => {
       this.#retryTimer = undefined;
       this.#reader?.retryUnreadable();

@@ -1,13 +1,16 @@
 // Reads each new record of one partition once and sends it to every matching live session. It never waits for a client:
-// a session that cannot keep up switches to catch-up.ts. It does wait for earlier records in other partitions.
+// a session that cannot keep up switches to catch-up.ts. It waits only for earlier records that its whole audience waits for.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { assert } from '../../../storage/base/assert.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import { matchesLevels } from '../../mapping/topic-filter.ts';
 import type { Hub, Partition, RecordCursor, RecordRange, TailerHandle } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
-import type { OrderedPartition, PublishOrder } from '../order/publish-order.ts';
+import type { OrderedPartition } from '../order/ordered-partition.ts';
+import type { PublishOrder } from '../order/publish-order.ts';
+import type { OrderedTopic, OrderScope, OrderWait } from '../order/wait-queue.ts';
 import type { ReaderPool } from '../reader/reader-pool.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import { verdictOf } from '../reader/rule.ts';
@@ -17,10 +20,12 @@ import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
 import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
+import type { Audiences } from './audiences.ts';
+import { BURST_RECIPIENTS_MIN, Bursts } from './bursts.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
 
-/** Deliveries plus matching steps after which the dispatcher yields to the event loop. */
-const STEPS_PER_YIELD = 10_000;
+/** Records, deliveries and matching steps between two questions to the scheduler. Less work than this runs at once. */
+const STEPS_PER_CHECK = 256;
 /** The time of a leaderless start that ignores timestamps. */
 const EPOCH_ONLY_MS = Number.POSITIVE_INFINITY;
 
@@ -29,6 +34,7 @@ export interface DispatcherOptions {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly readers: ReaderPool;
   readonly order: PublishOrder;
+  readonly audiences: Audiences;
   readonly counters: MqttCounters;
   readonly mappings: Mappings;
   readonly followBytesMax: number;
@@ -36,10 +42,27 @@ export interface DispatcherOptions {
   readonly withBoundaries: Set<Dispatcher>;
   /** Includes every dispatcher that is not {@link Dispatcher.isAtEnd}. */
   readonly behind: Set<Dispatcher>;
+  /** The dispatchers that wait for other topics. */
+  readonly waiting: Set<Dispatcher>;
   /** Called when the position has changed, before the event loop continues. */
   onMoved(dispatcher: Dispatcher): void;
   /** Called when all ended subscriptions have received their remaining records. */
   onSettled(): void;
+}
+
+interface EndedSubscription {
+  readonly subscription: SessionSubscription;
+  readonly end: number;
+  /** The session's scope before the UNSUBSCRIBE. */
+  readonly scope: OrderScope | undefined;
+}
+
+/** The recipients of a match, up to the next start or end of one of its subscriptions. */
+interface BoundedMatch {
+  readonly match: Match<Session>;
+  readonly deliveries: readonly Delivery<Session>[];
+  readonly ended: readonly EndedSubscription[];
+  readonly endOffset: number;
 }
 
 export class Dispatcher implements LogSource {
@@ -48,14 +71,13 @@ export class Dispatcher implements LogSource {
   firstLevel: string | undefined;
   /** `firstLevel` describes the records from this offset on. */
   firstLevelFrom: number;
-  /** The offset of the last record that had a recipient. */
-  matchedOffset = -1;
   #lastTopic: string | undefined;
   readonly #kafkaTopic: string;
   readonly #hub: Hub;
   readonly #tree: SubscriptionTree<SessionSubscription>;
   readonly #order: PublishOrder;
   readonly #ordered: OrderedPartition;
+  readonly #topic: OrderedTopic;
   readonly #counters: MqttCounters;
   readonly #onSettled: () => void;
   readonly #options: DispatcherOptions;
@@ -65,24 +87,33 @@ export class Dispatcher implements LogSource {
   /** Identifies the current tailer, so that ranges from a previous one are ignored. */
   #tailerToken = {};
   #position: number;
-  /** The highest offset at which a subscription starts or ends. Below it, `#deliveriesAt` finds the recipients. */
+  /** The highest offset at which a subscription starts or ends. Below it, `#boundedMatchAt` finds the recipients. */
   #lastBoundaryOffset = 0;
   /**
    * The subscriptions' `starts` maps to remove this partition from once `#lastBoundaryOffset` is reached. The map is
    * the key because it stays the same when its subscription is replaced.
    */
   readonly #pendingStarts = new Map<SessionSubscription['starts'], Session>();
-  #endedSubscriptions: { readonly subscription: SessionSubscription; readonly end: number }[] = [];
+  #endedSubscriptions: EndedSubscription[] = [];
   /** Subscriptions made while the partition had no leader and no known end. Any known end is a better start. */
   readonly #leaderlessStarts = new Map<
     SessionSubscription['starts'],
     LeaderlessStart & { subscriber: Session }
   >();
   #closed = false;
-  /** The stamp for which no other partition had an earlier record. */
-  #admittedStamp = 0;
-  /** Work done in the current range since the last yield. */
+  #wait: OrderWait | undefined;
+  /** Exists from the first sign of a burst until the dispatcher has caught up. */
+  #bursts: Bursts | undefined;
+  /** Work done since the dispatcher last asked the scheduler, or had caught up. */
   #steps = 0;
+  // The rest is valid for one synchronous run.
+  #boundedMatch: BoundedMatch | undefined;
+  #runEnd = 0;
+  /** The stamp of the last record that had a recipient. */
+  #stamp = 0;
+  /** The audience's common scope, and the last wider one, if they have nothing pending before `#stamp`. */
+  #clearScope: OrderScope | undefined;
+  #clearWiderScope: OrderScope | undefined;
 
   constructor(partition: Partition, fromOffset: number, options: DispatcherOptions) {
     this.partition = partition;
@@ -97,9 +128,10 @@ export class Dispatcher implements LogSource {
     this.#options = options;
     this.#visibility = options.mappings.visibilityOf(partition.topic);
     this.#ordered = options.order.attach(partition, this);
+    this.#topic = options.order.topicOf(this.#ordered);
     this.#stopListening = partition.onAdvance(() => {
       options.behind.add(this);
-      options.order.noteAdvanced(this.#ordered);
+      options.order.update(this.#ordered);
     });
     this.#tailer = this.#startTailer();
   }
@@ -115,8 +147,8 @@ export class Dispatcher implements LogSource {
 
   /** Abandons the range in progress. */
   #restartTailer(): void {
-    this.#order.endWait(this.#ordered);
-    this.#order.update(this.#ordered);
+    this.endWait();
+    this.#order.restart(this.#ordered);
     this.#tailer.close();
     this.#tailer = this.#startTailer();
   }
@@ -144,8 +176,21 @@ export class Dispatcher implements LogSource {
     return this.#closed;
   }
 
+  get isWaiting(): boolean {
+    return this.#wait !== undefined;
+  }
+
+  /** Makes a waiting dispatcher examine its record again. */
+  endWait(): void {
+    if (this.#wait === undefined) return;
+    this.#order.cancel(this.#wait);
+    this.#wait = undefined;
+    this.#options.waiting.delete(this);
+  }
+
   close(): void {
     this.#closed = true;
+    this.endWait();
     this.#options.withBoundaries.delete(this);
     this.#options.behind.delete(this);
     this.#stopListening();
@@ -223,7 +268,7 @@ export class Dispatcher implements LogSource {
    * Ends subscriptions at the log end offset. They still receive earlier records, so a PUBLISH followed by an
    * UNSUBSCRIBE takes effect in that order.
    */
-  end(subscriptions: readonly SessionSubscription[]): void {
+  end(subscriptions: readonly SessionSubscription[], scope: OrderScope | undefined): void {
     for (const { starts } of subscriptions) this.#leaderlessStarts.delete(starts);
     const end = this.partition.logEndOffset;
     if (end <= this.#position) return;
@@ -232,7 +277,7 @@ export class Dispatcher implements LogSource {
       // Nothing has been published since the subscription started.
       if ((subscription.starts.get(this) ?? 0) >= end) continue;
       this.#options.withBoundaries.add(this);
-      this.#endedSubscriptions.push({ subscription, end });
+      this.#endedSubscriptions.push({ subscription, end, scope });
       this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, end);
     }
   }
@@ -287,13 +332,19 @@ export class Dispatcher implements LogSource {
     if (this.#closed || token !== this.#tailerToken) return undefined;
     // A delivery can close a session, which then stores its cursors in the middle of the range.
     this.#options.onMoved(this);
+    this.endWait();
+    this.#stamp = 0;
+    this.#runEnd = this.readableEnd;
     let passedStamp = 0;
     try {
-      while (reader.next(this.#position)) {
-        // Without this bound, a flood of records that have no subscriber would delay the other partitions.
+      while (!this.#closed && reader.next(this.#position)) {
+        // Without this bound, later records that have no subscriber would delay the other partitions.
         passedStamp ||= reader.stamp;
-        const wait = this.#steps < STEPS_PER_YIELD ? this.#sendRecord(reader) : this.#yield();
+        const wait =
+          (this.#steps++ < STEPS_PER_CHECK ? undefined : this.#yieldIfDue()) ?? this.#sendRecord(reader);
         if (wait !== undefined) {
+          this.#endRun();
+          this.#order.update(this.#ordered, reader.stamp);
           reader.unread();
           this.#options.onMoved(this);
           return wait;
@@ -309,18 +360,31 @@ export class Dispatcher implements LogSource {
     return undefined;
   }
 
-  #yield(): Promise<void> {
+  #yieldIfDue(): Promise<void> | undefined {
     this.#steps = 0;
-    return nextTurn();
+    return yieldIfDue('fan-out');
+  }
+
+  #endRun(): void {
+    this.#boundedMatch = undefined;
+    this.#bursts?.report();
   }
 
   #endRange(range: RecordRange, reader: RecordReader, passedStamp = 0): void {
+    this.#endRun();
     this.#options.readers.close(reader, range);
+    if (range.nextOffset >= this.#runEnd) {
+      this.#steps = 0;
+      this.#bursts = undefined;
+    }
     this.#moveTo(range.nextOffset, passedStamp);
   }
 
   #moveTo(offset: number, passedStamp = 0): void {
-    this.#steps = 0;
+    assert(
+      offset >= this.#position && !this.isWaiting,
+      'a dispatcher moves forward, and never while it waits',
+    );
     this.#position = offset;
     this.#options.onMoved(this);
     this.#order.update(this.#ordered, passedStamp);
@@ -332,7 +396,6 @@ export class Dispatcher implements LogSource {
     try {
       return this.#send(reader);
     } catch (error) {
-      this.#steps++;
       this.#counters.droppedFault++;
       this.#hub.log.error('mqtt-delivery-failed', { ...this.#logFields(), offset: reader.offset, error });
       return undefined;
@@ -359,62 +422,114 @@ export class Dispatcher implements LogSource {
     if (match.topic !== this.#lastTopic) this.firstLevel = commonFirstLevel(this.firstLevel, match.topic);
     this.#lastTopic = match.topic;
     const offset = reader.offset;
-    const deliveries =
-      offset < this.#lastBoundaryOffset ? this.#deliveriesAt(match, offset) : match.deliveries;
+    const bounded =
+      offset < this.#lastBoundaryOffset && match.delivers ? this.#boundedMatchAt(match, offset) : undefined;
+    const deliveries = bounded === undefined ? match.deliveries : bounded.deliveries;
     this.#steps += this.#tree.steps - initialSteps;
     const { deferred } = match;
     if (deliveries.length === 0 && deferred === undefined) return undefined;
-    this.matchedOffset = offset;
     const { stamp } = reader;
-    if (stamp !== this.#admittedStamp && stamp > 0) {
-      const turn = this.#order.admit(this.#ordered, stamp);
-      if (turn !== undefined) return turn;
-      this.#admittedStamp = stamp;
+    if (stamp !== this.#stamp) {
+      this.#stamp = stamp;
+      this.#clearScope = this.#clearWiderScope = undefined;
+      this.#order.reach(this.#ordered, this.#position, stamp);
     }
+    // A reader no longer matches an ended subscription, so its records are always sent live.
+    const isBurst =
+      deliveries.length >= BURST_RECIPIENTS_MIN && !bounded?.ended.length && this.#isBurst(match, offset);
+    const wait = isBurst || stamp === 0 ? undefined : this.#waitForEarlier(bounded);
+    if (wait !== undefined) return wait;
     if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
-    if (deliveries.length === 0) return undefined;
-    reader.read(match);
-    this.#steps += deliveries.length;
-    reader.message.isShared = deliveries.length > 1;
-    for (let index = 0; index < deliveries.length; index++)
-      this.#sendTo(reader, deliveries[index]!, match.topic, offset);
+    if (isBurst) this.#steps += this.#bursts!.handOver(deliveries, offset, stamp);
+    else if (deliveries.length > 0) this.#sendLive(reader, match, deliveries);
     return undefined;
+  }
+
+  #isBurst({ deliveries }: Match<Session>, offset: number): boolean {
+    const recordsAhead = this.#runEnd - offset;
+    if (this.#bursts === undefined && !Bursts.isPossible(deliveries, recordsAhead)) return false;
+    this.#bursts ??= new Bursts(this, () => this.#options.audiences.sizeOf(this.#topic));
+    return this.#bursts.includes(deliveries, recordsAhead);
+  }
+
+  #waitForEarlier(bounded: BoundedMatch | undefined): Promise<void> | undefined {
+    if (this.#clearScope === undefined) {
+      const { commonScope } = this.#options.audiences.of(this.#topic);
+      if (this.#order.hasPendingBefore(commonScope, this.#stamp)) return this.#waitFor(commonScope);
+      this.#clearScope = commonScope;
+    }
+    const ended = bounded?.ended.find(({ scope }) => this.#isPreceded(scope));
+    return ended && this.#waitFor(ended.scope!);
+  }
+
+  #waitFor(scope: OrderScope): Promise<void> {
+    assert(this.#ordered.stamp >= this.#stamp, 'a dispatcher never waits for its own partition');
+    this.#wait = this.#order.wait(scope, this.#stamp);
+    if (scope !== this.#topic) this.#options.waiting.add(this);
+    return this.#wait.ended;
+  }
+
+  /** Whether the scope may have an undispatched record that precedes the current one. */
+  #isPreceded(scope: OrderScope | undefined): boolean {
+    if (scope === this.#clearScope || scope === this.#clearWiderScope) return false;
+    if (scope === undefined || this.#stamp === 0) return false;
+    if (this.#order.hasPendingBefore(scope, this.#stamp)) return true;
+    this.#clearWiderScope = scope;
+    return false;
   }
 
   /** Sessions with deferred filters match the record themselves. Call before sending it, so that they get it only once. */
   #handToCatchUp(sessions: ReadonlySet<Session>, offset: number): void {
     this.#steps += sessions.size;
     for (const { lag } of sessions) {
-      if (lag === undefined || lag.defers(this, offset)) continue;
+      if (lag === undefined || lag.defers(this, offset, this.#stamp)) continue;
       lag.begin(this, offset);
       lag.resume();
     }
   }
 
+  #sendLive(reader: RecordReader, match: Match<Session>, deliveries: readonly Delivery<Session>[]): void {
+    const { offset } = reader;
+    reader.read(match);
+    this.#steps += deliveries.length;
+    this.#bursts?.noteLive(match.deliveries);
+    reader.message.isShared = deliveries.length > 1;
+    for (let index = 0; index < deliveries.length; index++)
+      this.#sendTo(reader, deliveries[index]!, match.topic, offset);
+  }
+
   #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
     const session = delivery.subscriber;
-    if (session.lag?.defers(this, offset)) return;
+    const { lag } = session;
+    if (lag?.defers(this, offset, this.#stamp)) return;
+    if (lag !== undefined && this.#isPreceded(lag.scope)) {
+      lag.handOver(this, offset, this.#stamp, 'order');
+      return;
+    }
     const verdict = verdictOf(session, delivery, reader.message, session.mayRead(topic, this.#kafkaTopic));
-    if (!reader.settle(session, delivery, verdict)) session.lag?.begin(this, offset);
+    if (!reader.settle(session, delivery, verdict)) lag?.begin(this, offset);
   }
 
   /** Slow path for records that precede a subscription's start or end offset. */
-  #deliveriesAt({ topic, delivers }: Match<Session>, offset: number): readonly Delivery<Session>[] {
-    if (!delivers) return [];
-    this.#steps += this.#endedSubscriptions.length;
-    const levels = topic.split('/');
-    const startedSubscriptions = this.#tree
-      .find(topic)
-      .subscriptions.filter((subscription) => hasStarted(subscription, this, offset));
-    const endedSubscriptions = this.#endedSubscriptions
-      .filter(
-        ({ subscription, end }) =>
-          offset < end &&
-          hasStarted(subscription, this, offset) &&
-          matchesLevels(subscription.filter, levels),
-      )
-      .map(({ subscription }) => subscription);
-    return mergeSubscriptions([...startedSubscriptions, ...endedSubscriptions]);
+  #boundedMatchAt(match: Match<Session>, offset: number): BoundedMatch {
+    if (this.#boundedMatch?.match === match && offset < this.#boundedMatch.endOffset)
+      return this.#boundedMatch;
+    const levels = match.topic.split('/');
+    const current = this.#tree.find(match.topic).subscriptions;
+    const ended = this.#endedSubscriptions.filter(
+      ({ subscription, end }) => offset < end && matchesLevels(subscription.filter, levels),
+    );
+    this.#steps += this.#endedSubscriptions.length + current.length;
+    let endOffset = ended.reduce((lowest, { end }) => Math.min(lowest, end), this.#lastBoundaryOffset);
+    const started: SessionSubscription[] = [];
+    for (const subscription of [...current, ...ended.map((each) => each.subscription)]) {
+      if (hasStarted(subscription, this, offset)) started.push(subscription);
+      else endOffset = Math.min(endOffset, subscription.starts.get(this)!);
+    }
+    const isUnchanged = ended.length === 0 && started.length === current.length;
+    const deliveries = isUnchanged ? match.deliveries : mergeSubscriptions(started);
+    this.#boundedMatch = { match, deliveries, ended, endOffset };
+    return this.#boundedMatch;
   }
 
   #onRetentionSkip(fromOffset: number, toOffset: number): void {

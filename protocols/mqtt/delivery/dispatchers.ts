@@ -2,6 +2,7 @@
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { namedTopicsOf } from '../../mapping/reach.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { WorkTurns } from '../limits/work-turns.ts';
@@ -20,6 +21,7 @@ import type { StoredSubscription } from '../state-records/subscription-record.ts
 import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
+import { Audiences } from './audiences.ts';
 import { BacklogSources } from './backlog-sources.ts';
 import type { CatchUpOptions } from './catch-up.ts';
 import { CatchUp } from './catch-up.ts';
@@ -32,7 +34,10 @@ export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
 }
 
 interface DispatchersOptions
-  extends Omit<DispatcherOptions, 'onSettled' | 'onMoved' | 'withBoundaries' | 'behind' | 'readers'> {
+  extends Omit<
+    DispatcherOptions,
+    'onSettled' | 'onMoved' | 'withBoundaries' | 'behind' | 'waiting' | 'readers' | 'audiences'
+  > {
   readonly topics: RecordTopics<Session>;
   readonly settings: QueuesOptions['settings'];
   createReader(): RecordReader;
@@ -43,6 +48,9 @@ interface DispatchersOptions
 /** These bound the work and the size of a session's write. */
 const HOME_FILTERS_MAX = 32;
 const HOME_PARTITIONS_MAX = 128;
+
+/** Few, because any other backlog of the same user takes turns with each of them. */
+const BURST_PASSES_MAX = 2;
 
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
@@ -64,8 +72,16 @@ export class Dispatchers {
     const reading = { ...options, readers, turns: this.turns, keptRanges: { usedBytes: 0 } };
     this.queues = new Queues(reading);
     this.#backlogSources = new BacklogSources(this.#dispatchers, options.hub);
+    const { scopes } = mappingOf(options.hub);
+    const waiting = new Set<Dispatcher>();
     this.#options = {
       ...reading,
+      scopes,
+      waiting,
+      audiences: new Audiences(scopes, () => {
+        for (const dispatcher of waiting) dispatcher.endWait();
+      }),
+      burstPasses: new Semaphore(BURST_PASSES_MAX),
       queues: this.queues,
       passes: new Semaphore(PASSES_MAX),
       lagging: this.lagging,
@@ -123,8 +139,8 @@ export class Dispatchers {
       else if (!previous) newSubscriptions.push(subscription);
       subscriptions.set(subscription.filter, subscription);
       this.#options.tree.set(subscription);
-      request.subscriber.lag?.subscriptionsChanged();
     }
+    requests[0]!.subscriber.lag?.subscriptionsChanged(requests.map(({ filter }) => filter));
     if (newSubscriptions.length > 0) this.#startSubscriptions(requests[0]!.subscriber, newSubscriptions);
     if (replays.size > 0) this.#replay(requests[0]!.subscriber, replays);
     requests[0]!.subscriber.releaseAccessHold();
@@ -174,11 +190,12 @@ export class Dispatchers {
       // A deferred filter is served from the session's backlog, which UNSUBSCRIBE discards.
       if (!this.#options.tree.isDeferred(subscription)) endedSubscriptions.push(subscription);
       this.#options.tree.delete(filter, session);
-      session.lag?.subscriptionsChanged();
       return true;
     });
+    const scope = session.lag?.scope;
+    if (existed.includes(true)) session.lag?.subscriptionsChanged();
     if (endedSubscriptions.length > 0)
-      for (const dispatcher of this.#dispatchers.values()) dispatcher.end(endedSubscriptions);
+      for (const dispatcher of this.#dispatchers.values()) dispatcher.end(endedSubscriptions, scope);
     if (session.subscriptions.size === 0) session.releaseAccessHold();
     this.#stopIfIdle();
     return existed;
@@ -281,6 +298,7 @@ export class Dispatchers {
       }
       startsBySubscription.set(restored, starts);
     }
+    session.lag?.subscriptionsChanged(session.subscriptions.keys());
     const offsets = this.#offsetsByDispatcher(cursors);
     const candidates = this.#backlogSources.find(base, session.subscriptions);
     for (const listed of [offsets, ...startsBySubscription.values()])

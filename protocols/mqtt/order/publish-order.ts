@@ -1,10 +1,13 @@
-// Merges the partitions by arrival stamp for delivery. A record is sent only when no other partition has an undispatched
-// record with a lower stamp. A single node sees each append as it happens; a cluster node first asks the leaders.
-import { ARRIVAL_MARKS_MAX, type ArrivalMark, type ArrivalSync } from '../../port/arrivals.ts';
+// Merges the partitions by arrival stamp for delivery. A record is sent only when no partition in its recipient's scope has
+// an undispatched record with a lower stamp. A single node sees each append as it happens; a cluster node asks the leaders.
+import { assert } from '../../../storage/base/assert.ts';
+import type { ArrivalSync } from '../../port/arrivals.ts';
 import type { Hub, Partition, Timer } from '../../port/index.ts';
-import { StampedItem, StampHeap } from './stamp-heap.ts';
+import { type DispatchProgress, OrderedPartition } from './ordered-partition.ts';
+import { StampHeap } from './stamp-heap.ts';
+import { OrderedTopic, type OrderScope, OrderWait, WaitQueue } from './wait-queue.ts';
 
-/** A partition that delays others is ignored after this long without progress, or behind records without a recipient. */
+/** A partition that delays others is ignored after this long without progress. */
 export const STALL_MS = 5000;
 /** Shorter, because a partition of a cluster stalls whenever one of its replicas fails. */
 export const CLUSTER_STALL_MS = 2000;
@@ -14,50 +17,20 @@ export const CLUSTER_STALL_MS = 2000;
  */
 const EXPEDITED_RECORDS = 1024;
 
-interface DispatchProgress {
-  readonly position: number;
-  readonly readableEnd: number;
-  readonly matchedOffset: number;
-}
-
-/** One partition's place in the order. */
-export class OrderedPartition extends StampedItem {
-  readonly partition: Partition;
-  dispatcher: DispatchProgress | undefined;
-  /** In a cluster, the log end in the latest report, and that leader's epoch. */
-  reportedEnd = 0;
-  reportedEpoch = -1;
-  /** Those ahead of the dispatcher. */
-  readonly marks: ArrivalMark[] = [];
-  /** The dispatcher position at which the partition failed or stalled; −1 if it has not. */
-  stalledAt = -1;
-  /** Set while the dispatcher is far behind, and finds no recipient. */
-  isFlooded = false;
-  /** Set while the dispatcher waits for other partitions. */
-  wake: (() => void) | undefined;
-  stopListening: (() => void) | undefined;
-
-  constructor(partition: Partition) {
-    super();
-    this.partition = partition;
-  }
-}
-
 export class PublishOrder {
-  /** The number of times that delivery has stopped waiting for a stalled or flooded partition. */
+  /** The number of times that delivery has stopped waiting for a stalled partition. */
   stallCount = 0;
   readonly #hub: Hub;
   /** Undefined on a single node. */
   readonly #sync: ArrivalSync | undefined;
   readonly #partitions = new WeakMap<Partition, OrderedPartition>();
-  /** Partitions with undispatched records, by whether their dispatcher is waiting for another partition. */
-  readonly #active = new StampHeap<OrderedPartition>(false);
-  readonly #waiting = new StampHeap<OrderedPartition>();
-  /** At most one listener per lagging session. */
-  readonly #progressListeners = new Set<() => void>();
-  /** Every record with a lower stamp has been reported. */
-  #syncedStamp = 0;
-  #isSyncing = false;
+  /** The topics that have a dispatcher, by name. */
+  readonly #topics = new Map<string, OrderedTopic>();
+  /** The topics with undispatched records. */
+  readonly #pending = new StampHeap<OrderedTopic>(false);
+  readonly #queues = new WeakMap<OrderScope, WaitQueue>();
+  /** At most one per dispatcher and lagging session. */
+  #waitCount = 0;
   #stallTimer: Timer | undefined;
 
   constructor(hub: Hub) {
@@ -65,171 +38,184 @@ export class PublishOrder {
     this.#sync = hub.cluster.multiNode?.dataPlane.createArrivalSync((partition, report) => {
       const ordered = this.#orderedPartition(partition);
       if (report.leaderEpoch < ordered.reportedEpoch) return;
-      if (report.leaderEpoch > ordered.reportedEpoch) {
-        ordered.marks.length = 0;
-        ordered.stalledAt = -1;
-      }
-      ordered.reportedEpoch = report.leaderEpoch;
+      if (report.leaderEpoch > ordered.reportedEpoch) ordered.beginEpoch(report.leaderEpoch);
       ordered.reportedEnd = report.endOffset;
-      for (const mark of report.marks) addMark(ordered, mark);
+      for (const mark of report.marks) ordered.addMark(mark);
       this.update(ordered);
     });
   }
 
   attach(partition: Partition, dispatcher: DispatchProgress): OrderedPartition {
     const ordered = this.#orderedPartition(partition);
+    assert(ordered.dispatcher === undefined, 'a partition has one dispatcher');
     ordered.dispatcher = dispatcher;
-    ordered.isFlooded = false;
+    if (!this.#topics.has(partition.topic))
+      this.#topics.set(partition.topic, new OrderedTopic(partition.topic));
+    this.topicOf(ordered).add(partition);
     if (this.#sync === undefined)
       ordered.stopListening = partition.onArrival((mark) => {
-        if (mark !== undefined) addMark(ordered, mark);
+        if (mark !== undefined) ordered.addMark(mark);
         if (mark === undefined || ordered.heapIndex < 0) this.update(ordered);
       });
-    this.update(ordered);
+    this.restart(ordered);
     return ordered;
   }
 
-  /** Removes a partition from the order and ends its dispatcher's wait. */
   detach(ordered: OrderedPartition): void {
+    assert(ordered.dispatcher?.isWaiting === false, 'a dispatcher ends its wait, and detaches once');
     ordered.dispatcher = undefined;
     ordered.stopListening?.();
-    this.endWait(ordered);
     this.update(ordered);
-    if (this.#active.size > 0) return;
+    const topic = this.topicOf(ordered);
+    topic.delete(ordered.partition);
+    assert(!topic.isEmpty || topic.blocked.size === 0, 'no delivery waits for a topic without dispatchers');
+    if (topic.isEmpty) this.#topics.delete(topic.topic);
+    if (this.#pending.size > 0) return;
     this.#stallTimer?.cancel();
     this.#stallTimer = undefined;
   }
 
-  /** A lower bound on the stamps still to be dispatched, ignoring failed and blocked partitions. */
+  /** The partition must be attached. */
+  topicOf({ partition }: OrderedPartition): OrderedTopic {
+    return this.#topics.get(partition.topic)!;
+  }
+
+  /** A lower bound on the known stamps still to be dispatched in any topic, ignoring failed and blocked partitions. */
   get lowestPendingStamp(): number {
-    const unreported = this.#sync === undefined ? this.#hub.arrivals.latest : this.#syncedStamp;
-    return Math.min(
-      unreported,
-      this.#active.first?.stamp ?? unreported,
-      this.#waiting.first?.stamp ?? unreported,
-    );
+    return this.#pending.first?.stamp ?? this.#hub.arrivals.latest;
   }
 
-  /** Whether a record must wait. In a cluster, it asks the leaders if their reports are older than the record. */
-  hasPendingBefore(stamp: number): boolean {
-    if (stamp <= this.lowestPendingStamp) return false;
-    this.#hub.arrivals.observe(stamp);
-    if (stamp > this.#syncedStamp) this.#startSync();
-    return stamp > this.lowestPendingStamp;
+  /** Whether a record for this scope must wait. In a cluster, it asks the leaders if their reports are older. */
+  hasPendingBefore(scope: OrderScope, stamp: number): boolean {
+    return !this.#isReported(scope, stamp) || this.#findBlocker(scope, stamp) !== undefined;
   }
 
-  #startSync(): void {
-    if (this.#sync === undefined || this.#isSyncing) return;
-    this.#isSyncing = true;
-    void this.#sync.run().then((stamp) => {
-      this.#isSyncing = false;
-      this.#syncedStamp = stamp;
-      this.#wakeAdmitted();
-    });
+  /** Waits until {@link hasPendingBefore} is false. The caller must then ask again, because a scope can widen. */
+  wait(scope: OrderScope, stamp: number): OrderWait {
+    assert(stamp > 0, 'a record without a stamp never waits');
+    const wait = new OrderWait(this.#queueOf(scope), stamp);
+    this.#waitCount++;
+    wait.queue.waits.set(wait);
+    this.#serve(wait.queue);
+    return wait;
   }
 
-  /** Returns undefined if the partition's next record may be dispatched now, or else a promise to wait for. */
-  admit(ordered: OrderedPartition, stamp: number): Promise<void> | undefined {
+  /** Ends a wait early. */
+  cancel(wait: OrderWait | undefined): void {
+    if (wait === undefined || wait.heapIndex < 0) return;
+    this.#end(wait);
+    this.#serve(wait.queue);
+  }
+
+  /** Call when the dispatcher has found a record with recipients at its position. */
+  reach(ordered: OrderedPartition, offset: number, stamp: number): void {
     ordered.partition.expeditedEnd = ordered.partition.pendingEnd + EXPEDITED_RECORDS;
-    ordered.stamp = stamp;
-    ordered.isFlooded = false;
-    this.#active.set(ordered);
-    if (!this.hasPendingBefore(stamp)) return undefined;
-    this.#active.delete(ordered);
-    this.#waiting.set(ordered);
-    const turn = new Promise<void>((resolve) => {
-      ordered.wake = resolve;
-    });
-    this.#wakeAdmitted();
-    return turn;
+    ordered.reachedOffset = offset;
+    ordered.stalledAt = -1;
+    this.update(ordered, stamp);
   }
 
-  /** Whether any delivery is waiting for earlier records. */
-  get hasWaiters(): boolean {
-    return this.#waiting.size + this.#progressListeners.size > 0;
-  }
-
-  /** Call when a partition's offsets have changed, because a transaction may have begun or ended. */
-  noteAdvanced(ordered: OrderedPartition): void {
-    if (ordered.heapIndex >= 0 !== this.#delaysOthers(ordered)) this.update(ordered);
-  }
-
-  /** Re-evaluates a partition after its dispatcher has moved. @param passedStamp that of a dispatched record */
-  update(ordered: OrderedPartition, passedStamp = 0): void {
-    if (ordered.wake !== undefined) return;
-    const { marks, dispatcher } = ordered;
-    ordered.isFlooded &&= dispatcher !== undefined && dispatcher.position < dispatcher.readableEnd;
-    if (dispatcher !== undefined && this.#delaysOthers(ordered)) {
-      ordered.stamp = Math.max(ordered.stamp, passedStamp);
-      while (marks.length > 0 && marks[0]!.offset <= dispatcher.position)
-        ordered.stamp = Math.max(ordered.stamp, marks.shift()!.stamp);
-      this.#active.set(ordered);
-    } else this.#active.delete(ordered);
-    this.#wakeAdmitted();
-  }
-
-  /** Stops waiting for a partition until its dispatcher moves again. */
-  markStalled(ordered: OrderedPartition): void {
-    ordered.stalledAt = ordered.dispatcher?.position ?? -1;
+  /** Call when the dispatcher has abandoned the record that it had reached. */
+  restart(ordered: OrderedPartition): void {
+    ordered.reachedOffset = -1;
     this.update(ordered);
   }
 
-  /** Calls `listener` once, when {@link lowestPendingStamp} may have increased. */
-  onceProgressed(listener: () => void): void {
-    this.#progressListeners.add(listener);
-    this.#watchForStall();
+  /** Call after a partition's offsets or its dispatcher have moved. @param stamp that of a record up to the position */
+  update(ordered: OrderedPartition, stamp = 0): void {
+    ordered.floorStamp = Math.max(ordered.floorStamp, stamp);
+    const bound = ordered.boundBelow(this.#sync ? ordered.reportedEnd : ordered.partition.pendingEnd);
+    if (bound === (ordered.heapIndex < 0 ? undefined : ordered.stamp)) return;
+    const topic = this.topicOf(ordered);
+    topic.pending.place(ordered, bound);
+    const lowest = topic.pending.first?.stamp;
+    this.#pending.place(topic, lowest);
+    if (topic.blocked.size === 0) return;
+    for (const queue of topic.blocked)
+      if (lowest === undefined || queue.waits.first!.stamp <= lowest) this.#serve(queue);
   }
 
-  #wakeAdmitted(): void {
-    if (!this.hasWaiters) return;
-    const waiting = this.#waiting;
-    while (waiting.first !== undefined && !this.hasPendingBefore(waiting.first.stamp))
-      this.endWait(waiting.first);
-    this.#watchForStall();
-    if (this.#progressListeners.size === 0) return;
-    for (const listener of this.#progressListeners) queueMicrotask(listener);
-    this.#progressListeners.clear();
+  /** Stops waiting for a partition until it makes progress again. */
+  markStalled(ordered: OrderedPartition): void {
+    ordered.stalledAt = ordered.awaitedOffset;
+    this.update(ordered);
   }
 
-  /** Wakes a waiting dispatcher, which must call {@link admit} again. */
-  endWait(ordered: OrderedPartition): void {
-    if (ordered.wake === undefined) return;
-    this.#waiting.delete(ordered);
-    this.#active.set(ordered);
-    ordered.wake();
-    ordered.wake = undefined;
+  /** Returns a topic of the scope that may have an undispatched record with a lower stamp. */
+  #findBlocker(scope: OrderScope, stamp: number): OrderedTopic | undefined {
+    const { first, items } = this.#pending;
+    if (first === undefined || stamp <= first.stamp) return undefined;
+    if (scope.has(first)) return first;
+    const names = this.#queueOf(scope).topicNames();
+    if (items.length <= names.length) return items.find((topic) => topic.stamp < stamp && scope.has(topic));
+    for (const name of names) {
+      const topic = this.#topics.get(name);
+      if (topic !== undefined && topic.heapIndex >= 0 && topic.stamp < stamp) return topic;
+    }
+    return undefined;
+  }
+
+  /** Whether all of the scope's records with a lower stamp are known. If not, the leaders are being asked. */
+  #isReported(scope: OrderScope, stamp: number): boolean {
+    this.#hub.arrivals.observe(stamp);
+    if (this.#sync === undefined || stamp <= this.#sync.reportedStamp(scope)) return true;
+    const queue = this.#queueOf(scope);
+    if (queue.isSyncing) return false;
+    queue.isSyncing = true;
+    void this.#sync.run(scope).then(() => {
+      queue.isSyncing = false;
+      this.#serve(queue);
+    });
+    return false;
+  }
+
+  /** Ends the waits that are over, and finds the cause of the first remaining one. */
+  #serve(queue: WaitQueue): void {
+    const { scope, waits } = queue;
+    let blocker: OrderedTopic | undefined;
+    while (waits.first !== undefined && this.#isReported(scope, waits.first.stamp)) {
+      blocker = this.#findBlocker(scope, waits.first.stamp);
+      if (blocker !== undefined) break;
+      this.#end(waits.first);
+    }
+    queue.blockOn(blocker);
+    assert(
+      waits.size === 0 || blocker !== undefined || queue.isSyncing,
+      'a topic or a report ends every wait',
+    );
+    if (blocker !== undefined) this.#watchForStall();
+  }
+
+  #end(wait: OrderWait): void {
+    wait.queue.waits.delete(wait);
+    this.#waitCount--;
+    wait.resolve();
   }
 
   /** One timer covers all partitions, so that those of a failed disk or node delay delivery only once. */
   #watchForStall(): void {
-    if (this.#stallTimer !== undefined || this.#active.size === 0 || !this.hasWaiters) return;
-    const watched = this.#active.items.map((ordered) => ({
-      ordered,
-      at: ordered.dispatcher?.position ?? 0,
-      end: ordered.dispatcher?.readableEnd ?? 0,
-    }));
+    if (this.#stallTimer !== undefined || this.#pending.size === 0 || this.#waitCount === 0) return;
+    const watched = this.#pending.items
+      .flatMap(({ pending }) => pending.items.filter(shouldProgress))
+      .map((ordered) => ({ ordered, at: ordered.awaitedOffset }));
     this.#stallTimer = this.#hub.clock.setTimer(this.#sync ? CLUSTER_STALL_MS : STALL_MS, () => {
-      const delaying = watched.filter(({ ordered }) => ordered.heapIndex >= 0 && !ordered.wake);
-      for (const { ordered, at, end } of delaying) {
-        const { position, matchedOffset } = ordered.dispatcher!; // `detach` removes a partition from its heap
-        if (position === at) ordered.stalledAt = at;
-        else if (position < end && matchedOffset < at) ordered.isFlooded = true;
-        else continue;
-        this.stallCount++;
-        this.update(ordered);
-      }
+      const stalled = watched.filter(
+        ({ ordered, at }) => shouldProgress(ordered) && ordered.awaitedOffset === at,
+      );
+      this.stallCount += stalled.length;
+      for (const { ordered } of stalled) this.markStalled(ordered);
       this.#stallTimer = undefined;
       this.#watchForStall();
     });
   }
 
-  /** Whether the partition has records that its dispatcher can be expected to send soon. */
-  #delaysOthers({ dispatcher, partition, reportedEnd, stalledAt, isFlooded }: OrderedPartition): boolean {
-    if (dispatcher === undefined || isFlooded) return false;
-    const { position } = dispatcher;
-    if (position === stalledAt || position >= (this.#sync ? reportedEnd : partition.pendingEnd)) return false;
-    const isBehindTransaction = position < partition.highWatermark && position >= dispatcher.readableEnd;
-    return !isBehindTransaction;
+  #queueOf(scope: OrderScope): WaitQueue {
+    let queue = this.#queues.get(scope);
+    if (queue === undefined) {
+      queue = new WaitQueue(scope);
+      this.#queues.set(scope, queue);
+    }
+    return queue;
   }
 
   #orderedPartition(partition: Partition): OrderedPartition {
@@ -242,6 +228,6 @@ export class PublishOrder {
   }
 }
 
-function addMark({ marks }: OrderedPartition, mark: ArrivalMark): void {
-  if (marks.push(mark) > ARRIVAL_MARKS_MAX) marks.shift();
+function shouldProgress({ heapIndex, dispatcher }: OrderedPartition): boolean {
+  return heapIndex >= 0 && dispatcher?.isWaiting === false;
 }

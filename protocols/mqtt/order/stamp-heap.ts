@@ -27,6 +27,15 @@ export class StampHeap<Item extends StampedItem> extends Heap<Item> {
     return Math.min(items[1]?.stamp ?? none, items[2]?.stamp ?? none);
   }
 
+  /** Gives an item a stamp, or removes it if there is none. */
+  place(item: Item, stamp: number | undefined): void {
+    if (stamp === undefined) this.delete(item);
+    else if (item.heapIndex < 0 || stamp !== item.stamp) {
+      item.stamp = stamp;
+      this.set(item);
+    }
+  }
+
   /** Adds or repositions an item. A fair heap puts it behind the others with the same stamp. */
   override set(item: Item): void {
     item.heapSequence = this.#isFair ? this.#sequence++ : 0;

@@ -48,6 +48,12 @@ export class QueueCursor extends StampedItem {
     this.liveCount++;
   }
 
+  /** Adds matches up to `lastOffset` that {@link noteMatch} has not been told of. */
+  noteMatches(lastOffset: number, count: number): void {
+    this.#matchEnd = Math.max(this.#matchEnd, lastOffset + 1);
+    this.liveCount += count;
+  }
+
   /** A cursor over the present remainder, which can be read without moving this one. */
   copy(): QueueCursor {
     const { offlineEnd, replayEnd, isReplay, displacedEnd, liveStart, liveCount } = this;

@@ -62,7 +62,7 @@ export interface QueueCount {
   readonly isExact: boolean;
 }
 
-/** Only retention bounds the queue of a bridge. */
+/** Only retention bounds the queue of a bridge, and one that the hub has caused itself. */
 const NO_LIMITS: QueueLimits = { queueCountMax: 0, queueAgeMaxMs: 0 };
 
 export class Queues {
@@ -77,8 +77,8 @@ export class Queues {
     this.#options = options;
   }
 
-  limitsOf({ principal }: Session): QueueLimits {
-    return isLocalBridge(principal) ? NO_LIMITS : this.#options.settings;
+  limitsOf({ principal, lag }: Session): QueueLimits {
+    return isLocalBridge(principal) || lag?.isHandedOver ? NO_LIMITS : this.#options.settings;
   }
 
   /** Excludes the partitions that are being replayed. */

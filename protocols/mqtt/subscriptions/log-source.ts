@@ -1,6 +1,7 @@
 // Delivery's view of a partition and of a session's position in it.
 
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import type { Partition } from '../../port/index.ts';
 
 export interface LogSource {
@@ -28,13 +29,24 @@ export function commonFirstLevel(level: string | undefined, topic: string): stri
   return isLevelEnd && topic.startsWith(level) ? level : ANY_LEVEL;
 }
 
+/** Why a dispatcher leaves a record to a session's own reader: much fan-out, or earlier records in a wider scope. */
+export type HandOverCause = 'burst' | 'order';
+
 /** A session's position in the partitions where it lags behind live delivery; see delivery/catch-up.ts. */
 export interface Lag {
+  /** Undefined without subscriptions. */
+  readonly scope: Scope | undefined;
+  /** Whether the hub has caused the backlog, and the client keeps up with it. No queue or lag limit applies then. */
+  readonly isHandedOver: boolean;
   isLagging(source: LogSource): boolean;
   /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
   /** Whether a live record must follow the session's backlog. If so, catch-up will send it. */
-  defers(source: LogSource, offset: number): boolean;
+  defers(source: LogSource, offset: number, stamp: number): boolean;
+  /** Makes catch-up send a record, although the client could take it now. */
+  handOver(source: LogSource, offset: number, stamp: number, cause: HandOverCause): void;
+  /** Reports further matches, synchronously after {@link handOver}. */
+  extend(source: LogSource, lastOffset: number, count: number): void;
   /** Marks the partition as lagging from `offset`, the first record that could not be sent. */
   begin(source: LogSource, offset: number): void;
   /** Moves the cursor back for a replay. */
@@ -56,7 +68,8 @@ export interface Lag {
   sendQueueFirst(): Promise<void> | undefined;
   /** The lagging partitions and their next offsets, excluding replays. */
   queueCursors(): readonly { readonly source: LogSource; readonly offset: number }[];
-  subscriptionsChanged(): void;
+  /** @param addedFilters absent if subscriptions were removed */
+  subscriptionsChanged(addedFilters?: Iterable<string>): void;
   /** The session can take messages again. */
   resume(): void;
   close(): void;

@@ -148,6 +148,7 @@ export class FakeClient implements Sink {
 export class DeliveryFixture {
   readonly hub = new FakeHub();
   readonly counters = newCounters();
+  readonly settings = { ...DEFAULT_OPTIONS };
   readonly dispatchers: Dispatchers;
   readonly #queue = new FlushQueue((flush) => setImmediate(flush));
   readonly #buffers = new OutputBuffers();
@@ -162,7 +163,7 @@ export class DeliveryFixture {
     const { hub, counters } = this;
     this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics });
     this.dispatchers = new Dispatchers({
-      settings: DEFAULT_OPTIONS,
+      settings: this.settings,
       hub,
       tree,
       topics,

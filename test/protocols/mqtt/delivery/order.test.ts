@@ -15,7 +15,7 @@ function manualFixture(): DeliveryFixture {
   return fixture;
 }
 
-it("keeps each publisher's order for any flush order and client pace", async () => {
+it("keeps each publisher's order for any flush order, scope and client pace", async () => {
   const step = fc.record({
     kind: fc.constantFrom(
       'publish',
@@ -38,6 +38,11 @@ it("keeps each publisher's order for any flush order and client pace", async () 
       const live = fixture.client('live');
       fixture.subscribe(live, '#');
       const slow = fixture.holdingClient('slow', '#', { inflightMax, qos: 1 });
+      const narrower = ['a', 'ab', 'bc', 'cd'].map((topics) => {
+        const client = fixture.client(topics);
+        for (const topic of topics) fixture.subscribe(client, topic);
+        return client;
+      });
       const published = { x: [] as string[], y: [] as string[] };
       for (const [index, { kind, topic, clientId, qos }] of sequence.entries()) {
         if (kind === 'publish') {
@@ -55,6 +60,16 @@ it("keeps each publisher's order for any flush order and client pace", async () 
         await untilTrue(() => client.publishes.length >= total);
         const from = (clientId: string) => client.payloads.filter((payload) => payload.startsWith(clientId));
         expect({ x: from('x'), y: from('y') }).toEqual(published);
+      }
+      for (const client of narrower) {
+        const own = live.publishes.filter(({ topic }) => client.session.subscriptions.has(topic));
+        await untilTrue(() => client.publishes.length >= own.length);
+        for (const clientId of ['x', 'y']) {
+          const isFrom = (payload: string) => payload.startsWith(clientId);
+          expect(client.payloads.filter(isFrom)).toEqual(
+            own.map(({ payload }) => String(payload)).filter(isFrom),
+          );
+        }
       }
     }),
     { numRuns: 40 },
@@ -123,12 +138,12 @@ describe('live delivery', () => {
   });
 
   it.each([
-    ['overtakes a flood that has no recipient', 'other', ['quiet']],
-    ['waits for a flood that has a recipient', 'to/busy', []],
-  ])('%s', async (_name, topic, delivered) => {
+    ['no recipient', 'busy/other'],
+    ['a recipient', 'busy/to'],
+  ])('keeps waiting for a flood in the scope that has %s', async (_name, topic) => {
     const fixture = manualFixture();
     const client = fixture.client('live');
-    fixture.subscribe(client, 'to/#');
+    fixture.subscribe(client, '+/to');
     const busy = fixture.partition('busy');
     const reads = new Semaphore(1);
     await reads.acquire();
@@ -141,7 +156,7 @@ describe('live delivery', () => {
       fixture.publish('busy', topic, 'x'.repeat(600));
       busy.flush();
     }
-    fixture.publish('quiet', 'to/quiet', 'quiet');
+    fixture.publish('quiet', 'quiet/to', 'quiet');
     fixture.partition('quiet').flush();
     await settle();
     reads.release();
@@ -149,17 +164,42 @@ describe('live delivery', () => {
     expect(client.payloads).not.toContain('quiet');
     fixture.hub.clock.advance(STALL_MS);
     await settle();
-    expect(client.payloads.filter((payload) => payload === 'quiet')).toEqual(delivered);
+    expect(client.payloads).not.toContain('quiet');
 
     slowRead.mockRestore();
     reads.release();
     await untilTrue(() => fixture.dispatchers.sourceOf(busy)!.position === 10);
-    for (const name of ['busy', 'quiet']) fixture.publish(name, `to/${name}`, `next ${name}`);
+    for (const name of ['busy', 'quiet']) fixture.publish(name, `${name}/to`, `next ${name}`);
     for (const name of ['quiet', 'busy']) {
       fixture.partition(name).flush();
       await settle();
     }
     expect(client.payloads.slice(-3)).toEqual(['quiet', 'next busy', 'next quiet']);
+  });
+
+  it('waits for the marker of a committed transaction, but not for later records behind an open one', async () => {
+    const fixture = manualFixture();
+    const client = fixture.client('live');
+    fixture.subscribe(client, '+/valve');
+    const [a, b] = [fixture.partition('a'), fixture.partition('b')];
+    const lastStable = vi.spyOn(a, 'lastStableOffset', 'get').mockReturnValue(0);
+    fixture.publish('a', 'a/valve', 'open');
+    a.flush();
+    fixture.publish('b', 'b/valve', 'early');
+    fixture.publish('a', 'a/other', 'later');
+    b.flush();
+    await settle();
+    expect(client.payloads).toEqual(['early']);
+    a.flush();
+    a.isStamping = false;
+    fixture.publish('a', 'a/other', 'marker');
+    fixture.publish('b', 'b/valve', 'close');
+    b.flush();
+    await settle();
+    lastStable.mockRestore();
+    a.flush();
+    await settle();
+    expect(client.payloads).toEqual(['early', 'open', 'close']);
   });
 
   it('does not wait for a later publish', async () => {

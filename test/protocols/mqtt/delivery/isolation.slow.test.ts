@@ -1,0 +1,238 @@
+// A subscriber waits for no burst and no flush that it cannot receive.
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
+import { SLOW_CLIENT_MS } from '../../../../protocols/mqtt/delivery/client-pace.ts';
+import { untilTrue } from '../../../helpers/wait.ts';
+import { type ClientOptions, DeliveryFixture, type FakeClient, settle } from './delivery-fixture.ts';
+
+afterEach(() => vi.restoreAllMocks());
+
+const numbers = (count: number) => Array.from({ length: count }, (_, index) => String(index));
+
+class Plant extends DeliveryFixture {
+  constructor() {
+    super();
+    this.hub.topics.partitions = 2;
+  }
+
+  subscriber(filters: readonly string[], options?: ClientOptions): FakeClient {
+    const client = this.client(filters.join(), options);
+    for (const filter of filters) this.subscribe(client, filter);
+    return client;
+  }
+
+  fleet(size: number, filter: string, options?: ClientOptions): FakeClient[] {
+    return Array.from({ length: size }, () => this.subscriber([filter], options));
+  }
+
+  send(topic: string, payload: string, options?: Parameters<DeliveryFixture['publish']>[3]): void {
+    this.publish(topic.split('/')[0]!, topic, payload, options);
+  }
+
+  /** Sends a command, and returns the number of other deliveries until it is sent. */
+  deliveriesBeforeCommand({ session }: FakeClient): Promise<number> {
+    const initialCount = this.counters.messagesDelivered;
+    this.send('commands/pump', 'stop');
+    return new Promise((resolve) =>
+      vi.spyOn(session, 'deliver').mockImplementationOnce(() => {
+        resolve(this.counters.messagesDelivered - initialCount);
+        return true;
+      }),
+    );
+  }
+}
+
+function close(clients: readonly FakeClient[]): void {
+  for (const { session } of clients) session.close();
+}
+
+async function expectAll(clients: readonly FakeClient[], payloads: readonly string[]): Promise<void> {
+  await untilTrue(() => clients.every(({ packets }) => packets.length >= payloads.length));
+  for (const client of clients) expect(client.payloads.join()).toBe(payloads.join());
+}
+
+describe('a burst for other devices', () => {
+  it.each([
+    ['another topic', 'firmware/all', () => 0],
+    ["the command's partition", 'commands/all', () => 0],
+    ["both partitions of the command's topic", 'commands/all', (index: number) => index % 2],
+  ])('in %s lets a command pass before 2 in 100 of its deliveries', async (_name, topic, partitionOf) => {
+    const plant = new Plant();
+    const pump = plant.subscriber(['commands/pump']);
+    const others = [...plant.fleet(1000, topic), plant.subscriber(['#'])];
+    const visits = vi.spyOn(CatchUp.prototype, 'defers');
+    for (const payload of numbers(2000))
+      plant.send(topic, payload, { partition: partitionOf(Number(payload)) });
+    expect(await plant.deliveriesBeforeCommand(pump)).toBeLessThan(40_000);
+    expect(visits.mock.calls.length).toBeLessThan(40_000);
+    close(others);
+  });
+
+  it('of Kafka records for 20 screens lets a command pass after one slice', async () => {
+    const plant = new Plant();
+    const pump = plant.subscriber(['commands/pump']);
+    const screens = plant.fleet(20, 'shown', { inflightMax: 65_535 });
+    for (const value of numbers(20_000)) void plant.hub.produce('shown', { value });
+    expect(await plant.deliveriesBeforeCommand(pump)).toBeLessThan(40_000);
+    close(screens);
+  });
+
+  it("does not make another device's backlog queue behind its recipients", async () => {
+    const plant = new Plant();
+    const pump = plant.subscriber(['commands/pump']);
+    const others = plant.fleet(1000, 'firmware/all');
+    for (const payload of numbers(200)) plant.send('firmware/all', payload);
+    pump.session.lag!.pause();
+    const deliveries = plant.deliveriesBeforeCommand(pump);
+    await untilTrue(() => plant.dispatchers.lagging.size > 500);
+    const initialCount = plant.counters.messagesDelivered;
+    pump.session.lag!.start();
+    expect((await deliveries) - initialCount).toBeLessThan(10_000);
+    close(others);
+  });
+});
+
+describe('the recipients of a burst', () => {
+  const COUNT = 2200;
+
+  function burst(qos: 0 | 1, options?: ClientOptions) {
+    const plant = new Plant();
+    plant.subscriber(['commands/pump']);
+    const fleet = plant.fleet(8, 'commands/all', options);
+    for (const payload of numbers(COUNT)) plant.send('commands/all', payload, { qos });
+    return { plant, fleet };
+  }
+
+  it('get it in order with their own commands, and then return to live delivery', async () => {
+    const plant = new Plant();
+    const fleet = numbers(80).map((id) => plant.subscriber(['commands/all', `config/${id}`]));
+    const own = (payload: string) => Number(payload) % 100 === 50;
+    for (const payload of numbers(500))
+      plant.send(own(payload) ? 'config/0' : 'commands/all', payload, { partition: Number(payload) % 2 });
+    await untilTrue(() => plant.dispatchers.lagging.size > 0);
+    await expectAll(fleet.slice(0, 1), numbers(500));
+    await expectAll(
+      fleet.slice(1),
+      numbers(500).filter((payload) => !own(payload)),
+    );
+    expect(plant.dispatchers.lagging.size).toBe(0);
+  });
+
+  it.each([0, 1] as const)('meet no limit at QoS %i, however long the hub takes', async (qos) => {
+    const { plant, fleet } = burst(qos, { inflightMax: 100 });
+    Object.assign(plant.settings, { queueCountMax: 10, queueAgeMaxMs: 1000 });
+    const handOver = CatchUp.prototype.handOver;
+    vi.spyOn(CatchUp.prototype, 'handOver').mockImplementationOnce(function (this: CatchUp, ...record) {
+      queueMicrotask(() => plant.hub.clock.advance(60_000));
+      handOver.apply(this, record);
+    });
+    const startMs = plant.hub.clock.now();
+    await expectAll(fleet, numbers(COUNT));
+    expect(plant.hub.clock.now() - startMs).toBe(60_000);
+  });
+
+  it.each([
+    ['count', { queueCountMax: 10 }, SLOW_CLIENT_MS, 110],
+    ['age', { queueAgeMaxMs: 1000 }, 1000, 100],
+  ])('meet the %s limit if they stop acknowledging', async (_name, limits, stalledMs, expectedCount) => {
+    const { plant, fleet } = burst(1, { inflightMax: 100 });
+    Object.assign(plant.settings, limits);
+    const slow = fleet.pop()!;
+    slow.acknowledges = false;
+    await expectAll(fleet, numbers(COUNT));
+    plant.hub.clock.advance(stalledMs + 1);
+    slow.resumeAcknowledging();
+    await untilTrue(() => plant.dispatchers.lagging.size === 0);
+    await settle();
+    expect(slow.payloads).toHaveLength(expectedCount);
+  });
+
+  it.each([
+    ['a few broadcasts', 1000, 3],
+    ['a feed that delays nobody else', 20, 900],
+  ])('stay live during %s', async (_name, size, count) => {
+    const plant = new Plant();
+    plant.subscriber(['commands/pump']);
+    const fleet = plant.fleet(size, 'feed');
+    const begin = vi.spyOn(CatchUp.prototype, 'begin');
+    for (const payload of numbers(count)) plant.send('feed', payload);
+    await expectAll(fleet, numbers(count));
+    expect(begin).not.toHaveBeenCalled();
+  });
+});
+
+describe("while another topic's flush is held", () => {
+  async function sendCommands(plant: Plant, ...payloads: string[]): Promise<void> {
+    for (const payload of payloads) plant.send('commands/pump', payload);
+    plant.partition('commands').flush();
+    await settle();
+  }
+
+  function held(): Plant {
+    const plant = new Plant();
+    plant.hub.flushMode = 'manual';
+    return plant;
+  }
+
+  it.each([[['#']], [['commands/#', 'orders/#']]])('only a subscriber to %j waits', async (filters) => {
+    const plant = held();
+    plant.settings.queueCountMax = 2;
+    const logger = plant.subscriber(filters);
+    const pumps = [
+      plant.subscriber(['commands/pump']),
+      plant.subscriber(['commands/pump'], { inflightMax: 1 }),
+    ];
+    plant.send('orders/1', 'order');
+    await sendCommands(plant, 'start', 'slow', 'stop');
+    await expectAll(pumps, ['start', 'slow', 'stop']);
+    expect(logger.payloads).toEqual([]);
+    plant.partition('orders').flush();
+    await expectAll([logger], ['order', 'start', 'slow', 'stop']);
+  });
+
+  it('a new subscriber does not wait behind a subscriber to #', async () => {
+    const plant = held();
+    const logger = plant.subscriber(['#']);
+    plant.send('orders/1', 'order');
+    await sendCommands(plant, 'start');
+    expect(plant.dispatchers.lagging.size).toBe(0);
+    const pump = plant.subscriber(['commands/pump']);
+    await sendCommands(plant, 'stop');
+    expect([pump.payloads, logger.payloads]).toEqual([['stop'], []]);
+    plant.partition('orders').flush();
+    await expectAll([logger], ['order', 'start', 'stop']);
+  });
+
+  it('a waiting subscriber still gets the messages that precede that flush', async () => {
+    const plant = held();
+    const logger = plant.subscriber(['#']);
+    plant.subscriber(['commands/pump']);
+    plant.send('alarms/1', 'alarm');
+    plant.send('orders/1', 'order');
+    await sendCommands(plant, 'stop');
+    plant.partition('alarms').flush();
+    await expectAll([logger], ['alarm']);
+  });
+
+  it('a subscriber that unsubscribes gets its earlier messages in order', async () => {
+    const plant = held();
+    const logger = plant.subscriber(['#']);
+    plant.send('orders/1', 'order');
+    plant.send('commands/pump', 'stop');
+    plant.unsubscribe(logger, '#');
+    await sendCommands(plant);
+    plant.partition('orders').flush();
+    await expectAll([logger], ['order', 'stop']);
+  });
+
+  it('a subscriber waits if that topic holds its first redirected record', async () => {
+    const plant = held();
+    const pump = plant.subscriber(['commands/pump']);
+    await sendCommands(plant, 'start');
+    void plant.hub.produce('orders', { value: 'redirected', headers: [['mqtt.topic', 'commands/pump']] });
+    void plant.hub.mapping.redirects.add(plant.partition('orders').topicId, 'record', 'commands/pump');
+    await sendCommands(plant, 'stop');
+    plant.partition('orders').flush();
+    await expectAll([pump], ['start', 'redirected', 'stop']);
+  });
+});
