@@ -1,6 +1,7 @@
 // The transaction coordinator. Transitions of one transactional id are serialized, with no await between reading its
 // state and starting the write of the next state.
 
+import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Timer } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -33,6 +34,9 @@ import {
 } from './transaction-store.ts';
 import type { TransactionVerification } from './verification.ts';
 import { TransactionVerifier } from './verifier.ts';
+
+/** MQTT delivery in a cluster waits no longer for a stalled partition either. */
+const MARKER_WAIT_MAX_MS = 2000;
 
 export interface TransactionSettings {
   /** transaction.max.timeout.ms */
@@ -76,8 +80,8 @@ export class TransactionCoordinator implements TransactionVerification {
   readonly #timers = new Set<Timer>();
   /** Identifies the current timers. A check started under an older schedule does not reschedule itself. */
   #scheduleToken: object | undefined;
-  /** Transactions whose markers are being written. */
-  readonly #completingEntries = new Set<TransactionEntry>();
+  /** Transactions that are being completed, with the write of their markers. */
+  readonly #completingEntries = new Map<TransactionEntry, Promise<boolean>>();
   /** The start time of each id's last transaction that timed out. A successor coordinator counts a plain abort. */
   readonly #timedOutStartsMs = new WeakMap<TransactionEntry, number>();
   #isDraining = false;
@@ -274,6 +278,8 @@ export class TransactionCoordinator implements TransactionVerification {
         case 'next': {
           const errorCode = await this.#prepare(entry, decision.next);
           if (errorCode !== ERROR_CODES.NONE) return errorResult(errorCode);
+          if (request.outcome === 'commit' && this.#hub.cluster.multiNode !== undefined)
+            await this.#waitForMarkers(entry);
           return { errorCode, ...nextIdentity(decision.next) };
         }
         default:
@@ -282,6 +288,13 @@ export class TransactionCoordinator implements TransactionVerification {
       }
     });
     return typeof result === 'number' ? errorResult(result) : result;
+  }
+
+  /** A record sent after the commit could otherwise reach MQTT subscribers before a marker reaches another leader. */
+  async #waitForMarkers(entry: TransactionEntry): Promise<void> {
+    // `#startCompletion` reports a failure.
+    const markers = this.#completingEntries.get(entry)?.catch(() => false);
+    if (markers !== undefined) await withDeadline(this.#hub.clock, MARKER_WAIT_MAX_MS, markers);
   }
 
   /** Aborts the open transaction, fences its producer and awaits completion. Returns undefined if none is open. */
@@ -395,20 +408,26 @@ export class TransactionCoordinator implements TransactionVerification {
   #startCompletion(entry: TransactionEntry): void {
     const { transaction } = entry;
     if (transaction === undefined || !isPrepared(transaction) || this.#completingEntries.has(entry)) return;
-    this.#completingEntries.add(entry);
-    this.#complete(entry, transaction)
+    // If the id moves to another node, that node writes the markers again.
+    const isWanted = (): boolean => entry.transaction === transaction;
+    const markers = this.#markers.write(transaction, this.#store.coordinatorEpochOf(entry), isWanted);
+    this.#completingEntries.set(entry, markers);
+    this.#complete(entry, transaction, markers, isWanted)
       .catch((error: unknown) =>
         reportInternalError(this.#hub, `end of transaction ${entry.transactionalId}`, error),
       )
       .finally(() => this.#completingEntries.delete(entry));
   }
 
-  /** Writes the markers and then the completion record, retrying both. */
-  async #complete(entry: TransactionEntry, prepared: Transaction): Promise<void> {
+  /** Writes the completion record after the markers, with retries. */
+  async #complete(
+    entry: TransactionEntry,
+    prepared: Transaction,
+    markers: Promise<boolean>,
+    isWanted: () => boolean,
+  ): Promise<void> {
     const { transactionalId } = entry;
-    // If the id moves to another node, that node writes the markers again.
-    const isWanted = (): boolean => entry.transaction === prepared;
-    if (!(await this.#markers.write(prepared, this.#store.coordinatorEpochOf(entry), isWanted))) return;
+    if (!(await markers)) return;
     await this.#markers.retry({ transactionalId }, isWanted, async () => {
       const code = await this.#store.write(entry, toCompletedState(prepared, this.#hub.clock.now()));
       if (code === ERROR_CODES.NONE) this.#countCompletion(entry, prepared);
