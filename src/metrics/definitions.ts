@@ -87,7 +87,7 @@ export const METRICS = {
   ),
   mqtt_wrong_clocks: gauge('Senders with the problem device-clock-wrong'),
   mqtt_order_stalls_total: counter(
-    'Times that delivery stopped waiting for the earlier records of a stalled or flooded partition',
+    'Times that delivery stopped waiting for the earlier records of a stalled partition',
   ),
   mqtt_bridge_connected: gauge('1 if the bridge is connected to its remote broker', 'bridge'),
   mqtt_bridge_queued: gauge('Messages that the bridge has yet to send; at times an upper bound', 'bridge'),
