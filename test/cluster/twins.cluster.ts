@@ -1,19 +1,23 @@
 // The long form of the twin test; see ../order/README.md.
 import { describe, it } from 'vitest';
+import { burstForOthers, failedPartition, newRedirect, newRule, silentLinks } from '../order/events.ts';
 import { absentIndex, damagedIndex, staleIndex } from '../order/index-faults.ts';
 import { oneNode, threeProcesses } from '../order/sites.ts';
 import { addPartition, crash, seeds, Twins, traffic } from '../order/twins.ts';
 
 const EVENTS = [
-  traffic,
+  newRedirect,
+  burstForOthers,
   crash,
   absentIndex,
   addPartition,
   staleIndex,
-  traffic,
+  newRule,
+  silentLinks,
   damagedIndex,
   crash,
   addPartition,
+  failedPartition,
   traffic,
 ];
 

@@ -1,5 +1,6 @@
 // The short form of the twin test; see ../order/README.md.
 import { it } from 'vitest';
+import { burstForOthers, failedPartition, newRedirect, newRule, silentLinks } from '../order/events.ts';
 import { damagedIndex } from '../order/index-faults.ts';
 import { oneNode, threeInProcess } from '../order/sites.ts';
 import { addPartition, crash, seeds, Twins } from '../order/twins.ts';
@@ -7,7 +8,16 @@ import { addPartition, crash, seeds, Twins } from '../order/twins.ts';
 it.each(seeds(1, 1))(
   'a device gets what its twin gets, in order, on one node (seed %i)',
   async (seed) => {
-    await (await Twins.start(oneNode, seed)).run([addPartition, crash, damagedIndex]);
+    await (await Twins.start(oneNode, seed)).run([
+      addPartition,
+      newRedirect,
+      burstForOthers,
+      crash,
+      newRule,
+      silentLinks,
+      damagedIndex,
+      failedPartition,
+    ]);
   },
   180_000,
 );
@@ -15,7 +25,14 @@ it.each(seeds(1, 1))(
 it.each(seeds(1, 1))(
   'a device gets what its twin gets, in order, on three nodes (seed %i)',
   async (seed) => {
-    await (await Twins.start(threeInProcess, seed)).run([addPartition, crash]);
+    await (await Twins.start(threeInProcess, seed)).run([
+      addPartition,
+      newRedirect,
+      burstForOthers,
+      crash,
+      newRule,
+      silentLinks,
+    ]);
   },
   180_000,
 );

@@ -28,6 +28,7 @@ export class Client {
   #isConnected = false;
   #heldReplies: Packet[] | undefined;
   #lastPacketId = 0;
+  #connectedAtMs = 0;
 
   constructor(id: string, ports: () => readonly number[]) {
     this.id = id;
@@ -51,9 +52,14 @@ export class Client {
 
   /** Closes the sockets without a DISCONNECT. */
   drop(): void {
+    this.silence();
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  /** Loses everything on the link, while the hub still sees an open connection. */
+  silence(): void {
     this.#socket = undefined;
     this.#isConnected = false;
-    for (const socket of this.#sockets) socket.destroy();
   }
 
   /** Withholds acknowledgements until {@link resume} or the next connection. */
@@ -96,6 +102,7 @@ export class Client {
     const socket = connect({ host: '127.0.0.1', port: ports[node % ports.length]!, noDelay: true });
     const isCurrent = () => this.#socket === socket;
     const parser = mqttPacket.parser(VERSION).on('packet', (packet) => isCurrent() && this.#receive(packet));
+    this.#connectedAtMs = performance.now();
     this.#sockets.add(socket);
     this.#socket = socket;
     this.#isConnected = false;
@@ -128,7 +135,13 @@ export class Client {
     } else if (packet.cmd === 'publish') {
       const { topic, payload, qos, dup } = packet;
       if (qos < 2 || !this.#unreleasedIds.has(messageId))
-        this.received.push({ topic, payload: String(payload), dup, atMs: performance.now() });
+        this.received.push({
+          topic,
+          payload: String(payload),
+          dup,
+          atMs: performance.now(),
+          connectedAtMs: this.#connectedAtMs,
+        });
       if (qos === 2) this.#unreleasedIds.add(messageId);
       if (qos > 0) this.#reply({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId });
     } else if (packet.cmd === 'pubrel') {

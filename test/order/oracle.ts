@@ -10,6 +10,8 @@ export interface Sent {
   /** The MQTT connection. Undefined for a Kafka record. */
   readonly connection?: string | undefined;
   readonly expires?: boolean;
+  /** It has certainly expired by then, so no later connection may get it. */
+  expiredAtMs?: number;
   /** An open transaction may hold it back. */
   readonly mayBeHeld?: boolean;
   readonly sentAtMs: number;
@@ -25,6 +27,8 @@ export interface Receipt {
   readonly payload: string;
   readonly dup: boolean;
   readonly atMs: number;
+  /** When the client began to open the connection. */
+  readonly connectedAtMs?: number;
 }
 
 export interface Period {
@@ -62,6 +66,8 @@ export class History {
     for (const receipt of received) {
       const message = expected.get(receipt.payload);
       if (message?.topic !== receipt.topic) violations.push(`unexpected: ${nameOf(receipt)}`);
+      else if ((receipt.connectedAtMs ?? 0) > (message.expiredAtMs ?? Number.POSITIVE_INFINITY))
+        violations.push(`expired: ${nameOf(message)}`);
       else if (firstAtMs.has(message)) {
         if (!this.#mayRepeat(message, receipt)) violations.push(`repeated: ${nameOf(message)}`);
       } else {

@@ -16,6 +16,7 @@ import type { Site } from './sites.ts';
 export const DEVICES = ['d0', 'd1', 'd2', 'd3'];
 /** The Kafka topics and their first partition counts. Only `job` has transactions. */
 export const PARTITIONS = { cmd: 4, cfg: 3, job: 2 };
+export const EXPIRY_SECONDS = 1;
 const CLOCK_ERRORS_MS = [0, -86_400_000, -5000, 1_800_000];
 
 /** The default of librdkafka. */
@@ -110,6 +111,31 @@ export class Senders {
     }
   }
 
+  /** Pipelines one QoS 1 command per leaf to each device. The leaf `expiring` has an expiry. */
+  command(choices: Choices, ...leaves: string[]): Promise<Sent[]> {
+    const client = choices.pick(this.#clients);
+    const publish = async (device: string, leaf: string) => {
+      const expires = leaf === 'expiring';
+      const sent = this.#record(client.id, `cmd/${device}/${leaf}`, { connection: client.id, expires });
+      const properties = expires ? { messageExpiryInterval: EXPIRY_SECONDS } : {};
+      sent.wasResent = await client.publish(sent.topic, sent.payload, { properties });
+      sent.acknowledgedAtMs = performance.now();
+      return sent;
+    };
+    return Promise.all(DEVICES.flatMap((device) => leaves.map((leaf) => publish(device, leaf))));
+  }
+
+  /** Sends each device a command through another Kafka topic, behind records that keep its dispatcher busy. */
+  async redirect(topic: string): Promise<void> {
+    const batch = DEVICES.map((device) => this.#record('redirect', `cmd/${device}/open`));
+    const messages = [
+      ...Array.from({ length: 5000 }, (_, index) => ({ key: `${topic}/${index}`, value: '' })),
+      ...batch.map((sent) => ({ value: sent.payload, headers: { 'mqtt.topic': sent.topic } })),
+    ];
+    await this.#producers[0]!.send({ topic, messages: messages.map((each) => ({ ...each, partition: 0 })) });
+    for (const sent of batch) sent.acknowledgedAtMs = performance.now();
+  }
+
   async #publish(choices: Choices): Promise<void> {
     const client = choices.pick(this.#clients);
     const publishes = Array.from({ length: 1 + choices.below(8) }, async () => {
@@ -122,7 +148,7 @@ export class Senders {
         expires: leaf === 'expiring',
       });
       const properties = {
-        ...(sent.expires && { messageExpiryInterval: 1 }),
+        ...(sent.expires && { messageExpiryInterval: EXPIRY_SECONDS }),
         ...(choices.below(2) === 0 && { userProperties: { 'polylog.timestamp': wrongTime(choices) } }),
       };
       sent.wasResent = await client.publish(topic, sent.payload, { qos, retain: sent.retain, properties });

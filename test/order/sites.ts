@@ -1,6 +1,6 @@
 // One node or three, with the shipped settings, behind one interface. Nodes are numbered from 0.
 import { ok } from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel, Partitioners, type Producer, type ProducerConfig } from 'kafkajs';
 import { LONG_LEASES, ProcessCluster } from '../cluster/harness/process-cluster.ts';
@@ -27,6 +27,9 @@ interface Nodes {
   stop(node: number, signal: Signal): Promise<string>;
   /** Starts the node again, and waits until all partitions are in sync. */
   start(node: number, program?: string): Promise<void>;
+  dataDirectories(): string[];
+  /** Appends to every node's configuration, and reloads it. */
+  configure(toml: string): Promise<void>;
   /** Holds the bytes from one node to another, until the returned function is called. */
   block?(from: number, to: number): () => void;
   close(): Promise<void>;
@@ -68,8 +71,8 @@ export class Site {
     return text;
   }
 
-  async createTopic(topic: string, partitions: number): Promise<void> {
-    await this.api('POST', 'topics', { topic, partitions });
+  async createTopic(topic: string, partitions: number, replicationFactor?: number): Promise<void> {
+    await this.api('POST', 'topics', { topic, partitions, replicationFactor });
     await this.#awaitTopic(topic);
   }
 
@@ -103,6 +106,13 @@ export class Site {
 
 export type OpenSite = (toml?: string, program?: string) => Promise<Site>;
 
+async function appendAndReload(configFile: string, httpPort: number, toml: string): Promise<void> {
+  appendFileSync(configFile, toml);
+  const response = await fetch(`http://${addressOf(httpPort)}/api/v1/config:reload`, { method: 'POST' });
+  const text = await response.text();
+  ok(JSON.parse(text).ok, text);
+}
+
 export async function oneNode(toml = '', program = PROGRAM, directory = temporaryDirectory()): Promise<Site> {
   const ports = { mqtt: await freePort(), kafka: await freePort(), http: await freePort() };
   const config = join(directory.path, 'polylog.toml');
@@ -120,6 +130,8 @@ export async function oneNode(toml = '', program = PROGRAM, directory = temporar
     async start(_node, next = program) {
       hub = await startConfiguredHub(directory.path, config, [], next);
     },
+    dataDirectories: () => [hub.dataDirectory],
+    configure: (added) => appendAndReload(config, ports.http, added),
     close: () => hub.kill().then(directory.remove),
   });
 }
@@ -145,6 +157,10 @@ export async function threeProcesses(toml = '', program = PROGRAM): Promise<Site
       await cluster.recover();
       await spreadLeaders();
     },
+    dataDirectories: () => hubs.map(({ dataDirectory }) => dataDirectory),
+    async configure(added) {
+      for (const hub of hubs) await appendAndReload(hub.configFile, hub.port('http'), added);
+    },
     block(from, to) {
       links.block(from + 1, to + 1);
       return () => links.heal();
@@ -157,19 +173,21 @@ export async function threeProcesses(toml = '', program = PROGRAM): Promise<Site
 export async function threeInProcess(toml = ''): Promise<Site> {
   const threePorts = () => Promise.all([freePort(), freePort(), freePort()]);
   const fixed: Record<string, number[]> = { mqtt: await threePorts(), kafka: await threePorts() };
+  let configText = `[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n${withShippedSettings(toml)}`;
   const cluster = await startCluster({
     nodes: 0,
     settings: Object.entries(LONG_LEASES).map(([key, value]) => `cluster.${key}=${value}`),
-    toml: `[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n${withShippedSettings(toml)}`,
+    toml: configText,
   });
-  const start = (node: number) => {
-    const config = cluster.configOf(node + 1);
+  const configOf = (node: number) => {
+    const config = cluster.configOf(node + 1, { toml: configText });
     const listeners = config.listeners.map((listener) => ({
       ...listener,
       port: fixed[listener.name]?.[node] ?? 0,
     }));
-    return cluster.start(node + 1, { ...config, listeners });
+    return { ...config, listeners };
   };
+  const start = (node: number) => cluster.start(node + 1, configOf(node));
   const spreadLeaders = () => cluster.settled().then(() => cluster.electPreferred());
   await Promise.all([0, 1, 2].map(start));
   await spreadLeaders();
@@ -182,6 +200,11 @@ export async function threeInProcess(toml = ''): Promise<Site> {
       return join(cluster.directory, `node-${node + 1}`);
     },
     start: (node) => start(node).then(spreadLeaders),
+    dataDirectories: () => cluster.nodes.map(({ nodeId }) => join(cluster.directory, `node-${nodeId}`)),
+    async configure(added) {
+      configText += added;
+      for (const { broker, nodeId } of cluster.nodes) await broker.reconfigure(configOf(nodeId - 1));
+    },
     close: () => cluster.stop(),
   });
 }

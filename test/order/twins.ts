@@ -129,7 +129,15 @@ export class Twins {
   }
 
   async #misbehave(device: Client): Promise<void> {
-    const action = this.choices.pick(['leave', 'drop', 'stall', 'resume', 'move', 'move'] as const);
+    const action = this.choices.pick([
+      'leave',
+      'drop',
+      'silence',
+      'stall',
+      'resume',
+      'move',
+      'move',
+    ] as const);
     device.receiveMaximum = this.choices.pick([1, 3, 1000]);
     if (action === 'move' || action === 'stall') await device.connect(this.choices.below(3));
     if (action !== 'move') await device[action]();

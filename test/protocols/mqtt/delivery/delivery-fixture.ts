@@ -4,6 +4,7 @@
 import type { IPublishPacket, Packet } from 'mqtt-packet';
 import mqttPacket from 'mqtt-packet';
 import { NO_MAPPINGS } from '../../../../protocols/mapping/mappings.ts';
+import { ALL_TOPICS } from '../../../../protocols/mapping/redirects.ts';
 import { newCounters } from '../../../../protocols/mqtt/counters.ts';
 import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts';
 import { DEFAULT_OPTIONS } from '../../../../protocols/mqtt/options.ts';
@@ -161,6 +162,8 @@ export class DeliveryFixture {
     const tree = new SubscriptionTree<SessionSubscription>();
     const topics = new RecordTopics(new MatchCache<Session>(tree));
     const { hub, counters } = this;
+    // Otherwise every scope is everything.
+    hub.mapping.redirects.addMark(ALL_TOPICS, 'listed');
     this.newReader = () => new RecordReader({ cursor: hub.cursor(), clock: hub.clock, topics });
     this.dispatchers = new Dispatchers({
       settings: this.settings,

@@ -157,7 +157,7 @@ describe('the recipients of a burst', () => {
     const begin = vi.spyOn(CatchUp.prototype, 'begin');
     for (const payload of numbers(count)) plant.send('feed', payload);
     await expectAll(fleet, numbers(count));
-    expect(begin).not.toHaveBeenCalled();
+    expect(begin.mock.calls.length).toBe(0);
   });
 });
 
@@ -231,6 +231,7 @@ describe("while another topic's flush is held", () => {
     await sendCommands(plant, 'start');
     void plant.hub.produce('orders', { value: 'redirected', headers: [['mqtt.topic', 'commands/pump']] });
     void plant.hub.mapping.redirects.add(plant.partition('orders').topicId, 'record', 'commands/pump');
+    plant.hub.arrivals.advance();
     await sendCommands(plant, 'stop');
     plant.partition('orders').flush();
     await expectAll([pump], ['start', 'redirected', 'stop']);
