@@ -1,10 +1,10 @@
 // The Kafka front end: its listeners, connections and coordinators.
 
 import { BufferPool } from '../../storage/base/buffer-pool.ts';
+import { thread } from '../../storage/base/scheduler.ts';
 import { AddressCounts } from '../net/address-counts.ts';
 import { Listener, type Peer } from '../net/listener.ts';
 import type { ClientSocket, SocketSource } from '../net/socket-source.ts';
-import { TurnScheduler } from '../net/turn-scheduler.ts';
 import type {
   FrontEnd,
   GroupAdmin,
@@ -104,8 +104,6 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly #apis: ApiIndex;
   readonly #framePool = new BufferPool(FRAME_POOL_BYTES_MAX);
   readonly #writer = new WireWriter();
-  readonly #turns: TurnScheduler;
-  readonly #responseTurns: TurnScheduler;
   readonly #addresses: AddressCounts;
   readonly #source: SocketSource | undefined;
   readonly #listeners = new Map<string, Listener>();
@@ -121,8 +119,6 @@ export class KafkaFrontEnd implements FrontEnd {
     this.#kafka = { ...kafka, listeners: () => this.listeners() };
     this.counters = kafka.counters;
     this.#apis = new ApiIndex(kafka.apis);
-    this.#turns = new TurnScheduler(kafka.hub.clock);
-    this.#responseTurns = new TurnScheduler(kafka.hub.clock);
     kafka.hub.memory.buffers.requestBytesMax = kafka.settings.requestBytesMax;
     kafka.hub.memory.pressure.caches.add(() => kafka.rangeCache.clear());
     this.#addresses = new AddressCounts(() => kafka.settings.connectionsPerAddressMax);
@@ -262,11 +258,10 @@ export class KafkaFrontEnd implements FrontEnd {
       apis: this.#apis,
       writer: this.#writer,
       framePool: this.#framePool,
-      turns: this.#turns,
-      responseTurns: this.#responseTurns,
       onClosed: (closed) => connections.delete(closed),
     });
     connections.add(connection);
+    thread.scheduler.noteAccepted();
     this.counters.connectionsAccepted++;
   }
 

@@ -16,7 +16,6 @@ import type { BufferBudgets, ConnectionBuffers } from './limits/connection-buffe
 import type { LoginRuleLimits } from './limits/login-rule-limits.ts';
 import type { RefusalPacer } from './limits/refusal-pacer.ts';
 import type { WillLimits } from './limits/will-limits.ts';
-import type { WorkTurns } from './limits/work-turns.ts';
 import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
 import type { Outcomes } from './outcomes/outcomes.ts';
@@ -68,8 +67,6 @@ export interface Context {
   readonly queues: QueueSubscriptions;
   readonly arrivals: Arrivals;
   readonly refusalPacer: RefusalPacer;
-  /** Spreads the disconnects of many clients over several turns of the event loop. */
-  readonly departures: WorkTurns;
   readonly willLimits: WillLimits;
   readonly loginRuleLimits: LoginRuleLimits;
   readonly subscriptionLimits: SubscriptionLimits;

@@ -3,6 +3,7 @@
 
 import { pollSockets } from '../../storage/base/event-loop.ts';
 import { LazyMap } from '../../storage/base/lazy-map.ts';
+import { thread, yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
 import type { ClientStream } from '../net/socket-source.ts';
@@ -62,8 +63,7 @@ const WEBSOCKET_MESSAGE_TOO_LARGE = 'WS_ERR_UNSUPPORTED_MESSAGE_LENGTH';
 /** Shared by all connections, and read directly after `findFrame` has set it. */
 const bounds = { bodyStart: 0, bodyEnd: 0 };
 
-/** The work of ending a session, storing it and publishing its will, in the steps of `WorkTurns`. */
-const DEPARTURE_STEPS = 4000;
+const SMALL_INPUT_BYTES = 4096;
 
 const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
 const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
@@ -252,7 +252,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (this.#state === 'ending' || this.#state === 'closed') return;
     this.#state = 'ending';
     const { session } = this;
-    const turn = session && this.context.departures.take(session.owner, DEPARTURE_STEPS);
+    const turn = session && yieldIfDue('connections', session.owner);
     this.#departure = close;
     if (turn === undefined) this.finishDeparture();
     else {
@@ -336,6 +336,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const nowMs = this.context.hub.clock.now();
     this.pauseMs = nowMs - this.receivedAtMs;
     this.receivedAtMs = nowMs;
+    if (chunk.length <= SMALL_INPUT_BYTES) thread.scheduler.noteSmallRequest(this.pauseMs);
     this.context.counters.bytesReceived += chunk.length;
     this.#input.push(chunk);
     const bufferedBytes = this.#input.length;

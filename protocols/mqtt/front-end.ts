@@ -37,7 +37,6 @@ import { LoginRuleLimits } from './limits/login-rule-limits.ts';
 import { OutputBudget } from './limits/output-budget.ts';
 import { RefusalPacer } from './limits/refusal-pacer.ts';
 import { WillLimits } from './limits/will-limits.ts';
-import { WorkTurns } from './limits/work-turns.ts';
 import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
@@ -370,8 +369,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       resumption: {
         hub,
         reader: catchUpReader,
-        copiesOf: (session, inFlight) =>
-          new RetainedCopies(session, inFlight, { hub, retained, routes, turns: dispatchers.turns }),
+        copiesOf: (session, inFlight) => new RetainedCopies(session, inFlight, { hub, retained, routes }),
       },
       settings: options,
     });
@@ -396,7 +394,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
       options,
       mappings,
       topics,
-      slicer: retained.slicer,
       userOf: (id) =>
         clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.connections[0]?.user,
       refreshOffsets: () => hub.cluster.multiNode?.dataPlane.refreshOffsets(),
@@ -449,7 +446,6 @@ class ListeningFrontEnd implements MqttFrontEnd {
         hub.clock,
         hub.cluster.multiNode && new AdmissionProbe(hub.clock, async () => retained.settled()),
       ),
-      departures: new WorkTurns(),
       willLimits: new WillLimits(hub, options),
       refusalPacer: new RefusalPacer(hub),
       subscriptionLimits: new SubscriptionLimits({

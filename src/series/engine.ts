@@ -1,6 +1,5 @@
 // The state that a node's series queries share. It holds no thread and no buckets until the first query.
 import { RedirectBackfill } from '../../protocols/mapping/redirect-backfill.ts';
-import { TurnScheduler } from '../../protocols/net/turn-scheduler.ts';
 import type { Hub, MetricSink, Partition } from '../../protocols/port/index.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { startWorker } from '../../storage/base/start-worker.ts';
@@ -24,7 +23,6 @@ export class SeriesEngine {
   readonly extracts: ExtractStore;
   readonly builder: ExtractBuilder;
   readonly redirects: RedirectBackfill;
-  readonly turns: TurnScheduler;
   readonly counters = { scannedBytes: 0, complete: 0, partial: 0, abandoned: 0 };
   readonly #configIds = new WeakMap<object, number>();
   #nextConfigId = 0;
@@ -45,7 +43,6 @@ export class SeriesEngine {
     this.extracts = new ExtractStore(hub, diskBytesMax);
     this.builder = new ExtractBuilder(hub, this.extracts, new ScanThreads(1, start, clock));
     this.redirects = new RedirectBackfill(hub);
-    this.turns = new TurnScheduler(clock);
   }
 
   /**

@@ -11,6 +11,7 @@ import type {
   ReadResult,
   ValueDecoder,
 } from '../../protocols/port/index.ts';
+import { yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ReadingsRule } from '../config/history.ts';
 import type { Block } from './block.ts';
 import type { PackedBuckets } from './buckets.ts';
@@ -98,7 +99,7 @@ export class RunningQuery {
 
   /** Returns undefined while the owner's share of the event loop lasts. */
   waitForTurn(): Promise<void> | undefined {
-    return this.engine.turns.wait(this.owner);
+    return yieldIfDue('queries', this.owner);
   }
 
   mayRead(mqttTopic: string, kafkaTopic: string): boolean {

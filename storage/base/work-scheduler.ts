@@ -90,6 +90,8 @@ export class WorkScheduler {
   #group: Group | undefined;
   #owner: string | undefined;
   #pieceStartMs = 0;
+  /** A piece can pass the rest of its slice to work that it causes. */
+  #sliceStartMs = 0;
   #isJustResumed = false;
 
   constructor(loop: EventLoop) {
@@ -104,17 +106,21 @@ export class WorkScheduler {
   mayRun(kind: WorkKind, owner: string | undefined): boolean {
     const nowMs = this.#loop.now();
     const budgetMs = this.#budgetAt(nowMs);
-    const pieceMs = this.#group === undefined ? 0 : nowMs - this.#pieceStartMs;
-    const hasBudget = this.#spentMs + pieceMs < budgetMs;
-    if (this.#group?.kind === kind && this.#owner === owner) {
+    const running = this.#group;
+    const hasTime =
+      this.#spentMs + (running === undefined ? 0 : nowMs - this.#pieceStartMs) < budgetMs &&
+      (this.#waitingCount === 0 || (running !== undefined && nowMs - this.#sliceStartMs < budgetMs / 2));
+    if (running?.kind === kind && this.#owner === owner) {
       const mustProgress = this.#isJustResumed;
       this.#isJustResumed = false;
-      return mustProgress || (hasBudget && (this.#waitingCount === 0 || pieceMs < budgetMs / 2));
+      return mustProgress || hasTime;
     }
-    if (!hasBudget || this.#waitingCount > 0) return false;
-    this.#openTurn(nowMs);
-    if (this.#group === undefined) this.#loop.afterTask(this.#onInlinePieceEnd);
-    this.#endPiece(nowMs);
+    if (!hasTime || this.hasWaiting(kind, owner)) return false;
+    if (running === undefined) {
+      this.#openTurn(nowMs);
+      this.#sliceStartMs = nowMs;
+      this.#loop.afterTask(this.#onInlinePieceEnd);
+    } else this.#endPiece(nowMs);
     this.#startPiece(this.#byKind.get(kind)!, owner, nowMs);
     return true;
   }
@@ -194,6 +200,7 @@ export class WorkScheduler {
     this.#waitingCount--;
     this.#virtualMs = Math.max(this.#virtualMs, group.virtualMs);
     this.#startPiece(group, owner, nowMs);
+    this.#sliceStartMs = nowMs;
     this.#isJustResumed = true;
     this.#loop.afterTask(this.#resumeNext);
     resume();

@@ -1,12 +1,11 @@
 // Resolves subscription regexes to topic names, excluding internal topics. Matching is time-sliced so that an expensive
 // regex does not block the event loop.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Hub } from '../../port/index.ts';
 import { compileTopicRegex, type TopicPattern } from './consumer/topic-regex.ts';
 
-const TIME_SLICE_MS = 4;
 /** After this long, the remaining topics are treated as not matching. */
 const MATCH_TIMEOUT_MS = 2_000;
 
@@ -49,16 +48,13 @@ export class RegexResolver {
     const { clock, log } = this.#hub;
     const matchingNames: string[] = [];
     const startMs = clock.monotonic();
-    let sliceStartMs = startMs;
     for (const name of names) {
       if (pattern(name)) matchingNames.push(name);
-      if (clock.monotonic() - sliceStartMs < TIME_SLICE_MS) continue;
       if (clock.monotonic() - startMs > MATCH_TIMEOUT_MS) {
         log.warn('topic-regex-too-slow', { regex, matched: matchingNames.length });
         break;
       }
-      await nextTurn();
-      sliceStartMs = clock.monotonic();
+      if (!mayRun('requests')) await nextSlice('requests');
     }
     return matchingNames;
   }

@@ -1,6 +1,7 @@
 // Charges one connection's memory and time to its owner.
 import type { BufferAccount, ClientBuffers } from '../../../storage/base/client-buffers.ts';
-import type { TurnScheduler } from '../../net/turn-scheduler.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
+import type { WorkKind } from '../../../storage/base/work-scheduler.ts';
 import type { CallResources } from '../api.ts';
 
 /** A handler's results take about as much memory as the decoded request, twice over. */
@@ -8,7 +9,6 @@ const DECODED_COPIES = 3;
 
 export class ConnectionResources {
   readonly account: BufferAccount;
-  readonly turns: TurnScheduler;
   owner: string;
   /** Bytes held by requests that have no response yet. */
   requestBytes = 0;
@@ -16,11 +16,9 @@ export class ConnectionResources {
 
   constructor(
     buffers: ClientBuffers,
-    turns: TurnScheduler,
     { owner, onEvicted }: { readonly owner: string; readonly onEvicted: () => void },
   ) {
     this.account = buffers.open(owner, onEvicted);
-    this.turns = turns;
     this.owner = owner;
   }
 
@@ -29,8 +27,8 @@ export class ConnectionResources {
     this.account.setOwner(owner);
   }
 
-  begin(frameBytes: number): RequestResources {
-    return new RequestResources(this, frameBytes);
+  begin(frameBytes: number, kind: WorkKind): RequestResources {
+    return new RequestResources(this, frameBytes, kind);
   }
 
   /** @param bufferBytes the memory held outside requests */
@@ -42,11 +40,13 @@ export class ConnectionResources {
 
 export class RequestResources implements CallResources {
   readonly #connection: ConnectionResources;
+  readonly #kind: WorkKind;
   #requestBytes: number;
   #heldBytes = 0;
 
-  constructor(connection: ConnectionResources, frameBytes: number) {
+  constructor(connection: ConnectionResources, frameBytes: number, kind: WorkKind) {
     this.#connection = connection;
+    this.#kind = kind;
     this.#requestBytes = frameBytes;
     connection.requestBytes += frameBytes;
   }
@@ -67,7 +67,7 @@ export class RequestResources implements CallResources {
   }
 
   yieldIfDue(): Promise<void> | undefined {
-    return this.#connection.turns.wait(this.#connection.owner);
+    return yieldIfDue(this.#kind, this.#connection.owner);
   }
 
   /** Call once, when the response has been written. */

@@ -6,7 +6,9 @@
 // dispatching requests and then pauses the socket. They also count towards the owner's share of the memory budget.
 
 import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
+import { defer, mayRun, thread } from '../../../storage/base/scheduler.ts';
 import { timers } from '../../../storage/base/timers.ts';
+import type { WorkKind } from '../../../storage/base/work-scheduler.ts';
 import { resourceOwner } from '../../access/owners.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../access/stale-security.ts';
 import { plainAddress } from '../../net/address-list.ts';
@@ -14,7 +16,6 @@ import { readChunks } from '../../net/direct-reads.ts';
 import type { Peer } from '../../net/listener.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import type { ClientSocket } from '../../net/socket-source.ts';
-import type { TurnScheduler } from '../../net/turn-scheduler.ts';
 import type { Histogram, Hub, ListenerSecurity } from '../../port/index.ts';
 import {
   type Api,
@@ -44,6 +45,9 @@ const SMALL_REQUEST_BYTES = 64 * 1024;
 const RESPONSE_BYTES_MAX = 64 * 1024 * 1024;
 /** Responses are written in parts of about this size, so that the memory budget sees each part. */
 const FLUSH_BYTES_MAX = 1024 * 1024;
+/** A Produce request is bulk work if it has this many bytes together with the connection's unanswered ones. */
+const BULK_PRODUCE_BYTES = 16 * 1024;
+const PRODUCE_API_KEY = 0;
 const FETCH_API_KEY = 1;
 const API_VERSIONS_API_KEY = 18;
 /**
@@ -69,8 +73,6 @@ export interface ConnectionOptions {
   /** Shared by all connections, which is safe because responses are encoded and written synchronously. */
   readonly writer: WireWriter;
   readonly framePool: BufferPool;
-  readonly turns: TurnScheduler;
-  readonly responseTurns: TurnScheduler;
   readonly security: ListenerSecurity;
   onClosed(connection: Connection): void;
 }
@@ -144,6 +146,7 @@ export class Connection {
   #discardsInput = false;
   #isClosed = false;
   #lastActivityMs: number;
+  #lastProduceMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: ConnectionOptions) {
     const { socket, kafka, listener, peer, security } = options;
@@ -168,7 +171,7 @@ export class Connection {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#dispatchRequests();
     });
-    this.#resources = new ConnectionResources(kafka.hub.memory.buffers, options.turns, {
+    this.#resources = new ConnectionResources(kafka.hub.memory.buffers, {
       owner: resourceOwner(kafka.hub.access, this.#authentication.principal),
       onEvicted: () => {
         this.#fail('memory budget exceeded by incomplete requests or unread responses');
@@ -246,13 +249,13 @@ export class Connection {
         this.#waitsForQuota(this.#nextRequest)
       )
         break;
-      const nowMs = this.#hub.clock.monotonic();
+      const kind = this.#kindOf(this.#nextRequest);
       // A producer with acks=0 may disconnect after its last request, which would be lost by waiting.
       const mayWait = this.#nextRequest.api.overlaps !== 'same-api' || !this.#socket.readableEnded;
-      if (mayWait && this.#waitsForTurn(nowMs)) break;
+      if (mayWait && this.#waitsForTurn(kind)) break;
       const request = this.#nextRequest;
       this.#nextRequest = undefined;
-      this.#dispatch(request, nowMs);
+      this.#dispatch(request, kind);
     }
     this.#isDispatching = false;
     this.#reportMemory();
@@ -275,13 +278,19 @@ export class Connection {
     );
   }
 
-  #waitsForTurn(nowMs: number): boolean {
+  #kindOf({ api, frameBytes }: Request): WorkKind {
+    if (api.key === FETCH_API_KEY) return 'fetch';
+    return api.key === PRODUCE_API_KEY && frameBytes + this.#heldBytes >= BULK_PRODUCE_BYTES
+      ? 'produce'
+      : 'requests';
+  }
+
+  #waitsForTurn(kind: WorkKind): boolean {
     if (this.#isWaitingForTurn) return true;
-    const { turns } = this.#options;
     const { owner } = this.#resources;
-    if (turns.mayRun(owner, nowMs)) return false;
+    if (mayRun(kind, owner)) return false;
     this.#isWaitingForTurn = true;
-    turns.defer(owner, () => {
+    defer(kind, owner, () => {
       this.#isWaitingForTurn = false;
       this.#dispatchRequests();
     });
@@ -317,7 +326,7 @@ export class Connection {
     if (!this.#isBlocked() && !this.#isHandlerRunning) {
       if (heldBytes < SMALL_REQUEST_BYTES) return false;
       // Node would otherwise read up to 2 MiB from each of the owner's sockets in one iteration.
-      return !account.mayGrow(this.#onRoom) || this.#waitsForTurn(this.#hub.clock.monotonic());
+      return !account.mayGrow(this.#onRoom) || this.#waitsForTurn('produce');
     }
     if (heldBytes < LOGIN_BYTES_MAX) return false;
     return heldBytes >= READ_AHEAD_BYTES_MAX || !this.#authentication.isComplete || account.room() === 0;
@@ -384,7 +393,7 @@ export class Connection {
     this.#resources.setOwner(resourceOwner(this.#hub.access, this.#authentication.principal));
   }
 
-  #dispatch({ header, api, body, frameBytes, pooledBuffer }: Request, nowMs: number): void {
+  #dispatch({ header, api, body, frameBytes, pooledBuffer }: Request, kind: WorkKind): void {
     if (hasStaleSecurity(this.#hub)) {
       this.abort(STALE_SECURITY_MESSAGE);
       return;
@@ -394,8 +403,13 @@ export class Connection {
       return;
     }
     this.#chargeToUser();
+    const nowMs = this.#hub.clock.monotonic();
+    if (api.key === PRODUCE_API_KEY) {
+      if (kind === 'requests') thread.scheduler.noteSmallRequest(nowMs - this.#lastProduceMs);
+      this.#lastProduceMs = nowMs;
+    }
     const slot: ResponseSlot = {
-      resources: this.#resources.begin(frameBytes),
+      resources: this.#resources.begin(frameBytes, kind),
       isFetch: api.key === FETCH_API_KEY,
       correlationId: header.correlationId,
       timings: this.#options.kafka.timings.of(api),
@@ -536,18 +550,14 @@ export class Connection {
     this.#dispatchRequests();
   }
 
-  /**
-   * A fetch is encoded when its response is sent, and one append can complete the fetches of many connections. They have
-   * their own time slice, so that the owner's requests do not delay them.
-   */
+  /** A fetch is encoded when its response is sent, and one append can complete the fetches of many connections. */
   #defersFlush(): boolean {
     const [slot] = this.#responseQueue;
     if (slot?.isReady !== true || !slot.isFetch) return false;
-    const { responseTurns } = this.#options;
     const { owner } = this.#resources;
-    if (responseTurns.mayRun(owner, this.#hub.clock.monotonic())) return false;
+    if (mayRun('fetch', owner)) return false;
     this.#isFlushScheduled = true;
-    responseTurns.defer(owner, () => this.#flush());
+    defer('fetch', owner, () => this.#flush());
     return true;
   }
 

@@ -5,7 +5,6 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { namedTopicsOf } from '../../mapping/reach.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
-import { WorkTurns } from '../limits/work-turns.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
 import { PASSES_MAX } from '../reader/queue-reader.ts';
 import { Queues, type QueuesOptions } from '../reader/queues.ts';
@@ -55,7 +54,6 @@ const BURST_PASSES_MAX = 2;
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
 export class Dispatchers {
-  readonly turns = new WorkTurns();
   /** Includes every session and shared group that has a backlog. */
   readonly lagging = new Set<Session>();
   readonly queues: Queues;
@@ -69,7 +67,7 @@ export class Dispatchers {
 
   constructor(options: DispatchersOptions) {
     const readers = new ReaderPool(options.createReader);
-    const reading = { ...options, readers, turns: this.turns, keptRanges: { usedBytes: 0 } };
+    const reading = { ...options, readers, keptRanges: { usedBytes: 0 } };
     this.queues = new Queues(reading);
     this.#backlogSources = new BacklogSources(this.#dispatchers, options.hub);
     const { scopes } = mappingOf(options.hub);

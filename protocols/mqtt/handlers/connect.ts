@@ -1,6 +1,7 @@
 // CONNECT (section 3.1) and CONNACK. CONNACK waits until a persistent session or a will is on disk.
 
 import { assert } from '../../../storage/base/assert.ts';
+import { hasWaiting, nextSlice } from '../../../storage/base/scheduler.ts';
 import { ownerOf } from '../../access/owners.ts';
 import { extendPrincipal } from '../../access/principals.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../access/stale-security.ts';
@@ -40,8 +41,6 @@ import { connectRejectionError } from '../transports/rejection.ts';
 const KEEP_ALIVE_MS_PER_SECOND = 1500;
 /** An outbound topic alias takes about a quarter of the memory of a cached route. */
 const ALIASES_PER_CACHE_ENTRY = 4;
-/** The work of starting a session, in the steps of `WorkTurns`. */
-const ARRIVAL_STEPS = 4000;
 
 export function handleConnect(
   client: Client,
@@ -200,7 +199,7 @@ function accept(
   const check = (): Promise<void> | undefined =>
     will && client.isAwaitingConnect ? checkWill(context, connect, will) : undefined;
   // A device can return under a new client ID, and its old will must precede its new messages.
-  const departed = context.departures.takeIfWaiting(owner, ARRIVAL_STEPS);
+  const departed = hasWaiting('connections', owner) ? nextSlice('connections', owner) : undefined;
   const wait = (quotaWait?.then(() => departed) ?? departed)?.then(check) ?? check();
   const start = () => startSession(connect);
   const admit = () => (principal.inProcess ? start() : context.arrivals.admit(owner, client, start));

@@ -42,7 +42,7 @@ export const subscribeHandler: PacketHandler = {
   type: PACKET_TYPE.SUBSCRIBE,
   name: 'SUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
-    const turn = awaitTurn(client, end - start);
+    const turn = awaitTurn(client);
     if (turn !== undefined) return turn;
     const { session } = client;
     const progress =

@@ -15,7 +15,7 @@ export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,
   name: 'UNSUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
-    const turn = awaitTurn(client, end - start);
+    const turn = awaitTurn(client);
     if (turn !== undefined) return turn;
     const { session, context } = client;
     const preparing = preparedClients.delete(client)

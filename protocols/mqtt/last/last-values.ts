@@ -1,5 +1,6 @@
 // The last values of a node: runs the index while `mqtt.last_values` is set, and answers queries from it.
 import { FairShare } from '../../../storage/base/fair-share.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
 import type {
@@ -33,8 +34,6 @@ export interface LastValuesOptions extends Pick<IndexOptions, 'mappings' | 'user
   readonly hub: Hub;
   readonly options: MqttOptions;
   readonly topics: RecordTopics<Session>;
-  /** Shares the event loop among users; see retained/time-slicer.ts. */
-  readonly slicer: { begin(owner: Owner): Promise<void>; end(): void };
   /** Waits until this node knows of every acknowledged write. Resolves with the partitions for which that failed. */
   refreshOffsets(): Promise<readonly Partition[]> | undefined;
 }
@@ -152,13 +151,8 @@ export class LastValues implements MqttLastValues {
 
   /** Runs short synchronous work in the owner's next turn. */
   async inSlice<Result>(owner: Owner, work: () => Result): Promise<Result> {
-    const { slicer } = this.#options;
-    await slicer.begin(owner);
-    try {
-      return work();
-    } finally {
-      slicer.end();
-    }
+    await nextSlice('retained', owner);
+    return work();
   }
 
   async read(

@@ -1,7 +1,8 @@
 // Makes packets that change subscriptions wait for their user's turn, and splits a large SUBSCRIBE over several turns.
+
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { ConnectedClient, HandlerResult } from '../client.ts';
 
-const STEPS_PER_BYTE = 20;
 /** A portion ends with the filter that reaches either limit. */
 const PORTION_FILTERS = 1000;
 const PORTION_CHARACTERS = 32 * 1024;
@@ -9,11 +10,9 @@ const PORTION_CHARACTERS = 32 * 1024;
 const admittedClients = new WeakSet<ConnectedClient>();
 
 /** Returns a promise if the packet must be deferred. It is then admitted when it is handled again. */
-export function awaitTurn(client: ConnectedClient, packetBytes: number): HandlerResult {
+export function awaitTurn(client: ConnectedClient): HandlerResult {
   if (admittedClients.delete(client)) return undefined;
-  return client.context.dispatchers.turns
-    .take(client.session.owner, packetBytes * STEPS_PER_BYTE)
-    ?.then(() => admittedClients.add(client));
+  return yieldIfDue('requests', client.session.owner)?.then(() => admittedClients.add(client));
 }
 
 /** The requests from `start` on that are handled in one turn. */

@@ -62,7 +62,7 @@ async function catchUp(
   const { resumption, dispatchers } = options;
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-    const resendOptions = { sourceOf, turns: dispatchers.turns, ...resumption };
+    const resendOptions = { sourceOf, ...resumption };
     let postponed = await resendInFlight(session, inFlight, resendOptions);
     while (postponed.entries.length > 0 && !session.closed) {
       session.lag?.start(postponed.partitions);

@@ -1,10 +1,10 @@
 // Resends a resumed session's in-flight messages in their original order (section 4.4), before catch-up starts.
 // On a single node, those of a failed partition are postponed, and the other partitions overtake them.
 
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import { isStateClosed } from '../errors.ts';
-import type { WorkTurns } from '../limits/work-turns.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
@@ -14,9 +14,6 @@ import type { Delivery } from '../subscriptions/deliveries.ts';
 import { scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 
-/** Allows for testing each filter. */
-const STEPS_PER_SUBSCRIPTION = 16;
-
 export interface InFlightCopies {
   /** Returns undefined unless the message is still retained. Rejects if the retained table cannot be read. */
   read(position: LogPosition): Promise<{ message: MessageView; kafkaTopic: string } | undefined>;
@@ -24,7 +21,6 @@ export interface InFlightCopies {
 
 export interface ResumptionOptions {
   readonly hub: Hub;
-  readonly turns: WorkTurns;
   readonly reader: RecordReader;
   copiesOf(session: Session, inFlight: readonly LogPosition[]): InFlightCopies;
   sourceOf(position: LogPosition): LogSource | undefined;
@@ -74,7 +70,7 @@ async function resendWhenAllowed(
 ): Promise<'failed' | undefined> {
   // Other messages must not fill the window while the record is read.
   session.inFlight.endPostponement(entry.packetId);
-  const turn = options.turns.take(session.owner, STEPS_PER_SUBSCRIPTION * session.subscriptions.size);
+  const turn = yieldIfDue('backlog', session.owner);
   if (turn !== undefined) await turn;
   for (;;) {
     while (!session.canResend && !session.closed) await session.waitForCapacity();

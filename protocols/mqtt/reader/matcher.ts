@@ -1,6 +1,7 @@
 // Matches records against one subscriber's filters, at a cost that does not depend on the other subscribers.
+
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Owner } from '../../access/owners.ts';
-import type { WorkTurns } from '../limits/work-turns.ts';
 import { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { findDelivery, hasFewFilters, scanSteps, scanSubscriptions } from '../subscriptions/deliveries.ts';
@@ -25,11 +26,10 @@ export interface QueueOwner extends Subscriber {
 
 export interface MatcherOptions {
   readonly tree: { readonly version: number };
-  readonly turns: WorkTurns;
 }
 
-/** Matching steps are taken from a turn in portions of at least this size. */
-const STEPS_MIN = 5000;
+/** A matching step takes about 50 ns. */
+const STEPS_PER_CHECK = 2000;
 /**
  * Any change of subscriptions outdates the cached matches, and a new match visits every subscriber of its topic. So for
  * this many records after a change, a session tests its own filters. Otherwise a returning fleet would be quadratic.
@@ -41,9 +41,7 @@ export class Matcher {
   /** Undefined for a stored session, whose filters are not in the subscription tree. */
   readonly #session: Session | undefined;
   readonly #options: MatcherOptions;
-  /** Matching steps that have been taken from a turn and not used yet. */
-  #creditSteps = 0;
-  #wantedSteps = 0;
+  #uncheckedSteps = 0;
   /** The highest offset at which a subscription starts in the partition being read; −1 until it is needed. */
   #lastStart = -1;
   #treeVersion = -1;
@@ -87,13 +85,13 @@ export class Matcher {
       const delivery = findDelivery(match, session);
       if (!delivery || !this.#predatesSubscription(source, offset)) return delivery;
     }
-    if (!this.#tryPay(scanSteps(this.#subscriber, match.topic))) return 'costly';
+    if (!this.#mayScan(scanSteps(this.#subscriber, match.topic))) return 'costly';
     return this.#scan(match.topic, source, offset);
   }
 
   async waitForTurn(): Promise<void> {
-    await this.#options.turns.take(this.#subscriber.owner, this.#wantedSteps);
-    this.#creditSteps = this.#wantedSteps;
+    await nextSlice('backlog', this.#subscriber.owner);
+    this.#uncheckedSteps = 0;
   }
 
   #scan(topic: string, source: LogSource, offset: number): Delivery<unknown> | undefined {
@@ -112,13 +110,12 @@ export class Matcher {
     return offset < this.#lastStart;
   }
 
-  #tryPay(steps: number): boolean {
-    if (this.#creditSteps < steps) {
-      this.#wantedSteps = Math.max(steps, STEPS_MIN);
-      if (!this.#options.turns.tryTake(this.#wantedSteps)) return false;
-      this.#creditSteps = this.#wantedSteps;
+  #mayScan(steps: number): boolean {
+    if (this.#uncheckedSteps >= STEPS_PER_CHECK) {
+      if (!mayRun('backlog', this.#subscriber.owner)) return false;
+      this.#uncheckedSteps = 0;
     }
-    this.#creditSteps -= steps;
+    this.#uncheckedSteps += steps;
     return true;
   }
 }

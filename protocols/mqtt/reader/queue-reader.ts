@@ -2,7 +2,7 @@
 // topic index reports, and hands each matching message to a consumer with its verdict. It works in bounded passes, so a
 // queue that is not being read soon holds only offsets.
 import { assert } from '../../../storage/base/assert.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { mayRun, nextSlice, yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
@@ -30,9 +30,7 @@ const NEARBY_OFFSETS = 256;
 const EXCERPT_CANDIDATES_MAX = 8;
 /** Records are scanned without the index if at least one in this many is known to match. */
 const SCANNED_RECORDS_PER_MATCH = 16;
-/** The work of one read, in the steps of limits/work-turns.ts. */
-const STEPS_PER_READ = 100;
-const BYTES_PER_STEP = 32;
+const RECORDS_PER_CHECK = 128;
 
 export interface QueueReaderOptions extends MatcherOptions {
   readonly hub: Hub;
@@ -70,7 +68,7 @@ export interface QueueConsumer {
 }
 
 /** `preceded`: another partition may have an earlier message. `costly`: matching must wait for the user's turn. */
-type Stop = 'preceded' | 'refused' | 'costly' | Promise<boolean>;
+type Stop = 'paused' | 'preceded' | 'refused' | 'costly' | Promise<boolean>;
 type Offer = Stop | 'taken' | 'unrelated';
 
 export class QueueReader {
@@ -90,6 +88,7 @@ export class QueueReader {
   /** Whether the last matching record had an arrival stamp. */
   #isStamped = true;
   #isInPass = false;
+  #offerCount = 0;
 
   constructor(subscriber: QueueOwner, consumer: QueueConsumer, options: QueueReaderOptions) {
     this.#subscriber = subscriber;
@@ -172,18 +171,15 @@ export class QueueReader {
 
   async #merge(): Promise<'refused' | 'costly' | undefined> {
     let bytesRead = 0;
-    let yieldAtBytes = PASS_BYTES / 4;
     for (let cursor = this.#merged.first; cursor !== undefined; cursor = this.#merged.first) {
       const open = this.#ranges.get(cursor);
       if (open !== undefined) {
         const stop = this.#consume(cursor, open);
         if (stop === 'refused' || stop === 'costly') return stop;
         if (stop instanceof Promise && !(await this.#finishTake(cursor, stop))) return 'refused';
-      } else if (bytesRead >= yieldAtBytes) {
-        await nextTurn();
-        if (bytesRead >= PASS_BYTES) break;
-        yieldAtBytes = bytesRead + PASS_BYTES / 4;
-      } else if (this.#consumer.isHeld?.(cursor.source)) this.#merged.delete(cursor);
+        if (stop === 'paused') await nextSlice('backlog', this.#subscriber.owner);
+      } else if (bytesRead >= PASS_BYTES) break;
+      else if (this.#consumer.isHeld?.(cursor.source)) this.#merged.delete(cursor);
       else if (this.#seek(cursor)) bytesRead += await this.#read(cursor);
       else if (cursor.heapIndex >= 0) break;
     }
@@ -273,7 +269,7 @@ export class QueueReader {
 
   /** Opens the range at the cursor's candidate. Returns the number of bytes to charge to the pass. */
   async #read(cursor: QueueCursor): Promise<number> {
-    const { hub, mappings, followBytesMax, turns } = this.#options;
+    const { hub, mappings, followBytesMax } = this.#options;
     const { source, offset, window } = cursor;
     const { partition } = source;
     const nearby = window!.count(offset, offset + NEARBY_OFFSETS, this.#selectionIn(window!, cursor));
@@ -295,8 +291,7 @@ export class QueueReader {
         this.#consumer.onUnreadable();
       }
     }
-    const { owner, subscriptions } = this.#subscriber;
-    const turn = turns.take(owner, STEPS_PER_READ + 4 * subscriptions.size + bytes / BYTES_PER_STEP);
+    const turn = yieldIfDue('backlog', this.#subscriber.owner);
     if (turn !== undefined) await turn;
     return bytes;
   }
@@ -328,6 +323,10 @@ export class QueueReader {
     try {
       while (cursor.offset < end && record.next(cursor.offset) && record.offset < end) {
         cursor.offset = record.offset;
+        if (++this.#offerCount % RECORDS_PER_CHECK === 0 && !mayRun('backlog', this.#subscriber.owner)) {
+          record.unread();
+          return 'paused';
+        }
         // Where partitions alternate, asking first saves matching each record twice.
         const result: Offer =
           followsMatch && isPreceded(cursor, record.stamp, stampMax)

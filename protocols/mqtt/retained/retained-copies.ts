@@ -1,7 +1,8 @@
 // Finds in-flight messages in the retained table, which keeps a message after its source record has been deleted.
+
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub } from '../../port/index.ts';
-import type { WorkTurns } from '../limits/work-turns.ts';
 import type { InFlightCopies } from '../persistence/resumption.ts';
 import type { Routes } from '../publish/routes.ts';
 import { MessageView } from '../records/message-view.ts';
@@ -12,12 +13,10 @@ import { encodeTopic } from './retained-delivery.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import type { RetainedTopic } from './topic-index.ts';
 
-const NODES_PER_TURN = 1000;
-const STEPS_PER_NODE = 8;
+const NODES_PER_CHECK = 1000;
 
 interface RetainedCopiesOptions {
   readonly hub: Hub;
-  readonly turns: WorkTurns;
   readonly retained: RetainedMessages;
   readonly routes: Routes;
 }
@@ -51,7 +50,7 @@ export class RetainedCopies implements InFlightCopies {
 
   /** A session stores only the positions of its messages, so this walks the matches of its filters, once. */
   async #search(): Promise<Map<string, RetainedTopic>> {
-    const { retained, turns } = this.#options;
+    const { retained } = this.#options;
     const session = this.#session;
     const wanted = new Set(this.#inFlight.map(keyOf));
     const topics = new Map<string, RetainedTopic>();
@@ -59,11 +58,10 @@ export class RetainedCopies implements InFlightCopies {
     for (const filter of session.subscriptions.keys()) {
       if (isShared(filter)) continue;
       for (const walk = retained.walk(filter); !walk.ended && wanted.size > 0 && !session.closed; ) {
-        const { steps } = walk;
-        const topic = walk.next(NODES_PER_TURN);
+        const topic = walk.next(NODES_PER_CHECK);
         const key = topic?.entry && keyOfOrigin(topic.entry);
         if (key !== undefined && wanted.delete(key)) topics.set(key, topic!);
-        await turns.take(session.owner, STEPS_PER_NODE * (1 + walk.steps - steps));
+        await yieldIfDue('retained', session.owner);
       }
     }
     return topics;

@@ -1,6 +1,7 @@
 // Sends a client the retained messages that match its new subscriptions. It works in small time-sliced batches under
 // the client's flow control, so memory use does not depend on the number of matches.
 
+import { mayRun, nextSlice, yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { Clock, Logger, Topics } from '../../port/index.ts';
@@ -192,14 +193,16 @@ export class RetainedDelivery implements RetainedSender {
     const { clock, retained } = this.#options;
     let deadlineMs: number | undefined;
     while (this.#isSubscribed(progress)) {
-      await retained.slicer.begin(this.#options.session.owner);
+      const { owner } = this.#options.session;
+      await retained.deliveryReads.acquire(owner);
       try {
+        await nextSlice('retained', owner);
         return await this.#readNext(cursor, progress);
       } catch (error) {
         deadlineMs ??= clock.monotonic() + LEADER_WAIT_MS;
         if (!isStateClosed(error) || clock.monotonic() >= deadlineMs) throw error;
       } finally {
-        retained.slicer.end(cursor.ended);
+        retained.deliveryReads.release();
       }
       await delay(clock, RETRY_DELAY_MS);
     }
@@ -260,8 +263,7 @@ export class RetainedDelivery implements RetainedSender {
 
   /** Returns the next unexpired topics of the snapshot. */
   #nextTopics(walk: TopicWalk, snapshot: RetainedSnapshot): UnsentTopic[] {
-    const { clock, retained } = this.#options;
-    const { slicer } = retained;
+    const { clock, session } = this.#options;
     const topics: UnsentTopic[] = [];
     let bytes = 0;
     const stepsEnd = walk.steps + STEPS_PER_SLICE;
@@ -277,7 +279,7 @@ export class RetainedDelivery implements RetainedSender {
       }
       if (walk.ended) break;
       if (walk.steps < checkAtStep) continue;
-      if (slicer.isSliceExpired) break;
+      if (!mayRun('retained', session.owner)) break;
       checkAtStep = walk.steps + STEPS_PER_TIME_CHECK;
     }
     return topics;
@@ -296,7 +298,6 @@ export class RetainedDelivery implements RetainedSender {
   /** @param batch a prefix of `progress.unsent` */
   async #send(progress: RetainedFilterProgress, batch: readonly MatchedMessage[]): Promise<void> {
     const { session } = this.#options;
-    const { slicer } = this.#options.retained;
     let sentCount = 0;
     try {
       while (sentCount < batch.length && this.#isSubscribed(progress)) {
@@ -306,9 +307,7 @@ export class RetainedDelivery implements RetainedSender {
         if (stored === undefined || state?.version !== version) sentCount++;
         else if (session.hasCapacity && this.#deliver(stored, state.entry!, progress.request)) sentCount++;
         else await session.waitForCapacity();
-        if (sentCount % SENDS_PER_TIME_CHECK !== 0 || !slicer.isSliceExpired) continue;
-        await slicer.begin(session.owner);
-        slicer.end();
+        if (sentCount % SENDS_PER_TIME_CHECK === 0) await yieldIfDue('retained', session.owner);
       }
     } finally {
       progress.unsent = progress.unsent.slice(sentCount);

@@ -1,6 +1,7 @@
 // Retained messages (section 3.3.1.3). They are kept in a separate state table, independent of log retention, until
 // they are replaced, cleared or expired.
 
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { ShortageReserve } from '../../../storage/base/shortage-reserve.ts';
 import { correctedMs } from '../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../access/owners.ts';
@@ -32,10 +33,11 @@ import { indexBytesOf, type RetainedCharge } from './retained-usage.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTailer } from './tailer.ts';
-import { TimeSlicer } from './time-slicer.ts';
 import { type TopicCount, TopicCounts } from './topic-counts.ts';
 import type { RetainedEntry, RetainedTopic, TopicWalk } from './topic-index.ts';
 
+/** Deliveries that may wait for the disk at once. More would delay writes. */
+const DELIVERY_READS_MAX = 2;
 /** Interval and batch size for deleting expired messages. */
 const SWEEP_INTERVAL_MS = 30_000;
 const SWEEP_TOPICS_MAX = 1000;
@@ -93,7 +95,7 @@ export class RetainedMessages {
   /** Set by `open`. */
   #indexing!: RetainedIndexing;
   /** Shared by all retained deliveries. */
-  readonly slicer: TimeSlicer;
+  readonly deliveryReads = new Semaphore(DELIVERY_READS_MAX);
   readonly pending = new PendingRetained();
   readonly #message = new MessageView();
   /** Pending publishes by topic. They count towards the limits before they are indexed. */
@@ -108,7 +110,6 @@ export class RetainedMessages {
 
   private constructor(options: RetainedOptions, table: RetainedTable) {
     this.#hub = options.hub;
-    this.slicer = new TimeSlicer(options.hub.clock);
     this.#counters = options.counters;
     this.#topics = options.topics;
     this.#limits = options.limits;

@@ -1,6 +1,7 @@
 // Chooses between an index walk with random reads and a sequential table scan. The choice affects only speed.
+
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { Owner } from '../../access/owners.ts';
-import type { TimeSlicer } from './time-slicer.ts';
 import type { TopicWalk } from './topic-index.ts';
 
 /** One random read costs as much as scanning this many records. */
@@ -16,7 +17,6 @@ export interface ScanInputs {
   readonly logRatio: number;
   /** No message has to be read from the log. */
   readonly isCached: boolean;
-  readonly slicer: TimeSlicer;
   walk(filter: string): TopicWalk;
 }
 
@@ -27,20 +27,16 @@ export async function isScanCheaper(
   shouldContinue: () => boolean,
   owner?: Owner,
 ): Promise<boolean> {
-  const { count, logRatio, isCached, slicer } = inputs;
+  const { count, logRatio, isCached } = inputs;
   if (!hasWildcard(filter) || isCached || logRatio > RECORDS_PER_READ) return false;
   const matchesMin = (count * logRatio) / RECORDS_PER_READ;
   const walk = inputs.walk(filter);
   let matches = 0;
   while (!walk.ended && shouldContinue()) {
-    await slicer.begin(owner);
-    try {
-      for (const end = walk.steps + STEPS_PER_SLICE; walk.steps < end && !walk.ended; ) {
-        if (walk.next(end - walk.steps) !== undefined) matches++;
-        if (matches >= matchesMin) return true;
-      }
-    } finally {
-      slicer.end(walk.ended);
+    await yieldIfDue('retained', owner);
+    for (const end = walk.steps + STEPS_PER_SLICE; walk.steps < end && !walk.ended; ) {
+      if (walk.next(end - walk.steps) !== undefined) matches++;
+      if (matches >= matchesMin) return true;
     }
     if (matches * NODES_PER_MATCH < walk.steps) return false;
   }

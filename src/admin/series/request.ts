@@ -6,6 +6,7 @@ import { resourceOwner } from '../../../protocols/access/owners.ts';
 import type { ReadQuota } from '../../../protocols/access/read-quota.ts';
 import type { MessagingDirectory, Partition, Principal } from '../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { SeriesEngine } from '../../series/engine.ts';
 import type { SeriesResult } from '../../series/result.ts';
@@ -204,7 +205,7 @@ export class SeriesRequest {
 
   /** Returns undefined while the caller's share of the event loop lasts. */
   waitForTurn(): Promise<void> | undefined {
-    return this.#context.series.turns.wait(this.#holder.owner);
+    return yieldIfDue('queries', this.#holder.owner);
   }
 
   async *#chunksOf(parts: Iterable<string>): AsyncGenerator<string> {

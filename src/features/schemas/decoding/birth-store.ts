@@ -1,7 +1,7 @@
 // A node's Sparkplug births. A topic is indexed when it is first decoded or loses records, and its leader then keeps up.
-import { TurnScheduler } from '../../../../protocols/net/turn-scheduler.ts';
 import type { Hub, Partition, RegistryProblem, Timer, TopicView } from '../../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
+import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import { QUICK_PAYLOAD_BYTES_MAX } from '../formats/decode-payload.ts';
 import { reduceBirth } from '../formats/sparkplug/payload.ts';
 import { type SchemaWorker, WorkerError } from '../worker/schema-worker.ts';
@@ -39,7 +39,6 @@ export class BirthStore {
   #loading: Promise<void> | undefined;
 
   constructor(hub: Hub, worker: SchemaWorker, isClosed: () => boolean, onProblem: ProblemListener) {
-    const turns = new TurnScheduler(hub.clock);
     this.#hub = hub;
     this.#onProblem = onProblem;
     this.table = new BirthTable(hub, {
@@ -55,7 +54,7 @@ export class BirthStore {
       isFull: (index) => this.#isFull(index),
       onFull: () => onProblem('births-lost', 'a limit was reached; see sparkplug-births-full in the log'),
       reduce: async (birth) => {
-        await turns.wait(OWNER);
+        await yieldIfDue('schemas', OWNER);
         return Buffer.from(
           birth.length > QUICK_PAYLOAD_BYTES_MAX ? await reduceLarge(worker, birth) : reduceBirth(birth),
         );

@@ -1,7 +1,6 @@
 // Implements the port's `ValueDecoder`: recognizes a format, finds its schema or birth message, and decodes small values
 // on the main thread and large ones in the schema worker.
 
-import type { TurnScheduler } from '../../../../protocols/net/turn-scheduler.ts';
 import type {
   DecodedField,
   DecoderOptions,
@@ -13,6 +12,7 @@ import type {
   ValueDecoder,
   ValueFormat,
 } from '../../../../protocols/port/index.ts';
+import { mayRun, yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import {
   type DecodingJob,
   type DecodingOutcome,
@@ -44,7 +44,6 @@ export interface DecodingServices {
   readonly store: SchemaStore;
   readonly births: BirthStore;
   readonly worker: SchemaWorker;
-  readonly turns: TurnScheduler;
 }
 
 type Result = DecodingResult<string | DecodedField[]>;
@@ -119,9 +118,9 @@ export class TopicDecoder implements ValueDecoder {
     if (framing === undefined) return invalid('the schema ID header is malformed');
 
     const found = this.#schemas.cached(framing);
-    const { hub, turns } = this.#services;
+    const { hub } = this.#services;
     const startMs = hub.clock.monotonic();
-    if (found === undefined || !turns.mayRun(this.#caller.owner, startMs))
+    if (found === undefined || !mayRun('schemas', this.#caller.owner))
       return this.#decodeLater({
         bytes: Buffer.from(bytes),
         header: header && Buffer.from(header),
@@ -205,8 +204,8 @@ export class TopicDecoder implements ValueDecoder {
 
   /** Runs synchronous work in the owner's share of the event loop, and counts its time. */
   async #inTurn<Value>(work: () => Value | Promise<Value>): Promise<Value> {
-    const { hub, turns } = this.#services;
-    const turn = turns.wait(this.#caller.owner);
+    const { hub } = this.#services;
+    const turn = yieldIfDue('schemas', this.#caller.owner);
     if (turn !== undefined) await turn;
     const startMs = hub.clock.monotonic();
     const value = work();

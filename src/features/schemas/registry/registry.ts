@@ -3,7 +3,6 @@
 import { auditChange, truncate } from '../../../../protocols/access/audit.ts';
 import { ownerOf, resourceOwner } from '../../../../protocols/access/owners.ts';
 import { allowsFeature } from '../../../../protocols/cluster/feature-level.ts';
-import { TurnScheduler } from '../../../../protocols/net/turn-scheduler.ts';
 import type {
   DecoderOptions,
   Hub,
@@ -50,8 +49,6 @@ export class Registry {
   /** Each caller has one request with a body or a change in progress, so callers take turns. */
   readonly #turns = new KeyedMutex();
   readonly #worker: SchemaWorker;
-  /** Shares the event loop between the owners of decoders. */
-  readonly #decodingTurns: TurnScheduler;
   readonly #errorCounts = new Map<string, number>();
   /** The latest of each kind. */
   readonly #problems = new Map<RegistryProblem['kind'], { message: string; atMs: number }>();
@@ -61,7 +58,6 @@ export class Registry {
   constructor(hub: Hub, appendMethod: string, onChange: () => void) {
     this.#hub = hub;
     this.#worker = new SchemaWorker(hub.clock, hub.log);
-    this.#decodingTurns = new TurnScheduler(hub.clock);
     this.cache = new ReaderCache(this.#worker, ({ id }, error) =>
       hub.log.error('schema-not-parsed', { id, error }),
     );
@@ -107,7 +103,6 @@ export class Registry {
         store,
         births: await this.births(),
         worker: this.#worker,
-        turns: this.#decodingTurns,
       },
       options,
     );

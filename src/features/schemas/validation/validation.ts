@@ -16,8 +16,8 @@ import type {
   ValueOrigin,
   ValueVerdict,
 } from '../../../../protocols/port/index.ts';
+import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 import { Rejects } from './rejects.ts';
-import { TimeSlices } from './time-slices.ts';
 import type { ValueChecker } from './value-checker.ts';
 
 const CLIENT_ID_LENGTH_MAX = 256;
@@ -49,7 +49,6 @@ export class SchemaValidation implements Validation {
   readonly #hub: Hub;
   readonly #bindingOf: (mqttTopic: string) => SchemaBinding | undefined;
   readonly #rejects: Rejects;
-  readonly #slices: TimeSlices;
   /** By topic ID. */
   readonly #counters = new Map<string, Counters>();
   #checker: ValueChecker | undefined;
@@ -61,7 +60,6 @@ export class SchemaValidation implements Validation {
     this.#bindingOf = bindingOf;
     this.#hub = hub;
     this.#rejects = new Rejects(hub);
-    this.#slices = new TimeSlices(hub.clock);
     hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') this.#counters.delete(topic.topicId);
     });
@@ -108,14 +106,15 @@ export class SchemaValidation implements Validation {
     const checker = this.#checker;
     if (checker === undefined) return this.#load();
     this.#untimedBytes += VALUE_COST_BYTES + end - start;
-    if (this.#untimedBytes > UNTIMED_BYTES_MAX) {
-      const turn = this.#slices.wait(topic.topicId);
+    const isTimed = this.#untimedBytes > UNTIMED_BYTES_MAX;
+    if (isTimed) {
+      const turn = yieldIfDue('schemas', topic.topicId);
       if (turn !== undefined) return turn;
       this.#untimedBytes = 0;
     }
     return (
       (value && checker.accept(schemas, value, start, end, headers)) ??
-      this.#slices.wait(topic.topicId) ??
+      (isTimed ? undefined : yieldIfDue('schemas', topic.topicId)) ??
       checker.check(schemas, value?.subarray(start, end) ?? null, headers, receivedAtMs)
     );
   }

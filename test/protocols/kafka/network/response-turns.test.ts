@@ -1,13 +1,14 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { WireWriter } from '../../../../protocols/kafka/wire/writer.ts';
-import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
 import { append } from '../../../src/hub/hub-fixture.ts';
 import { openTestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf } from '../kafka-requests.ts';
 
 it('encodes the fetches that one append completes in separate turns, if each uses up a time slice', async () => {
   let nowMs = 0;
-  const kafka = await openTestKafka({ clock: { ...SYSTEM_CLOCK, monotonic: () => nowMs } });
+  useWorkClock(() => nowMs);
+  const kafka = await openTestKafka();
   const partition = await kafka.createTopic('shared');
   const waits = vi.spyOn(partition, 'onAdvance');
   const clients = await Promise.all(Array.from({ length: 8 }, () => kafka.connect()));
@@ -23,7 +24,7 @@ it('encodes the fetches that one append completes in separate turns, if each use
   const turnsOfWrites: number[] = [];
   const { writeTo } = WireWriter.prototype;
   const writes = vi.spyOn(WireWriter.prototype, 'writeTo').mockImplementation(function (socket) {
-    nowMs += 5;
+    nowMs += 10;
     turnsOfWrites.push(turn);
     writeTo.call(this, socket);
   });

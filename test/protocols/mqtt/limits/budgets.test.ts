@@ -6,10 +6,10 @@ import {
   OutputBudget,
   STALLED_OUTPUT_MS,
 } from '../../../../protocols/mqtt/limits/output-budget.ts';
-import { STEPS_PER_TURN, WorkTurns } from '../../../../protocols/mqtt/limits/work-turns.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
 import { serve } from '../front-end-fixture.ts';
 import { disconnect, persistent, receive } from '../security/fixture.ts';
 
@@ -146,6 +146,7 @@ describe('the output budget', () => {
 
 it('handles a large SUBSCRIBE over several turns, with one SUBACK', async () => {
   const seen = { filters: 0, atNextTurn: 0 };
+  useWorkClock(() => seen.filters / 100);
   const authorizeSubscribe = (): undefined => {
     if (seen.filters++ > 0) return;
     setImmediate(() => {
@@ -156,18 +157,4 @@ it('handles a large SUBSCRIBE over several turns, with one SUBACK', async () => 
   const filters = Array.from({ length: 2500 }, (_, index) => `t/${index}`);
   expect(await subscribe(await client(5), ...filters)).toEqual([...Array(2499).fill(1), 0x97]);
   expect(seen.atNextTurn).toBeLessThan(2499);
-});
-
-it("admits one heavy piece of work per turn, and another user's work after at most one more", async () => {
-  const turns = new WorkTurns();
-  const started: string[] = [];
-  const run = async (owner: string, steps: number) => {
-    await turns.take(owner, steps);
-    started.push(owner);
-  };
-  const all = [1, 2, 3, 4].map(() => run('greedy', STEPS_PER_TURN)).concat(run('ordinary', 1));
-  await all[0];
-  expect(started).toEqual(['greedy']);
-  await Promise.all(all);
-  expect(started).toEqual(['greedy', 'greedy', 'ordinary', 'greedy', 'greedy']);
 });

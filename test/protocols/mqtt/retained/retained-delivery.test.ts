@@ -8,8 +8,8 @@ import {
 import type { MatchedMessage, StoredMessage } from '../../../../protocols/mqtt/retained/retained-table.ts';
 import { RetainedSnapshots } from '../../../../protocols/mqtt/retained/snapshots.ts';
 import { TableScan } from '../../../../protocols/mqtt/retained/table-scan.ts';
-import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
 import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
+import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 
@@ -29,10 +29,10 @@ const entryAt = (stateOffset: number) => ({
 function fakeRetained({ isCached }: { isCached: boolean }) {
   const index = new TopicIndex();
   for (const [number, topic] of TOPICS.entries()) index.set(topic, entryAt(number));
-  const reads: { readonly concurrentReads: number; readonly inSlice: boolean }[] = [];
+  const reads: { readonly concurrentReads: number; readonly hasPermit: boolean }[] = [];
   let concurrentReads = 0;
-  let slice = 0;
-  const slicer = new TimeSlicer(new TestClock());
+  let held = 0;
+  const permits = new Semaphore(2);
   const storedOf = (topic: string): StoredMessage => ({
     topic: Buffer.from(topic),
     message: {
@@ -53,14 +53,11 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
     count: index.size,
     logRatio: 1,
     isCached,
-    slicer: {
-      get isSliceExpired() {
-        return slicer.isSliceExpired;
-      },
-      begin: () => slicer.begin().then(() => void slice++),
-      end: () => {
-        slice--;
-        slicer.end();
+    deliveryReads: {
+      acquire: () => permits.acquire().then(() => void held++),
+      release: () => {
+        held--;
+        permits.release();
       },
     },
     settled: () => undefined,
@@ -76,7 +73,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
       });
     },
     read: async (topic: Parameters<TopicIndex['nameOf']>[0]) => {
-      reads.push({ concurrentReads: ++concurrentReads, inSlice: slice > 0 });
+      reads.push({ concurrentReads: ++concurrentReads, hasPermit: held > 0 });
       await Promise.resolve();
       concurrentReads--;
       return storedOf(index.nameOf(topic));
@@ -138,7 +135,7 @@ it.each([true, false])(
   },
 );
 
-it('resumes in bounded batches, each read within a time slice', async () => {
+it('resumes in bounded batches, each read under a permit', async () => {
   const { retained, reads } = fakeRetained({ isCached: false });
   const remaining = await interruptDelivery(retained);
   expect(reads).toEqual([]);
@@ -147,7 +144,7 @@ it('resumes in bounded batches, each read within a time slice', async () => {
   await untilTrue(() => sent.length === TOPICS.length - 10);
   expect(sent).toEqual(TOPICS.slice(10));
   expect(Math.max(...reads.map(({ concurrentReads }) => concurrentReads))).toBe(16);
-  expect(reads.every(({ inSlice }) => inSlice)).toBe(true);
+  expect(reads.every(({ hasPermit }) => hasPermit)).toBe(true);
 });
 
 it('skips messages replaced since the disconnect', async () => {

@@ -1,9 +1,7 @@
 // The choice between a sequential table scan and per-topic reads, and the cost of making it.
 import { expect, it } from 'vitest';
 import { isScanCheaper, type ScanInputs } from '../../../../protocols/mqtt/retained/scan-choice.ts';
-import { TimeSlicer } from '../../../../protocols/mqtt/retained/time-slicer.ts';
-import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
-import { TestClock } from '../../../helpers/clocks.ts';
+import { TopicIndex, type TopicWalk } from '../../../../protocols/mqtt/retained/topic-index.ts';
 
 const ENTRY = {
   statePartition: 0,
@@ -15,22 +13,6 @@ const ENTRY = {
   byteLength: 10,
 };
 
-class CountedSlices extends TimeSlicer {
-  begun = 0;
-  open = 0;
-
-  override begin(): Promise<void> {
-    this.begun++;
-    this.open++;
-    return super.begin();
-  }
-
-  override end(): void {
-    this.open--;
-    super.end();
-  }
-}
-
 /** Indexes two topics per device, plus `site/0/rare`. */
 function scanInputs(devices: number, overrides: Partial<ScanInputs> = {}) {
   const index = new TopicIndex();
@@ -39,9 +21,9 @@ function scanInputs(devices: number, overrides: Partial<ScanInputs> = {}) {
     index.set(`site/${number}/hum`, ENTRY);
   }
   index.set('site/0/rare', ENTRY);
-  const slicer = new CountedSlices(new TestClock());
-  const walk = (filter: string) => index.walk(filter);
-  return { count: index.size, logRatio: 1, isCached: false, walk, ...overrides, slicer };
+  const walks: TopicWalk[] = [];
+  const walk = (filter: string) => walks[walks.push(index.walk(filter)) - 1]!;
+  return { count: index.size, logRatio: 1, isCached: false, walk, ...overrides, walks };
 }
 
 const isActive = () => true;
@@ -58,24 +40,14 @@ it.each([
   expect(await isScanCheaper(filter, scanInputs(100, overrides), isActive)).toBe(scans);
 });
 
-it('uses no time slice for a filter without wildcards', async () => {
+it('does not walk the index for a filter without wildcards', async () => {
   const inputs = scanInputs(1);
   expect(await isScanCheaper('site/0/rare', inputs, isActive)).toBe(false);
-  expect(inputs.slicer.begun).toBe(0);
+  expect(inputs.walks).toEqual([]);
 });
 
 it('ends with the first slice for a filter that matches almost nothing', async () => {
   const inputs = scanInputs(5000);
   expect(await isScanCheaper('site/+/rare', inputs, isActive)).toBe(false);
-  expect(inputs.slicer.begun).toBe(1);
-});
-
-it('releases its time slice if the index walk throws', async () => {
-  const walk = scanInputs(1).walk('#');
-  walk.next = () => {
-    throw new Error('injected failure');
-  };
-  const inputs = scanInputs(100, { walk: () => walk });
-  await expect(isScanCheaper('#', inputs, isActive)).rejects.toThrow('injected failure');
-  expect(inputs.slicer.open).toBe(0);
+  expect(inputs.walks[0]!.steps).toBeLessThan(2500);
 });

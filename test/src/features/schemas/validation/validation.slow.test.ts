@@ -11,6 +11,7 @@ import { connect, publish, publishPacket, subscribe } from '../../../../helpers/
 import { RawKafka, recordBatch } from '../../../../helpers/raw-kafka.ts';
 import { type SecureHub, startSecureHub, TEST_ACTOR } from '../../../../helpers/secure-hub.ts';
 import { eventually } from '../../../../helpers/wait.ts';
+import { useWorkClock } from '../../../../helpers/work-turns.ts';
 import { api, produceOf } from '../../../../protocols/kafka/kafka-requests.ts';
 import { passwordOf } from '../../../../protocols/mqtt/security/credentials.ts';
 import {
@@ -514,9 +515,9 @@ describe('an open hub', async () => {
     const { accepts } = reader;
     let turn = 0;
     const turns: number[] = [];
+    useWorkClock(() => 20 * turns.length);
     vi.spyOn(reader, 'accepts').mockImplementation((...call) => {
       turns.push(turn);
-      clock.skip(20);
       return accepts!.apply(reader, call);
     });
     let ticker = setImmediate(function tick() {
