@@ -191,9 +191,6 @@ export const REPLICA_CUT_AGE_MAX_MS = 7 * 24 * 3_600_000;
 /** Trailing zeros kept in a `.cut` file, since a batch may end in zeros. */
 export const CUT_ZEROS_MAX = 4096;
 
-/** Maintenance yields to the event loop after this long. */
-export const MAINTENANCE_SLICE_MS = 2;
-
 /** How long shutdown waits for maintenance to end before it starts to close the logs. */
 export const MAINTENANCE_STOP_WAIT_MS = 500;
 
@@ -212,8 +209,8 @@ export const METADATA_WRITES_MAX = 2;
 /** Maximum total size of the free buffers kept in the pool: enough for eight file readers. */
 export const POOL_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Throttled work yields to the event loop after this long. */
-export const THROTTLE_SLICE_MS = 1;
+/** Throttled work reports its bytes, and notices a cancellation, at least this often. */
+export const THROTTLE_CHECK_MS = 1;
 
 /** Burst size of the throttle, in seconds' worth of its rate. */
 export const THROTTLE_BURST_SECONDS = 0.02;

@@ -1,8 +1,8 @@
 // Periodic maintenance of open logs. Each cycle rolls segments and applies retention one log at a time, to limit its
 // impact on appends and reads. Compaction, merging and compression follow, and the next cycle does not wait for them.
 import type { Clock, Logger, Timer } from './base/environment.ts';
-import { nextTurn } from './base/event-loop.ts';
-import { MAINTENANCE_PAUSE_MS, MAINTENANCE_SLICE_MS } from './limits.ts';
+import { mayRun, nextSlice } from './base/scheduler.ts';
+import { MAINTENANCE_PAUSE_MS } from './limits.ts';
 
 export interface MaintainableLog {
   readonly name: string;
@@ -127,7 +127,6 @@ export class Maintenance<T extends MaintainableLog> {
     } catch (error) {
       log.error('maintenance.failed', { error });
     }
-    let sliceStartMs = clock.monotonic();
     for (const partition of only ?? this.#options.logs()) {
       if (this.#stopped) return;
       try {
@@ -136,9 +135,7 @@ export class Maintenance<T extends MaintainableLog> {
         // Continue with the other logs, and retry in the next cycle.
         log.warn('log.not-maintained', { log: partition.name, error });
       }
-      if (clock.monotonic() - sliceStartMs < MAINTENANCE_SLICE_MS) continue;
-      await nextTurn();
-      sliceStartMs = clock.monotonic();
+      if (!mayRun('maintenance')) await nextSlice('maintenance');
     }
     if (only === undefined) await this.#options.limitSize?.(this.#options.logs(), () => this.#stopped);
     for (const partition of only ?? this.#options.logs()) this.#rewriteQueue.add(partition);

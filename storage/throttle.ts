@@ -1,8 +1,8 @@
 // Throttles background work with a byte rate limit and time slices.
 
 import type { Clock } from './base/environment.ts';
-import { nextTurn } from './base/event-loop.ts';
-import { THROTTLE_BURST_SECONDS, THROTTLE_PAUSE_MAX_MS, THROTTLE_SLICE_MS } from './limits.ts';
+import { mayRun, nextSlice } from './base/scheduler.ts';
+import { THROTTLE_BURST_SECONDS, THROTTLE_CHECK_MS, THROTTLE_PAUSE_MAX_MS } from './limits.ts';
 
 export class Throttle {
   readonly #clock: Clock;
@@ -31,14 +31,18 @@ export class Throttle {
   }
 
   shouldPause(): boolean {
-    return this.#creditBytes < 0 || this.#clock.monotonic() - this.#sliceStartMs >= THROTTLE_SLICE_MS;
+    return (
+      this.#creditBytes < 0 ||
+      this.#clock.monotonic() - this.#sliceStartMs >= THROTTLE_CHECK_MS ||
+      !mayRun('maintenance')
+    );
   }
 
-  /** Yields to the event loop, or waits for credit for at most THROTTLE_PAUSE_MAX_MS. */
+  /** Waits for the next slice, or for credit for at most THROTTLE_PAUSE_MAX_MS. */
   async pause(): Promise<void> {
     this.#refill();
     if (this.#creditBytes >= 0) {
-      await nextTurn();
+      await nextSlice('maintenance');
     } else {
       const waitMs = Math.ceil((-this.#creditBytes / this.#bytesPerSecond) * 1000);
       await new Promise<void>((resolve) => {

@@ -1,5 +1,6 @@
 // Deletes a topic's logs, files, journal entries and index rows.
-import { nextTurn } from './base/event-loop.ts';
+
+import { nextSlice } from './base/scheduler.ts';
 import { Semaphore } from './base/semaphore.ts';
 import { toStorageError } from './errors.ts';
 import type { TopicDirectories } from './files/topic-directories.ts';
@@ -54,7 +55,7 @@ export class TopicDeletion {
       await opened?.abandon();
     });
     await Promise.all(abandoning);
-    await nextTurn();
+    await nextSlice('maintenance');
   }
 
   async #deleteFiles(topic: string, topicId: string): Promise<void> {

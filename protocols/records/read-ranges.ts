@@ -1,5 +1,6 @@
 // Sequential reads for background work that derives data from a log.
-import { nextTurn } from '../../storage/base/event-loop.ts';
+
+import { nextSlice } from '../../storage/base/scheduler.ts';
 import type { Partition, RecordRange } from '../port/index.ts';
 import { markCommittedOnly } from './committed.ts';
 
@@ -21,7 +22,7 @@ export async function* readRanges(
   for (let next = start; Math.max(next, partition.logStartOffset) < end; ) {
     const offset = Math.max(next, partition.logStartOffset);
     // Cached reads resolve without I/O and would starve the event loop.
-    await nextTurn();
+    await nextSlice('indexes');
     const range = await partition.read({ offset, maxBytes, upTo: 'lastStable' });
     if (range.refused === 'offset-out-of-range' && partition.logStartOffset > offset) continue;
     if (range.refused !== undefined) throw failure(range.message);

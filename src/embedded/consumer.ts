@@ -5,7 +5,7 @@ import { topicAttribute } from '../../protocols/mapping/routing-headers.ts';
 import type { Hub, Partition, RecordCursor, RecordRange, Timer } from '../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
-import { nextTurn } from '../../storage/base/event-loop.ts';
+import { nextSlice } from '../../storage/base/scheduler.ts';
 import { rejectionError, requireCurrentTopic } from '../admin/topics/errors.ts';
 import { fromAdminError, PolylogError } from './errors.ts';
 import type { ConsumedRecord, ConsumeOptions } from './types.ts';
@@ -74,7 +74,7 @@ export class Consumer {
       }
       for (const position of readablePositions) {
         // Cached reads resolve without I/O and would starve the hub's sockets.
-        await nextTurn();
+        await nextSlice('fetch');
         if (this.#isClosed) return;
         yield* await this.#read(position);
       }

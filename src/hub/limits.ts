@@ -16,9 +16,6 @@ export const LOG_ID_BLOCK = 256;
 /** Default size of a tailer's read, in stored bytes. */
 export const TAILER_READ_BYTES = 1024 * 1024;
 
-/** Number of reads after which a tailer yields to the event loop. Cached reads would otherwise never yield. */
-export const TAILER_RANGES_PER_YIELD = 16;
-
 /** Exponential backoff after a tailer's read fails. */
 export const TAILER_RETRY_MIN_MS = 1000;
 export const TAILER_RETRY_MAX_MS = 30_000;

@@ -13,13 +13,8 @@ import type {
   Timer,
 } from '../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../protocols/records/committed.ts';
-import { nextTurn } from '../../storage/base/event-loop.ts';
-import {
-  TAILER_RANGES_PER_YIELD,
-  TAILER_READ_BYTES,
-  TAILER_RETRY_MAX_MS,
-  TAILER_RETRY_MIN_MS,
-} from './limits.ts';
+import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
+import { TAILER_READ_BYTES, TAILER_RETRY_MAX_MS, TAILER_RETRY_MIN_MS } from './limits.ts';
 import type { HubPartition } from './partition.ts';
 import type { ReadyTailers } from './ready-tailers.ts';
 
@@ -167,7 +162,7 @@ export class Tailer implements TailerHandle {
 
   async #catchUp(delivery: Promise<void> | undefined): Promise<void> {
     if (delivery !== undefined) await delivery;
-    for (let rangeCount = 1; !this.#isClosed && this.#hasMore(); rangeCount++) {
+    while (!this.#isClosed && this.#hasMore()) {
       const result = await this.#read();
       if (this.#isClosed) {
         if (result.refused === undefined) result.release?.();
@@ -178,7 +173,7 @@ export class Tailer implements TailerHandle {
         this.#retryLater(result.refused, result.message);
         break;
       }
-      if (rangeCount % TAILER_RANGES_PER_YIELD === 0) await nextTurn();
+      if (this.#hasMore() && !mayRun('fan-out')) await nextSlice('fan-out');
     }
     this.#isRunning = false;
   }

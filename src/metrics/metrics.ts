@@ -3,7 +3,7 @@
 import { collectDefaultMetrics, Registry } from 'prom-client';
 import type { MetricSink, TopicView } from '../../protocols/port/index.ts';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
-import { inSlices } from '../../storage/base/event-loop.ts';
+import { inSlices } from '../../storage/base/scheduler.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { DETAILED_METRICS, METRICS, type MetricDefinition, PREFIX } from './definitions.ts';
 import { collectHub, collectTopic, type MetricsTarget } from './hub-metrics.ts';
@@ -12,7 +12,7 @@ import { type Sample, Samples } from './samples.ts';
 /** Effectively disables prom-client's event loop sampling. */
 const EVENT_LOOP_PRECISION_MS = 2 ** 31 - 1;
 const EVENT_LOOP_PREFIX = 'nodejs_eventloop_lag';
-const SAMPLES_PER_TURN = 1000;
+const SAMPLES_PER_CHECK = 250;
 const HELP_AND_TYPE = /^# HELP .*\n# TYPE .*\n/;
 
 export class Metrics {
@@ -71,12 +71,12 @@ async function render(
     add: (...sample) => void recorded.push(sample),
     addHistogram: (...sample) => samples.addHistogram(...sample),
   });
-  for await (const slice of inSlices(recorded, SAMPLES_PER_TURN))
+  for await (const slice of inSlices('queries', recorded, SAMPLES_PER_CHECK))
     for (const sample of slice) samples.add(...sample);
   const texts: string[] = [];
   for (const [name, definition] of Object.entries(definitions)) {
     let text = '';
-    for await (const values of inSlices(samples.forMetric(name), SAMPLES_PER_TURN)) {
+    for await (const values of inSlices('queries', samples.forMetric(name), SAMPLES_PER_CHECK)) {
       const lines = await format(name, definition, values);
       text += text === '' ? lines : lines.replace(HELP_AND_TYPE, '');
     }

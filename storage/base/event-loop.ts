@@ -1,4 +1,4 @@
-// Cooperative scheduling for long-running work.
+// Waits for turns of the event loop. Bulk work uses scheduler.ts instead.
 import { timers } from './timers.ts';
 
 /** Resolves after pending I/O callbacks have run. */
@@ -12,27 +12,4 @@ export function nextTurn(): Promise<void> {
  */
 export async function pollSockets(): Promise<void> {
   for (let turn = 0; turn < 3; turn++) await nextTurn();
-}
-
-const SHORT_SLICES = 32;
-const SHORT_SLICES_PER_SLICE = 8;
-
-/**
- * Whether background work should yield after `count` items. Its first slices are short, so that it barely delays messages.
- * The others have the full length, so that long work still ends soon when every turn is busy.
- */
-export function endsSlice(count: number, length: number): boolean {
-  const shortLength = Math.ceil(length / SHORT_SLICES_PER_SLICE);
-  return count % (count <= SHORT_SLICES * shortLength ? shortLength : length) === 0;
-}
-
-/** Yields `items` in slices of `length`, with a turn of the event loop between two slices. */
-export async function* inSlices<Item>(
-  items: readonly Item[],
-  length: number,
-): AsyncGenerator<readonly Item[]> {
-  for (let start = 0; start < items.length; start += length) {
-    if (start > 0) await nextTurn();
-    yield items.slice(start, start + length);
-  }
 }

@@ -70,3 +70,15 @@ async function finishSliced<Result>(
     }
   }
 }
+
+/** Yields `items` in parts of `length`, each when the scheduler allows it. */
+export async function* inSlices<Item>(
+  kind: WorkKind,
+  items: readonly Item[],
+  length: number,
+): AsyncGenerator<readonly Item[]> {
+  for (let start = 0; start < items.length; start += length) {
+    await yieldIfDue(kind);
+    yield items.slice(start, start + length);
+  }
+}

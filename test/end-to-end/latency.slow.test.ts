@@ -6,10 +6,12 @@ import { Session } from '../../protocols/mqtt/session/session.ts';
 import { HttpCounters } from '../../src/admin/http/counters.ts';
 import { History } from '../../src/admin/monitoring/history.ts';
 import { encodeSpan } from '../../src/topic-index/pages.ts';
+import { QUIET_BUDGET_MS } from '../../storage/base/work-scheduler.ts';
 import { FlushLinger } from '../../storage/write/flush-linger.ts';
 import { TestClock } from '../helpers/clocks.ts';
 import { startHub } from '../helpers/hub.ts';
 import { mqttJsOn, npmMqttClients, Queue } from '../helpers/mqtt-clients.ts';
+import { mostPerTurn, useWorkClock } from '../helpers/work-turns.ts';
 import { indexedPartition, publishedRecords } from '../protocols/mqtt/last/index-fixture.ts';
 import { append, createTopic, temporaryDirectory, writeText } from '../src/hub/hub-fixture.ts';
 
@@ -82,41 +84,31 @@ it('ranks a client by backlog only while it lags', async () => {
   await expect.poll(sample, { timeout: 20_000 }).toEqual([[], 0]);
 });
 
-/** The number of times that `work` calls `step` in each turn of the event loop. */
-async function stepsPerTurn(work: (step: () => void) => Promise<unknown>): Promise<number[]> {
-  const counts = [0];
-  let immediate = setImmediate(function onTurn() {
-    counts.push(0);
-    immediate = setImmediate(onTurn);
-  });
-  await work(() => counts[counts.length - 1]++).finally(() => clearImmediate(immediate));
-  return counts;
-}
-
-it.each([
-  [100, 25, 5],
-  [1000, 60, 32],
-])('encodes a topic-index span of %i pages in %i turns', async (pages, turns, pagesMax) => {
-  function* entries(step: () => void) {
-    for (let page = 0; page < pages; page++) {
-      step();
-      yield [`t/${1000 + page}`, 'x'.repeat(4000)] as const;
-    }
+it('encodes a topic-index span within the budget of each turn', async () => {
+  let pages = 0;
+  function* entries() {
+    for (; pages < 1000; pages++) yield [`t/${1000 + pages}`, 'x'.repeat(4000)] as const;
   }
-  const counts = await stepsPerTurn((step) => encodeSpan(entries(step)));
-  expect([counts.length, Math.max(...counts)]).toEqual([turns, pagesMax]);
+  useWorkClock(() => pages);
+  expect(
+    await mostPerTurn(
+      () => pages,
+      () => encodeSpan(entries()),
+    ),
+  ).toBeLessThanOrEqual(QUIET_BUDGET_MS + 1);
 });
 
-it.each([
-  [9000, 18, 512],
-  [25_000, 35, 4096],
-])('encodes a checkpoint of %i last values in %i turns', async (rows, turns, rowsMax) => {
+it('encodes a checkpoint of last values within the budget of each turn', async () => {
   const { index, source } = indexedPartition(1e9);
-  const topics = Array.from({ length: rows }, (_, row) => `t/${row}`);
+  const topics = Array.from({ length: 25_000 }, (_, row) => `t/${row}`);
   index.addBatch(source, publishedRecords(topics, 0), 0);
-  const counts = await stepsPerTurn((step) => {
-    index.reserve.userOf = () => void step();
-    return encodeCheckpoint(index, 'routing');
-  });
-  expect([counts.length, Math.max(...counts)]).toEqual([turns, rowsMax]);
+  let rows = 0;
+  index.reserve.userOf = () => void rows++;
+  useWorkClock(() => rows / 512);
+  const most = await mostPerTurn(
+    () => rows / 512,
+    () => encodeCheckpoint(index, 'routing'),
+  );
+  expect(most).toBeLessThanOrEqual(QUIET_BUDGET_MS + 1);
+  expect(rows).toBe(topics.length);
 });

@@ -1,7 +1,7 @@
 // Commits, reads and expires offsets. A commit is durable and applied before it is acknowledged. Offsets are tied to
 // the topic id, so a recreated topic starts with none.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Timer, TopicView } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -112,7 +112,7 @@ export class GroupOffsets {
   ): Promise<ErrorCode[]> {
     const chunkWrites: Promise<ErrorCode[]>[] = [];
     for (let start = 0; start === 0 || start < items.length; start += COMMIT_CHUNK_ITEMS) {
-      if (start > 0) await nextTurn();
+      if (start > 0) await nextSlice('requests');
       chunkWrites.push(this.#commitChunk(entry, identity, items.slice(start, start + COMMIT_CHUNK_ITEMS)));
     }
     return (await Promise.all(chunkWrites)).flat();

@@ -1,7 +1,7 @@
 // Admin API view of devices. A list is selected from memory, and only its page is read from the log or other nodes.
 
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import type {
   DeviceDetail,
@@ -18,7 +18,7 @@ import { byCodeUnits, SmallestNames } from './name-page.ts';
 import { QueueRanking, type Ranked } from './queue-ranking.ts';
 import type { QueueSizes } from './queue-sizes.ts';
 
-const DEVICES_PER_TURN = 10_000;
+const DEVICES_PER_CHECK = 256;
 const READ_CONCURRENCY = 16;
 
 export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDeviceAdmin {
@@ -47,7 +47,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
     const totals = { connected: 0, offline: 0, flapping: 0, 'duplicate-id': 0, refused: 0 };
     const selected: KnownDevice[] = [];
     for (const [index, clientId] of allClientIds().entries()) {
-      if (index % DEVICES_PER_TURN === DEVICES_PER_TURN - 1) await nextTurn();
+      if (index % DEVICES_PER_CHECK === 0) await yieldIfDue('queries');
       const device = find(clientId);
       if (device === undefined) continue;
       const warnings = device.record?.warnings(nowMs) ?? [];

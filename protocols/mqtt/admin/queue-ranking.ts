@@ -1,6 +1,7 @@
 // Finds the offline sessions with the longest queues. Each request counts for a bounded time, beginning with the
 // sessions whose counts are the oldest, and reuses the earlier counts of the others.
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Context } from '../client.ts';
 import type { IndexEntry } from '../persistence/session-index.ts';
 import type { QueueSizes } from './queue-sizes.ts';
@@ -9,7 +10,7 @@ import type { QueueSizes } from './queue-sizes.ts';
 const RECENT_TIME_MAX_MS = 400;
 const TIME_MAX_MS = 1500;
 const OUTDATED_MS = 60_000;
-const READS_PER_TURN = 64;
+const CONCURRENT_READS = 64;
 
 export interface Ranked {
   readonly clientId: string;
@@ -46,10 +47,10 @@ export class QueueRanking {
       .filter(([, entry]) => entry.chunks.length + entry.inlineSubscriptionCount + entry.inFlightCount > 0)
       .map(([clientId, entry]) => this.#measurementOf(clientId, entry))
       .sort((left, right) => left.atMs - right.atMs || 0);
-    for (let at = 0; at < all.length; at += READS_PER_TURN) {
+    for (let at = 0; at < all.length; at += CONCURRENT_READS) {
       if (clock.monotonic() - startMs > (isOutdated(all[at]!) ? TIME_MAX_MS : RECENT_TIME_MAX_MS)) break;
-      await Promise.all(all.slice(at, at + READS_PER_TURN).map((measurement) => this.#update(measurement)));
-      await nextTurn();
+      await Promise.all(all.slice(at, at + CONCURRENT_READS).map((measurement) => this.#update(measurement)));
+      await nextSlice('queries');
     }
     all.sort((left, right) => right.value - left.value);
     return { ranked: all.slice(0, limit), isPartial: all.some(isOutdated) };

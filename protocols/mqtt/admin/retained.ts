@@ -1,6 +1,6 @@
 // Admin API access to retained messages. Index walks yield to the event loop, and payloads are read one page at a time.
 
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { messageTimeMs } from '../../../storage/base/wall-time.ts';
 import { isShared, isTopicFilter } from '../../mapping/topic-filter.ts';
 import type {
@@ -16,7 +16,7 @@ import { hasExpired } from '../retained/topic-index.ts';
 import { nameMatcher, SmallestNames } from './name-page.ts';
 
 /** Index nodes visited per event-loop iteration. */
-const STEPS_PER_YIELD = 2000;
+const STEPS_PER_CHECK = 256;
 const DELETE_BATCH_SIZE = 1000;
 
 export function createRetainedAdmin({ hub, mappings, options, retained }: Context): MqttRetainedAdmin {
@@ -30,12 +30,12 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
 
   async function* matchingTopics(filter: string): AsyncGenerator<string> {
     const walk = retained.walk(filter);
-    for (let yieldAtStep = STEPS_PER_YIELD; !walk.ended; ) {
+    for (let yieldAtStep = STEPS_PER_CHECK; !walk.ended; ) {
       const topic = walk.next(yieldAtStep - walk.steps);
       if (topic !== undefined) yield retained.nameOf(topic);
       if (walk.steps < yieldAtStep) continue;
-      await nextTurn();
-      yieldAtStep = walk.steps + STEPS_PER_YIELD;
+      await yieldIfDue('queries');
+      yieldAtStep = walk.steps + STEPS_PER_CHECK;
     }
   }
 

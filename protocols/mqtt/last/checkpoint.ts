@@ -4,7 +4,8 @@
 //   sources (ID, topic ID, partition, position, batch epoch + 1, end of the omitted records);
 //   rows until the end (source ID, name, offset, timestamp + 1, payload size + 1, arrival stamp,
 //   1 and a user if it is in the reserve or 0)
-import { endsSlice, nextTurn } from '../../../storage/base/event-loop.ts';
+
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { Topics } from '../../port/index.ts';
 import { openRecord } from '../state-records/log-positions.ts';
 import { RecordWriter } from '../state-records/record-bytes.ts';
@@ -14,7 +15,7 @@ import type { Source } from './source.ts';
 const VERSION = 1;
 /** Follows the routing if the rows have stamps. Releases up to 0.5.0 then see another routing, and index the logs again. */
 const WITH_STAMPS = ' with stamps';
-const ROWS_PER_TURN = 4096;
+const ROWS_PER_CHECK = 512;
 
 /** No records may be indexed until this resolves. */
 export async function encodeCheckpoint(index: LastValueIndex, routing: string): Promise<Buffer[]> {
@@ -32,10 +33,10 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
     for (const field of [partition.partition, position, batchEpoch + 1, omittedEnd]) writer.integer(field);
   }
   for (let row = 1; row < table.rowEnd; row++) {
-    if (endsSlice(row, ROWS_PER_TURN)) {
+    if (row % ROWS_PER_CHECK === 0) {
       pieces.push(writer.finish());
       writer = new RecordWriter();
-      await nextTurn();
+      await yieldIfDue('indexes');
     }
     if (index.sourceOf(row) === undefined) continue;
     writer.integer(table.sourceOf(row));
@@ -81,7 +82,7 @@ export async function restoreCheckpoint(
     sourceById.set(id, Object.assign(source, stored));
   }
   for (let count = 1; parser.remaining > 0; count++) {
-    if (count % ROWS_PER_TURN === 0) await nextTurn();
+    if (count % ROWS_PER_CHECK === 0) await yieldIfDue('indexes');
     const source = sourceById.get(parser.integer());
     const name = parser.bytes();
     const state = {

@@ -1,6 +1,7 @@
 // Feeds the last-value index from the logs, and stores its checkpoints. It has no timer: a partition is read when enough
 // has been appended to it, or when a reader needs its newest records.
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Hub, Partition, ReadRange, RecordCursor, TopicView } from '../../port/index.ts';
 import { markCommittedOnly } from '../../records/committed.ts';
@@ -8,11 +9,12 @@ import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
 import type { Source } from './source.ts';
 
-/** A partition is indexed once it has this many new records or bytes. Messages wait while a batch is indexed. */
+/** A partition is indexed once it has this many new records or bytes. */
 const BATCH_RECORDS = 512;
 const BATCH_BYTES = 2 * 1024 * 1024;
 const READ_BYTES = 256 * 1024;
 const READS_MAX = 4;
+const RECORDS_PER_CHECK = 256;
 /** Log bytes between checkpoints, which a crash makes the hub index again: a minimum, and a multiple of their size. */
 const CHECKPOINT_INTERVAL_BYTES = 16 * 1024 * 1024;
 const CHECKPOINT_INTERVAL_FACTOR = 16;
@@ -156,7 +158,7 @@ export class Indexer {
   }
 
   async #step(partition: Partition): Promise<boolean> {
-    await nextTurn();
+    await nextSlice('indexes');
     // A sweep comes first, because it makes room.
     await this.#sweeping;
     await this.#pause;
@@ -168,23 +170,33 @@ export class Indexer {
     const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'lastStable' });
     if (range.refused !== undefined) return offset < partition.logStartOffset;
     try {
-      while (this.#pause !== undefined) await this.#pause;
-      if (this.index.sources.get(partition) !== source || this.#isClosed) return true;
-      if (range.nextOffset <= offset) return false;
-      this.#indexRange(source, range, offset);
-      source.verifiedEpoch = leaderEpoch;
+      const work = this.#indexRange(source, range, offset);
+      for (let isDone = false; !isDone; source.verifiedEpoch = leaderEpoch) {
+        if (!mayRun('indexes')) await nextSlice('indexes');
+        while (this.#pause !== undefined) await this.#pause;
+        if (this.index.sources.get(partition) !== source || this.#isClosed) return true;
+        if (range.nextOffset <= offset) return false;
+        isDone = work.next().done === true;
+      }
     } finally {
       range.release?.();
     }
     return true;
   }
 
-  #indexRange(source: Source, range: ReadRange, fromOffset: number): void {
-    const cursor = this.#cursor;
+  /** Yields where it can pause. The source then matches its rows, as a checkpoint requires. */
+  *#indexRange(source: Source, range: ReadRange, fromOffset: number): Generator<void> {
+    const cursor = this.#hub.cursor();
     const { index } = this;
     const hadOmissions = source.hasOmissions;
     cursor.reset(markCommittedOnly(range));
-    while (cursor.nextBatch()) index.addBatch(source, cursor, fromOffset);
+    while (cursor.nextBatch()) {
+      while (!index.addBatch(source, cursor, fromOffset, RECORDS_PER_CHECK)) {
+        source.position = Math.max(fromOffset, cursor.offset + 1);
+        source.batchEpoch = cursor.batchLeaderEpoch;
+        yield;
+      }
+    }
     cursor.reset({ ...range, committedOnly: false });
     while (cursor.nextBatch()) source.batchEpoch = cursor.batchLeaderEpoch;
     source.position = range.nextOffset;
@@ -253,10 +265,10 @@ export class Indexer {
 
   async #sweepWhileDue(): Promise<void> {
     while (this.#isSweepDue) {
-      await nextTurn();
+      await nextSlice('indexes');
       this.#isSweepDue = false;
       for (let row = this.index.sweep(1); row !== 0 && !this.#isClosed; row = this.index.sweep(row))
-        await nextTurn();
+        await nextSlice('indexes');
     }
     this.#sweeping = undefined;
   }

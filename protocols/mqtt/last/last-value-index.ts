@@ -90,10 +90,16 @@ export class LastValueIndex {
       : undefined;
   }
 
-  /** Indexes the records of the cursor's batch from `fromOffset` on. */
-  addBatch(source: Source, cursor: RecordCursor, fromOffset: number): void {
+  /** Indexes the next records of the cursor's batch from `fromOffset` on. Returns false if it stopped at `countMax`. */
+  addBatch(
+    source: Source,
+    cursor: RecordCursor,
+    fromOffset: number,
+    countMax = Number.POSITIVE_INFINITY,
+  ): boolean {
     const { table, cuts } = this;
-    while (cursor.nextRecord()) {
+    for (let count = 0; count < countMax; count++) {
+      if (!cursor.nextRecord()) return true;
       if (cursor.offset < fromOffset) continue;
       const record = this.#record.read(cursor, source.name);
       const { bytes, start, end } = record;
@@ -110,6 +116,7 @@ export class LastValueIndex {
         cursor.arrivalStamp,
       );
     }
+    return false;
   }
 
   /** Adds a stored row. @param reserveUser as {@link Reserve.userOf} returned it */

@@ -1,5 +1,6 @@
 // Periodically flushes the non-urgent state changes of connected persistent sessions.
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Clock, Timer } from '../../port/index.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { DurableSession } from './durable-session.ts';
@@ -12,8 +13,6 @@ const FLUSH_INTERVAL_MS = 1000;
  */
 export const SLICE_SESSIONS = 16;
 const COLLECTION_MS_MIN = 125;
-/** A broadcast changes every session at once. */
-export const FLUSHES_PER_TURN = 128;
 /** Age at which a session's full set of cursors is rewritten, if any have moved. */
 const REFRESH_AGE_MS = 60_000;
 /** At most REFRESHES_MAX sessions are refreshed per interval. Those of a slice share one checkpoint. */
@@ -81,11 +80,10 @@ export class ConnectedSessions {
 
   /** Never rejects. */
   async #flushOldest(): Promise<void> {
-    let count = 0;
     for (const session of this.#flushes.shift()!.sessions) {
       if (!this.#markClean(session)) continue;
       void session.flush();
-      if (++count % FLUSHES_PER_TURN === 0) await nextTurn();
+      if (!mayRun('connections')) await nextSlice('connections');
     }
   }
 

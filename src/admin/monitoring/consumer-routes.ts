@@ -1,7 +1,7 @@
 // Routes that list and describe the consumers of both protocols.
 import * as z from 'zod';
 import type { Principal } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { uncommittedPartitionsSchema, uncommittedRecordsSchema } from '../groups/lag.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
@@ -164,7 +164,7 @@ async function* readInOrder(
   topic: string | undefined,
 ) {
   for (let first = 0; first < keys.length; first += READ_CONCURRENCY) {
-    await nextTurn();
+    await nextSlice('queries');
     const reads = keys.slice(first, first + READ_CONCURRENCY).map(async (key, index) => ({
       index: first + index,
       key,

@@ -1,6 +1,6 @@
 // Visits the newest committed records of many partitions within a fixed budget.
 import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { RecordFilter } from '../records/filter.ts';
 import type { RecordReader } from '../records/reader.ts';
 import { RecordSource } from '../records/source.ts';
@@ -47,7 +47,7 @@ export async function visitRecentRecords(
       { ...options, budget },
     );
     while (!source.hasEnded) {
-      await nextTurn();
+      await nextSlice('queries');
       // One unreadable partition makes the result incomplete instead of failing it.
       await source.load().catch(() => undefined);
       if (source.state !== 'record') break;

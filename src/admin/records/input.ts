@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import type { ValueHeader } from '../../../protocols/port/index.ts';
 import type { PlainRecord } from '../../../protocols/writes/plain-record.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { decodeBody, requireUtf8 } from '../http/body-text.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
@@ -14,8 +14,8 @@ import { type ByteEncoding, byteEncoding } from './json.ts';
 /** Maximum records per request. It bounds memory: a tiny record is far larger once parsed than in the body. */
 const RECORDS_MAX = 20_000;
 /** Lines parsed between yields to the event loop, a few milliseconds of work. Blank lines count too. */
-const LINES_PER_YIELD = 500;
-const BYTES_PER_YIELD = 256 * 1024;
+const LINES_PER_CHECK = 64;
+const BYTES_PER_CHECK = 32 * 1024;
 const LINE_FEED = 0x0a;
 const HEADERS_MAX = 1000;
 /** Maximum headers in all records of a request, for the same reason as RECORDS_MAX. */
@@ -99,9 +99,9 @@ export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<
   let headerCount = 0;
   let yieldedAt = 0;
   for (let start = 0, lineNumber = 1; start < bytes.length; lineNumber++) {
-    if (lineNumber % LINES_PER_YIELD === 0 || start - yieldedAt >= BYTES_PER_YIELD) {
+    if (lineNumber % LINES_PER_CHECK === 0 || start - yieldedAt >= BYTES_PER_CHECK) {
       yieldedAt = start;
-      await nextTurn();
+      await yieldIfDue('produce');
     }
     const lineEnd = bytes.indexOf(LINE_FEED, start);
     const end = lineEnd < 0 ? bytes.length : lineEnd;

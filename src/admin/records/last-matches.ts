@@ -1,6 +1,6 @@
 // Resolves a position such as `-10` for an MQTT filter, for which it counts only the matching records.
 import type { Hub, Partition, Visibility } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { RecordFilter, type TopicCondition } from './filter.ts';
 import { type ReadPosition, resolveReadPosition } from './position.ts';
 import type { RecordReader } from './reader.ts';
@@ -40,7 +40,7 @@ export async function resolveFilteredPosition(
     if (offsets.length >= missing) return offsets.at(-missing)!;
     missing -= offsets.length;
     step = Math.min(window.isExact && offsets.length > 0 ? missing : 2 * step, STEP_CANDIDATES_MAX);
-    await nextTurn();
+    await nextSlice('queries');
   }
   return start;
 }

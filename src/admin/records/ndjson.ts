@@ -2,7 +2,7 @@
 
 import * as z from 'zod';
 import type { Mapping } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Decoder } from '../decoding/decoding.ts';
 import type { HttpCounters } from '../http/counters.ts';
 import { AdminError } from '../http/errors.ts';
@@ -97,7 +97,7 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
         options.onChunk(chunk.length);
         yield chunk;
         chunk = '';
-        await nextTurn();
+        await nextSlice('queries');
       }
       if (pendingRead !== undefined) await pendingRead;
     }

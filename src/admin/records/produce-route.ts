@@ -3,7 +3,7 @@
 import * as z from 'zod';
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
 import type { Principal, TopicView } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, ERROR_STATUS } from '../http/errors.ts';
 import { type HttpServer, sendStream } from '../http/http-server.ts';
@@ -86,9 +86,9 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
         try {
           // Otherwise a queue of invalid bodies is parsed in one turn, since each failure admits the next. A large body
           // has also just been copied into one buffer.
-          if (reserved instanceof Promise || body.length > LARGE_BODY_BYTES) await nextTurn();
+          if (reserved instanceof Promise || body.length > LARGE_BODY_BYTES) await nextSlice('produce');
           const records = await parseRecordBody(body, isNdjson);
-          if (body.length > LARGE_BODY_BYTES) await nextTurn();
+          if (body.length > LARGE_BODY_BYTES) await nextSlice('produce');
           const accepted = acceptRecords(hub, topic, records, principal);
           chargeWrite(hub.quotas, principal, body.length, records.length);
           const outcomes = await appendRecords(hub, accepted);

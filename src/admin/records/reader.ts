@@ -10,7 +10,7 @@ import type {
   ReadRange,
   ReadResult,
 } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { LargeRead, LargeReads } from '../http/large-reads.ts';
 import type { RequestLimits } from '../http/request-limits.ts';
@@ -164,8 +164,8 @@ export class RecordReader {
   }
 
   async #endRead(): Promise<void> {
-    // The caller writes its output in this turn.
-    await nextTurn();
+    // The caller writes its output first.
+    await nextSlice('queries');
     let finished = this.#takeReading();
     const isUnsent = !this.isClosed && (this.#response.writableNeedDrain || this.#response.writableEnded);
     // Keeping only the larger reservation lets a tail go on dropping records for a slow client.

@@ -2,7 +2,7 @@
 
 import type { Partition, RecordCursor, RecordRange, Visibility } from '../../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../../protocols/records/committed.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import type { AdminError } from '../http/errors.ts';
 import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
@@ -21,7 +21,6 @@ export interface ReadBudget {
   onHeld?(): void;
 }
 
-const READS_PER_YIELD = 8;
 /** A search stops after this many index windows without a candidate, because each may have had to be built. */
 const EMPTY_WINDOWS_MAX = 32;
 
@@ -103,9 +102,9 @@ export class RecordSource {
     const isReload = this.state === 'record';
     this.state = 'searching';
     if (this.#pendingMatch !== undefined && (await this.#awaitMatches())) return;
-    for (let reads = 1, emptyWindows = 0; this.offset < this.end; reads++) {
+    for (let emptyWindows = 0; this.offset < this.end; ) {
       // Cached reads resolve without I/O and would starve the event loop.
-      if (reads % READS_PER_YIELD === 0) await nextTurn();
+      if (!mayRun('queries')) await nextSlice('queries');
       // Re-reading an evicted record does not count against the budget.
       if (!isReload && (budget.bytesLeft <= 0 || budget.isCancelled || emptyWindows >= EMPTY_WINDOWS_MAX))
         return;

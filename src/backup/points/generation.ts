@@ -2,7 +2,7 @@
 // point is the hub's own, and otherwise starts a new one. Packs are never shared between generations.
 import * as z from 'zod';
 import { assert } from '../../../storage/base/assert.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
 import { BackupError, DamagedObject } from '../format.ts';
@@ -32,8 +32,6 @@ import { type CheckBudget, type CheckProgress, checkProgressSchema, TargetCheck 
 const GAPS_MAX = 100;
 const SAVED_DAMAGE_MAX = 100;
 const SAVE_CHECK_MS = 3_600_000;
-/** Comparing an unchanged log with the catalog needs no I/O, so thousands of them would block the event loop. */
-const LOGS_PER_TURN = 200;
 
 export interface GenerationLimits extends GroupLimits {
   /** The number of catalog changes that a restore reads at most. */
@@ -217,8 +215,8 @@ export class Generation {
     for (const log of unavailable) if (this.#uploader.markStale(log)) this.keepHead();
     let outcome: UploadOutcome = 'complete';
     // Compacted logs come first, which leaves compaction the least time to overtake the instant.
-    for (const [index, log] of logs.toSorted((a, b) => Number(b.compacts) - Number(a.compacts)).entries()) {
-      if ((index + 1) % LOGS_PER_TURN === 0) await nextTurn();
+    for (const log of logs.toSorted((a, b) => Number(b.compacts) - Number(a.compacts))) {
+      if (!mayRun('backup')) await nextSlice('backup');
       const result = await this.#uploader.upload(log, volumes.get(logIdOf(log)));
       const isTolerated = result === 'retention' && toleratesRetention && !log.topic.startsWith('__');
       if (result !== 'complete' && !isTolerated) outcome = result;

@@ -5,7 +5,7 @@ import https from 'node:https';
 import { isIP } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import aws4 from 'aws4';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import {
   DEFAULT_TIMEOUT_MS,
   OBJECT_BYTES_MAX,
@@ -204,7 +204,7 @@ async function contentHeaders(body: Uint8Array): Promise<Record<string, string>>
   const md5 = createHash('md5');
   const sha256 = createHash('sha256');
   for (let start = 0; start < body.length; start += HASH_SLICE_BYTES) {
-    if (start > 0) await nextTurn();
+    if (start > 0) await yieldIfDue('backup');
     for (const hash of [md5, sha256]) hash.update(body.subarray(start, start + HASH_SLICE_BYTES));
   }
   return {

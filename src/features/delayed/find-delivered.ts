@@ -2,7 +2,7 @@
 
 import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { DELAY_HEADER, DELAY_ID_ATTRIBUTE } from '../../../protocols/records/delay-topic.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Intent } from './records.ts';
 
 const READ_BYTES = 1024 * 1024;
@@ -33,7 +33,7 @@ export async function findDelivered(
     range.release?.();
     if (range.nextOffset <= offset) throw new Error('the replica is behind');
     offset = range.nextOffset;
-    await nextTurn();
+    await nextSlice('queues');
   }
   return found;
 }

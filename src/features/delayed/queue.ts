@@ -14,7 +14,7 @@ import type {
   StatePartitionState,
 } from '../../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { createAppendBarrier } from './append-barrier.ts';
 import { correctedDueMs } from './due-times.ts';
 import { Intake } from './intake.ts';
@@ -97,7 +97,11 @@ export class Queue implements DelayQueue {
     const { pending, reader } = this.#serving.term;
     const items: DelayedView[] = [];
     let last: MessageId | undefined = after === undefined ? undefined : parseId(after);
-    for (let count = 0, bytes = 0; count < LIST_COUNT_MAX && bytes < LIST_BYTES_MAX; await nextTurn()) {
+    for (
+      let count = 0, bytes = 0;
+      count < LIST_COUNT_MAX && bytes < LIST_BYTES_MAX;
+      await nextSlice('queries')
+    ) {
       const stepCount = count === 0 ? limit + 1 : LIST_STEP_COUNT;
       const entries = pending.index.range(last, UNLIMITED, stepCount, LIST_STEP_BYTES);
       if (entries.length === 0) return { items, next: undefined };

@@ -11,8 +11,8 @@ import type {
   Timer,
 } from '../../../protocols/port/index.ts';
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
-import { inSlices } from '../../../storage/base/event-loop.ts';
 import { FairShare } from '../../../storage/base/fair-share.ts';
+import { inSlices } from '../../../storage/base/scheduler.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { queueError, UNAVAILABLE } from './errors.ts';
 import {
@@ -36,7 +36,7 @@ const ROUNDS_PER_REFRESH = 10;
 const IDLE_REFRESHES_PER_ROUND = 10;
 const IDLE_REFRESHES_PER_LIST = 100;
 /** Queues that are refreshed, or whose members are woken, in one turn of the event loop. */
-const QUEUES_PER_TURN = 50;
+const QUEUES_PER_CHECK = 50;
 
 export interface CoordinatorOptions {
   filters(): QueueFilters | undefined;
@@ -174,7 +174,7 @@ export class Coordinator {
 
   /** A queue with members is never idle. */
   async #wakeFilterMembers(): Promise<void> {
-    for await (const entries of inSlices([...this.#busy], QUEUES_PER_TURN))
+    for await (const entries of inSlices('queues', [...this.#busy], QUEUES_PER_CHECK))
       for (const { dispatcher } of entries) dispatcher.wakeFilterMembers();
   }
 
@@ -265,7 +265,7 @@ export class Coordinator {
   /** The busy queues, and the idle ones whose turn it is. */
   async *#dueForRefresh(idleCount: number): AsyncGenerator<Entry> {
     const due = [...this.#busy, ...[...this.#idle].slice(0, idleCount)];
-    for await (const entries of inSlices(due, QUEUES_PER_TURN)) yield* entries;
+    for await (const entries of inSlices('queues', due, QUEUES_PER_CHECK)) yield* entries;
   }
 
   async #refreshAll(): Promise<void> {

@@ -2,7 +2,7 @@
 
 import type { Hub, Partition, RecordCursor, RecordRange, RecordTest } from '../../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../../protocols/records/committed.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Run } from './lane.ts';
 
 const SCAN_BYTES = 1024 * 1024;
@@ -111,7 +111,7 @@ export async function findPresent(
     });
     if (typeof end === 'string') return end;
     readEnd = end;
-    await nextTurn();
+    await nextSlice('queues');
   }
   return present;
 }

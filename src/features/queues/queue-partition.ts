@@ -10,7 +10,7 @@ import type {
   RecordTest,
   Timer,
 } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import { Deliveries } from './deliveries.ts';
 import { GivenUp } from './given-up.ts';
@@ -238,7 +238,7 @@ export class QueuePartition {
     if (scan.runs.length > 0) return;
     this.#hasSkipped = true;
     // Cached reads resolve at once, so a long run of skipped records would otherwise block the event loop.
-    if (scan.endOffset < this.#endOffset(log)) await nextTurn();
+    if (scan.endOffset < this.#endOffset(log)) await nextSlice('queues');
   }
 
   /**

@@ -2,7 +2,7 @@
 // records before it finds a record at fault.
 
 import type { Clock } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Destination } from './destination.ts';
 import type { PendingBatch, PendingRecords } from './pending-records.ts';
 import { Suspects } from './suspects.ts';
@@ -181,7 +181,7 @@ export class BatchSender {
       }
       this.#searchOffset = batch.nextOffset;
       // Cached reads and records that fail before they are sent involve no I/O.
-      await nextTurn();
+      await nextSlice('sinks');
     } while (mayContinue() && clock.monotonic() < endMs);
     return 'interrupted';
   }

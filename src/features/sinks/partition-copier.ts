@@ -3,6 +3,7 @@
 
 import type { Hub, Partition, SinkHold, SinkOptions } from '../../../protocols/port/index.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Attempts } from './attempts.ts';
 import { BatchSender, RecordsHeld } from './batch-sender.ts';
 import type { Cancellation } from './cancellation.ts';
@@ -233,7 +234,7 @@ export class PartitionCopier {
   async #awaitWork(): Promise<void> {
     const { hub, stopping, options } = this.#context;
     // Cached reads of filtered records involve no I/O, and would starve the event loop.
-    if (this.#hasWork && this.#offset < this.#seenEndOffset) return nextTurn();
+    if (this.#hasWork && this.#offset < this.#seenEndOffset) return nextSlice('sinks');
     while (!this.#hasWork && !this.#hasEnded && this.#writer !== undefined) {
       const dueInMs = this.#isTargetCursorBehind ? this.#cursorWriteDueMs - hub.clock.monotonic() : undefined;
       if (dueInMs !== undefined && dueInMs <= 0) return;

@@ -7,7 +7,7 @@ import type {
   SinkTestRecord,
   SinkTestResult,
 } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { errorText, safeText } from './error-text.ts';
 import { RecordReader, type RecordServices } from './record-reader.ts';
 import { sourcePartitions } from './sources.ts';
@@ -102,7 +102,7 @@ async function lastRecords(
     if (batch === undefined) break;
     last = [...last, ...batch.records].slice(-RECORDS);
     offset = batch.nextOffset;
-    await nextTurn();
+    await nextSlice('sinks');
   }
   return last;
 }

@@ -6,7 +6,7 @@
 
 import type { StoredPrincipals } from '../../../protocols/access/principals.ts';
 import type { Partition, Service, Timer, UserDeletion } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { LocalHub } from '../../hub/hub.ts';
 
 /** A hub that is restarted every day must sweep too. */
@@ -118,7 +118,7 @@ export class DeletionSweeper implements Service {
     partition: Partition,
   ): Promise<void> {
     const cursor = this.#hub.cursor();
-    for (let offset = partition.logStartOffset; unused.size > 0; await nextTurn()) {
+    for (let offset = partition.logStartOffset; unused.size > 0; await nextSlice('maintenance')) {
       if (this.#isClosed) throw new Error('the hub is stopping');
       const range = await partition.read({ offset, maxBytes: READ_BYTES, upTo: 'highWatermark' });
       if (range.refused !== undefined) throw new Error(range.message);

@@ -14,7 +14,7 @@
 import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
-import { nextTurn } from '../../../storage/base/event-loop.ts';
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { threadPoolSize } from '../../../storage/base/thread-pool.ts';
 import { type Budget, Budgets } from '../quotas/budgets.ts';
 import { FailureCounts } from './failure-counts.ts';
@@ -27,8 +27,6 @@ const WAIT_MAX_MS = 30_000;
 const BACKOFF_MIN_MS = 100;
 const FAILURES_BEFORE_DOUBLING = 3;
 const GUESSES_PER_ADDRESS_PER_SECOND = 20;
-/** A SCRAM proof or an already verified password needs no hashing thread, so a queue of them would never yield. */
-const CHECKS_PER_YIELD = 32;
 
 export interface Attempt<Result> {
   readonly address: string;
@@ -75,7 +73,6 @@ export class LoginQueue {
   readonly #guesses = new Budgets();
   readonly #pendingByAddress = new Map<string, number>();
   #pending = 0;
-  #checks = 0;
   #isClosed = false;
 
   /** @param permits the concurrent checks for one address, and for one user name from one address */
@@ -169,7 +166,7 @@ export class LoginQueue {
   }
 
   async #verify<Result>(attempt: Attempt<Result>, deadlineMs: number): Promise<Outcome<Result>> {
-    if (++this.#checks % CHECKS_PER_YIELD === 0) await nextTurn();
+    if (!mayRun('connections')) await nextSlice('connections');
     const startedAtMs = this.#clock.monotonic();
     if (this.#isClosed || attempt.signal?.aborted || startedAtMs > deadlineMs) return BUSY;
     // The credential can change during the check.

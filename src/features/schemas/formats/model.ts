@@ -3,11 +3,10 @@
 //
 // A structured clone cannot move a model out of the worker. It recurses along chains of types until the stack overflows,
 // and blocks the receiver for the whole graph.
-
-import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 
 /** Members that are unpacked in one turn of the event loop. */
-const MEMBERS_PER_TURN = 20_000;
+const MEMBERS_PER_CHECK = 2000;
 const KIND = { object: 0, array: 1, map: 2, set: 3 } as const;
 /** Upper bounds on V8's memory for a container and for each member, by kind. A hash table can be half empty. */
 const CONTAINER_BYTES = [72, 56, 200, 170];
@@ -78,7 +77,7 @@ export async function unpackModel({ containers, members, scalars }: PackedModel)
     const member = members[at++]!;
     return member < 0 ? scalars[~member] : containerAt(member);
   };
-  let yieldAt = MEMBERS_PER_TURN;
+  let yieldAt = MEMBERS_PER_CHECK;
   for (let index = 0; index < built.length; index++) {
     const container = containerAt(index);
     for (let start = at, end = at + containers[2 * index + 1]!; at < end; ) {
@@ -87,8 +86,8 @@ export async function unpackModel({ containers, members, scalars }: PackedModel)
       else if (container instanceof Map) container.set(next(), next());
       else (container as Record<string, unknown>)[next() as string] = next();
       if (at < yieldAt) continue;
-      yieldAt = at + MEMBERS_PER_TURN;
-      await nextTurn();
+      yieldAt = at + MEMBERS_PER_CHECK;
+      await yieldIfDue('schemas');
     }
   }
   return containerAt(0);

@@ -3,13 +3,12 @@ import { expect, it, vi } from 'vitest';
 import { ClusterAttachment } from '../../../../protocols/mqtt/cluster/sessions/attachment.ts';
 import { CoordinatorClient } from '../../../../protocols/mqtt/cluster/sessions/coordinator-client.ts';
 import type { Requester } from '../../../../protocols/mqtt/cluster/sessions/request-window.ts';
-import {
-  ConnectedSessions,
-  FLUSHES_PER_TURN,
-} from '../../../../protocols/mqtt/persistence/connected-sessions.ts';
+import { ConnectedSessions } from '../../../../protocols/mqtt/persistence/connected-sessions.ts';
 import type { DurableSession } from '../../../../protocols/mqtt/persistence/durable-session.ts';
+import { QUIET_BUDGET_MS } from '../../../../storage/base/work-scheduler.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { turns } from '../../../helpers/turns.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
 
 /** Queues 100 writes for the first of 16 partitions. A client ID is its partition's number. */
 async function queueWrites() {
@@ -92,10 +91,11 @@ it('spreads the periodic flush over several turns', async () => {
   const clock = new TestClock();
   const sessions = new ConnectedSessions(clock);
   let flushCount = 0;
-  for (let count = 0; count < 3 * FLUSHES_PER_TURN; count++)
+  useWorkClock(() => flushCount);
+  for (let count = 0; count < 3 * QUIET_BUDGET_MS; count++)
     sessions.markDirty({ flush: async () => void flushCount++ } as unknown as DurableSession);
   clock.advance(1000);
-  expect(flushCount).toBe(FLUSHES_PER_TURN);
-  await turns(3);
-  expect(flushCount).toBe(3 * FLUSHES_PER_TURN);
+  expect(flushCount).toBe(1 + QUIET_BUDGET_MS);
+  await turns(5);
+  expect(flushCount).toBe(3 * QUIET_BUDGET_MS);
 });

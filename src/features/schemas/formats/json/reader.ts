@@ -1,7 +1,7 @@
 // Reads values of a JSON Schema.
 
 import { isUtf8 } from 'node:buffer';
-import { nextTurn } from '../../../../../storage/base/event-loop.ts';
+import { yieldIfDue } from '../../../../../storage/base/scheduler.ts';
 import { isNestedTooDeeply, type Json, withExactIntegers } from '../exact-json.ts';
 import { DEPTH_MAX } from '../limits.ts';
 import type { DecodedValue, Trial, ValueReader, Violation } from '../parsed-schema.ts';
@@ -17,10 +17,10 @@ export interface JsonModel {
   readonly patterns: readonly Pattern[];
 }
 
-/** Compiles each pattern in its own turn of the event loop, so that the first value does not compile them all. */
+/** Compiles each pattern in the scheduler's slices, so that the first value does not compile them all. */
 export async function createReader(model: object): Promise<ValueReader> {
   for (const pattern of (model as JsonModel).patterns) {
-    await nextTurn();
+    await yieldIfDue('schemas');
     preparePattern(pattern);
   }
   return new JsonReader(model as JsonModel);
