@@ -3,7 +3,7 @@
 
 import { pollSockets } from '../../storage/base/event-loop.ts';
 import { LazyMap } from '../../storage/base/lazy-map.ts';
-import { thread, yieldIfDue } from '../../storage/base/scheduler.ts';
+import { defer, mayRun, thread, yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
 import type { ClientStream } from '../net/socket-source.ts';
@@ -64,6 +64,9 @@ const WEBSOCKET_MESSAGE_TOO_LARGE = 'WS_ERR_UNSUPPORTED_MESSAGE_LENGTH';
 const bounds = { bodyStart: 0, bodyEnd: 0 };
 
 const SMALL_INPUT_BYTES = 4096;
+/** Input beyond either amount is bulk work. */
+const PACKETS_PER_CHECK = 32;
+const BYTES_PER_CHECK = 32 * 1024;
 
 const CLIENT_DISCONNECT: Cause = { reason: 'client-disconnect' };
 const CONNECTION_LOST: Cause = { reason: 'connection-lost' };
@@ -111,6 +114,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #isThrottled = false;
   /** Reading is paused until the client reads its pending output. */
   #isAwaitingDrain = false;
+  /** Pipelined packets wait for the scheduler. */
+  #isAwaitingSlice = false;
   #isInReadLoop = false;
   readonly #throttle: PublishThrottle;
   readonly #handshake: Handshake;
@@ -289,6 +294,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   takeOver(): void {
+    this.#resumeInput(false);
     this.fail(
       new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
     );
@@ -346,7 +352,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
-  #read(): void {
+  #read(mayYield = true): void {
     if (this.#isInReadLoop) return;
     this.#isInReadLoop = true;
     this.#isThrottled = false;
@@ -358,7 +364,12 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const input = this.#input;
     const unreadBytes = input.length;
     try {
-      while (this.isReading() && this.#handleNextPacket());
+      let checkedAt = input.start;
+      for (let count = 1; this.isReading() && this.#handleNextPacket(); count++) {
+        if (count % PACKETS_PER_CHECK !== 0 && input.start - checkedAt < BYTES_PER_CHECK) continue;
+        checkedAt = input.start;
+        if (mayYield && input.length > 0) this.#yieldIfDue();
+      }
     } catch (error) {
       this.fail(error);
     }
@@ -371,6 +382,26 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     else if (this.isReading() || this.#state === 'ending') this.#resume();
     else if (this.#state === 'connected') this.#pause();
     else if (this.#state === 'awaiting-connect') this.#watchPendingConnect();
+  }
+
+  #yieldIfDue(): void {
+    if (this.#state !== 'connected') return;
+    const type = this.#input.bytes[this.#input.start]! >> 4;
+    // A subscriber's acknowledgements must not wait behind the publishes that it has to keep up with.
+    const isAcknowledgement =
+      type === PACKET_TYPE.PUBACK || type === PACKET_TYPE.PUBREC || type === PACKET_TYPE.PUBCOMP;
+    const kind = isAcknowledgement ? 'mqtt-output' : 'mqtt-input';
+    const { owner } = this.session!;
+    if (mayRun(kind, owner)) return;
+    this.#isAwaitingSlice = true;
+    defer(kind, owner, () => this.#resumeInput(true));
+  }
+
+  /** A connection that is about to end must not yield again, or it would lose packets that it has received. */
+  #resumeInput(mayYield: boolean): void {
+    if (!this.#isAwaitingSlice) return;
+    this.#isAwaitingSlice = false;
+    this.#read(mayYield);
   }
 
   /** Keeps reading while CONNECT is processed, to notice a client that gives up, but bounds the buffered input. */
@@ -392,7 +423,13 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   /** Whether input may be handled now. */
   isReading(): boolean {
     const isOpen = this.#state === 'awaiting-connect' || this.#state === 'connected';
-    return isOpen && !this.#isPacketDeferred && !this.#isThrottled && !this.#isAwaitingDrain;
+    return (
+      isOpen &&
+      !this.#isPacketDeferred &&
+      !this.#isThrottled &&
+      !this.#isAwaitingDrain &&
+      !this.#isAwaitingSlice
+    );
   }
 
   #pause(): void {
@@ -618,6 +655,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   #onSocketClosed(): void {
+    this.#resumeInput(false);
     this.#depart(() => this.#endSession());
     const departure = this.#departure;
     this.#departure = () => {

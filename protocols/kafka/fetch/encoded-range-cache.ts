@@ -156,7 +156,7 @@ export class EncodedRangeCache {
       this.#evict(previous);
     }
     cache.insertionsLeft--;
-    const cached = this.#copyToPool(range);
+    const cached = this.copyToPool(range);
     cached.ref.retain();
     this.#insert(cache, cached, length, false);
     return cached;
@@ -257,10 +257,10 @@ export class EncodedRangeCache {
     const isPrefetched = cache.insertionsLeft === 0;
     if (!isPrefetched) cache.insertionsLeft--;
     if ('ref' in range) this.#insert(cache, range, range.ref.retain().capacity, isPrefetched);
-    else this.#insert(cache, this.#copyToPool(range), bytes.length, isPrefetched);
+    else this.#insert(cache, this.copyToPool(range), bytes.length, isPrefetched);
   }
 
-  #copyToPool(range: EncodedRange): CachedRange {
+  copyToPool(range: EncodedRange): CachedRange {
     const ref = this.pool.copy(range.bytes);
     return { ...range, bytes: ref.bytes, ref };
   }

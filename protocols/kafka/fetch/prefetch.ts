@@ -5,6 +5,7 @@
 // A fetch thread does this work if the log can lend it the file. The main thread does it otherwise, and reports any
 // error that stopped the thread.
 
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import type { AbortedTransaction, Hub, Partition, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { reportInternalError } from '../internal-errors.ts';
@@ -133,6 +134,7 @@ async function prefetchRange(
         rangeCache,
       };
       await readItem(readContext, item, bytesMax, 0);
+      await yieldIfDue('fetch');
     }
     if (item.ranges.length > 0) {
       encoder.reset();

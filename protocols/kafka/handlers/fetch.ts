@@ -9,6 +9,7 @@ import { CONSUMER_QUOTAS } from '../../access/quota-wait.ts';
 import type { AbortedTransaction, Partition } from '../../port/index.ts';
 import { authorize, type Call, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
+import type { EncodedRange } from '../fetch/encoded-range-cache.ts';
 import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
 import { type PrefetchTarget, predictNextFetch, prefetch } from '../fetch/prefetch.ts';
 import {
@@ -37,6 +38,8 @@ const ISOLATION_LEVELS: ReadonlySet<number> = new Set([0, READ_COMMITTED]);
 const SHORT_RESPONSE_BYTES = 64 * 1024;
 /** A larger batch is charged to the memory budget before it is read. */
 const UNRESERVED_BATCH_BYTES_MAX = 16 * 1024 * 1024;
+/** A larger response is encoded partition by partition, in the scheduler's slices. */
+const UNSLICED_BYTES_MAX = 2 * 1024 * 1024;
 const NO_RECORDS = Buffer.alloc(0);
 
 /** Earlier versions have no top-level error code. */
@@ -152,8 +155,27 @@ async function runFetch(fetch: Fetch): Promise<void> {
     if (session !== undefined) fetch.items = createFetchItems(session.duePartitions(upTo), request, call);
     await readWithinBudget(fetch);
   }
+  if (fetch.heldBytes > UNSLICED_BYTES_MAX && fetch.items.length > 1) await encodeAhead(fetch);
   if (call.kafka.hub.cluster.multiNode !== undefined)
     await Promise.all(fetch.items.filter(movesConsumer).map(confirmLeadership));
+}
+
+/** Replaces the items' stored ranges with encoded ones, which the response only has to refer to. */
+async function encodeAhead(fetch: Fetch): Promise<void> {
+  const { call, rangeCache, upTo } = fetch;
+  let encodedBytes = 0;
+  for (const item of fetch.items) {
+    const { partition } = item;
+    if (partition === undefined || item.ranges.length + item.cachedRanges.length === 0) continue;
+    await call.resources.yieldIfDue();
+    call.kafka.encoder.reset();
+    const { encoded, partitionBytes } = encodeUncached(fetch, item, partition, encodedBytes);
+    encodedBytes += partitionBytes;
+    if (encoded.bytes.length === 0) continue;
+    item.cachedRanges.push(rangeCache.offer(partition, upTo, encoded) ?? rangeCache.copyToPool(encoded));
+    item.cachedEndOffset = encoded.nextOffset;
+    releaseRanges(item);
+  }
 }
 
 /** Reads under a lease of work memory. The records then count as the connection's until the client has read them. */
@@ -391,21 +413,10 @@ function encodeItem(
   const start = encoder.length;
   if (item.ranges.length === 0 && item.emptyEndOffset > item.cachedEndOffset)
     encodeEmptyRange(encoder, item.cachedEndOffset, item.emptyEndOffset);
-  const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax - encodedBytes);
-  let partitionBytes = trimToLimit(item, bytesMax, encodedBytes === 0);
-  if (item.ranges.length > 0) {
-    // Another fetch may have cached these records since they were read.
-    const bytes = appendCachedRanges(fetch, item, partition, bytesMax - partitionBytes);
-    partitionBytes += bytes;
-    // As in `readItem`, end on a cached range once over half of the limit is filled.
-    if (bytes > 0 && 2 * partitionBytes > bytesMax && encodedBytes + partitionBytes >= fetch.minBytes)
-      releaseRanges(item);
-  }
-  const atLeastOne = encodedBytes + partitionBytes === 0;
-  const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - partitionBytes, atLeastOne });
+  const { encoded, partitionBytes } = encodeUncached(fetch, item, partition, encodedBytes);
   planPrefetch(fetch, item, {
     offset: encoded.nextOffset,
-    byteLength: partitionBytes + encoded.bytes.length,
+    byteLength: partitionBytes,
   });
   const newCacheEntry = fetch.rangeCache.offer(partition, fetch.upTo, encoded);
   const cachedRanges =
@@ -428,6 +439,28 @@ function encodeItem(
     records: chunks,
     abortedTransactions: fetch.upTo === 'lastStable' ? aborted : null,
   };
+}
+
+/** Encodes the records that follow the item's cached ranges. `partitionBytes` includes those ranges. */
+function encodeUncached(
+  fetch: Fetch,
+  item: FetchItem,
+  partition: Partition,
+  encodedBytes: number,
+): { readonly encoded: EncodedRange; readonly partitionBytes: number } {
+  const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax - encodedBytes);
+  let partitionBytes = trimToLimit(item, bytesMax, encodedBytes === 0);
+  if (item.ranges.length > 0) {
+    // Another fetch may have cached these records since they were read.
+    const bytes = appendCachedRanges(fetch, item, partition, bytesMax - partitionBytes);
+    partitionBytes += bytes;
+    // As in `readItem`, end on a cached range once over half of the limit is filled.
+    if (bytes > 0 && 2 * partitionBytes > bytesMax && encodedBytes + partitionBytes >= fetch.minBytes)
+      releaseRanges(item);
+  }
+  const atLeastOne = encodedBytes + partitionBytes === 0;
+  const encoded = encodeRanges(fetch.call.kafka, item, { bytesMax: bytesMax - partitionBytes, atLeastOne });
+  return { encoded, partitionBytes: partitionBytes + encoded.bytes.length };
 }
 
 function planPrefetch(

@@ -94,6 +94,8 @@ const TRANSIENT_CODES: ReadonlySet<number> = new Set([
 const UNCHARGED_BYTES_MAX = 1024 * 1024;
 /** A request with many items checks whether it must yield after this many. */
 const ITEMS_PER_YIELD_CHECK = 16;
+/** A request that has appended more than this checks after every item. */
+const UNCHECKED_BYTES_MAX = 128 * 1024;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
@@ -317,7 +319,9 @@ function processItems(state: ProduceState, startIndex: number): Promise<void> | 
 function pauseBetweenItems(state: ProduceState, itemCount: number): Promise<void> | undefined {
   const { kafka, resources } = state.call;
   if (state.appendedBytes > kafka.settings.heldBytesMax) return awaitAcknowledgements(state);
-  return itemCount % ITEMS_PER_YIELD_CHECK === 0 ? resources.yieldIfDue() : undefined;
+  return itemCount % ITEMS_PER_YIELD_CHECK === 0 || state.appendedBytes > UNCHECKED_BYTES_MAX
+    ? resources.yieldIfDue()
+    : undefined;
 }
 
 function processItem(state: ProduceState, item: ProduceItem): Promise<void> | undefined {
@@ -420,13 +424,17 @@ function decompressAndAppend(checkedItem: CheckedItem): Promise<void> | undefine
     if (pending === undefined) keep();
     return pending?.then(keep);
   };
+  const storeInSlice = async (recordBytes: Buffer): Promise<void> => {
+    await state.call.resources.yieldIfDue();
+    await store(recordBytes);
+  };
   const fail = (error: unknown): never => {
     lease.release();
     throw error;
   };
   try {
     const output = decompressBatch(batch, kafka.settings.decompressedBytesMax, lease);
-    return (output instanceof Promise ? output.then(store) : store(output))?.catch(fail);
+    return (output instanceof Promise ? output.then(storeInSlice) : store(output))?.catch(fail);
   } catch (error) {
     return fail(error);
   }

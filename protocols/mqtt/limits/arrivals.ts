@@ -2,6 +2,7 @@
 // users take turns. Connected clients and the sessions that are already starting therefore keep most of the hub's time.
 import { FairQueue } from '../../../storage/base/fair-queue.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
+import { mayRun, nextSlice, thread } from '../../../storage/base/scheduler.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { Clock, Timer } from '../../port/index.ts';
@@ -85,6 +86,7 @@ export class Arrivals {
 
   /** Call for every socket that a listener accepts. */
   noteAccepted(): void {
+    thread.scheduler.noteAccepted();
     if (!this.#hasAccepted && this.#acceptingTurns === 0) timers.setImmediate(this.#countTurn);
     this.#hasAccepted = true;
   }
@@ -184,9 +186,10 @@ export class Arrivals {
     return waiter;
   }
 
-  async #startUnlessClosed({ client, start }: Waiter): Promise<void> {
+  async #startUnlessClosed({ owner, client, start }: Waiter): Promise<void> {
     // A client that gave up in the kernel's accept queue has an unread EOF behind its CONNECT.
     if (client.isAwaitingConnect) await client.pollInput();
+    if (!mayRun('connections', owner)) await nextSlice('connections', owner);
     this.#waitingCount--;
     if (client.isAwaitingConnect) await start();
   }

@@ -1,6 +1,7 @@
 // Output buffering for one client. Packets produced in one event-loop iteration are coalesced into one write. A packet
 // shared by many clients is referenced instead of copied if nothing else is pending.
 
+import { runSliced } from '../../../storage/base/scheduler.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 import { WritePacer } from './write-pacer.ts';
@@ -23,6 +24,8 @@ const WINDOWED_BYTES_MAX = 1024;
 
 /** Less output, such as acknowledgements and commands, is sent even while the socket buffers are short of memory. */
 const PAUSED_BYTES_MIN = 4096;
+
+const WRITES_PER_CHECK = 8;
 
 /** A buffer pool shared by all connections. */
 export class OutputBuffers {
@@ -78,11 +81,11 @@ export interface Sink {
   uncork(): void;
 }
 
-/** Flushes each pending output once per event-loop iteration. */
+/** Flushes each pending output at the end of the event-loop iteration. The writes of a fan-out are bulk work. */
 export class FlushQueue {
   /** The bytes that all outputs have passed to their sockets. */
   bytesSent = 0;
-  readonly pacer: WritePacer;
+  readonly pacer = new WritePacer();
   readonly #schedule: (flush: () => void) => void;
   #pendingOutputs: Output[] = [];
   #isScheduled = false;
@@ -90,7 +93,6 @@ export class FlushQueue {
   /** @param schedule runs a function at the end of the current iteration. */
   constructor(schedule: (flush: () => void) => void) {
     this.#schedule = schedule;
-    this.pacer = new WritePacer(schedule);
   }
 
   add(output: Output): void {
@@ -104,8 +106,26 @@ export class FlushQueue {
     this.#isScheduled = false;
     const outputs = this.#pendingOutputs;
     this.#pendingOutputs = [];
-    for (const output of outputs) output.flushUnlessBacklogged();
+    if (outputs.length <= WRITES_PER_CHECK) for (const output of outputs) output.flushUnlessBacklogged();
+    else for (const group of groupBySize(outputs)) void runSliced('mqtt-output', undefined, flushEach(group));
   };
+}
+
+/** The outputs of one fan-out have similar sizes, so this mostly separates them from other clients' packets. */
+function groupBySize(outputs: readonly Output[]): Iterable<Output[]> {
+  const groups = new Map<number, Output[]>();
+  for (const output of outputs) {
+    const sizeClass = Math.clz32(output.pendingBytes);
+    if (groups.get(sizeClass)?.push(output) === undefined) groups.set(sizeClass, [output]);
+  }
+  return groups.values();
+}
+
+function* flushEach(outputs: readonly Output[]): Generator<void> {
+  for (let index = 0; index < outputs.length; index++) {
+    if (index > 0 && index % WRITES_PER_CHECK === 0) yield;
+    outputs[index]!.flushUnlessBacklogged();
+  }
 }
 
 export class Output {
@@ -257,12 +277,10 @@ export class Output {
     return isLarge || SOCKET_MEMORY.isOutputPaused;
   }
 
-  onTurn(): number {
-    const bytes = this.#unflushedBytes();
+  onTurn(): void {
     this.#isAwaitingTurn = false;
     this.flush();
     if (!this.#closed) this.#owner?.onDrain();
-    return bytes;
   }
 
   flush(): void {

@@ -1,56 +1,38 @@
-// Spreads large writes over turns of the event loop. Queueing one payload for thousands of clients is cheap, but the
-// kernel copies it for each of them.
-import { FairQueue } from '../../../storage/base/fair-queue.ts';
+// Makes large writes wait for the scheduler, and for socket memory. Queueing one payload for thousands of clients is
+// cheap, but the kernel copies it for each of them.
+import { defer, mayRun } from '../../../storage/base/scheduler.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 
-/** About 6 ms of plain TCP writes. */
-export const PACED_BYTES_PER_TURN = 8 * 1024 * 1024;
 const PAUSED_RETRY_MS = 50;
 
 interface PacedWriter {
-  /** Writes the pending output, and returns its size. */
-  onTurn(): number;
+  /** Writes the pending output. */
+  onTurn(): void;
 }
 
 export class WritePacer {
-  readonly #schedule: (callback: () => void) => void;
-  readonly #waiters = new FairQueue<PacedWriter>();
-  #turnBytes = 0;
-  #isScheduled = false;
-
-  constructor(schedule: (callback: () => void) => void) {
-    this.#schedule = schedule;
-  }
+  /** The writers that wait for socket memory, with their lanes. */
+  readonly #paused: [PacedWriter, string][] = [];
 
   /** Returns whether the writer may write now. Otherwise it gets `onTurn` later. */
   admit(writer: PacedWriter, bytes: number): boolean {
-    const isAdmitted = this.#hasRoom() && this.#waiters.isEmpty;
-    if (isAdmitted) this.#turnBytes += bytes;
     // The copies of one message have nearly the same size, so another message does not wait for all of them.
-    else this.#waiters.add(String(bytes >> 10), writer);
-    this.#scheduleTurn();
-    return isAdmitted;
+    const lane = String(bytes >> 10);
+    if (!SOCKET_MEMORY.isOutputPaused && mayRun('mqtt-output', lane)) return true;
+    this.#defer(writer, lane);
+    return false;
   }
 
-  #hasRoom(): boolean {
-    return this.#turnBytes < PACED_BYTES_PER_TURN && !SOCKET_MEMORY.isOutputPaused;
+  #defer(writer: PacedWriter, lane: string): void {
+    defer('mqtt-output', lane, () => {
+      if (!SOCKET_MEMORY.isOutputPaused) writer.onTurn();
+      else if (this.#paused.push([writer, lane]) === 1) this.#retry();
+    });
   }
 
-  #scheduleTurn(): void {
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    if (SOCKET_MEMORY.isOutputPaused) timers.setTimeout(this.#takeTurn, PAUSED_RETRY_MS);
-    else this.#schedule(this.#takeTurn);
-  }
-
-  readonly #takeTurn = (): void => {
-    this.#isScheduled = false;
-    this.#turnBytes = 0;
-    while (this.#hasRoom() && !this.#waiters.isEmpty) {
-      const bytes = this.#waiters.shift()!.onTurn();
-      this.#turnBytes += bytes;
-    }
-    if (this.#turnBytes > 0 || !this.#waiters.isEmpty) this.#scheduleTurn();
+  readonly #retry = (): void => {
+    if (SOCKET_MEMORY.isOutputPaused) timers.setTimeout(this.#retry, PAUSED_RETRY_MS);
+    else for (const [writer, lane] of this.#paused.splice(0)) this.#defer(writer, lane);
   };
 }

@@ -2,7 +2,9 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
-import { PACED_BYTES_PER_TURN } from '../../../../protocols/mqtt/output/write-pacer.ts';
+import { QUIET_BUDGET_MS } from '../../../../storage/base/work-scheduler.ts';
+import { untilTrue } from '../../../helpers/wait.ts';
+import { mostPerTurn, useWorkClock } from '../../../helpers/work-turns.ts';
 
 /** A socket that records writes and completes them on request. */
 class FakeSink implements Sink {
@@ -156,30 +158,31 @@ describe('Output', () => {
   });
 });
 
-it.each(['writeShared', 'writeReference'])(
-  '%s spreads a large fan-out over turns, and lets others pass',
-  (method) => {
-    const callbacks: (() => void)[] = [];
-    const queue = new FlushQueue((callback) => callbacks.push(callback));
-    const turn = () => callbacks.splice(0).map((callback) => callback());
-    const send = (packet: Buffer) => {
-      const client = { sink: new FakeSink(), drains: 0 };
-      const output = new Output(client.sink, new OutputBuffers(), queue, { onDrain: () => client.drains++ });
-      output[method](packet);
-      return Object.assign(client, { output });
-    };
-    const image = Buffer.alloc(512 * 1024);
-    const fleet = Array.from({ length: 5000 }, () => send(image));
-    const others = [send(Buffer.from('ping')), send(Buffer.alloc(100_000))];
-    const last = fleet.at(-1)!;
-    for (let turns = 0, previous = 0; callbacks.length > 0; turns++, turn()) {
-      const served = fleet.filter(({ sink }) => sink.writes.length > 0).length;
-      if (turns === 1) last.output.write(Buffer.from('next'));
-      expect((served - previous) * image.length).toBeLessThanOrEqual(PACED_BYTES_PER_TURN);
-      if (turns === 2) expect(others.map(({ sink }) => sink.writes.length)).toEqual([1, 1]);
-      previous = served;
-    }
-    expect(fleet.every(({ sink }) => sink.writes[0] === image)).toBe(true);
-    expect([`${last.sink.writes[1]}`, last.drains]).toEqual(['next', 1]);
-  },
-);
+it.each([
+  ['writeShared', 512 * 1024, 1],
+  ['writeReference', 512 * 1024, 1],
+  ['writeShared', 200, 0],
+])('%s spreads a fan-out of %i bytes over turns, and lets others pass', async (method, bytes, drains) => {
+  const queue = new FlushQueue(setImmediate);
+  const writes = () => queue.bytesSent / bytes;
+  useWorkClock(() => writes() / 8);
+  const send = (packet: Buffer) => {
+    const client = { sink: new FakeSink(), drains: 0 };
+    const output = new Output(client.sink, new OutputBuffers(), queue, { onDrain: () => client.drains++ });
+    output[method](packet);
+    return Object.assign(client, { output });
+  };
+  const image = Buffer.alloc(bytes);
+  const fleet = Array.from({ length: 5000 }, () => send(image));
+  const others = [send(Buffer.from('ping')), send(Buffer.alloc(bytes / 4))];
+  const last = fleet.at(-1)!;
+  const most = await mostPerTurn(writes, async () => {
+    await untilTrue(() => others.every(({ sink }) => sink.writes.length === 1));
+    expect(writes()).toBeLessThan(fleet.length / 10);
+    last.output.write(Buffer.from('next'));
+    await untilTrue(() => fleet.every(({ sink }) => sink.writes.length > 0));
+  });
+  expect(most).toBeLessThanOrEqual(2 * 8 * QUIET_BUDGET_MS);
+  expect(fleet.slice(0, -1).every(({ sink }) => sink.writes[0] === image)).toBe(true);
+  expect([`${Buffer.concat(last.sink.writes).subarray(bytes)}`, last.drains]).toEqual(['next', drains]);
+});
