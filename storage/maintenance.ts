@@ -121,7 +121,7 @@ export class Maintenance<T extends MaintainableLog> {
   }
 
   async #runCycle(only: ReadonlySet<T> | undefined): Promise<void> {
-    const { clock, log } = this.#options;
+    const { log } = this.#options;
     try {
       if (only === undefined) this.#options.maintainShared();
     } catch (error) {

@@ -308,6 +308,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'topic-created': 'A topic was created.',
     'topic-deleted': 'A topic was deleted.',
     'topic-limit-near': 'Half of `topics.auto_create_limit` is used. Logged once.',
+    'long-turn':
+      'One turn of the event loop delayed all clients by 250 ms or more. Names the kind of work that took the most time.',
     'topic-extended': 'Partitions were added to a topic.',
     'topic-files-not-deleted': "A deleted topic's files could not be removed. The next startup retries.",
     'memory-back': 'Memory is no longer short. New work is accepted.',

@@ -286,6 +286,7 @@ export const METRICS = {
     'action',
   ),
   event_loop_delay_seconds: histogram('Event loop delay'),
+  main_thread_seconds_total: counter('Busy time of the main thread, by kind of work', 'kind'),
 
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 

@@ -1,6 +1,7 @@
 // Loads the metrics renderer on the first scrape to keep startup fast. Event loop delay is sampled from startup.
 import type { MetricSink } from '../../../protocols/port/index.ts';
 import { EventLoopDelay } from '../../metrics/event-loop-delay.ts';
+import { MainThreadTime } from '../../metrics/main-thread.ts';
 import type { Metrics } from '../../metrics/metrics.ts';
 import type { SeriesEngine } from '../../series/engine.ts';
 import type { HttpCounters } from '../http/counters.ts';
@@ -19,6 +20,7 @@ export interface LazyMetricsOptions {
 export class LazyMetrics {
   readonly #options: LazyMetricsOptions;
   readonly #eventLoopDelay: EventLoopDelay;
+  readonly #mainThreadTime = new MainThreadTime();
   #metrics: Promise<Metrics> | undefined;
 
   constructor(options: LazyMetricsOptions) {
@@ -55,6 +57,7 @@ export class LazyMetrics {
           target.collect(sink);
           counters.collect(sink);
           series.collect(sink);
+          this.#mainThreadTime.collect(sink);
           this.#eventLoopDelay.onScrape();
           sink.addHistogram('event_loop_delay_seconds', this.#eventLoopDelay.seconds);
           const flushedBytesPerDay = history.flushedBytesPerDay();

@@ -8,6 +8,7 @@ import { formatIssue } from '../../config/sources.ts';
 import type { Broker, BrokerOptions } from '../../lifecycle/running-broker.ts';
 import { logsToJournal, reportAt } from '../../logging/journal.ts';
 import { createLogger, type HubLogger } from '../../logging/logger.ts';
+import { logLongTurns } from '../../metrics/main-thread.ts';
 import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { banner } from './banner.ts';
@@ -72,10 +73,12 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   const stopSimulation = await demo?.simulate(broker, log);
   announceReady(config, broker, log, io, demo);
   systemd.ready();
+  const stopLoggingTurns = logLongTurns(log);
   const cause = await Promise.race([
     signals.first.then((signal) => ({ signal })),
     broker.halted.then((reason) => ({ reason })),
   ]);
+  stopLoggingTurns();
   log.info('stopping', cause);
   systemd.stopping();
   stopSimulation?.();
