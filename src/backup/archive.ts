@@ -2,6 +2,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import { json } from 'node:stream/consumers';
 import { fileOf, isLogFilePath, type SnapshotFile } from '../../storage/backup/index.ts';
+import { yieldIfDue } from '../../storage/base/scheduler.ts';
 import {
   BACKUP_VERSION,
   type BackupDescription,
@@ -84,6 +85,7 @@ async function readDescription(byteSize: number, chunks: AsyncIterable<Buffer>):
 
 async function* hashed({ chunks }: SnapshotFile, hash: Hash): AsyncGenerator<Buffer> {
   for await (const chunk of chunks) {
+    await yieldIfDue('backup');
     hash.update(chunk);
     yield chunk;
   }

@@ -1,5 +1,6 @@
 // Reads a log for a restore point as a consumer would, so that no file is held and no lock is taken.
 import type { OffsetRange, RecordRange } from '../base/log-types.ts';
+import { yieldIfDue } from '../base/scheduler.ts';
 import { readCompactionCheckpoint } from '../compaction/checkpoint.ts';
 import { StorageError } from '../errors.ts';
 import { emptyBatch } from '../format/empty-batch.ts';
@@ -115,6 +116,7 @@ async function readFirstEpoch(
   const limitOffset = Math.min(endOffset, segment?.endOffset ?? endOffset);
   for (let maxBytes = isMerged ? SLICE_BYTES_MIN : SLICE_BYTES; ; maxBytes *= 4) {
     const range = await log.read(offset, maxBytes, endOffset);
+    await yieldIfDue('backup');
     const copy = copyFirstEpoch(log, range, offset, continuedEpoch);
     range.release?.();
     const isComplete = copy.nextOffset < range.nextOffset || range.nextOffset >= limitOffset;

@@ -55,6 +55,12 @@ export interface LongTurn {
   readonly kindMs: number;
 }
 
+interface Slice {
+  readonly group: Group;
+  readonly owner: string | undefined;
+  readonly startMs: number;
+}
+
 class Group {
   readonly kind: WorkKind;
   readonly lanes = new OwnerLanes();
@@ -90,9 +96,9 @@ export class WorkScheduler {
   #group: Group | undefined;
   #owner: string | undefined;
   #pieceStartMs = 0;
-  /** A piece can pass the rest of its slice to work that it causes. */
-  #sliceStartMs = 0;
   #isJustResumed = false;
+  /** A piece can pass the rest of its slice to work that it causes. The slice still counts against its own share. */
+  #slice: Slice | undefined;
 
   constructor(loop: EventLoop) {
     this.#loop = loop;
@@ -109,19 +115,20 @@ export class WorkScheduler {
     const running = this.#group;
     const hasTime =
       this.#spentMs + (running === undefined ? 0 : nowMs - this.#pieceStartMs) < budgetMs &&
-      (this.#waitingCount === 0 || (running !== undefined && nowMs - this.#sliceStartMs < budgetMs / 2));
+      (this.#waitingCount === 0 || (this.#slice !== undefined && nowMs - this.#slice.startMs < budgetMs / 2));
     if (running?.kind === kind && this.#owner === owner) {
       const mustProgress = this.#isJustResumed;
       this.#isJustResumed = false;
       return mustProgress || hasTime;
     }
     if (!hasTime || this.hasWaiting(kind, owner)) return false;
+    const group = this.#byKind.get(kind)!;
     if (running === undefined) {
       this.#openTurn(nowMs);
-      this.#sliceStartMs = nowMs;
-      this.#loop.afterTask(this.#onInlinePieceEnd);
+      this.#slice = { group, owner, startMs: nowMs };
+      this.#loop.afterTask(this.#onInlineSliceEnd);
     } else this.#endPiece(nowMs);
-    this.#startPiece(this.#byKind.get(kind)!, owner, nowMs);
+    this.#startPiece(group, owner, nowMs);
     return true;
   }
 
@@ -168,18 +175,25 @@ export class WorkScheduler {
     this.#pieceStartMs = nowMs;
   }
 
-  readonly #onInlinePieceEnd = (): void => this.#endPiece(this.#loop.now());
+  readonly #onInlineSliceEnd = (): void => this.#endSlice(this.#loop.now());
 
   #endPiece(nowMs: number): void {
-    const group = this.#group;
-    if (group === undefined) return;
+    const group = this.#group!;
     const elapsedMs = nowMs - this.#pieceStartMs;
     this.#group = undefined;
     this.#isJustResumed = false;
     this.#spentMs += elapsedMs;
     group.turnMs += elapsedMs;
     group.totalMs += elapsedMs;
-    group.lanes.charge(this.#owner, elapsedMs);
+  }
+
+  #endSlice(nowMs: number): void {
+    if (this.#slice === undefined) return;
+    const { group, owner, startMs } = this.#slice;
+    const elapsedMs = nowMs - startMs;
+    this.#slice = undefined;
+    this.#endPiece(nowMs);
+    group.lanes.charge(owner, elapsedMs);
     if (this.#waitingCount === 0) return;
     const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
     group.virtualMs = Math.min(virtualMs, this.#virtualMs + BALANCE_MS_MAX);
@@ -187,7 +201,7 @@ export class WorkScheduler {
 
   readonly #resumeNext = (): void => {
     const nowMs = this.#loop.now();
-    this.#endPiece(nowMs);
+    this.#endSlice(nowMs);
     const isPostponed = this.#isPostponed && this.#turnStartMs - this.#resumedAtMs < BUDGET_MS;
     this.#isPostponed = false;
     if (this.#waitingCount === 0 || this.#spentMs >= this.#budgetAt(nowMs) || isPostponed) {
@@ -200,7 +214,7 @@ export class WorkScheduler {
     this.#waitingCount--;
     this.#virtualMs = Math.max(this.#virtualMs, group.virtualMs);
     this.#startPiece(group, owner, nowMs);
-    this.#sliceStartMs = nowMs;
+    this.#slice = { group, owner, startMs: nowMs };
     this.#isJustResumed = true;
     this.#loop.afterTask(this.#resumeNext);
     resume();

@@ -1,7 +1,7 @@
 // A deterministic clock for the scheduler of bulk work: time passes only when it is read.
 const READING_MS = 0.02;
 
-export function countingClock(): () => number {
+export function countingClock(readingMs = READING_MS): () => number {
   let readings = 0;
-  return () => ++readings * READING_MS;
+  return () => ++readings * readingMs;
 }

@@ -2,6 +2,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { QoS } from '../../../../protocols/mqtt/packets/publish.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
 import { naiveMatches } from '../subscriptions/naive-matcher.ts';
 import type { FakeClient } from './delivery-fixture.ts';
 import { DeliveryFixture, settle } from './delivery-fixture.ts';
@@ -158,6 +159,7 @@ describe('a dispatcher', () => {
     const fixture = new DeliveryFixture(1 << 20);
     fixture.hub.flushMode = 'manual';
     const client = fixture.client('c');
+    useWorkClock(() => 4 * fixture.counters.messagesDelivered);
     const levels = 12;
     for (let bits = 0; bits < 2 ** levels; bits++) {
       const filter = Array.from({ length: levels }, (_, level) => ((bits >> level) & 1 ? '+' : 't'));

@@ -6,6 +6,8 @@ import {
   PENDING_PER_ADDRESS_MAX,
 } from '../../../../src/security/users/login-queue.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
+import { countingClock } from '../../../helpers/work-clock.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
 
 const WRONG = { verify: async () => undefined };
 
@@ -32,6 +34,7 @@ test('paces parallel wrong passwords with a growing delay, then admits the right
 });
 
 test('lets the event loop run between queued checks that need no hashing thread', async () => {
+  useWorkClock(countingClock(0.25));
   const { queue, attempt } = setUp();
   const logins = Array.from({ length: 500 }, () => attempt());
   await settle();
