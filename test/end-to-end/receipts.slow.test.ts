@@ -255,20 +255,6 @@ it('bounds the receipts that cannot be written, serves other clients, and loses 
   );
 });
 
-it("delays the messages that ask for receipts while the subscriber's quota is used up", async () => {
-  await reload(`${RECEIPTS}[[quota]]\nclient_id = "metered"\nproducer_message_rate = 1`);
-  const client = await site.subscribed('metered');
-  await site.send('metered', numbered(200));
-  await acknowledge(client);
-  await site.expectReceipts('metered', ['c0 acknowledged']);
-  expect((await site.lines('devices messages metered -o json')).at(-1)).toMatchObject({
-    receiptId: 'c199',
-    state: 'queued',
-  });
-  await reload(RECEIPTS);
-  for (const id of numbered(200).slice(1)) expect(await acknowledge(client)).toBe(id);
-});
-
 it('writes every receipt, and no false one, through kill -9', async () => {
   const directory = temporaryDirectory();
   let hub = await startHubProcess(directory.path, settings());

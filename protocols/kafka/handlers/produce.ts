@@ -47,6 +47,7 @@ import { COMPRESSION } from '../records/compression.ts';
 import { DecompressionLease } from '../records/decompression-lease.ts';
 import { writeDelayedRecords } from '../records/delayed-records.ts';
 import { invalidRecord, RecordsError } from '../records/errors.ts';
+import { checkBatchHeaders } from '../records/header-checks.ts';
 import {
   ATTRIBUTES_AT,
   BASE_SEQUENCE_AT,
@@ -572,6 +573,8 @@ function appendOrdinary(
     mayHaveHeaders = writer.isMarked;
   });
   if (appended.refused !== undefined) return appended;
+  if (mayHaveHeaders && appended.duplicate !== true)
+    checkBatchHeaders(state.call.kafka.hub, state.call, partition.topic, batch, recordBytes);
   const at = { partition, offset: Math.max(0, Math.min(appended.baseOffset, partition.highWatermark)) };
   const indexed = indexRedirects(state.call.kafka.hub, rules.topic, at, batch, recordBytes, mayHaveHeaders);
   return indexed === undefined
@@ -590,7 +593,7 @@ function appendDelayed(
   const appended = partition.append(options, (writer) => {
     admission = writeDelayedRecords(
       writer,
-      { hub: call.kafka.hub, principal: call.principal },
+      { hub: call.kafka.hub, principal: call.principal, clientId: call.clientId },
       batch,
       recordBytes,
     );

@@ -11,6 +11,8 @@ import type {
   RecordWriter,
 } from '../../port/index.ts';
 import { DELAY_HEADER, writeDelayRecord } from '../../records/delay-topic.ts';
+import { checkHeaders } from '../../writes/header-checks.ts';
+import type { Payer } from '../../writes/quota.ts';
 import { invalidRecord, RecordsError, type RecordsErrorCode } from './errors.ts';
 import type { RecordBatch } from './record-batch.ts';
 import { resetRecordReader } from './record-mapping.ts';
@@ -33,16 +35,18 @@ const ERROR_CODES: Readonly<Record<DelayRefusal['refused'], RecordsErrorCode>> =
 /** Call inside `Partition.append`. A RecordsError cancels the whole append. */
 export function writeDelayedRecords(
   writer: RecordWriter,
-  { hub, principal }: { readonly hub: Hub; readonly principal: Principal },
+  { hub, ...payer }: { readonly hub: Hub } & Payer,
   batch: RecordBatch,
   section: Buffer,
 ): DelayAdmission {
   if (batch.isTransactional) throw invalidRecord('Delayed records cannot be part of a transaction.');
   const queue = hub.delays?.queue;
   if (queue === undefined) throw new RecordsError('unavailable', 'The delay queue is loading.');
-  const admission = queue.admit(readRecords(batch, section, principal));
+  const records = readRecords(batch, section, payer.principal);
+  const admission = queue.admit(records);
   if (admission.refused !== undefined)
     throw new RecordsError(ERROR_CODES[admission.refused], admission.message);
+  for (const record of records) checkHeaders(hub, payer, record.topic, record);
   const nowMs = hub.clock.now();
   for (const record of admission.records) writeDelayRecord(writer, nowMs, record, null);
   return admission;

@@ -7,11 +7,15 @@ import type { RecordBatch } from './record-batch.ts';
 import { resetRecordReader } from './record-mapping.ts';
 import type { RecordReader } from './record-reader.ts';
 
-/** The routing headers of the reader's record, or undefined if it has none. */
-export function readRoutingHeaders(reader: RecordReader, section: Buffer): ValueHeader[] | undefined {
+/** The routing headers of the reader's record, or undefined if it has none. `nameOf` can select further ones. */
+export function readRoutingHeaders(
+  reader: RecordReader,
+  section: Buffer,
+  nameOf = routingName,
+): ValueHeader[] | undefined {
   let headers: ValueHeader[] | undefined;
   while (reader.nextHeader()) {
-    const name = routingName(section, reader.nameStart, reader.nameEnd);
+    const name = nameOf(section, reader.nameStart, reader.nameEnd);
     if (name === undefined) continue;
     const { headerValueStart: start, headerValueEnd: end } = reader;
     headers ??= [];

@@ -27,6 +27,7 @@ import { chosenTimestamp } from '../publish/timestamp.ts';
 import type { InboundPublish } from '../publish/waiting-publishes.ts';
 import { REASON } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
+import { notePublishedRequest } from '../records/receipt-request.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import { type RetainedPublish, retainedRejection } from '../retained/retained-messages.ts';
 import { authorizeFlags } from '../security/topic-access.ts';
@@ -181,6 +182,8 @@ function store(
   }
   if (client.context.hub.quotas.active && inbound?.partition === undefined)
     chargeRecord(client, end - start - payloadLength);
+  if (version === 5 && properties.userPropertyCount > 0 && inbound?.partition === undefined)
+    notePublishedRequest(client.context.hub, client.session.principal, route, properties, bytes);
   // A publish that was refused at once must not hide its predecessor from the next one.
   if (record.offset >= 0) client.session.lastPublishedTo = partition;
   countAppend(client, partition);

@@ -2,12 +2,12 @@
 
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Hub, MetricSink } from '../../port/index.ts';
-import { getsReceipts } from '../../records/receipts.ts';
+import { getsReceipts, RECEIPT_ID_FORM } from '../../records/receipts.ts';
 import type { MqttCounters } from '../counters.ts';
 import { EventTopic } from '../events/event-topic.ts';
 import type { MqttOptions } from '../options.ts';
 import type { MessageView } from '../records/message-view.ts';
-import { INVALID_RECEIPT_ID, RECEIPT_ID_BYTES_MAX } from '../records/receipt-request.ts';
+import { INVALID_RECEIPT_ID } from '../records/receipt-request.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
 import { type DropListener, LOSSES, type LossReason, type Outcome } from './outcome.ts';
@@ -119,7 +119,7 @@ export class Outcomes {
     return this.#receipts.topic.name !== undefined && principal.inProcess !== true;
   }
 
-  /** Returns false if the message must wait for earlier receipts or for a quota. `onUnblocked` then follows. */
+  /** Returns false if the message must wait for earlier receipts. `onUnblocked` then follows. */
   admits(client: Recipient, message: MessageView, origin: Origin | undefined): boolean {
     return !this.#receiptId(client, message, origin) || this.#writerOf(client).admits();
   }
@@ -174,7 +174,7 @@ export class Outcomes {
     if (id === undefined) return;
     const address = { mqttTopic: message.topicName, ...this.#positionOf(origin) };
     if (id === INVALID_RECEIPT_ID) {
-      const reason = `polylog.receipt must be 1 to ${RECEIPT_ID_BYTES_MAX} bytes of UTF-8 text`;
+      const reason = `polylog.receipt must be ${RECEIPT_ID_FORM}`;
       this.#hub.log.warn('mqtt-receipt-id-invalid', { ...address, reason });
     } else if (outcome === 'sent' && packetId !== 0)
       this.#writerOf(client).expect(packetId, { id, ...address });

@@ -3,15 +3,13 @@
 import type { FairShare } from '../../../storage/base/fair-share.ts';
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import type { Owner } from '../../access/owners.ts';
-import { chargeProducer, PRODUCER_QUOTAS, waitForQuota } from '../../access/quota-wait.ts';
-import type { Hub, Principal, QuotaMeter, Timer } from '../../port/index.ts';
+import type { Hub, Principal } from '../../port/index.ts';
+import { RECEIPT_BYTES } from '../../records/receipts.ts';
 import type { EventTopic } from '../events/event-topic.ts';
 import { isDrop, type Outcome } from './outcome.ts';
 
 /** With this many unwritten receipts, the next message that asks for one waits in the log. */
 export const UNWRITTEN_MAX = 256;
-/** The approximate size of a receipt, apart from its IDs and its MQTT topic. */
-const RECEIPT_BYTES = 400;
 const RETRY_DELAY_MS = 500;
 /** The longest wait for receipts when a connection or a session ends. */
 const SETTLE_MS = 3000;
@@ -64,8 +62,6 @@ export class ReceiptWriter {
   #unwrittenCount = 0;
   #hasLost = false;
   #isFull = false;
-  #meter: QuotaMeter | undefined;
-  #quotaTimer: Timer | undefined;
   #giveUpAtMs = Number.POSITIVE_INFINITY;
 
   constructor(host: ReceiptHost, client: ReceiptClient) {
@@ -75,7 +71,7 @@ export class ReceiptWriter {
 
   /** Whether {@link admits} has refused a message, which still has to wait. */
   get isBlocked(): boolean {
-    return this.#isFull || this.#quotaTimer !== undefined;
+    return this.#isFull;
   }
 
   /** One receipt always fits, so that no other client can stop this one. */
@@ -87,24 +83,8 @@ export class ReceiptWriter {
 
   /** Whether another message may ask for a receipt now. If not, `onUnblocked` follows. */
   admits(): boolean {
-    if (this.isBlocked) return false;
-    this.#isFull = !this.hasRoom;
-    const meter = this.#activeMeter();
-    const delayMs = meter?.throttle(PRODUCER_QUOTAS) ?? 0;
-    if (meter !== undefined && delayMs > 0) {
-      const onEnd = () => {
-        this.#quotaTimer = undefined;
-        this.#client.onUnblocked();
-      };
-      this.#quotaTimer = waitForQuota({
-        clock: this.#host.hub.clock,
-        meter,
-        keys: PRODUCER_QUOTAS,
-        delayMs,
-        onEnd,
-      });
-    }
-    return !this.isBlocked;
+    this.#isFull ||= !this.hasRoom;
+    return !this.#isFull;
   }
 
   /** Keeps the request of an in-flight message until {@link complete}. */
@@ -142,16 +122,8 @@ export class ReceiptWriter {
 
   close(lingerMs = LINGER_MS): void {
     this.#giveUpAtMs = this.#host.hub.clock.monotonic() + lingerMs;
-    this.#quotaTimer?.cancel();
     for (const request of this.#inFlight.values()) this.#release(request);
     this.#inFlight.clear();
-  }
-
-  #activeMeter(): QuotaMeter | undefined {
-    const { quotas } = this.#host.hub;
-    if (!quotas.active) return undefined;
-    this.#meter ??= quotas.meter(this.#client.principal, this.#client.clientId, 'receipts');
-    return this.#meter;
   }
 
   #bytesOf({ id, mqttTopic }: ReceiptRequest): number {
@@ -159,10 +131,7 @@ export class ReceiptWriter {
   }
 
   #charge(request: ReceiptRequest): void {
-    const bytes = this.#bytesOf(request);
-    this.#host.memory.take(this.#client.owner, bytes);
-    const meter = this.#activeMeter();
-    if (meter !== undefined) chargeProducer(meter, bytes, 1);
+    this.#host.memory.take(this.#client.owner, this.#bytesOf(request));
   }
 
   #release(request: ReceiptRequest): void {

@@ -8,6 +8,7 @@ import { ATTRIBUTE, nameIs } from '../../mapping/attribute-names.ts';
 import { isMqttUtf8 } from '../../mapping/utf8.ts';
 import type { RecordCursor } from '../../port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../records/decoded-headers.ts';
+import { EXPIRY_SECONDS_MAX, parseExpirySeconds } from '../../records/expiry-header.ts';
 import { copyBytes } from '../copy-bytes.ts';
 import { hasWildcard } from '../packets/message-properties.ts';
 import { NO_CLIENT_PROPERTIES } from '../packets/per-client-properties.ts';
@@ -20,7 +21,6 @@ import { readReceiptId } from './receipt-request.ts';
 import { isReservedName } from './record-mapping.ts';
 
 const STRING_BYTES_MAX = 65_535;
-const EXPIRY_SECONDS_MAX = 0xffff_ffff;
 
 /** Shared by all views, so that range numbers are unique. */
 let rangeCount = 0;
@@ -94,7 +94,9 @@ export class MessageView implements PublishParts {
     this.#hasProperties = this.hasHeaders = cursor.headerCount > 0;
     if (this.hasHeaders) this.#receiptSource = cursor;
     if (cursor.attributeCount > 0 || cursor.headerCount > 0) this.#readFields(cursor);
-    if (this.#expirySeconds >= 0) {
+    // A timestamp in the future does not revive a message without a lifetime.
+    if (this.#expirySeconds === 0) this.remainingMs = 0;
+    else if (this.#expirySeconds > 0) {
       this.remainingMs =
         this.#expirySeconds * 1000 - (clock === undefined ? 0 : messageAgeMs(clock, this.receivedAtMs));
     }
@@ -185,9 +187,9 @@ export class MessageView implements PublishParts {
     return this.#receiptId;
   }
 
-  /** Message Expiry Interval, counted from {@link receivedAtMs}; −1 if absent. */
+  /** Message Expiry Interval, rounded down and counted from {@link receivedAtMs}; −1 if absent. */
   get expirySeconds(): number {
-    return this.#expirySeconds;
+    return Math.floor(this.#expirySeconds);
   }
 
   /** The publisher's client ID as a view into the record; undefined if not published over MQTT. */
@@ -307,7 +309,8 @@ export class MessageView implements PublishParts {
     const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
     if (itemEnd < 0 || itemEnd - itemStart > STRING_BYTES_MAX) return;
     if (nameIs(ATTRIBUTE_NAME.EXPIRY, bytes, nameStart, nameEnd)) {
-      this.#expirySeconds = parseExpirySeconds(bytes, itemStart, itemEnd);
+      const seconds = parseExpirySeconds(bytes, itemStart, itemEnd);
+      this.#expirySeconds = seconds === undefined ? -1 : Math.max(0, seconds);
     } else if (nameIs(ATTRIBUTE_NAME.PAYLOAD_FORMAT, bytes, nameStart, nameEnd)) {
       this.#payloadFormat = parseDigit(bytes, itemStart, itemEnd, 1, -1);
     } else if (nameIs(ATTRIBUTE_NAME.CORRELATION_DATA, bytes, nameStart, nameEnd)) {
@@ -456,18 +459,6 @@ function parseDigit(
 ): number {
   const digit = end - start === 1 ? bytes[start]! - 0x30 : -1;
   return digit >= 0 && digit <= highest ? digit : fallback;
-}
-
-/** Parses an expiry interval; returns −1 if it is invalid. */
-function parseExpirySeconds(bytes: Uint8Array, start: number, end: number): number {
-  if (end === start || end - start > 10) return -1;
-  let value = 0;
-  for (let at = start; at < end; at++) {
-    const digit = bytes[at]! - 0x30;
-    if (digit < 0 || digit > 9) return -1;
-    value = value * 10 + digit;
-  }
-  return value <= EXPIRY_SECONDS_MAX ? value : -1;
 }
 
 const EMPTY = Buffer.alloc(0);

@@ -1,18 +1,14 @@
 // Reads a record's request for receipts.
 import { nameIs } from '../../mapping/attribute-names.ts';
-import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
 import { hasCopiedHeaders } from '../../mapping/routing-headers.ts';
-import { isMqttUtf8 } from '../../mapping/utf8.ts';
-import type { RecordCursor } from '../../port/index.ts';
+import type { Hub, Principal, RecordCursor } from '../../port/index.ts';
 import { isConfinedCopy } from '../../records/confined-copy.ts';
 import { DECODED_HEADERS_MAX } from '../../records/decoded-headers.ts';
+import { COPY_HEADERS, getsReceipts, isReceiptId, RECEIPT_HEADER } from '../../records/receipts.ts';
+import { noteReceiptRequest } from '../../writes/header-checks.ts';
+import type { MessageProperties } from '../packets/message-properties.ts';
 
-export const RECEIPT_ID_BYTES_MAX = 256;
 export const INVALID_RECEIPT_ID = '';
-
-const RECEIPT_HEADER = Buffer.from('polylog.receipt');
-/** Bridges and Kafka sinks add these to their copies. */
-const COPY_HEADERS = [VIA_PROPERTY, 'polylog.origin'].map((name) => Buffer.from(name));
 
 /** The sender's ID, or {@link INVALID_RECEIPT_ID}. Undefined if the record asks for no receipt, or is a copy. */
 export function readReceiptId(cursor: RecordCursor): string | undefined {
@@ -23,11 +19,29 @@ export function readReceiptId(cursor: RecordCursor): string | undefined {
     const { nameStart, nameEnd, itemStart, itemEnd } = cursor;
     for (const name of COPY_HEADERS) if (nameIs(name, bytes, nameStart, nameEnd)) return undefined;
     if (!nameIs(RECEIPT_HEADER, bytes, nameStart, nameEnd)) continue;
-    const isValid =
-      itemEnd > itemStart &&
-      itemEnd - itemStart <= RECEIPT_ID_BYTES_MAX &&
-      isMqttUtf8(bytes, itemStart, itemEnd);
+    const isValid = isReceiptId(bytes, itemStart, itemEnd);
     id = isValid ? bytes.toString('utf8', itemStart, itemEnd) : INVALID_RECEIPT_ID;
   }
   return id === undefined || isConfinedCopy(cursor) || hasCopiedHeaders(cursor) ? undefined : id;
+}
+
+/** Calls {@link noteReceiptRequest} if an accepted publish asks for receipts. */
+export function notePublishedRequest(
+  hub: Hub,
+  principal: Principal,
+  route: { readonly kafkaTopic: string; readonly mqttTopic: string },
+  { userProperties }: MessageProperties,
+  bytes: Buffer,
+): void {
+  let id: Buffer | undefined;
+  for (let at = 0; at < userProperties.length; at += 4) {
+    const nameStart = userProperties[at]!;
+    const nameEnd = userProperties[at + 1]!;
+    for (const name of COPY_HEADERS) if (nameIs(name, bytes, nameStart, nameEnd)) return;
+    if (nameIs(RECEIPT_HEADER, bytes, nameStart, nameEnd))
+      id = bytes.subarray(userProperties[at + 2], userProperties[at + 3]);
+  }
+  // A device's reply often echoes the property of its command, so a topic outside the filters is no mistake.
+  if (id !== undefined && getsReceipts(hub.settings, route.mqttTopic))
+    noteReceiptRequest(hub, { principal }, route.kafkaTopic, route.mqttTopic, id);
 }

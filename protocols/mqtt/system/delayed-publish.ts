@@ -17,6 +17,7 @@ import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { REASON } from '../reason-codes.ts';
+import { notePublishedRequest } from '../records/receipt-request.ts';
 import { checkMessage, createTopic } from './publish-checks.ts';
 import { checkSchema, refuseBySchema } from './schema-check.ts';
 
@@ -74,6 +75,8 @@ export function storeDelayed(
   });
   admission.holdUntil(logWritten);
   chargeDelayed(hub.quotas, { principal: message.principal }, admission.records);
+  if (message.properties.length > 0)
+    notePublishedRequest(hub, message.principal, target, toPacket(message).properties, message.properties);
   return { partition: queue.partition, offset, bytes: record.key.length + record.value.length, logWritten };
 }
 

@@ -22,6 +22,7 @@ import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
 import { REASON_BY_ERROR } from '../reason-codes.ts';
 import { PublishRecordWriter } from '../records/publish-record-writer.ts';
+import { notePublishedRequest } from '../records/receipt-request.ts';
 import { encodeAttributes } from '../records/record-mapping.ts';
 import { type RetainedMessages, retainedRejection } from '../retained/retained-messages.ts';
 import { storeDelayed, toDelayRefusal, toPacket } from './delayed-publish.ts';
@@ -186,6 +187,7 @@ function publishTo(
   // The caller has charged the topic, the properties and the payload.
   const sentBytes = route.key.length + bytes.length - message.properties.userPropertyBytes;
   chargeAddedFields(hub.quotas, author.principal, record.key.length + record.attributes.length - sentBytes);
+  if (delayId === undefined) notePublishedRequest(hub, author.principal, route, message.properties, bytes);
   const fill: typeof record.fill = (writer) => {
     // The delay queue deletes its copy once this one is acknowledged.
     if (delayId !== undefined) writer.needsFlush = true;

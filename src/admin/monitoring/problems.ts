@@ -4,6 +4,8 @@ import * as z from 'zod';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { keyAdvice } from '../../../protocols/mapping/unmatched-keys.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
+import { getsReceipts } from '../../../protocols/records/receipts.ts';
+import { ignoredHeadersOf } from '../../../protocols/writes/header-checks.ts';
 import { ageMs, systemTimeMs } from '../../../storage/base/wall-time.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';
 import type { Configuration } from '../../config/configuration.ts';
@@ -26,6 +28,7 @@ const FAILED_LOGINS_MIN = 3;
 const RECENT_DROP_MS = 15 * 60_000;
 /** A missing command is often noticed late. A change of the rules ends the problem at once. */
 const UNMATCHED_KEY_MS = 60 * 60_000;
+const IGNORED_HEADER_MS = 60 * 60_000;
 /** Indexing fewer records ends too soon to be worth a warning. */
 const BACKFILL_RECORDS_MIN = 1_000_000;
 /** Further problems of a check are only counted. */
@@ -75,6 +78,8 @@ const NODE_CHECKS: readonly Check[] = [
   schemaRegistry,
   invalidValues,
   unmatchedKeys,
+  invalidHeaders,
+  ignoredReceiptRequests,
   idleGroups,
   failedLogins,
   loginService,
@@ -415,6 +420,36 @@ function* unmatchedKeys({ target: { hub }, principal }: CheckContext): Generator
       `a record${last.key === undefined ? ' without a key' : shown} in topic "${name}" does not fit the rule "${last.rule.rule.match}", ` +
       `so its MQTT topic is "${name}"; ${keyAdvice(last.rule)}`;
     yield warning('mapping-key-unmatched', message, pageLink('mapping'));
+  }
+}
+
+function* invalidHeaders({ target: { hub }, principal }: CheckContext): Generator<Problem> {
+  const { access, clock, topics } = hub;
+  for (const { name: topic } of topics.list()) {
+    for (const [name, { value, form, atMs }] of ignoredHeadersOf(hub, topic)?.invalid ?? []) {
+      if (atMs < clock.now() - IGNORED_HEADER_MS || !access.allows(principal, 'describe', 'topic', topic))
+        continue;
+      const shown = access.allows(principal, 'read', 'topic', topic) ? `=${JSON.stringify(value)}` : '';
+      const message = `the header ${name}${shown} of a record in topic "${topic}" is ignored; it must be ${form}`;
+      yield warning('header-invalid', message, pageLink('topics', { topic }));
+    }
+  }
+}
+
+function* ignoredReceiptRequests({ target: { hub }, principal }: CheckContext): Generator<Problem> {
+  const { access, clock, settings, topics } = hub;
+  const isOff = settings.receiptsTopic === undefined;
+  for (const { name: topic } of topics.list()) {
+    const request = ignoredHeadersOf(hub, topic)?.request;
+    if (request === undefined || request.atMs < clock.now() - IGNORED_HEADER_MS) continue;
+    if (!isOff && getsReceipts(settings, request.mqttTopic)) continue;
+    if (!access.allows(principal, 'describe', 'topic', topic)) continue;
+    const shown = access.allowsMqtt(principal, 'read', request.mqttTopic, topic)
+      ? JSON.stringify(request.mqttTopic.slice(0, 128))
+      : 'its MQTT topic';
+    const fix = isOff ? 'set mqtt.receipts_topic' : `add a filter for ${shown} to mqtt.receipts_for`;
+    const message = `a record in topic "${topic}" asks for a receipt, but gets none; ${fix}`;
+    yield warning('receipts-off', message, pageLink('topics', { topic }));
   }
 }
 

@@ -13,6 +13,7 @@ import type {
   TopicView,
 } from '../../../protocols/port/index.ts';
 import { recordAttributes } from '../../../protocols/records/schema-attribute.ts';
+import { checkHeaders } from '../../../protocols/writes/header-checks.ts';
 import {
   checkRecord,
   kafkaBatchBytes,
@@ -127,6 +128,7 @@ export async function appendRecords(hub: Hub, accepted: AcceptedRecords): Promis
       throw mismatch.error;
     }
   }
+  for (const input of inputs) checkHeaders(hub, { principal }, rules.topic.name, input);
   const outcomes = new Array<RecordOutcome>(inputs.length);
   const acknowledgements: Promise<void>[] = [];
   const indexed = new Set<Promise<void> | undefined>();
