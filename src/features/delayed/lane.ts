@@ -15,11 +15,13 @@ import type { Entry } from './due-index.ts';
 import { FairIndex } from './fair-index.ts';
 import { findDelivered } from './find-delivered.ts';
 import type { LoadedMessage } from './message-reader.ts';
+import { LANE_WAIT_MS, type OrderedAppend, type Participant } from './ordered-append.ts';
 import { formatId, type Intent, intentKey, laneName, parseId } from './records.ts';
 import { type Term, tombstoneOf } from './term.ts';
 
-const ROUND_COUNT_MAX = 1000;
-const ROUND_BYTES_MAX = 512 * 1024;
+/** The scheduler uses the same limits, so a lane's part of an ordered append fits in one round. */
+export const ROUND_COUNT_MAX = 1000;
+export const ROUND_BYTES_MAX = 512 * 1024;
 const RETRY_MIN_MS = 50;
 const RETRY_MAX_MS = 1000;
 const TOPIC_DELETED: DelayRefusal = {
@@ -46,9 +48,10 @@ interface LaneEvents {
   onIdle(): void;
 }
 
-export class Lane {
+export class Lane implements Participant {
   /** Why the last round failed. */
   error: string | undefined;
+  isStoring = false;
   readonly #term: Term;
   readonly #address: Address;
   readonly #events: LaneEvents;
@@ -56,6 +59,10 @@ export class Lane {
   /** The intent whose outcome is not yet stored, and its messages, which are held. */
   #open: { readonly intent: Intent; readonly entries: readonly Entry[] } | undefined;
   #round: Promise<void> | undefined;
+  /** The ordered append that waits for the queued messages, and the one that waits for the current round. */
+  #nextOrder: OrderedAppend | undefined;
+  #order: OrderedAppend | undefined;
+  #isLate = false;
   #isRunning = false;
   #isDraining = false;
 
@@ -65,13 +72,25 @@ export class Lane {
     this.#events = events;
   }
 
-  add(entry: Entry): void {
-    this.#enqueue(entry);
+  /** Whether other lanes may wait for this one's next messages. */
+  get isPrompt(): boolean {
+    return this.error === undefined && !this.#isLate && this.#queue.size === 0;
+  }
+
+  onLate(): void {
+    this.#isLate = true;
+    this.#nextOrder = undefined;
+  }
+
+  add(entries: readonly Entry[], order: OrderedAppend): void {
+    for (const entry of entries) this.#enqueue(entry);
+    if (order.awaits(this)) this.#nextOrder = order;
     void this.#run();
   }
 
   /** Takes over an intent of an earlier term. */
-  resume(intent: Intent): void {
+  resume(intent: Intent, order: OrderedAppend): void {
+    this.#nextOrder = order;
     const entries = intent.ids.flatMap((id) => this.#term.pending.index.get(parseId(id)) ?? []);
     this.#term.hold(entries);
     this.#open = { intent, entries };
@@ -100,10 +119,14 @@ export class Lane {
     while (this.#isActive && (this.#open !== undefined || this.#queue.size > 0)) {
       const isSettling = this.#open !== undefined;
       try {
-        this.#round = isSettling ? this.#settle() : this.#term.lanePermits.run(() => this.#deliver());
+        if (isSettling) this.#round = this.#settle();
+        // The lanes of an ordered append wait for each other, so they must not wait for permits.
+        else if (this.#nextOrder !== undefined) this.#round = this.#deliver(false);
+        else this.#round = this.#term.lanePermits.run(() => this.#deliver(true));
         await this.#round;
         if (!isSettling) this.error = undefined;
       } catch (error) {
+        this.#leaveOrders();
         if (!this.#isActive) break;
         const name = `${this.#partition?.topic ?? this.#address.topicId}/${this.#address.partition}`;
         const reason = `Cannot append to ${name}: ${(error as Error).message}`;
@@ -114,11 +137,18 @@ export class Lane {
       }
     }
     this.#isRunning = false;
+    this.#leaveOrders();
     this.#events.onIdle();
   }
 
+  #leaveOrders(): void {
+    this.#order?.leave(this);
+    this.#nextOrder?.leave(this);
+    this.#order = this.#nextOrder = undefined;
+  }
+
   /** Runs rounds until no message is queued, or another lane needs the permit. */
-  async #deliver(): Promise<void> {
+  async #deliver(hasPermit: boolean): Promise<void> {
     if (!this.#isActive) return;
     const { lanePermits, services } = this.#term;
     const partition = this.#partition;
@@ -130,7 +160,8 @@ export class Lane {
     for (let entries = this.#take(); entries.length > 0; ) {
       outcome = await this.#runRound(partition, entries, outcome);
       this.error = undefined;
-      entries = this.#isActive && !lanePermits.hasWaiters ? this.#take() : [];
+      const continues = this.#nextOrder !== undefined || (hasPermit && !lanePermits.hasWaiters);
+      entries = this.#isActive && continues ? this.#take() : [];
     }
     if (outcome !== undefined) this.#move(await this.#commit(outcome, null));
   }
@@ -153,14 +184,20 @@ export class Lane {
       messages = await term.reader.load(entries, { caches: false });
       verdicts = await this.#validate(partition, messages);
       this.#move(await this.#commit(previous, intent));
-      if (term.isStopped || !term.services.barrier.allows(intent, term.epoch))
-        throw new Error('this node may no longer lead the delay topic');
+      this.#checkLeadership(intent);
     } catch (error) {
       for (const entry of term.release(entries)) this.#enqueue(entry);
       throw error;
     }
     this.#open = { intent, entries };
-    return this.#append(partition, messages, verdicts);
+    return this.#append(partition, intent, messages, verdicts);
+  }
+
+  /** Valid only in this tick. */
+  #checkLeadership(intent: Intent): void {
+    const { isStopped, services, epoch } = this.#term;
+    if (isStopped || !services.barrier.allows(intent, epoch))
+      throw new Error('this node may no longer lead the delay topic');
   }
 
   /** Validation can wait, so it precedes the appends. Rejects if the registry is unavailable. */
@@ -186,36 +223,51 @@ export class Lane {
     return target.partition === partition ? target : undefined;
   }
 
-  /** The appends are made in the caller's tick. */
   async #append(
     partition: Partition,
+    intent: Intent,
     messages: readonly LoadedMessage[],
     verdicts: Verdicts | undefined,
   ): Promise<Outcome> {
-    const term = this.#term;
+    const { hub, barrier } = this.#term.services;
     const appended: LoadedMessage[] = [];
     const drops: Drop[] = [];
     const writes = new Set<Promise<Published | AppendRejected>>();
-    let results: Promise<(Published | AppendRejected)[]>;
-    try {
-      for (const loaded of messages) {
+    let failure: unknown;
+    const append = (loaded: LoadedMessage): void => {
+      if (failure !== undefined) return;
+      try {
+        this.#checkLeadership(intent);
         const target = this.#targetOf(loaded, partition);
         const verdict = target?.check && verdicts?.get(loaded);
         // Validation may have been turned on since the round began.
-        if (target === undefined || (target.check !== undefined && verdict === undefined)) continue;
+        if (target === undefined || (target.check !== undefined && verdict === undefined)) return;
         const write = target.append(formatId(loaded.entry), verdict);
         if (write instanceof Promise) {
           writes.add(write);
           appended.push(loaded);
         } else drops.push([loaded, write]);
+      } catch (error) {
+        failure = error;
       }
-    } finally {
-      results = Promise.all(writes);
-      term.services.barrier.track(partition, results);
-      await results;
-    }
-    for (const result of await results) if (result.refused !== undefined) throw new Error(result.message);
-    const atMs = term.services.hub.clock.now();
+    };
+    let startedAtMs = 0;
+    const results = await new Promise<(Published | AppendRejected)[]>((resolve) => {
+      const finish = (): void => {
+        const written = Promise.all(writes);
+        barrier.track(partition, written);
+        startedAtMs = hub.clock.monotonic();
+        resolve(written);
+      };
+      const steps = messages.map((loaded) => ({ entry: loaded.entry, append: () => append(loaded) }));
+      if (this.#order?.offer(this, { partition, steps, finish })) return;
+      for (const loaded of messages) append(loaded);
+      finish();
+    });
+    if (hub.clock.monotonic() - startedAtMs < LANE_WAIT_MS) this.#isLate = false;
+    if (failure !== undefined) throw failure;
+    for (const result of results) if (result.refused !== undefined) throw new Error(result.message);
+    const atMs = hub.clock.now();
     if (drops.length > 0) await Promise.all(drops.map(([, { kept }]) => kept));
     return { delivered: appended, drops, atMs };
   }
@@ -249,10 +301,12 @@ export class Lane {
     const term = this.#term;
     const tombstones = [...delivered, ...drops.map(([loaded]) => loaded)].map(tombstoneOf);
     const key = intentKey(laneName(this.#address));
+    this.isStoring = true;
     const rejection = await term.write([
       ...tombstones,
       { key, value: next && Buffer.from(JSON.stringify(next)) },
     ]);
+    this.isStoring = false;
     if (rejection !== undefined) throw new Error(rejection.message);
     for (const loaded of delivered) term.services.statistics.onDelivered(loaded, atMs);
     for (const drop of drops) term.services.statistics.onDropped(...drop);
@@ -266,6 +320,9 @@ export class Lane {
   }
 
   #take(): Entry[] {
+    this.#order?.leave(this);
+    this.#order = this.#nextOrder;
+    this.#nextOrder = undefined;
     return this.#queue
       .take(ROUND_COUNT_MAX, ROUND_BYTES_MAX)
       .filter((entry) => this.#term.isAvailable(entry));

@@ -1,18 +1,17 @@
-// Waits for messages to become due, and hands each to the lane of its target partition or drops it. Lanes are
-// independent, so an unavailable partition delays only its own messages.
+// Waits for messages to become due, and hands each to the lane of its target partition or drops it. Prompt lanes
+// append together, in order; see ordered-append.ts. The others continue alone.
 
 import type { AppendRejected, DelayRefusal, DelayResolution, Timer } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { compareIds, DueIndex, type Entry } from './due-index.ts';
 import { CorrectedTimes, correctedDueMs } from './due-times.ts';
 import { FairIndex } from './fair-index.ts';
-import { Lane } from './lane.ts';
+import { Lane, ROUND_BYTES_MAX, ROUND_COUNT_MAX } from './lane.ts';
 import { CACHE_BYTES_MAX, type LoadedMessage } from './message-reader.ts';
+import { OrderedAppend } from './ordered-append.ts';
 import { type Intent, laneName, type MessageId } from './records.ts';
 import { type Term, tombstoneOf } from './term.ts';
 
-const ROUND_COUNT_MAX = 1000;
-const ROUND_BYTES_MAX = 1024 * 1024;
 /** The cursor runs this far ahead of each round, so that it soon reaches the messages behind another owner's burst. */
 const CURSOR_STEP_COUNT = 25_000;
 /** Timers do not follow the wall clock, so none is longer than this. */
@@ -43,6 +42,8 @@ export class Scheduler {
   /** Entries from this due time on may have been accepted by a clock that was ahead. They do not wait for the cursor. */
   #futureFromMs = UNLIMITED;
   readonly #stopListening: (() => void) | undefined;
+  /** The next round waits for this one. */
+  #order: OrderedAppend;
   #retryAtMs = 0;
   #routingError: string | undefined;
   #timer: Timer | undefined;
@@ -58,7 +59,11 @@ export class Scheduler {
       term.reader.forget(entry.offset);
       term.times.delete(entry);
     };
-    for (const intent of term.pending.intents.values()) this.#laneOf(intent).resume(intent);
+    const resumed = new Map(
+      [...term.pending.intents.values()].map((intent) => [this.#laneOf(intent), intent]),
+    );
+    this.#order = new OrderedAppend(term, resumed.keys());
+    for (const [lane, intent] of resumed) lane.resume(intent, this.#order);
     this.#stopListening = term.services.hub.clock.guard?.onChange(() => this.#restart());
     this.#restart();
   }
@@ -155,6 +160,8 @@ export class Scheduler {
   async #routeDue(): Promise<void> {
     this.#wakeAtMs = UNLIMITED;
     this.#isRouting = true;
+    await this.#order.done;
+    if (!this.#isActive) return;
     const isExamining = this.#unexamined.size > 0;
     const entries = isExamining ? this.#unexamined.take(ROUND_COUNT_MAX, ROUND_BYTES_MAX) : this.#takeDue();
     try {
@@ -205,18 +212,27 @@ export class Scheduler {
       resolutions = await this.#afterCreations(messages, resolutions);
     if (!this.#isActive) return;
     const drops = new Map<LoadedMessage, DelayRefusal>();
+    const byLane = new Map<Lane, Entry[]>();
     for (const [index, loaded] of messages.entries()) {
       const resolution = resolutions[index]!;
       const target = resolution instanceof Promise ? CREATING : resolution;
       if (!term.isAvailable(loaded.entry)) continue;
       const { topic } = loaded.message;
       if (this.#parkedTopics.has(topic)) this.#parked.add(loaded.entry);
-      else if (target.refused === undefined) this.#laneOf(target.partition).add(loaded.entry);
-      else if (target.refused === 'unavailable') {
+      else if (target.refused === undefined) {
+        const lane = this.#laneOf(target.partition);
+        if (!byLane.has(lane)) byLane.set(lane, []);
+        byLane.get(lane)!.push(loaded.entry);
+      } else if (target.refused === 'unavailable') {
         this.#park(loaded.entry, target.message);
         this.#parkedTopics.add(topic);
       } else drops.set(loaded, target);
     }
+    this.#order = new OrderedAppend(
+      term,
+      [...byLane.keys()].filter(({ isPrompt }) => isPrompt),
+    );
+    for (const [lane, added] of byLane) lane.add(added, this.#order);
     if (drops.size > 0) void this.#drop(drops);
   }
 

@@ -5,6 +5,7 @@ import type {
   DelayedPublish,
   DelayResolution,
   Hub,
+  Partition,
   StateRecord,
   StateTable,
 } from '../../../protocols/port/index.ts';
@@ -19,7 +20,7 @@ import { type LoadedMessage, MessageReader } from './message-reader.ts';
 import type { Pending } from './pending.ts';
 import type { Statistics } from './statistics.ts';
 
-/** Maximum number of lanes with messages loaded in memory. */
+/** Maximum number of lanes with messages loaded in memory, apart from those of an ordered append. */
 const ACTIVE_LANES_MAX = 64;
 
 export interface TermServices {
@@ -39,6 +40,8 @@ export class Term {
   /** Replaced after each jump of the clock. */
   times = new CorrectedTimes();
   isStopped = false;
+  /** The partition of the last ordered append. */
+  lastAppendedTo: Partition | undefined;
   /** Unresolved appends and deletions per message offset. No new one may start while a message is held. */
   readonly #holds = new Map<number, number>();
 
