@@ -36,6 +36,8 @@ export interface TopicQuery {
 export interface TopicQueryOptions {
   /** Includes the records of aborted transactions. By default, that follows the mapping rule's `isolation`. */
   readonly withAborted?: boolean;
+  /** Omits the records that are known not to ask for receipts. @internal */
+  readonly onlyRequests?: boolean;
 }
 
 export interface TopicIndex {

@@ -121,7 +121,7 @@ function isSelected(run: number, selection: CandidateSelection): boolean {
   return selection === 'all' || qos0BitOf(run) === 0;
 }
 
-/** The kinds of run in a span. `ABORTED` is a flag on the first three. */
+/** The kinds of run in a span. `ABORTED` and `REQUEST` are flags on the first three. */
 export const KIND = {
   QUEUED: 0,
   QOS_0: 1,
@@ -130,13 +130,17 @@ export const KIND = {
   /** A gap, or a record that has another MQTT topic for sessions of release 0.5.0. It is then indexed under both. */
   UNCERTAIN: 3,
   ABORTED: 4,
+  /** The record has the header that asks for receipts. */
+  REQUEST: 8,
 } as const;
+const KIND_FLAGS = KIND.ABORTED | KIND.REQUEST;
 
 /** Matches every filter. It has the lost and unreadable offsets, which a repair can fill with any records. */
 export const GAP_TOPIC = '';
 
 export interface RunSelector {
   readonly withAborted: boolean;
+  readonly onlyRequests?: boolean | undefined;
   /** Whether the mapping rule of a topic, in Latin-1 form, sets QoS 0. Undefined if no rule does. */
   readonly hasRuleQos0: ((topic: string) => boolean) | undefined;
 }
@@ -163,9 +167,10 @@ export class RunCollector {
   add(topic: string, offset: number, length: number, kind: number): void {
     const start = Math.max(offset, this.from) - this.from;
     const end = Math.min(offset + length, this.to) - this.from;
-    if (start >= end || (kind >= KIND.ABORTED && !this.#selector.withAborted)) return;
+    if (start >= end || ((kind & KIND.ABORTED) !== 0 && !this.#selector.withAborted)) return;
     if (kind === KIND.UNCERTAIN) this.#isExact = false;
-    const run = packRun(start, end - start, this.#isQos0(topic, kind & ~KIND.ABORTED) ? 1 : 0);
+    else if (this.#selector.onlyRequests && (kind & KIND.REQUEST) === 0) return;
+    const run = packRun(start, end - start, this.#isQos0(topic, kind & ~KIND_FLAGS) ? 1 : 0);
     if (this.#marks !== undefined) mark(this.#marks, run);
     else if (this.#runs.push(run) > SORTED_RUNS_MIN + (this.to - this.from) / DENSE_OFFSETS_PER_RUN) {
       this.#marks = new Uint8Array(this.to - this.from);

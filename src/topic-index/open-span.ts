@@ -22,7 +22,7 @@ const TOPIC_BYTES = 96;
 const TERM_BYTES = 96;
 const TERM_USE_BYTES = 12;
 
-/** The fields of a run: its relative offset, `length * 8 + kind`, its topic, and that topic's previous run or −1. */
+/** The fields of a run: its relative offset, `length * 16 + kind`, its topic, and that topic's previous run or −1. */
 const [START, SIZE, TOPIC, PREVIOUS, FIELDS] = [0, 1, 2, 3, 4];
 const NO_RUNS = new Int32Array(0);
 const NO_TOPICS: readonly number[] = [];
@@ -123,13 +123,18 @@ export class OpenSpan {
 
   /** Runs must be added in offset order. */
   add(id: number, offset: number, length: number, kind: number): void {
-    if (kind === KIND.QUEUED || kind === KIND.RULE_QOS) this.queuedCount += length;
+    const unmarked = kind & ~KIND.REQUEST;
+    if (unmarked === KIND.QUEUED || unmarked === KIND.RULE_QOS) this.queuedCount += length;
     let runs = this.#runs;
     const start = offset - this.from;
     const last = this.#lastRuns[id]!;
     const at = this.runCount * FIELDS;
-    if (last >= 0 && last === at - FIELDS && runs[last + SIZE] === (start - runs[last + START]!) * 8 + kind) {
-      runs[last + SIZE]! += length * 8;
+    if (
+      last >= 0 &&
+      last === at - FIELDS &&
+      runs[last + SIZE] === (start - runs[last + START]!) * 16 + kind
+    ) {
+      runs[last + SIZE]! += length * 16;
       return;
     }
     if (at === runs.length) {
@@ -138,7 +143,7 @@ export class OpenSpan {
       this.#runs = runs;
     }
     runs[at + START] = start;
-    runs[at + SIZE] = length * 8 + kind;
+    runs[at + SIZE] = length * 16 + kind;
     runs[at + TOPIC] = id;
     runs[at + PREVIOUS] = last;
     this.#lastRuns[id] = at;
@@ -174,7 +179,7 @@ export class OpenSpan {
       for (let at = this.#lastRuns[this.#ids.get(topic)!]!; at >= 0; at = runs[at + PREVIOUS]!)
         positions.push(at);
       for (let at = positions.pop(); at !== undefined; at = positions.pop())
-        chunk.add(this.from + runs[at + START]!, runs[at + SIZE]! >>> 3, runs[at + SIZE]! & 7);
+        chunk.add(this.from + runs[at + START]!, runs[at + SIZE]! >>> 4, runs[at + SIZE]! & 15);
       yield [topic, chunk.finish()];
     }
     yield* this.#tables;
@@ -234,7 +239,7 @@ export class OpenSpan {
   #collect(at: number, collector: RunCollector): void {
     const runs = this.#runs;
     const size = runs[at + SIZE]!;
-    collector.add(this.#topics[runs[at + TOPIC]!]!, this.from + runs[at + START]!, size >>> 3, size & 7);
+    collector.add(this.#topics[runs[at + TOPIC]!]!, this.from + runs[at + START]!, size >>> 4, size & 15);
   }
 
   #runsBefore(offset: number): number {

@@ -79,7 +79,7 @@ export class ChunkWriter {
 
   add(offset: number, length: number, kind: number): void {
     if (this.#length === 0) this.#start = this.#end = offset;
-    this.#write((offset - this.#end) * 16 + kind * 2 + (length === 1 ? 0 : 1));
+    this.#write((offset - this.#end) * 32 + kind * 2 + (length === 1 ? 0 : 1));
     if (length !== 1) this.#write(length);
     this.#end = offset + length;
   }
@@ -185,8 +185,8 @@ function collectChunk(reader: RowReader, topic: string, collector: RunCollector)
   while (endOffset > collector.from && offset < collector.to && reader.at < chunkEnd) {
     const token = reader.varint();
     const length = (token & 1) === 0 ? 1 : reader.varint();
-    offset += token >>> 4;
-    collector.add(topic, offset, length, (token >>> 1) & 7);
+    offset += token >>> 5;
+    collector.add(topic, offset, length, (token >>> 1) & 15);
     offset += length;
   }
   reader.at = chunkEnd;

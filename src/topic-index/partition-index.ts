@@ -17,7 +17,7 @@ import { anchorOf, RangeIndexer } from './range-indexer.ts';
 import { planMerge, type StoredSpan } from './stored-spans.ts';
 
 /** Raise it when the rows change, or when a release gives stored records other MQTT topics. */
-const FORMAT_VERSION = 1;
+const FORMAT_VERSION = 2;
 const READ_BYTES = 1024 * 1024;
 const CACHED_READ_BYTES = 256 * 1024;
 /** A partition's first span is stored early, so that background indexing knows where to continue after a crash. */

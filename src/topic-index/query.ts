@@ -1,5 +1,5 @@
 // Answers the lookups of one set of filters: from a span, by building one, through the leader, or by advising a scan.
-import type { Candidates, Partition, TopicQuery } from '../../protocols/port/index.ts';
+import type { Candidates, Partition, TopicQuery, TopicQueryOptions } from '../../protocols/port/index.ts';
 import { runSliced } from '../../storage/base/scheduler.ts';
 import type { SizedCache } from '../../storage/base/sized-cache.ts';
 import { everyOffset, KIND, type Lookup, RunCollector, type RunSelector, RunWindow } from './candidates.ts';
@@ -39,13 +39,19 @@ export class IndexQuery implements TopicQuery {
   readonly #context: QueryContext;
   readonly #texts: readonly string[];
   readonly #withAborted: boolean | undefined;
+  readonly #onlyRequests: boolean;
   #compiled: readonly IndexFilter[] | undefined;
   #denseEnds: WeakMap<Partition, number> | undefined;
 
-  constructor(context: QueryContext, filters: readonly string[], withAborted: boolean | undefined) {
+  constructor(
+    context: QueryContext,
+    filters: readonly string[],
+    { withAborted, onlyRequests = false }: TopicQueryOptions = {},
+  ) {
     this.#context = context;
     this.#texts = filters;
     this.#withAborted = withAborted;
+    this.#onlyRequests = onlyRequests;
   }
 
   find(partition: Partition, from: number, to: number): Found {
@@ -83,7 +89,12 @@ export class IndexQuery implements TopicQuery {
       });
     const { remote } = this.#context;
     if (remote !== undefined && isRemote(partition)) {
-      const request = { ...lookup, filters: this.#texts, withAborted: this.#includesAborted(partition) };
+      const request = {
+        ...lookup,
+        filters: this.#texts,
+        withAborted: this.#includesAborted(partition),
+        onlyRequests: this.#onlyRequests,
+      };
       return remote.find(partition, request).then((found) => this.#count(found ?? fallback(lookup)));
     }
     const result = this.findLocally(partition, lookup);
@@ -138,7 +149,11 @@ export class IndexQuery implements TopicQuery {
     const finish = (isComplete: boolean) =>
       isComplete ? this.#bound(index, collector.finish(span.usesRouting), lookup) : scan(lookup);
     const isUniform = span.queuedCount === span.to - span.from && selector.hasRuleQos0 === undefined;
-    if (isUniform && this.#filters.some((filter) => filter.matchesAllOf(span.firstLevel))) {
+    if (
+      isUniform &&
+      !this.#onlyRequests &&
+      this.#filters.some((filter) => filter.matchesAllOf(span.firstLevel))
+    ) {
       collector.add('', span.from, span.queuedCount, KIND.QUEUED);
       return finish(true);
     }
@@ -179,7 +194,7 @@ export class IndexQuery implements TopicQuery {
 
   /** A filter cannot contain U+0000. */
   #resultKey({ partition }: PartitionIndex): string {
-    return `${partition.topicId} ${partition.partition} ${this.#withAborted} ${this.#texts.join('\0')}`;
+    return `${partition.topicId} ${partition.partition} ${this.#withAborted} ${this.#onlyRequests} ${this.#texts.join('\0')}`;
   }
 
   #includesAborted({ topic }: Partition): boolean {
@@ -190,6 +205,7 @@ export class IndexQuery implements TopicQuery {
     const { mappings } = this.#context.hub.mapping;
     return {
       withAborted: this.#includesAborted(partition),
+      onlyRequests: this.#onlyRequests,
       hasRuleQos0: mappings.rules.some(({ rule }) => rule.qos === 0)
         ? (topic) =>
             mappings.findRule(Buffer.from(topic, 'latin1').toString(), partition.topic)?.rule.qos === 0

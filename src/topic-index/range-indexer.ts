@@ -4,6 +4,8 @@ import type { Mappings } from '../../protocols/mapping/mappings.ts';
 import { RecordTopic } from '../../protocols/mapping/record-topic.ts';
 import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts';
 import type { RecordRange } from '../../protocols/port/index.ts';
+import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
+import { RECEIPT_HEADER } from '../../protocols/records/receipts.ts';
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
 import { GAP_TOPIC, KIND } from './candidates.ts';
 import { encodeTable, tableKey } from './excerpt-table.ts';
@@ -93,7 +95,12 @@ export class RangeIndexer {
       if (!isPublish) span.usesRouting = true;
       const id = span.idOfBytes(record.bytes, record.start, record.end);
       const legacyId = isPublish ? id : (this.#legacyId() ?? id);
-      span.add(id, cursor.offset, 1, legacyId === id ? flags | this.#readKind(isPublish) : KIND.UNCERTAIN);
+      span.add(
+        id,
+        cursor.offset,
+        1,
+        legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
+      );
       if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
       if (++this.#uncheckedRecords < RECORDS_PER_CHECK) continue;
       this.#uncheckedRecords = 0;
@@ -108,6 +115,15 @@ export class RangeIndexer {
     if (legacy === undefined || this.#cursor.arrivalStamp > 0) return undefined;
     const { bytes, start, end } = this.#record.read(this.#cursor, legacy);
     return this.#span.idOfBytes(bytes, start, end);
+  }
+
+  #readRequest(): number {
+    const cursor = this.#cursor;
+    if (cursor.headerCount === 0) return 0;
+    cursor.rewindHeaders();
+    for (let count = 0; count < DECODED_HEADERS_MAX && cursor.nextHeader(); count++)
+      if (nameIs(RECEIPT_HEADER, cursor.bytes, cursor.nameStart, cursor.nameEnd)) return KIND.REQUEST;
+    return 0;
   }
 
   #readKind(isPublish: boolean): number {

@@ -17,6 +17,8 @@ const FILTER_CHARACTERS_MAX = 256 * 1024;
 export interface RemoteLookup extends Lookup {
   readonly filters: readonly string[];
   readonly withAborted: boolean;
+  /** Release 0.6.0 ignores it, and so reports too many offsets. */
+  readonly onlyRequests?: boolean;
 }
 
 type PartitionId = Pick<Partition, 'topicId' | 'partition'>;

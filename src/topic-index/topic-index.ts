@@ -49,7 +49,7 @@ export class HubTopicIndex implements TopicIndex {
         indexOf: (partition) => this.#partitions.get(partition),
         routing: () => this.#routingHash(),
         find: (partition, lookup) =>
-          new IndexQuery(this.#context, lookup.filters, lookup.withAborted).findLocally(partition, lookup),
+          new IndexQuery(this.#context, lookup.filters, lookup).findLocally(partition, lookup),
       });
     this.#hub = hub;
     this.#context = {
@@ -86,7 +86,7 @@ export class HubTopicIndex implements TopicIndex {
   }
 
   query(filters: readonly string[], options?: TopicQueryOptions): TopicQuery {
-    return new IndexQuery(this.#context, filters, options?.withAborted);
+    return new IndexQuery(this.#context, filters, options);
   }
 
   firstLevelOf(partition: Partition, from: number, to: number): string | undefined {
