@@ -13,6 +13,8 @@ export const FEATURE_LEVELS = {
 
   /** Incomplete restore points, and the counters of the target's check in the backup status, which the nodes merge. */
   'backup-health': 5,
+  /** The request with which a session's coordinator cancels its messages. */
+  cancellation: 7,
   'delayed-delivery': 3,
   /** Forgetting a deleted user raises the generation of other users' connections, which an older node would refuse. */
   'forgotten-users': 4,

@@ -45,6 +45,7 @@ export function newCounters() {
     droppedFault: 0,
     /** Messages that were queued or unacknowledged when their session ended. */
     droppedSessionEnded: 0,
+    droppedCancelled: 0,
     sessionsExpired: 0,
     /** Transport connections, whether or not CONNECT succeeded. */
     socketsOpened: 0,
@@ -108,6 +109,7 @@ export function droppedByReason(counters: MqttCounters): Readonly<Record<string,
     offline: counters.droppedOffline,
     fault: counters.droppedFault,
     session_ended: counters.droppedSessionEnded,
+    cancelled: counters.droppedCancelled,
   };
 }
 

@@ -128,6 +128,18 @@ export interface DeviceDeliveries {
   readonly isPartial: boolean;
 }
 
+/** The result of cancelling a session's messages. */
+export type Cancellation =
+  | {
+      readonly refused?: undefined;
+      /** The messages that were waiting to be sent. */
+      readonly cancelled: number;
+      /** The messages that were sent and not acknowledged. They are not sent again. */
+      readonly alreadySent: number;
+    }
+  | { readonly refused: 'no-session' }
+  | { readonly refused: 'unavailable'; readonly message: string };
+
 export type DeviceOrder = 'name' | 'queued' | 'reconnects' | 'dropped';
 
 export interface DeviceQuery {
@@ -164,4 +176,6 @@ export interface MqttDeviceAdmin {
   receiptProblem(): string | undefined;
   /** The recent messages to a device, on the topics that the caller may read. @internal */
   deliveries(clientId: string, caller: Principal): Promise<DeviceDeliveries>;
+  /** Disconnects the client, and drops the messages of its persistent session. @internal */
+  cancel(clientId: string): Promise<Cancellation>;
 }

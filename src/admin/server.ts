@@ -37,6 +37,7 @@ import type { History } from './monitoring/history.ts';
 import { overviewRoutes } from './monitoring/overview-routes.ts';
 import { mqttBridgeRoutes } from './mqtt/bridges.ts';
 import { mqttClientRoutes } from './mqtt/clients.ts';
+import { deviceCancelRoute } from './mqtt/device-cancel.ts';
 import { deviceMessagesRoute } from './mqtt/device-messages.ts';
 import { mqttDeviceRoutes } from './mqtt/devices.ts';
 import { lastValuesRoute } from './mqtt/last-values.ts';
@@ -194,6 +195,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   mqttClientRoutes(server, target);
   mqttDeviceRoutes(server, target);
   deviceMessagesRoute(server, target, limits);
+  deviceCancelRoute(server, target);
   mqttSessionRoutes(server, target);
   mqttSubscriptionRoutes(server, target);
   mqttBridgeRoutes(server, target);

@@ -95,6 +95,16 @@ it('fits into 360 px', async () => {
   expect(await ui.page.getByRole('cell', { name: FLAPPER, exact: true }).evaluate(isCut)).toBe(false);
 });
 
+it('cancels the queued messages, and keeps the subscriptions', async () => {
+  await ui.open('devices', { id: HTML });
+  await ui.click('Cancel messages');
+  await ui.click('Drop messages');
+  await ui.sees('Queued messages cancelled: 2. Already sent, and not acknowledged: 0.');
+  await ui.confirm('Close');
+  await ui.sees('Queued 0', ui.card('Queued'));
+  await ui.sees(`plant/set${HTML} 1`, ui.card('Subscriptions'));
+});
+
 it('deletes a session', async () => {
   await ui.open('devices', { id: HTML });
   await ui.click('Delete session');

@@ -1,8 +1,8 @@
 // No stale command, and no misleading receipt.
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { type Connected, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
-import { message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
-import { type CommandHubs, startCommandHubs } from './command-hubs.ts';
+import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { type CommandHubs, PASSWORD, startCommandHubs } from './command-hubs.ts';
 import { acknowledge, PATIENT } from './commands-fixture.ts';
 
 const numbered = (count: number) => Array.from({ length: count }, (_, index) => `c${index}`);
@@ -39,6 +39,20 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
     const { clock } = running.hubs[0]!;
     const endMs = clock.now() + durationMs;
     await expect.poll(() => clock.now(), PATIENT).toBeGreaterThan(endMs);
+  }
+
+  const problems = async (kind: string): Promise<string> =>
+    ((await site.api('problems')).items as { kind: string; message: string }[])
+      .flatMap((problem) => (problem.kind === kind ? problem.message : []))
+      .join('\n');
+
+  async function post(path: string, body: object): Promise<void> {
+    const response = await fetch(`${running.adminUrl}/api/v1/${path}`, {
+      method: 'POST',
+      headers: { authorization: `Basic ${btoa(`operator:${PASSWORD}`)}`, 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    });
+    expect(response.ok, await response.text()).toBe(true);
   }
 
   it('creates the topics of receipts and client events before their first records', async () => {
@@ -86,5 +100,155 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
       ...['lasting', 'exact', 'answered', 'new'].map((id) => `${id} acknowledged`),
       ...numbered(30).map((id) => `${id} expired`),
     ]);
+  });
+
+  it('reads an expiry as a number or a duration, and names any other header value', async () => {
+    await site.offline('valve');
+    const [ended, lasting] = [
+      ['1.0', '1s', '-3'],
+      ['3600.0', '1h'],
+    ];
+    for (const expiry of [...ended, ...lasting])
+      await site.send('valve', [expiry], { 'mqtt.expiry': expiry });
+    expect(await problems('header-invalid')).toBe('');
+    const invalid = {
+      'mqtt.expiry': 'soon',
+      'mqtt.retain': 'true',
+      'mqtt.response-topic': 'a/#',
+      'polylog.receipt': '',
+    };
+    await site.send('valve', ['invalid'], invalid);
+    await passTime(1000);
+    const valve = await site.device('valve');
+    for (const id of [...lasting, 'invalid']) expect(await acknowledge(valve)).toBe(id);
+    await site.expectReceipts('valve', [
+      ...ended.map((id) => `${id} expired`),
+      ...lasting.map((id) => `${id} acknowledged`),
+    ]);
+    for (const [name, value] of Object.entries(invalid))
+      await expect.poll(() => problems('header-invalid'), PATIENT).toContain(`${name}="${value}"`);
+  });
+
+  it('lists a problem while the configuration ignores a request for receipts', async () => {
+    const problem = () => expect.poll(() => problems('receipts-off'), PATIENT);
+    await problem().toBe('');
+    await reload('[mqtt]\nreceipts_topic = ""');
+    await site.send('nobody', ['a']);
+    await problem().toMatch(/topic "commands".*set mqtt.receipts_topic/);
+    await reload('[mqtt]\nreceipts_for = ["other/#"]');
+    await problem().toContain('"commands/nobody" to mqtt.receipts_for');
+    await running.reload('');
+    await problem().toBe('');
+  });
+
+  it('delivers delayed commands to eight partitions in order of due time, then of arrival', async () => {
+    const [crane, backend] = [await site.device('crane'), await site.device('backend', {})];
+    await subscribe(crane, 'commands/crane/#');
+    await publish(backend, '$delayed/0/commands/crane/first');
+    await acknowledge(crane);
+    for (const [index, payload] of numbered(60).entries())
+      backend.send(
+        publishPacket(`$delayed/1/commands/crane/${index}`, { payload, qos: 1, messageId: index + 1 }),
+      );
+    expect((await receive(crane, 60)).map(({ payload }) => String(payload))).toEqual(numbered(60));
+  });
+
+  it("cancels an offline device's commands, and keeps its subscriptions and other sessions", async () => {
+    for (const id of ['gate', 'auditor']) {
+      const client = await site.device(id);
+      await subscribe(client, 'commands/gate/#');
+      await leave(client);
+    }
+    for (const id of numbered(4)) await site.send('gate', [id], {}, `commands/gate/${id}`);
+    await site.send('gate', ['late'], { 'mqtt.expiry': '0' });
+    const cancel = async () => JSON.parse((await site.run('devices cancel gate -o json')).out);
+    expect(await cancel()).toEqual({ clientId: 'gate', cancelled: 4, alreadySent: 0 });
+    expect(await cancel()).toMatchObject({ cancelled: 0 });
+    expect((await site.lines('devices messages gate -o json'))[0]).toMatchObject({ reason: 'cancelled' });
+    await site.send('gate', ['corrected']);
+    expect(await acknowledge(await site.device('gate'))).toBe('corrected');
+    expect(await acknowledge(await site.device('auditor'))).toBe('c0');
+    await site.expectReceipts('gate', [
+      ...numbered(4).map((id) => `${id} cancelled`),
+      'late expired',
+      'corrected acknowledged',
+    ]);
+    expect((await site.run('devices cancel stranger')).err).toContain('has no persistent session');
+  });
+
+  it('cancels the commands of a silent connection, and counts those that were sent', async () => {
+    const silent = await site.subscribed('lift', withWindow(3), 2);
+    await publish(await site.device('backend', {}), 'commands/lift', { ...asking('exact'), qos: 2 });
+    await site.send('lift', numbered(7));
+    const [{ messageId }] = await receive(silent, 3);
+    expect((await site.run('devices cancel lift')).out).toMatch(/cancelled: 5\nAlready sent.*: 3 /);
+    await site.send('lift', ['corrected']);
+    const lift = await site.device('lift');
+    expect(await lift.expect('pubrel')).toMatchObject({ messageId });
+    lift.send({ cmd: 'pubcomp', messageId });
+    expect(await acknowledge(lift)).toBe('corrected');
+    await site.expectReceipts('lift', [
+      ...['exact', ...numbered(7)].map((id) => `${id} cancelled`),
+      'corrected acknowledged',
+    ]);
+  });
+
+  it("tells a logger's receipt from that of the addressed device", async () => {
+    await site.offline('mixer');
+    const logger = await site.device('logger', {});
+    await subscribe(logger, '+/mixer');
+    await site.send('mixer', ['stop']);
+    await acknowledge(logger);
+    await site.expectReceipts('logger', ['stop acknowledged']);
+    expect(await site.receiptsOf('logger')).toMatchObject([{ mqttTopic: 'commands/mixer' }]);
+    expect(await site.receiptsOf('mixer')).toEqual([]);
+  });
+
+  it('charges a receipt to its sender, and never to the subscriber', async () => {
+    await reload('[[quota]]\nclient_id = "centre"\nproducer_message_rate = 1');
+    const charges: string[] = [];
+    for (const { quotas } of running.hubs) {
+      const meterOf = quotas.meter.bind(quotas);
+      const spy = vi.spyOn(quotas, 'meter').mockImplementation((principal, clientId, account) => {
+        const meter = meterOf(principal, clientId, account);
+        if (principal.inProcess) return meter;
+        const charge = meter.charge.bind(meter);
+        meter.charge = (key, amount) => {
+          if (key === 'producer_message_rate') charges.push(...Array(amount).fill(clientId));
+          charge(key, amount);
+        };
+        return meter;
+      });
+      onTestFinished(() => spy.mockRestore());
+    }
+    const [centre, sender] = [await site.subscribed('centre'), await site.device('sender', {})];
+    await site.send('centre', numbered(300));
+    expect(charges.splice(0)).toHaveLength(600);
+    for (const [topic, fields, count] of [
+      ['replies/centre', asking('unlisted'), 1],
+      ['commands/centre', { payload: 'alarm' }, 1],
+      ['commands/centre', asking('direct'), 2],
+      ['$delayed/0/commands/centre', asking('delayed'), 2],
+    ] as const) {
+      await publish(sender, topic, fields);
+      expect(charges.splice(0)).toEqual(Array(count).fill('sender'));
+    }
+    for (const id of [...numbered(300), 'alarm', 'direct', 'delayed'])
+      expect(await acknowledge(centre)).toBe(id);
+    expect(charges).toEqual([]);
+    await post('topics/commands/records', {
+      value: 'x',
+      headers: [{ name: 'polylog.receipt', value: 'http' }],
+    });
+    expect(charges).toHaveLength(2);
+  });
+
+  it("reports the commands of a deleted user's session as session-deleted", async () => {
+    await post('users', { name: 'tenant', password: PASSWORD });
+    for (const { cluster } of running.hubs) await cluster.sync();
+    await site.offline('fan', { ...PERSISTENT, username: 'tenant', password: Buffer.from(PASSWORD) });
+    await site.send('fan', ['a']);
+    expect((await site.run('users delete tenant')).err).toBe('');
+    await site.expectReceipts('fan', ['a session-deleted']);
   });
 });

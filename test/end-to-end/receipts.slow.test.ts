@@ -255,6 +255,15 @@ it('bounds the receipts that cannot be written, serves other clients, and loses 
   );
 });
 
+it('cancels nothing while the receipts cannot be written', async () => {
+  await site.offline('kept');
+  await site.send('kept', ['a']);
+  const fault = failReceipts(node.hub);
+  expect((await site.run('devices cancel kept')).err).toContain('may still be queued');
+  fault.end();
+  expect(await acknowledge(await site.device('kept'))).toBe('a');
+});
+
 it('writes every receipt, and no false one, through kill -9', async () => {
   const directory = temporaryDirectory();
   let hub = await startHubProcess(directory.path, settings());
@@ -263,6 +272,10 @@ it('writes every receipt, and no false one, through kill -9', async () => {
     directory.remove();
   });
   const before = commandSite(hub);
+  await before.offline('gate');
+  await before.send('gate', ['wrong']);
+  await before.run('devices cancel gate');
+  await before.send('gate', ['corrected']);
   const first = await before.subscribed('pump');
   await before.send('pump', [...numbered(200), 'ignored']);
   for (let count = 0; count < 100; count++) await acknowledge(first);
@@ -273,6 +286,7 @@ it('writes every receipt, and no false one, through kill -9', async () => {
   await hub.kill();
   hub = await startHubProcess(directory.path, settings());
   const after = commandSite(hub);
+  expect(await acknowledge(await after.device('gate'))).toBe('corrected');
   const second = await after.device('pump');
   while ((await acknowledge(second)) !== 'c199');
   await expect

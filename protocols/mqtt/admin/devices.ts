@@ -119,6 +119,8 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   return {
     list,
     read: (clientId) => directory.read(clientId),
+    cancel: async (clientId) =>
+      isBridgeSession(options.bridges, clientId) ? { refused: 'no-session' } : sessions.cancel(clientId),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),

@@ -31,6 +31,7 @@ const LOSS_TABLE = {
   'clean-start': { counter: 'droppedSessionEnded', warning: 'a clean start discarded the session' },
   'session-expired': { counter: 'droppedSessionEnded', warning: 'the session expired' },
   'session-deleted': { counter: 'droppedSessionEnded', warning: 'the session was deleted' },
+  cancelled: { counter: 'droppedCancelled', warning: 'an operator cancelled it' },
 } as const satisfies Record<string, Loss>;
 
 export type LossReason = keyof typeof LOSS_TABLE;

@@ -1,4 +1,5 @@
-// Drops the messages that a stored session still has when it ends. Their receipts precede the session's deletion.
+// Drops the messages that a stored session still has when it ends, or that an operator cancels. Their receipts precede the
+// change of the stored session.
 
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
@@ -6,12 +7,13 @@ import { ownerOf } from '../../access/owners.ts';
 import { anonymousPrincipal, isDeleted } from '../../access/principals.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
-import type { Hub } from '../../port/index.ts';
+import type { Hub, Principal } from '../../port/index.ts';
 import type { Devices } from '../devices/devices.ts';
 import type { MqttOptions } from '../options.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
-import type { QueuedMessage, Queues } from '../reader/queues.ts';
+import type { Queue, QueuedMessage, Queues } from '../reader/queues.ts';
+import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import { byTopicPartition } from '../state-records/log-positions.ts';
 import type { IndexEntry } from './session-index.ts';
 import type { SessionStore } from './session-store.ts';
@@ -28,6 +30,25 @@ const SCAN_MS = 1000;
 const SCANS_MAX = 256;
 /** Sessions outlast an unreadable partition for this long, which covers a failover. Damage must not lock devices out. */
 const UNREADABLE_WAIT_MS = 30_000;
+
+/** The messages that a session gives up. */
+export interface Backlog {
+  readonly queue: Queue;
+  readonly unacknowledged: readonly StoredInFlight[];
+  readonly replayEnds: Recipient['replayEnds'];
+  /** False if the leader of a subscribed partition did not report its end. */
+  readonly isCurrent: boolean;
+}
+
+interface Scan {
+  readonly client: Recipient;
+  readonly reason: DropReason;
+  read(): Backlog | Promise<Backlog | undefined>;
+  /** The queued messages so far that would otherwise have been sent or held. */
+  waitingCount: number;
+}
+
+type ScanFailure = 'unwritten' | 'unreadable';
 
 interface EndedSessionsOptions {
   readonly hub: Hub;
@@ -58,11 +79,49 @@ export class EndedSessions {
     if (entry === undefined || isBridgeSession(settings.bridges, clientId)) return undefined;
     const { subscriptionCount, inFlightCount } = store.index.summaryOf(clientId) ?? {};
     if (!subscriptionCount && !inFlightCount) return undefined;
-    const principal = entry.owner ?? anonymousPrincipal('', '');
+    const ownCause = entry.expirySeconds === 0 ? 'disconnected' : reason;
+    const cause = isDeleted(hub.users, entry.owner) ? 'session-deleted' : ownCause;
+    const scan = this.#createScan(clientId, entry.owner, cause, () => this.readBacklog(store, clientId));
+    if (outcomes.writesReceipts(scan.client)) {
+      const problem = this.#obstacleOf(await this.#dropAll(scan), entry, clientId);
+      if (problem !== undefined) return problem;
+    } else await this.#dropFirst(scan);
+    devices.noteDropped(clientId, scan.client.dropped);
+    return undefined;
+  }
+
+  /** Returns the number of messages that were waiting, or else why they must stay queued. Never rejects. */
+  async dropCancelled(entry: IndexEntry, clientId: string, backlog: Backlog): Promise<number | string> {
+    const scan = this.#createScan(clientId, entry.owner, 'cancelled', () => backlog);
+    const problem = this.#obstacleOf(await this.#dropAll(scan), entry, clientId);
+    if (problem === undefined) this.#options.devices.noteDropped(clientId, scan.client.dropped);
+    return problem ?? scan.waitingCount;
+  }
+
+  /** Undefined if there is no session. Rejects if it cannot be read. */
+  async readBacklog(store: SessionStore, clientId: string): Promise<Backlog | undefined> {
+    const { hub, queues } = this.#options;
+    const stored = await store.peek(clientId);
+    if (stored === undefined) return undefined;
+    const stale = (await hub.cluster.multiNode?.dataPlane.refreshOffsets()) ?? [];
+    const isSubscribed = (onlyTopic: string) =>
+      stored.subscriptions.some(
+        ({ filter }) => !isShared(filter) && hub.mapping.topicsFor(filter, { onlyTopic }).length > 0,
+      );
+    return {
+      queue: queues.ofStored(clientId, stored, store.index.get(clientId)?.owner),
+      unacknowledged: stored.inFlight?.filter(({ awaited }) => awaited !== 'pubcomp') ?? [],
+      replayEnds: stored.replayEnds && byTopicPartition(stored.replayEnds),
+      isCurrent: ![...new Set(stale.map(({ topic }) => topic))].some(isSubscribed),
+    };
+  }
+
+  #createScan(clientId: string, user: Principal | undefined, reason: DropReason, read: Scan['read']): Scan {
+    const principal = user ?? anonymousPrincipal('', '');
     const client: Recipient = {
       clientId,
       principal,
-      owner: ownerOf(hub.access, principal),
+      owner: ownerOf(this.#options.hub.access, principal),
       sendSecond: 0,
       sendCount: 0,
       replayEnds: undefined,
@@ -74,40 +133,39 @@ export class EndedSessions {
       receipts: undefined,
       onUnblocked() {},
     };
-    const ownCause = entry.expirySeconds === 0 ? 'disconnected' : reason;
-    const cause = isDeleted(hub.users, entry.owner) ? 'session-deleted' : ownCause;
-    if (outcomes.writesReceipts(client)) {
-      const problem = await this.#dropAll(store, entry, client, cause);
-      if (problem !== undefined) return problem;
-    } else if (this.#scanCount < SCANS_MAX) await this.#dropFirst(store, client, cause);
-    devices.noteDropped(clientId, client.dropped);
-    return undefined;
+    return { client, reason, read, waitingCount: 0 };
   }
 
-  async #dropFirst(store: SessionStore, client: Recipient, reason: EndReason): Promise<void> {
+  async #dropFirst(scan: Scan): Promise<void> {
+    if (this.#scanCount >= SCANS_MAX) return;
     let remaining = MESSAGES_MAX;
     this.#scanCount++;
-    const scan = this.#scan(store, client, reason, () => remaining-- > 0).finally(() => this.#scanCount--);
-    await withDeadline(this.#options.hub.clock, SCAN_MS, scan);
+    const run = this.#run(scan, () => remaining-- > 0).finally(() => this.#scanCount--);
+    await withDeadline(this.#options.hub.clock, SCAN_MS, run);
     // Later records may belong to the client's next session.
     remaining = 0;
   }
 
-  async #dropAll(
-    store: SessionStore,
-    entry: IndexEntry,
-    client: Recipient,
-    reason: EndReason,
-  ): Promise<string | undefined> {
+  async #dropAll(scan: Scan): Promise<ScanFailure | undefined> {
+    const { client } = scan;
     let isWritten = true;
     const settle = async () => (isWritten &&= (await client.receipts?.settle()) !== false);
     const isComplete = await this.#receiptScans.run(() =>
-      this.#scan(store, client, reason, () => client.receipts?.hasRoom !== false || settle()),
+      this.#run(scan, () => client.receipts?.hasRoom !== false || settle()),
     );
     await settle();
     client.receipts?.close(0);
-    if (!isWritten) return 'The receipts of the session cannot be written';
-    if (isComplete) return undefined;
+    if (!isWritten) return 'unwritten';
+    return isComplete ? undefined : 'unreadable';
+  }
+
+  /** Returns why the session must keep its messages after this scan, if so. */
+  #obstacleOf(failure: ScanFailure | undefined, entry: IndexEntry, clientId: string): string | undefined {
+    if (failure === 'unwritten') return 'The receipts of the session cannot be written';
+    if (failure === undefined) {
+      this.#failures.delete(entry);
+      return undefined;
+    }
     const { clock, log } = this.#options.hub;
     const nowMs = clock.monotonic();
     const { disconnectedAtMs } = entry;
@@ -115,19 +173,14 @@ export class EndedSessions {
     const atMs = earlier?.disconnectedAtMs === disconnectedAtMs ? earlier.atMs : nowMs;
     this.#failures.set(entry, { atMs, disconnectedAtMs });
     if (nowMs - atMs < UNREADABLE_WAIT_MS) return 'The queue of the session cannot be read';
-    log.error('mqtt-receipts-lost', { clientId: client.clientId });
+    log.error('mqtt-receipts-lost', { clientId });
     return undefined;
   }
 
   /** Returns whether every message was dropped. @param proceeds is asked before each message */
-  async #scan(
-    store: SessionStore,
-    client: Recipient,
-    reason: EndReason,
-    proceeds: () => boolean | Promise<boolean>,
-  ): Promise<boolean> {
+  async #run(scan: Scan, proceeds: () => boolean | Promise<boolean>): Promise<boolean> {
     const { hub, queues, outcomes } = this.#options;
-    const { clientId } = client;
+    const { client, reason } = scan;
     const drop = async (
       { message, partition, offset, verdict, origin: { logSource } }: QueuedMessage,
       isReplay = false,
@@ -138,26 +191,21 @@ export class EndedSessions {
       return true;
     };
     try {
-      const stored = await store.peek(clientId);
-      if (stored === undefined) return true;
-      const stale = (await hub.cluster.multiNode?.dataPlane.refreshOffsets()) ?? [];
-      const isSubscribed = (onlyTopic: string) =>
-        stored.subscriptions.some(
-          ({ filter }) => !isShared(filter) && hub.mapping.topicsFor(filter, { onlyTopic }).length > 0,
-        );
-      let isComplete = ![...new Set(stale.map(({ topic }) => topic))].some(isSubscribed);
+      const backlog = await scan.read();
+      if (backlog === undefined) return true;
+      let isComplete = backlog.isCurrent;
       for (const wantsReceipt of [undefined, true]) {
-        const sent = stored.inFlight?.filter(
-          (entry) => entry.awaited !== 'pubcomp' && entry.wantsReceipt === wantsReceipt,
-        );
-        if (!(await queues.visitPositions(sent ?? [], (item) => drop(item, !wantsReceipt))))
-          isComplete = false;
+        const sent = backlog.unacknowledged.filter((entry) => entry.wantsReceipt === wantsReceipt);
+        if (!(await queues.visitPositions(sent, (item) => drop(item, !wantsReceipt)))) isComplete = false;
       }
-      client.replayEnds = stored.replayEnds && byTopicPartition(stored.replayEnds);
-      const queue = queues.ofStored(clientId, stored, store.index.get(clientId)?.owner);
-      return (await queues.visit(queue, (item) => drop(item))) && isComplete;
+      client.replayEnds = backlog.replayEnds;
+      const dropQueued = (item: QueuedMessage) => {
+        if (item.verdict === 'send' || item.verdict === 'not-authorized') scan.waitingCount++;
+        return drop(item);
+      };
+      return (await queues.visit(backlog.queue, dropQueued)) && isComplete;
     } catch (error) {
-      hub.log.warn('mqtt-queue-not-read', { clientId, error });
+      hub.log.warn('mqtt-queue-not-read', { clientId: client.clientId, error });
       return false;
     }
   }

@@ -1,6 +1,6 @@
 // Sessions as the rest of the front end sees them, on a single node (standalone/) or in a cluster (cluster/sessions/).
 
-import type { AppendRejected } from '../../port/index.ts';
+import type { AppendRejected, Cancellation } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Departure } from '../devices/departure.ts';
 import type { Devices } from '../devices/devices.ts';
@@ -47,6 +47,8 @@ export interface Sessions {
   peek(clientId: string): Promise<SessionContents | undefined>;
   /** Disconnects and deletes any session. Returns false if there is none. */
   terminate(clientId: string): Promise<boolean | AppendRejected>;
+  /** Disconnects any client, and drops its session's messages. Rejects if the session cannot be read. */
+  cancel(clientId: string): Promise<Cancellation>;
   /** Waits for the final state of the client's closed connections to be stored. */
   settled(clientId: string): Promise<void>;
   /** Schedules the end of the sessions whose owner has been deleted. */

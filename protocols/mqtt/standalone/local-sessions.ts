@@ -6,10 +6,11 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { isDeleted } from '../../access/principals.ts';
-import type { AppendRejected, Hub } from '../../port/index.ts';
+import type { AppendRejected, Cancellation, Hub } from '../../port/index.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { userOf } from '../devices/departure.ts';
 import { disconnectedByAdmin, MqttError, unavailableError } from '../errors.ts';
+import { cancelMessages } from '../persistence/cancel-messages.ts';
 import { ConnectedSessions } from '../persistence/connected-sessions.ts';
 import type { DurableSession } from '../persistence/durable-session.ts';
 import type { EndReason } from '../persistence/ended-sessions.ts';
@@ -204,6 +205,19 @@ export class LocalSessions implements Sessions {
       this.#options.clients.get(clientId)?.fail(disconnectedByAdmin());
       await this.#finalWrites.get(clientId);
       return (await this.#end(clientId, 'session-deleted')) ?? true;
+    });
+  }
+
+  cancel(clientId: string): Promise<Cancellation> {
+    const { store } = this;
+    return this.#operations.enqueue(clientId, async () => {
+      if (!store.isServing(clientId))
+        return { refused: 'unavailable', message: 'Session state is unavailable' };
+      if (!store.index.has(clientId)) return { refused: 'no-session' };
+      this.#options.clients.get(clientId)?.fail(disconnectedByAdmin());
+      await this.#finalWrites.get(clientId);
+      this.#assertDetached(clientId);
+      return cancelMessages(this.#options, store, clientId, (changes) => store.write(clientId, changes));
     });
   }
 

@@ -120,7 +120,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
   });
 }
 
-function sessionNotFoundError(clientId: string): AdminError {
+export function sessionNotFoundError(clientId: string): AdminError {
   return new AdminError('not_found', `client "${clientId}" has no persistent session`, {
     field: 'client',
   });

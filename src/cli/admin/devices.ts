@@ -56,6 +56,11 @@ interface Delivery {
   readonly reason: string | null;
 }
 
+interface Cancellation {
+  readonly cancelled: number;
+  readonly alreadySent: number;
+}
+
 type ListOptions = AdminOptions & Partial<Record<'search' | 'byUser' | 'address' | 'state' | 'sort', string>>;
 
 const PATH = '/api/v1/mqtt/devices';
@@ -81,6 +86,7 @@ Examples:
   polylog devices --sort reconnects          the least stable first
   polylog devices show boiler-7
   polylog devices messages boiler-7          what became of the commands to it
+  polylog devices cancel boiler-7            drop the commands that wait for it
 `;
 
 export function addDeviceCommands(cli: CommandLine): void {
@@ -149,6 +155,22 @@ export function addDeviceCommands(cli: CommandLine): void {
     .action(
       adminAction(cli, (admin, options: AdminOptions, id: string) => printMessages(cli, admin, options, id)),
     );
+  addAdminCommand(devices, 'cancel', "drop a device's queued messages, and close its connection", [
+    'devices cancel boiler-7',
+    'devices cancel boiler-7 --output json | jq .alreadySent',
+  ])
+    .argument('<client>')
+    .action(
+      adminAction(cli, async (admin, options: AdminOptions, id: string) => {
+        const path = `${PATH}/${encodeURIComponent(id)}/messages:cancel`;
+        print(io, options, await admin.request<Cancellation>('POST', path), formatCancellation);
+      }),
+    );
+}
+
+function formatCancellation({ cancelled, alreadySent }: Cancellation): string {
+  const note = alreadySent > 0 ? ' (the device may have them; they are not sent again)' : '';
+  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n`;
 }
 
 async function printMessages(

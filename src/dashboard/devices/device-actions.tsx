@@ -1,6 +1,7 @@
 import { path, send } from '../api/client.ts';
 import { link, navigate } from '../state/route.ts';
 import { Confirm } from '../ui/dialog.tsx';
+import { CancelMessages } from './cancel-messages.tsx';
 import type { Device } from './device.ts';
 
 export function DeviceActions({ device: { clientId, connected, persistent } }: { device: Device }) {
@@ -17,6 +18,7 @@ export function DeviceActions({ device: { clientId, connected, persistent } }: {
           Disconnect <b>{clientId}</b>? A persistent session is kept, and the device may reconnect.
         </Confirm>
       )}
+      {persistent && <CancelMessages clientId={clientId} />}
       {persistent && (
         <Confirm label="Delete session" onConfirm={deleteSession}>
           Delete the subscriptions and queued messages of <b>{clientId}</b>? This cannot be undone.

@@ -185,7 +185,7 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
     this.#isRevoked = true;
     this.#promote();
     const wasConnecting = this.client.isAwaitingConnect;
-    const message = 'The session was ended by an administrator';
+    const message = 'The connection was closed by an administrator';
     if (cause === 'takeover') this.client.takeOver();
     else this.client.fail(new MqttError('administrative', REASON.ADMINISTRATIVE_ACTION, message));
     if (wasConnecting) this.release(false);

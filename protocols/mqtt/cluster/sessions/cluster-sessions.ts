@@ -2,7 +2,14 @@
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts).
 
 import { delay, withDeadline } from '../../../../storage/base/timeout.ts';
-import type { AppendRejected, MultiNode, StateTable, TailerHandle } from '../../../port/index.ts';
+import { allowsFeature } from '../../../cluster/feature-level.ts';
+import type {
+  AppendRejected,
+  Cancellation,
+  MultiNode,
+  StateTable,
+  TailerHandle,
+} from '../../../port/index.ts';
 import type { Devices } from '../../devices/devices.ts';
 import { containsQos0Publish } from '../../packets/framing.ts';
 import { type IndexEntry, SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
@@ -21,6 +28,8 @@ const DELIVERY_WAIT_MS = 1000;
 const DELIVERY_CHECK_MS = 5;
 /** A share of the shutdown's 5 s. The next coordinators write the client events that remain. */
 const EVENTS_WAIT_MS = 300;
+/** A cancellation reads the whole queue. */
+const CANCEL_TIMEOUT_MS = 25_000;
 const NO_COORDINATOR: AppendRejected = {
   refused: 'not-leader',
   message: 'The session coordinator is unavailable',
@@ -161,6 +170,13 @@ export class ClusterSessions implements Sessions {
 
   async terminate(clientId: string): Promise<boolean | AppendRejected> {
     return (await this.#client.ask('terminate', { clientId }))?.existed ?? NO_COORDINATOR;
+  }
+
+  async cancel(clientId: string): Promise<Cancellation> {
+    if (!allowsFeature(this.#client.hub.cluster, 'cancellation'))
+      return { refused: 'unavailable', message: 'Upgrade every node, and run "polylog cluster upgrade"' };
+    const reply = await this.#client.ask('cancel', { clientId }, CANCEL_TIMEOUT_MS);
+    return reply ?? { refused: 'unavailable', message: NO_COORDINATOR.message };
   }
 
   settled(clientId: string): Promise<void> {

@@ -4,9 +4,10 @@
 import { assert } from '../../../../storage/base/assert.ts';
 import { KeyedMutex } from '../../../../storage/base/keyed-mutex.ts';
 import { correctedMs } from '../../../../storage/base/wall-time.ts';
-import type { PeerIdentity, StateRecord } from '../../../port/index.ts';
+import type { Cancellation, PeerIdentity, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../errors.ts';
+import { cancelMessages } from '../../persistence/cancel-messages.ts';
 import type { SessionLimits } from '../../persistence/session-limits.ts';
 import { connectedSession, planConnect } from '../../persistence/session-rules.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persistence/session-store.ts';
@@ -132,6 +133,19 @@ export class Coordinator {
       const holder = this.state.holders.get(clientId);
       if (holder === undefined) await this.#offline.end(clientId, 'session-deleted');
       return holder ?? { existed };
+    });
+  }
+
+  cancel({ clientId }: SessionRef): Promise<Cancellation> {
+    const { state } = this;
+    return this.#displacing<Cancellation>(clientId, 'admin', async () => {
+      if (!state.store.index.has(clientId)) return { refused: 'no-session' };
+      return (
+        state.holders.get(clientId) ??
+        cancelMessages(this.#options, state.store, clientId, (changes) =>
+          state.commit(encodeChanges(clientId, changes)).then(() => undefined),
+        )
+      );
     });
   }
 

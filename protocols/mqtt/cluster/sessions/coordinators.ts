@@ -57,7 +57,9 @@ export class Coordinators {
     for (const partition of this.#states.keys())
       if (this.table.stateOf(partition) === 'serving') this.#start(partition);
     this.#stopListening = [
-      ...(['attach', 'write', 'release', 'peek', 'terminate'] as const).map((name) => this.#serve(name)),
+      ...(['attach', 'write', 'release', 'peek', 'cancel', 'terminate'] as const).map((name) =>
+        this.#serve(name),
+      ),
       multiNode.dataPlane.onBrokerEpochChange(() => {
         for (const coordinator of this.#serving.values()) coordinator.onBrokerEpochChange();
       }),

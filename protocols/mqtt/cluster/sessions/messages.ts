@@ -1,7 +1,7 @@
 // Requests between a session's coordinator and the node with its connection. Every request may be repeated or arrive
 // late. A coordinator replies with undefined if the caller must try again.
 
-import type { PeerIdentity, Principal, StateRecord } from '../../../port/index.ts';
+import type { Cancellation, PeerIdentity, Principal, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import type { ConnectFields } from '../../persistence/session-rules.ts';
 import type { SessionContents } from '../../persistence/session-store.ts';
@@ -68,6 +68,8 @@ export interface CoordinatorMethods {
   write: [WriteRequest, WriteReply];
   release: [ReleaseRequest, true];
   peek: [PeekRequest, { readonly session: PeekedSession | undefined }];
+  /** Unknown to releases up to 0.6.0. */
+  cancel: [SessionRef, Cancellation];
   terminate: [SessionRef, { readonly existed: boolean }];
 }
 

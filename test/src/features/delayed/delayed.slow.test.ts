@@ -186,6 +186,49 @@ describe('an open hub', async () => {
     expect(await valuesOf(hub, 'lamps')).toEqual(['off', 'on']);
   });
 
+  it('keeps the order of several rounds over more partitions than run alone at once', async () => {
+    await hub.topics.create({ name: 'wide', partitions: 70, replicationFactor: 1, config: {} });
+    const [client, subscriber] = [await connect(running.port('mqtt')), await connect(running.port('mqtt'))];
+    await subscribe(subscriber, { topic: 'wide/#', qos: 0 });
+    const topics = Array.from({ length: 1200 }, (_, index) => `wide/${index}`);
+    client.send(publishPacket('$delayed/7200/wide/last', { qos: 0 }));
+    for (const topic of topics) client.send(publishPacket(`$delayed/3600/${topic}`, { qos: 0 }));
+    await untilSummary(hub, { pending: topics.length + 1 });
+    // The appends are acknowledged at once, so that no lane is late on a slow disk.
+    const appended: string[] = [];
+    const append = hub.publish.bind(hub);
+    const spy = vi.spyOn(hub, 'publish').mockImplementation((partition, fill) => {
+      const write = append(partition, fill);
+      return partition.topic === 'wide' ? Promise.resolve({ baseOffset: 0 }) : write;
+    });
+    onTestFinished(() => spy.mockRestore());
+    clock.skip(2 * HOUR_MS);
+    while (appended.length <= topics.length) appended.push((await subscriber.expect('publish')).topic);
+    expect(appended).toEqual([...topics, 'wide/last']);
+    await untilSummary(hub, { pending: 0 });
+  });
+
+  it('delivers to other partitions while the append to one hangs', async () => {
+    for (const name of ['hung', 'healthy']) await hub.topics.ensure(name);
+    let release!: () => void;
+    const held = new Promise<void>((resolve) => {
+      release = resolve;
+    });
+    const append = hub.publish.bind(hub);
+    const spy = vi.spyOn(hub, 'publish').mockImplementation((partition, fill) => {
+      const write = append(partition, fill);
+      return partition.topic === 'hung' ? held.then(() => write) : write;
+    });
+    onTestFinished(() => spy.mockRestore());
+    for (const value of ['a', 'b', 'c']) {
+      for (const name of ['hung', 'healthy']) await delayRecords(hub, name, clock.now(), [value]);
+      await eventually(async () => expect(await valuesOf(hub, 'healthy')).toContain(value));
+    }
+    release();
+    await untilSummary(hub, { pending: 0 });
+    expect(await valuesOf(hub, 'hung')).toEqual(['a', 'b', 'c']);
+  });
+
   it('appends each message once when a round fails directly after another', async () => {
     await hub.topics.ensure('rounds');
     // More than one round takes.

@@ -1,0 +1,41 @@
+// The route that cancels the messages that wait for a device.
+import * as z from 'zod';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { count, errorResponses } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { clientParams, requireMqttAdmin } from './mqtt-admin.ts';
+import { sessionNotFoundError } from './sessions.ts';
+
+const resultSchema = z
+  .strictObject({
+    clientId: z.string(),
+    cancelled: count.meta({ description: 'Messages that were waiting to be sent.' }),
+    alreadySent: count.meta({
+      description: 'Unacknowledged messages, which the device may have. They are not sent again.',
+    }),
+  })
+  .meta({ id: 'MqttCancellation', description: 'The messages that were dropped.' });
+
+export function deviceCancelRoute(server: HttpServer, target: AdminTarget): void {
+  server.post('/api/v1/mqtt/devices/:client/messages::cancel', {
+    config: { role: 'operator', errorCodes: ['not_found', 'storage', 'not_ready'] },
+    schema: {
+      operationId: 'cancelMqttDeviceMessages',
+      summary: "Drop a session's messages and keep its subscriptions, first disconnecting its client.",
+      tags: ['mqtt'],
+      params: clientParams,
+      response: { 200: resultSchema, ...errorResponses },
+    },
+    handler: async ({ principal, params: { client: clientId } }) => {
+      const { devices } = requireMqttAdmin(target, principal, 'alter-configs');
+      const result = await devices.cancel(clientId).catch((error: unknown) => {
+        throw new AdminError('storage', `the session of ${clientId} cannot be read`, { cause: error });
+      });
+      if (result.refused === 'no-session') throw sessionNotFoundError(clientId);
+      if (result.refused === 'unavailable')
+        throw new AdminError('not_ready', `the messages may still be queued: ${result.message}`);
+      return { clientId, cancelled: result.cancelled, alreadySent: result.alreadySent };
+    },
+  });
+}

@@ -1,0 +1,37 @@
+import { useState } from 'preact/hooks';
+import { path, send } from '../api/client.ts';
+import { Action } from '../ui/dialog.tsx';
+import { Form } from '../ui/form.tsx';
+
+interface Cancellation {
+  cancelled: number;
+  alreadySent: number;
+}
+
+export function CancelMessages({ clientId }: { clientId: string }) {
+  return (
+    <Action label="Cancel messages">{(close) => <CancelForm clientId={clientId} onClose={close} />}</Action>
+  );
+}
+
+function CancelForm({ clientId, onClose }: { clientId: string; onClose(): void }) {
+  const [result, setResult] = useState<Cancellation>();
+  const cancel = () =>
+    send<Cancellation>('POST', path`mqtt/devices/${clientId}/messages:cancel`).then(setResult);
+  return result === undefined ? (
+    <Form submit="Drop messages" kind="danger" onCancel={onClose} onSubmit={cancel}>
+      <p>
+        Drop all messages that wait for <b>{clientId}</b>? Its subscriptions are kept. A connected device is
+        disconnected first.
+      </p>
+    </Form>
+  ) : (
+    <Form submit="Close" onSubmit={onClose}>
+      <p role="status">
+        Queued messages cancelled: {result.cancelled}. Already sent, and not acknowledged:{' '}
+        {result.alreadySent}.
+        {result.alreadySent > 0 && ' The device may have those. They are not sent again.'}
+      </p>
+    </Form>
+  );
+}
