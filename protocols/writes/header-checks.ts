@@ -14,7 +14,7 @@ import {
   RECEIPT_BYTES,
   RECEIPT_HEADER,
   RECEIPT_ID_FORM,
-} from '../records/receipts.ts';
+} from '../mapping/receipts.ts';
 import type { PlainRecord } from './plain-record.ts';
 import { chargeStored, type Payer } from './quota.ts';
 

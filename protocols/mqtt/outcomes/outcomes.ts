@@ -2,7 +2,7 @@
 
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { Hub, MetricSink } from '../../port/index.ts';
-import { getsReceipts, RECEIPT_ID_FORM } from '../../records/receipts.ts';
+import { getsReceipts, RECEIPT_ID_FORM } from '../../mapping/receipts.ts';
 import type { MqttCounters } from '../counters.ts';
 import { EventTopic } from '../events/event-topic.ts';
 import type { MqttOptions } from '../options.ts';

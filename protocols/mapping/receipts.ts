@@ -1,8 +1,8 @@
 // The rules for receipts that writers and delivery share.
 
-import { VIA_PROPERTY } from '../mapping/bridge-names.ts';
-import { matchesLevels } from '../mapping/topic-filter.ts';
-import { isMqttUtf8 } from '../mapping/utf8.ts';
+import { VIA_PROPERTY } from './bridge-names.ts';
+import { matchesLevels } from './topic-filter.ts';
+import { isMqttUtf8 } from './utf8.ts';
 import type { HubSettings } from '../port/index.ts';
 
 export const RECEIPT_HEADER = Buffer.from('polylog.receipt');
