@@ -168,7 +168,7 @@ export class RunCollector {
     const start = Math.max(offset, this.from) - this.from;
     const end = Math.min(offset + length, this.to) - this.from;
     if (start >= end || ((kind & KIND.ABORTED) !== 0 && !this.#selector.withAborted)) return;
-    if (kind === KIND.UNCERTAIN) this.#isExact = false;
+    if ((kind & ~KIND_FLAGS) === KIND.UNCERTAIN) this.#isExact = false;
     else if (this.#selector.onlyRequests && (kind & KIND.REQUEST) === 0) return;
     const run = packRun(start, end - start, this.#isQos0(topic, kind & ~KIND_FLAGS) ? 1 : 0);
     if (this.#marks !== undefined) mark(this.#marks, run);

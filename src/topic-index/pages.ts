@@ -1,7 +1,7 @@
 // The format of a stored span; see README.md. Rows are Latin-1 strings.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
-import type { RunCollector } from './candidates.ts';
+import { KIND, type RunCollector } from './candidates.ts';
 import {
   type Comparisons,
   comparisonsOf,
@@ -158,6 +158,7 @@ export function* searchPage(
   filters: readonly IndexFilter[],
   collector: RunCollector,
   work: Comparisons,
+  marksRequests: boolean,
 ): Generator<void> {
   const reader = new RowReader(page);
   while (reader.at < page.length) {
@@ -171,22 +172,29 @@ export function* searchPage(
     const entryEnd = reader.fieldEnd();
     while (topic !== undefined && reader.at < entryEnd) {
       const chunkStart = reader.at;
-      collectChunk(reader, topic, collector);
+      collectChunk(reader, topic, collector, marksRequests);
       if (work.add(reader.at - chunkStart)) yield;
     }
     reader.at = entryEnd;
   }
 }
 
-function collectChunk(reader: RowReader, topic: string, collector: RunCollector): void {
+function collectChunk(
+  reader: RowReader,
+  topic: string,
+  collector: RunCollector,
+  marksRequests: boolean,
+): void {
+  const gapShift = marksRequests ? 5 : 4;
+  const impliedKind = marksRequests ? 0 : KIND.REQUEST;
   let offset = reader.varint();
   const endOffset = offset + reader.varint();
   const chunkEnd = reader.fieldEnd();
   while (endOffset > collector.from && offset < collector.to && reader.at < chunkEnd) {
     const token = reader.varint();
     const length = (token & 1) === 0 ? 1 : reader.varint();
-    offset += token >>> 5;
-    collector.add(topic, offset, length, (token >>> 1) & 15);
+    offset += token >>> gapShift;
+    collector.add(topic, offset, length, ((token >>> 1) & 15) | impliedKind);
     offset += length;
   }
   reader.at = chunkEnd;

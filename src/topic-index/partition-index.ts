@@ -18,6 +18,8 @@ import { planMerge, type StoredSpan } from './stored-spans.ts';
 
 /** Raise it when the rows change, or when a release gives stored records other MQTT topics. */
 const FORMAT_VERSION = 2;
+/** Version 1 differs only in `StoredSpan.marksRequests`. */
+const READABLE_VERSIONS = [1, FORMAT_VERSION];
 const READ_BYTES = 1024 * 1024;
 const CACHED_READ_BYTES = 256 * 1024;
 /** A partition's first span is stored early, so that background indexing knows where to continue after a crash. */
@@ -190,7 +192,7 @@ export class PartitionIndex {
     const name = manifestName(this.partition);
     const row = await store.find(name);
     const manifest = row === undefined ? undefined : (JSON.parse(row) as Manifest);
-    if (manifest?.version === FORMAT_VERSION) {
+    if (manifest !== undefined && READABLE_VERSIONS.includes(manifest.version)) {
       const spans = manifest.spans.filter(
         ({ usesRouting }) => !usesRouting || manifest.routing === this.routing,
       );
@@ -375,6 +377,7 @@ export class PartitionIndex {
       usesRouting: group.some(({ usesRouting }) => usesRouting),
       firstLevel: group.map(({ firstLevel }) => firstLevel).reduce(commonLevel),
       hasTables: group.some(({ hasTables }) => hasTables),
+      marksRequests: true,
       hasGaps: group.some(({ hasGaps }) => hasGaps),
       logBytes: sum(group, ({ logBytes }) => logBytes),
       runCount: sum(group, ({ runCount }) => runCount),

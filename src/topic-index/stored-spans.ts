@@ -40,6 +40,8 @@ export interface StoredSpan {
   readonly usesRouting: boolean;
   /** The first level of all its MQTT topics, or `+`. */
   readonly firstLevel: string | undefined;
+  /** Absent in spans of release 0.6.0. Their kinds have three bits, and any of their records may ask for receipts. */
+  readonly marksRequests?: true;
   readonly hasGaps: boolean;
   readonly hasTables: boolean;
   readonly logBytes: number;
@@ -113,7 +115,7 @@ export class StoredSpans {
     if (typeof plan === 'string' || plan.length > PAGES_PER_READ) return undefined;
     const pages = plan.map(([name]) => this.#rows.get(name));
     if (!pages.every((page) => page !== undefined)) return undefined;
-    yield* searchPages(plan, pages, collector);
+    yield* searchPages(span, plan, pages, collector);
     return true;
   }
 
@@ -132,7 +134,7 @@ export class StoredSpans {
       const part = plan.slice(start, start + PAGES_PER_READ);
       const pages = await this.#read(part.map(([name]) => name));
       await yieldIfDue('backlog');
-      await runSliced('backlog', undefined, searchPages(part, pages, collector));
+      await runSliced('backlog', undefined, searchPages(span, part, pages, collector));
     }
     return true;
   }
@@ -195,9 +197,15 @@ export class StoredSpans {
   }
 }
 
-function* searchPages(plan: Plan, pages: readonly string[], collector: RunCollector): Generator<void> {
+function* searchPages(
+  span: StoredSpan,
+  plan: Plan,
+  pages: readonly string[],
+  collector: RunCollector,
+): Generator<void> {
   const work = new Comparisons();
-  for (const [at, page] of pages.entries()) yield* searchPage(page, plan[at]![1], collector, work);
+  for (const [at, page] of pages.entries())
+    yield* searchPage(page, plan[at]![1], collector, work, span.marksRequests === true);
 }
 
 /**
@@ -218,6 +226,7 @@ export function planMerge(spans: readonly StoredSpan[], newest: StoredSpan): Sto
 function isMergeable(group: readonly StoredSpan[]): boolean {
   const totalLogBytes = sum(group, ({ logBytes }) => logBytes);
   return (
+    group.every(({ marksRequests }) => marksRequests) &&
     group.every(
       ({ from, logBytes }, at) => 2 * logBytes <= totalLogBytes && (at === 0 || group[at - 1]!.to === from),
     ) &&

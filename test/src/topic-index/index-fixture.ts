@@ -7,6 +7,7 @@ export interface Message {
   readonly topic: string;
   /** If absent, the record is from Kafka, and the topic is its key. */
   readonly qos?: number;
+  readonly asks?: boolean;
 }
 
 export const fleet = (count: number, devices: number, first = 0): Message[] =>
@@ -22,9 +23,10 @@ export async function write(
   const acknowledgements = [];
   for (let start = 0; start < messages.length; start += 50) {
     const appended = partition.append({ acks: 'flushed', ...options }, (writer) => {
-      for (const { topic, qos } of messages.slice(start, start + 50)) {
+      for (const { topic, qos, asks } of messages.slice(start, start + 50)) {
         const key = Buffer.from(topic);
-        writer.startRecord(1000, key, 0, key.length, 0);
+        writer.startRecord(1000, key, 0, key.length, asks ? 1 : 0);
+        if (asks) writer.header(Buffer.from('polylog.receiptID'), 0, 15, 15, 17);
         const attributes =
           qos === undefined ? null : encode(['mqtt.topic', key, 'mqtt.qos', Buffer.from(`${qos}`)]);
         writer.endRecord(value, 0, value.length, attributes);
@@ -42,6 +44,7 @@ export interface Search {
   readonly selection?: CandidateSelection;
   readonly isBackward?: boolean;
   readonly withAborted?: boolean;
+  readonly onlyRequests?: boolean;
 }
 
 export async function candidates(hub: Hub, partition: Partition, filters: string[], search: Search = {}) {
@@ -79,7 +82,8 @@ export function matches(messages: readonly Message[], filters: string[], search:
   const { from = 0, to = messages.length, selection } = search;
   const offsets: number[] = [];
   for (let offset = from; offset < to; offset++) {
-    const { topic, qos } = messages[offset]!;
+    const { topic, qos, asks } = messages[offset]!;
+    if (search.onlyRequests && !asks) continue;
     if ((selection !== 'queued' || qos !== 0) && filters.some((filter) => matchesFilter(filter, topic)))
       offsets.push(offset);
   }
