@@ -177,7 +177,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   ADMINISTRATIVE_ACTION: {
     sentIn: 'DISCONNECT',
-    notes: '`polylog clients kick` or `polylog sessions delete`',
+    notes: '`polylog clients kick`, `devices cancel` or `sessions delete`',
   },
   PAYLOAD_FORMAT_INVALID: {
     sentIn: 'PUBACK, PUBREC',
