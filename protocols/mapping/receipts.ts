@@ -1,9 +1,9 @@
 // The rules for receipts that writers and delivery share.
 
+import type { HubSettings } from '../port/index.ts';
 import { VIA_PROPERTY } from './bridge-names.ts';
 import { matchesLevels } from './topic-filter.ts';
 import { isMqttUtf8 } from './utf8.ts';
-import type { HubSettings } from '../port/index.ts';
 
 export const RECEIPT_HEADER = Buffer.from('polylog.receipt');
 /** Bridges and Kafka sinks add these to their copies, which cause no receipts. */

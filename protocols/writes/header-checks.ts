@@ -1,12 +1,8 @@
 // Examines the headers that control MQTT delivery when their record is written. It charges a request for receipts to
 // its sender, and remembers the headers that have no effect for the list of problems. It refuses no record.
-import { ATTRIBUTE, nameIs } from '../mapping/attribute-names.ts';
+import { nameIs } from '../mapping/attribute-names.ts';
+import { HEADER_FORMS } from '../mapping/header-forms.ts';
 import { mappingOf } from '../mapping/hub-mapping.ts';
-import { looksCopied, routingName, routingOf } from '../mapping/routing-headers.ts';
-import { HASH, PLUS } from '../mapping/topic-filter.ts';
-import { isMqttUtf8 } from '../mapping/utf8.ts';
-import type { Hub, Partition } from '../port/index.ts';
-import { EXPIRY_SECONDS_MAX, parseExpirySeconds } from '../records/expiry-header.ts';
 import {
   COPY_HEADERS,
   getsReceipts,
@@ -15,33 +11,16 @@ import {
   RECEIPT_HEADER,
   RECEIPT_ID_FORM,
 } from '../mapping/receipts.ts';
+import { looksCopied, routingName, routingOf } from '../mapping/routing-headers.ts';
+import type { Hub, Partition } from '../port/index.ts';
 import type { PlainRecord } from './plain-record.ts';
 import { chargeStored, type Payer } from './quota.ts';
 
-const STRING_BYTES_MAX = 65_535;
 const QUOTED_BYTES_MAX = 64;
 const MQTT_PREFIX = Buffer.from('mqtt.');
 const EMPTY = Buffer.alloc(0);
 
-const isShort = (value: Buffer): boolean => value.length <= STRING_BYTES_MAX;
-const isText = (value: Buffer): boolean => isShort(value) && isMqttUtf8(value, 0, value.length);
-const isTopic = (value: Buffer): boolean =>
-  value.length > 0 && isText(value) && !value.includes(PLUS) && !value.includes(HASH);
-const isFlag = (value: Buffer): boolean => value.length === 1 && (value[0] === 0x30 || value[0] === 0x31);
-const isExpiry = (value: Buffer): boolean => parseExpirySeconds(value, 0, value.length) !== undefined;
-
-const RULES = (
-  [
-    [ATTRIBUTE.EXPIRY, isExpiry, `seconds as text, up to ${EXPIRY_SECONDS_MAX}, or a duration such as 30s`],
-    [ATTRIBUTE.RETAIN, isFlag, '0 or 1 as text'],
-    [ATTRIBUTE.PAYLOAD_FORMAT, isFlag, '0 or 1 as text'],
-    [ATTRIBUTE.TOPIC, isTopic, 'an MQTT topic without + or #'],
-    [ATTRIBUTE.RESPONSE_TOPIC, isTopic, 'an MQTT topic without + or #'],
-    [ATTRIBUTE.CONTENT_TYPE, isText, `at most ${STRING_BYTES_MAX} bytes of UTF-8 text`],
-    [ATTRIBUTE.CORRELATION_DATA, isShort, `at most ${STRING_BYTES_MAX} bytes`],
-  ] as const
-).map(([name, isValid, form]) => ({ name: Buffer.from(name), isValid, form }));
-const CHECKED_NAMES = [...RULES.map(({ name }) => name), RECEIPT_HEADER, ...COPY_HEADERS];
+const CHECKED_NAMES = [...HEADER_FORMS.map(({ name }) => name), RECEIPT_HEADER, ...COPY_HEADERS];
 
 /** The latest headers without effect that this node has written to one topic. */
 export interface IgnoredHeaders {
@@ -81,7 +60,7 @@ export function checkHeaders(
   let isCopy = false;
   for (const { name, value } of record.headers) {
     const isNamed = (known: Buffer): boolean => nameIs(known, name, 0, name.length);
-    const rule = RULES.find((candidate) => isNamed(candidate.name));
+    const rule = HEADER_FORMS.find((candidate) => isNamed(candidate.name));
     if (value !== null && rule?.isValid(value) === false)
       noteInvalid(hub, kafkaTopic, name, value, rule.form);
     if (isNamed(RECEIPT_HEADER)) id = value ?? EMPTY;

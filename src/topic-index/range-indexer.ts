@@ -1,11 +1,11 @@
 // Adds the records of a range to an open span.
 import { ATTRIBUTE, nameIs } from '../../protocols/mapping/attribute-names.ts';
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
+import { RECEIPT_HEADER } from '../../protocols/mapping/receipts.ts';
 import { RecordTopic } from '../../protocols/mapping/record-topic.ts';
 import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts';
 import type { RecordRange } from '../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
-import { RECEIPT_HEADER } from '../../protocols/mapping/receipts.ts';
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
 import { GAP_TOPIC, KIND } from './candidates.ts';
 import { encodeTable, tableKey } from './excerpt-table.ts';

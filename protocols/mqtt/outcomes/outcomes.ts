@@ -1,8 +1,8 @@
 // Records every outcome of a message for a client: in the counters, the log, the recent outcomes and as a receipt.
 
 import { FairShare } from '../../../storage/base/fair-share.ts';
-import type { Hub, MetricSink } from '../../port/index.ts';
 import { getsReceipts, RECEIPT_ID_FORM } from '../../mapping/receipts.ts';
+import type { Hub, MetricSink } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { EventTopic } from '../events/event-topic.ts';
 import type { MqttOptions } from '../options.ts';

@@ -3,8 +3,8 @@
 import type { FairShare } from '../../../storage/base/fair-share.ts';
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import type { Owner } from '../../access/owners.ts';
-import type { Hub, Principal } from '../../port/index.ts';
 import { RECEIPT_BYTES } from '../../mapping/receipts.ts';
+import type { Hub, Principal } from '../../port/index.ts';
 import type { EventTopic } from '../events/event-topic.ts';
 import { isDrop, type Outcome } from './outcome.ts';
 

@@ -1,10 +1,10 @@
 // Reads a record's request for receipts.
 import { nameIs } from '../../mapping/attribute-names.ts';
+import { COPY_HEADERS, getsReceipts, isReceiptId, RECEIPT_HEADER } from '../../mapping/receipts.ts';
 import { hasCopiedHeaders } from '../../mapping/routing-headers.ts';
 import type { Hub, Principal, RecordCursor } from '../../port/index.ts';
 import { isConfinedCopy } from '../../records/confined-copy.ts';
 import { DECODED_HEADERS_MAX } from '../../records/decoded-headers.ts';
-import { COPY_HEADERS, getsReceipts, isReceiptId, RECEIPT_HEADER } from '../../mapping/receipts.ts';
 import { noteReceiptRequest } from '../../writes/header-checks.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 

@@ -2,9 +2,9 @@
 
 import * as z from 'zod';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
+import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
 import { keyAdvice } from '../../../protocols/mapping/unmatched-keys.ts';
 import type { Principal } from '../../../protocols/port/index.ts';
-import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
 import { ignoredHeadersOf } from '../../../protocols/writes/header-checks.ts';
 import { ageMs, systemTimeMs } from '../../../storage/base/wall-time.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';

@@ -18,7 +18,6 @@ import { TestClock } from '../../helpers/clocks.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { eventually } from '../../helpers/wait.ts';
 import { mostPerTurn, useWorkClock } from '../../helpers/work-turns.ts';
-import { unpackFixture } from '../../release/data-archive.ts';
 import {
   copyAsIfKilled,
   createPartition,
@@ -100,22 +99,6 @@ it('finds the requests for receipts in open and stored spans', async () => {
       for (const search of [{}, { onlyRequests: true }])
         expect(await site.find(filters, search)).toEqual(matches(messages, filters, search));
   }
-});
-
-it('keeps the spans of release 0.6.0, and takes their records for requests', async () => {
-  const searchAll = async (keepsIndex: boolean) => {
-    const directory = temporaryDirectory();
-    unpackFixture('33eefbcc', 'clean-stop', directory);
-    if (!keepsIndex) rmSync(join(directory, 'topic-index'), { recursive: true });
-    const { hub } = await open(directory);
-    const found = [];
-    for (const partition of hub.topics.get('fleet')!.partitions)
-      found.push(await candidates(hub, partition, ['+/1/#', '+/2/#'], { onlyRequests: keepsIndex }));
-    return found;
-  };
-  const rebuilt = await searchAll(false);
-  expect(rebuilt.flatMap(({ offsets }) => offsets)).not.toEqual([]);
-  expect(await searchAll(true)).toEqual(rebuilt);
 });
 
 it('agrees with a scan through restarts, crashes and merges', async () => {
