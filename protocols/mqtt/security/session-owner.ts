@@ -1,7 +1,7 @@
 // Enforces session ownership.
 
-import { extendPrincipal } from '../../access/principals.ts';
-import type { Access, Principal, UserAdmin } from '../../port/index.ts';
+import { ANONYMOUS, extendPrincipal } from '../../access/principals.ts';
+import type { Access, Hub, Principal, UserAdmin } from '../../port/index.ts';
 import { notAuthorized, unavailableError } from '../errors.ts';
 import { isOwnedBy } from '../persistence/session-rules.ts';
 
@@ -17,6 +17,23 @@ export function checkOwner(
   if (!access.enforced || owner === undefined || isOwnedBy(owner, principal)) return;
   access.denied(principal, 'alter', 'mqtt', `$session/${principal.clientId}`);
   throw notAuthorized('The client ID belongs to another user');
+}
+
+/**
+ * Whether the rules have moved a stored session's client ID from its owner to `principal`. That takes a rule that names
+ * the ID: a role, a lone `*` or the absence of rules would let a user take sessions that nobody gave it.
+ */
+export function inheritsSession(
+  { access, rules }: Hub,
+  principal: Principal,
+  owner: Principal | undefined,
+): boolean {
+  const { name, clientId } = principal;
+  if (owner === undefined || clientId === undefined || name === owner.name || name === ANONYMOUS)
+    return false;
+  if (access.allowsClientId(owner, clientId)) return false;
+  const { rule } = rules.explain(principal, 'write', 'client-id', clientId);
+  return rule?.effect === 'allow' && rule.name !== '*';
 }
 
 /** False if only one of this node and the node that ran {@link withGeneration} has seen a deletion of the user. */

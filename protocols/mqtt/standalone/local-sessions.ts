@@ -30,7 +30,7 @@ import type {
 } from '../persistence/sessions.ts';
 import type { PublishFlow } from '../publish/publish-flow.ts';
 import { REASON, REASON_BY_ERROR } from '../reason-codes.ts';
-import { checkOwner } from '../security/session-owner.ts';
+import { checkOwner, inheritsSession } from '../security/session-owner.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import {
@@ -256,7 +256,8 @@ export class LocalSessions implements Sessions {
     const rejection = request.clean ? undefined : await this.#completeReceived(clientId);
     if (rejection !== undefined) throw unavailableError(rejection.message);
     const previous = await this.#load(clientId);
-    checkOwner(this.#hub.access, principal, previous?.session.owner);
+    const owner = previous?.session.owner;
+    if (!inheritsSession(this.#hub, principal, owner)) checkOwner(this.#hub.access, principal, owner);
     const plan = planConnect(request, previous !== undefined);
     if (plan.storesSession) this.limits.checkRuleGrowth(principal, clientId);
     if (plan.discards && (await this.#end(clientId, 'clean-start')) !== undefined)

@@ -12,7 +12,7 @@ import type { SessionLimits } from '../../persistence/session-limits.ts';
 import { connectedSession, planConnect } from '../../persistence/session-rules.ts';
 import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persistence/session-store.ts';
 import { SessionTimers } from '../../persistence/session-timers.ts';
-import { checkOwner, hasCurrentGeneration } from '../../security/session-owner.ts';
+import { checkOwner, hasCurrentGeneration, inheritsSession } from '../../security/session-owner.ts';
 import { encodeHolder, type Holder } from '../../state-records/holder-record.ts';
 import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
 import { encodeWillRecord } from '../../state-records/will-record.ts';
@@ -191,8 +191,11 @@ export class Coordinator {
     if (!hasCurrentGeneration(this.#options.hub.users, principal))
       throw new RetryLater("The client's node disagrees about a deleted user");
     if (holder === undefined) await this.#offline.runDue(clientId);
-    checkOwner(this.#options.hub.access, principal, holder?.user);
-    checkOwner(this.#options.hub.access, principal, store.index.get(clientId)?.owner);
+    const owner = store.index.get(clientId)?.owner;
+    if (!inheritsSession(this.#options.hub, principal, owner)) {
+      checkOwner(this.#options.hub.access, principal, holder?.user);
+      checkOwner(this.#options.hub.access, principal, owner);
+    }
     if (holder !== undefined) return holder;
     const plan = planConnect(request, store.index.has(clientId));
     if (plan.storesSession) this.#options.limits.checkRuleGrowth(principal, clientId);
