@@ -175,6 +175,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "p99 event loop delay is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+      - alert: PolylogMqttAccessDenied
+        expr: increase(polylog_access_denied_mqtt_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Access rules deny MQTT publishes, subscriptions or wills on {{ $labels.instance }}"
+          description: "The device may not notice. Run polylog status for the user, the topic and the missing rule."
       - alert: PolylogCertificateExpiring
         expr: polylog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

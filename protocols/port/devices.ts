@@ -1,7 +1,7 @@
 // MQTT devices: connected clients, offline sessions and recently seen client IDs.
 
 import type { QueueSize } from './mqtt-inspector.ts';
-import type { Principal } from './security.ts';
+import type { Denial, Principal } from './security.ts';
 
 /**
  * - `client-disconnect`: the client sent DISCONNECT.
@@ -170,6 +170,8 @@ export interface MqttDeviceAdmin {
   list(query: DeviceQuery): Promise<DevicePage>;
   /** Asks the coordinator in a cluster. Rejects if the session cannot be read, with the code `closed` if that may pass. */
   read(clientId: string): Promise<DeviceDetail | undefined>;
+  /** The recent denials of a client ID on the nodes that answer. @internal */
+  denials(clientId: string): Promise<Denial[]>;
   /** Why some of this node's client events cannot be written now. */
   eventProblem(): string | undefined;
   /** @internal */

@@ -141,6 +141,21 @@ export interface AccessDecision {
   readonly rule?: AccessRuleView;
 }
 
+/** A request that the access rules refused, with its repeats. */
+export interface Denial {
+  readonly user: string;
+  /** Undefined for other protocols than MQTT. */
+  readonly clientId: string | undefined;
+  readonly operation: Operation;
+  readonly kind: RuleKind;
+  readonly name: string;
+  readonly count: number;
+  /** The time of the last repeat. */
+  readonly atMs: number;
+  /** Names the missing or denying rule. Undefined if the rules now allow the request. */
+  readonly reason: string | undefined;
+}
+
 export interface SecurityError {
   readonly error:
     | 'disabled'
@@ -163,4 +178,6 @@ export interface RuleAdmin {
   add(actor: Principal, rules: readonly AccessRule[]): Promise<readonly AccessRuleView[] | SecurityError>;
   remove(actor: Principal, ids: readonly string[]): Promise<SecurityError | undefined>;
   explain(principal: Principal, operation: Operation, kind: RuleKind, name: string): AccessDecision;
+  /** This node's recent denials of MQTT requests and topic creations, newest client first. @internal */
+  denials(clientId?: string): Iterable<Denial>;
 }

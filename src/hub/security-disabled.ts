@@ -62,6 +62,7 @@ export const SECURITY_DISABLED: Security = {
     add: rejectChange,
     remove: rejectChange,
     explain: () => ({ allowed: true, reason: DISABLED.message }),
+    denials: () => [],
   },
   // Quotas do not need `auth`, so openSecurity always replaces these.
   quotas: {

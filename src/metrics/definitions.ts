@@ -288,6 +288,7 @@ export const METRICS = {
   event_loop_delay_seconds: histogram('Event loop delay'),
   main_thread_seconds_total: counter('Busy time of the main thread, by kind of work', 'kind'),
 
+  access_denied_mqtt_total: counter('MQTT publishes, subscriptions and wills refused by access control'),
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 
   cluster_nodes: gauge('Nodes of the cluster, live or down', 'state'),

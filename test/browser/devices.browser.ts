@@ -7,6 +7,7 @@ import { PASSWORD, Site } from './site.ts';
 const site = new Site(true);
 const ui = new Dashboard(site);
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+const RECEIPT = [{ name: 'polylog.receipt', value: `c-1${HTML}` }];
 const FLAPPER = `flap${HTML}`;
 
 it('lists the devices, and marks those that need attention', async () => {
@@ -30,7 +31,12 @@ it('lists the devices, and marks those that need attention', async () => {
     .poll(() => site.api(`mqtt/devices/${encodeURIComponent(HTML)}`))
     .toMatchObject({ connected: false });
   for (const topic of [`set${HTML}`, 'other', `set${HTML}`])
-    await site.api('mqtt/publish', { topic: `plant/${topic}`, payload: 'x', qos: 1 });
+    await site.api('mqtt/publish', {
+      topic: `plant/${topic}`,
+      payload: 'x',
+      qos: 1,
+      userProperties: RECEIPT,
+    });
   for (let count = 0; count < 3; count++) {
     // MQTT 3 has no negative acknowledgement, so the hub disconnects, with the topic in its reason.
     const flapper = await site.mqtt(FLAPPER, { protocolVersion: 4, username: HTML });
@@ -70,12 +76,17 @@ it("shows a device's queue, will, subscriptions, connections and messages", asyn
   await ui.sees(`Will plant/will${HTML}`, ui.card('Details'));
   await ui.sees(`plant/set${HTML} 1`, ui.card('Subscriptions'));
   await ui.sees(`plant/state${HTML} ${HTML}`, ui.card('Messages from the device'));
-  await ui.sees(`plant/set${HTML} queued`, ui.card('Messages to the device'));
+  await ui.sees(`plant/set${HTML} queued c-1${HTML}`, ui.card('Messages to the device'));
   await ui.click('Positions');
   await ui.sees('Queued 2', ui.card('Queued'));
   await ui.click('Device');
   await ui.click(`plant/state${HTML}`);
   await ui.sees('of plant');
+});
+
+it("names the user and the missing rule of a device's denied requests", async () => {
+  await ui.open('devices', { id: FLAPPER });
+  await ui.sees(`User ${HTML}: no rule allows write on mqtt "forbidden/`, ui.card('Denied requests'));
 });
 
 it('fits into 360 px', async () => {

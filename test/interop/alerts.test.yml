@@ -62,3 +62,12 @@ tests:
           - { labels: '{alertname="PolylogBackupIncomplete",instance="overdue"}', value: 1 }
           - { labels: '{alertname="PolylogBackupMissedRecords",instance="resumed"}', value: 1 }
           - { labels: '{alertname="PolylogBackupOverdue",instance="overdue"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'polylog_access_denied_mqtt_total{job="edge",instance="denying"}', values: "0+0x25 1+0x4" }
+      - { series: 'polylog_access_denied_mqtt_total{job="edge",instance="corrected"}', values: "0 9+0x29" }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="PolylogMqttAccessDenied",instance="denying"}', value: 1 }

@@ -114,6 +114,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   directory.serve({
     live: (query) => liveDevices(context, sizes, query),
     read: readCoordinated,
+    denials: (clientId) => [...hub.rules.denials(clientId)],
     deliveries: (clientId) => nodeDeliveries(context, clientId),
   });
   return {
@@ -121,6 +122,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
     read: (clientId) => directory.read(clientId),
     cancel: async (clientId) =>
       isBridgeSession(options.bridges, clientId) ? { refused: 'no-session' } : sessions.cancel(clientId),
+    denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),

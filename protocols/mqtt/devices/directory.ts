@@ -1,6 +1,6 @@
 // Access to the nodes that know a device. On a single node, every call is local.
 
-import type { DeviceDetail, DeviceRefusal, Principal, QueueSize } from '../../port/index.ts';
+import type { Denial, DeviceDetail, DeviceRefusal, Principal, QueueSize } from '../../port/index.ts';
 import type { RecentOutcome } from '../outcomes/recent-outcomes.ts';
 import type { StoredQueue } from '../reader/queues.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
@@ -36,6 +36,7 @@ export interface LocalDevices {
   /** For a client ID that this node coordinates. */
   read(clientId: string): Promise<DeviceDetail | undefined>;
   deliveries(clientId: string): NodeDeliveries;
+  denials(clientId: string): Denial[];
 }
 
 export interface DeviceDirectory {
@@ -46,6 +47,8 @@ export interface DeviceDirectory {
   read(clientId: string): Promise<DeviceDetail | undefined>;
   /** Asks every node, because the client may have used any. Undefined for a node that does not answer. */
   deliveries(clientId: string): Promise<(NodeDeliveries | undefined)[]>;
+  /** Asks every node, and leaves out those that do not answer. */
+  denials(clientId: string): Promise<Denial[]>;
   /** Adds a refusal to the device's history, if its coordinator can be reached. */
   refused(clientId: string, refusal: DeviceRefusal): void;
   close(): void;

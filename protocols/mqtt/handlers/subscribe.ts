@@ -6,6 +6,7 @@ import {
   levelCount,
   parseQueueFilter,
   QUEUE_PREFIX,
+  stripSharePrefix,
   wildcardCount,
 } from '../../mapping/topic-filter.ts';
 import type { Partition } from '../../port/index.ts';
@@ -385,12 +386,17 @@ function maySubscribe(
 
 function checkAccess(client: ConnectedClient, request: ReplayableRequest): number {
   if (maySubscribe(client, request)) return REASON.SUCCESS;
-  const { hub, queues } = client.context;
+  const { hub, queues, shared } = client.context;
   const { principal } = client.session;
-  const group = queues.isQueue(request.filter) ? parseQueueFilter(request.filter)?.queue : undefined;
-  if (group !== undefined && !hub.access.allows(principal, 'read', 'group', group))
-    hub.access.denied(principal, 'read', 'group', group);
-  else hub.access.denied(principal, 'read', 'mqtt', request.filter);
+  const { filter } = request;
+  // The denial names the resource that a rule would have to allow.
+  const target = queues.isQueue(filter) ? parseQueueFilter(filter) : undefined;
+  if (target !== undefined && !hub.access.allows(principal, 'read', 'group', target.queue))
+    hub.access.denied(principal, 'read', 'group', target.queue);
+  else if (!isShared(filter)) hub.access.denied(principal, 'read', 'mqtt', target?.filter ?? filter);
+  else if (shared.names.createMembershipCheck(filter)(principal))
+    hub.access.denied(principal, 'read', 'mqtt', stripSharePrefix(filter));
+  else hub.access.denied(principal, 'read', 'group', filter.split('/', 2).join('/'));
   return REASON.NOT_AUTHORIZED;
 }
 

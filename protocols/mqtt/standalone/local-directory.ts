@@ -1,5 +1,5 @@
 // The device directory of a single node.
-import type { DeviceDetail, DeviceRefusal } from '../../port/index.ts';
+import type { Denial, DeviceDetail, DeviceRefusal } from '../../port/index.ts';
 import type { DeviceHistory } from '../devices/device-history.ts';
 import type {
   DeviceDirectory,
@@ -31,6 +31,10 @@ export class LocalDirectory implements DeviceDirectory {
 
   async deliveries(clientId: string): Promise<NodeDeliveries[]> {
     return [this.#local.deliveries(clientId)];
+  }
+
+  async denials(clientId: string): Promise<Denial[]> {
+    return this.#local.denials(clientId);
   }
 
   refused(clientId: string, refusal: DeviceRefusal): void {

@@ -13,6 +13,7 @@ import { formatSource } from '../../config/sources.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { clockProblem } from '../node/clock.ts';
 import { partitionHealth } from '../node/cluster.ts';
+import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
 import { lowSpaceProblem, sizeLimitProblem } from './disk-problems.ts';
@@ -82,6 +83,7 @@ const NODE_CHECKS: readonly Check[] = [
   ignoredReceiptRequests,
   idleGroups,
   failedLogins,
+  deniedRequests,
   loginService,
   droppedMessages,
   clientEvents,
@@ -488,6 +490,14 @@ function* failedLogins({ target, lastMinute }: CheckContext): Generator<Problem>
     `failed logins in the last minute: ${failed}, the last from ${source}`,
     link,
   );
+}
+
+function* deniedRequests({ target: { hub }, principal }: CheckContext): Generator<Problem> {
+  const mqtt = denialProblem(hub, principal, 'mqtt');
+  if (mqtt !== undefined)
+    yield warning('mqtt-access-denied', mqtt.message, pageLink('devices', { id: mqtt.clientId! }));
+  const creation = denialProblem(hub, principal, 'other');
+  if (creation !== undefined) yield warning('topic-creation-denied', creation.message, pageLink('topics'));
 }
 
 function* loginService({ target }: CheckContext): Generator<Problem> {

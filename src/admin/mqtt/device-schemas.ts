@@ -72,6 +72,18 @@ export const devicePageSchema = z
   })
   .meta({ id: 'MqttDevicePage', description: 'A page of devices.' });
 
+const denialSchema = z.strictObject({
+  user: z.string(),
+  operation: z
+    .string()
+    .meta({ description: '`write` for a publish or will, `read` for a subscription, or `create`.' }),
+  kind: z.string().meta({ description: 'The kind of resource, as in an access rule.' }),
+  name: z.string(),
+  count,
+  atMs: milliseconds,
+  reason: orNull(z.string(), 'Names the missing or denying rule. Null if the rules now allow the request.'),
+});
+
 export const deviceSchema = z
   .strictObject({
     ...itemSchema.shape,
@@ -93,8 +105,12 @@ export const deviceSchema = z
     refusals: z
       .array(z.strictObject({ ...originFields, atMs: milliseconds, reason: z.string() }))
       .meta({ description: 'The last 3 refused CONNECTs, newest first.' }),
+    denials: z
+      .array(denialSchema)
+      .meta({ description: 'Recent requests that access rules denied, newest first.' }),
   })
   .meta({ id: 'MqttDevice', description: 'A device with its subscriptions and history.' });
 
+export type DenialItem = z.output<typeof denialSchema>;
 export type DeviceItem = z.output<typeof itemSchema>;
 export type DeviceList = z.output<typeof devicePageSchema>;

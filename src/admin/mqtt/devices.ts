@@ -12,8 +12,11 @@ import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, nextCursor, pageQuery, sortQuery } from '../http/paging.ts';
 import { errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { maySeeDenial } from '../security/denials.ts';
 import { type DeviceItem, devicePageSchema, deviceSchema, WARNINGS } from './device-schemas.ts';
 import { clientParams, requireMqttAdmin } from './mqtt-admin.ts';
+
+const DENIALS_MAX = 20;
 
 const listQuery = pageQuery.extend({
   search: pageQuery.shape.search.meta({
@@ -61,7 +64,11 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
       response: { 200: deviceSchema, ...errorResponses },
     },
     handler: async ({ principal, params: { client: clientId } }) => {
-      const device = await readDevice(requireMqttAdmin(target, principal, 'describe'), clientId);
+      const mqtt = requireMqttAdmin(target, principal, 'describe');
+      const [device, denials] = await Promise.all([
+        readDevice(mqtt, clientId),
+        mqtt.devices.denials(clientId),
+      ]);
       if (device === undefined)
         throw new AdminError('not_found', `device "${clientId}" has no session and was not seen recently`, {
           field: 'client',
@@ -79,6 +86,19 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
           atMs: refusal.atMs,
           reason: refusal.reason,
         })),
+        denials: denials
+          .filter((denial) => maySeeDenial(target.hub, principal, denial))
+          .sort((a, b) => b.atMs - a.atMs)
+          .slice(0, DENIALS_MAX)
+          .map(({ user, operation, kind, name, count, atMs, reason = null }) => ({
+            user,
+            operation,
+            kind,
+            name,
+            count,
+            atMs,
+            reason,
+          })),
       };
     },
   });

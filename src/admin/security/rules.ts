@@ -1,8 +1,9 @@
 // Routes that manage and test access rules.
 import { isIP } from 'node:net';
 import * as z from 'zod';
-import type { AccessRuleView } from '../../../protocols/port/index.ts';
+import type { AccessDecision, AccessRuleView, Hub, Principal } from '../../../protocols/port/index.ts';
 import { RULE_OPERATIONS } from '../../config/definitions/access-rule.ts';
+import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { errorResponses, sourceSchema } from '../http/schemas.ts';
@@ -134,10 +135,33 @@ export function ruleRoutes(server: HttpServer, { hub }: AdminTarget): void {
         remoteAddress: body.from ?? principal.remoteAddress,
         ...(body.clientId === undefined ? {} : { clientId: body.clientId }),
       };
-      const { allowed, reason, rule } = hub.rules.explain(subject, body.operation, body.kind, body.name);
+      const decision = hub.rules.explain(subject, body.operation, body.kind, body.name);
+      const writesTopic = decision.allowed && body.kind === 'topic' && body.operation === 'write';
+      const { allowed, reason, rule } = writesTopic
+        ? withCreation(hub, subject, body.name, decision)
+        : decision;
       return { allowed, reason, rule: rule === undefined ? null : ruleItem(rule) };
     },
   });
+}
+
+/** A Kafka or HTTP producer's first write also creates the topic. */
+function withCreation(hub: Hub, subject: Principal, topic: string, write: AccessDecision): AccessDecision {
+  if (
+    hub.topics.get(topic) !== undefined ||
+    hub.topics.illegalName(topic) !== undefined ||
+    isReservedTopicName(topic)
+  )
+    return write;
+  const missing = `Topic "${topic}" does not exist`;
+  if (!hub.settings.autoCreate) return { ...write, reason: `${write.reason} ${missing}; create it first.` };
+  const creation = hub.rules.explain(subject, 'create', 'topic', topic);
+  const onCluster = hub.rules.explain(subject, 'create', 'cluster', hub.cluster.clusterId);
+  if (creation.allowed || onCluster.rule?.effect === 'allow') return write;
+  return {
+    ...creation,
+    reason: `${missing}, and the user has the write right but not the create right. Create the topic, or allow create on it. Only an MQTT publish needs no such rule.`,
+  };
 }
 
 function ruleItem(rule: AccessRuleView): RuleItem {

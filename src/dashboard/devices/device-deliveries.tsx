@@ -19,6 +19,7 @@ const TONES = {
 interface Delivery extends Position {
   mqttTopic: string | null;
   timestampMs: number | null;
+  receiptId: string | null;
   state: keyof typeof TONES;
   reason: string | null;
 }
@@ -42,6 +43,7 @@ const COLUMNS: Column<Delivery>[] = [
       <Badge tone={TONES[state]}>{reason === null ? state : `${state}: ${reason}`}</Badge>
     ),
   },
+  { title: 'Receipt ID', class: 'mono key', cell: ({ receiptId }) => <span>{receiptId ?? '–'}</span> },
   {
     title: 'Position',
     class: 'optional mono',

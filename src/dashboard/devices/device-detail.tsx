@@ -28,7 +28,29 @@ interface Detail extends Device {
   will: { topic: string; qos: number; retain: boolean; delaySeconds: number; bytes: number } | null;
   connections: Connection[];
   refusals: (Origin & { atMs: number; reason: string })[];
+  /** Absent if a node of release 0.6.0 answers. */
+  denials?: Denial[];
 }
+
+interface Denial {
+  user: string;
+  operation: string;
+  name: string;
+  count: number;
+  atMs: number;
+  reason: string | null;
+}
+
+const DENIAL_COLUMNS: Column<Denial>[] = [
+  { title: 'Time', class: 'optional muted', cell: ({ atMs }) => formatTime(atMs) },
+  {
+    title: 'Reason',
+    class: 'fill wrap',
+    cell: ({ user, operation, name, reason }) =>
+      `User ${user}: ${reason ?? `${operation} on "${name}" is allowed now`}`,
+  },
+  { title: 'Count', class: 'number', cell: ({ count }) => formatCount(count) },
+];
 
 const CONNECTION_COLUMNS: Column<Connection>[] = [
   { title: 'Connected', class: 'device-time', cell: ({ connectedAtMs }) => formatTime(connectedAtMs) },
@@ -72,7 +94,19 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 {WARNINGS[warning].advice}
               </div>
             ))}
+            {device.denials?.some(({ reason }) => reason !== null) && (
+              <div class="notice bad">
+                Access rules have denied requests of this device, and it may not have noticed. They are under
+                Denied requests.
+              </div>
+            )}
             <Summary device={device} />
+            <DeviceDeliveries clientId={clientId} />
+            {device.denials !== undefined && device.denials.length > 0 && (
+              <Card title="Denied requests">
+                <Table rows={device.denials} columns={DENIAL_COLUMNS} />
+              </Card>
+            )}
             <div class="columns top">
               <Card title="Details">
                 <Details device={device} />
@@ -91,7 +125,6 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 <Table rows={device.refusals} columns={REFUSAL_COLUMNS} />
               </Card>
             )}
-            <DeviceDeliveries clientId={clientId} />
             <DeviceMessages clientId={clientId} />
           </>
         )}
@@ -116,12 +149,13 @@ function Summary({ device }: { device: Detail }) {
         value={formatQueued(device)}
         note={device.queuedIsEstimate ? 'An estimate' : `${formatCount(device.inflight)} in flight`}
       />
-      <Stat label="Reconnects" value={formatCount(device.reconnects)} note="In the last hour" />
       <Stat
-        label="Published"
-        value={formatCount(counters.published)}
-        note={`${formatCount(counters.delivered)} delivered, ${formatCount(counters.dropped)} dropped`}
+        label="Delivered"
+        value={formatCount(counters.delivered)}
+        note={`To the device; ${formatCount(counters.dropped)} dropped`}
       />
+      <Stat label="Reconnects" value={formatCount(device.reconnects)} note="In the last hour" />
+      <Stat label="Published" value={formatCount(counters.published)} note="From the device" />
     </div>
   );
 }

@@ -4,6 +4,7 @@ import { needsLevel2, RULES_NEED_UPGRADE } from '../../config/definitions/access
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
 import { explain } from './explain.ts';
 import { Policy } from './policy.ts';
+import { RecentDenials } from './recent-denials.ts';
 import { RuleAccess } from './rule-access.ts';
 import { RuleStore } from './rule-store.ts';
 
@@ -23,10 +24,14 @@ export async function openRules(
   const store = await RuleStore.open(context);
   store.declare(config.access ?? []);
 
+  const decide: RuleAdmin['explain'] = (principal, operation, kind, name) =>
+    explain(access.policy, { principal, operation }, kind, name);
+  const recent = new RecentDenials(context.clock, decide);
   const access = new RuleAccess({
     loadPolicy: () => new Policy(store.list(), mappings, (user) => roles.roleOf(user), mqtt.delayedPublish),
     denied(principal, operation, kind, name) {
       denials[kind]++;
+      recent.add(principal, operation, kind, name);
       context.audit.denied(principal, operation, kind, name);
     },
   });
@@ -43,8 +48,8 @@ export async function openRules(
           ? { error: 'invalid', message: RULES_NEED_UPGRADE }
           : store.add(actor, rules),
       remove: (actor, ids) => store.remove(actor, ids),
-      explain: (principal, operation, kind, name) =>
-        explain(access.policy, { principal, operation }, kind, name),
+      explain: decide,
+      denials: (clientId) => recent.list(access.version, clientId),
     },
     prepare: (next) => () => {
       mqtt = next.mqtt;
@@ -53,6 +58,7 @@ export async function openRules(
     },
     collect(sink) {
       for (const [kind, count] of Object.entries(denials)) sink.add('access_denied_total', count, { kind });
+      sink.add('access_denied_mqtt_total', recent.mqttCount);
     },
     close: () => store.close(),
   };

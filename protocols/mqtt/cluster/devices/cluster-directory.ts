@@ -1,5 +1,13 @@
 // The device directory of a cluster. A device's history is on its coordinator, and its live state on its connection's node.
-import type { DeviceDetail, DeviceRefusal, Hub, MultiNode, StateTable, Timer } from '../../../port/index.ts';
+import type {
+  Denial,
+  DeviceDetail,
+  DeviceRefusal,
+  Hub,
+  MultiNode,
+  StateTable,
+  Timer,
+} from '../../../port/index.ts';
 import type { DeviceHistory } from '../../devices/device-history.ts';
 import type {
   DeviceDirectory,
@@ -12,6 +20,7 @@ import type {
 const LIVE_METHOD = 'mqtt.devices.live';
 const READ_METHOD = 'mqtt.devices.read';
 const DELIVERIES_METHOD = 'mqtt.devices.deliveries';
+const DENIALS_METHOD = 'mqtt.devices.denials';
 const REFUSED_METHOD = 'mqtt.devices.refused';
 const LIVE_TIMEOUT_MS = 1000;
 const READ_TIMEOUT_MS = 5000;
@@ -54,6 +63,7 @@ export class ClusterDirectory implements DeviceDirectory {
       peers.handle(LIVE_METHOD, (query: LiveQuery) => local.live(query)),
       peers.handle(READ_METHOD, read),
       peers.handle(DELIVERIES_METHOD, (clientId: string) => local.deliveries(clientId)),
+      peers.handle(DENIALS_METHOD, (clientId: string) => local.denials(clientId)),
       peers.handle(REFUSED_METHOD, (refusals: Refusals) => {
         for (const [clientId, refusal] of refusals)
           if (this.#coordinates(clientId))
@@ -107,6 +117,15 @@ export class ClusterDirectory implements DeviceDirectory {
       return result.failed === undefined ? result.reply : undefined;
     });
     return Promise.all(replies);
+  }
+
+  async denials(clientId: string): Promise<Denial[]> {
+    const { peers } = this.#multiNode;
+    const replies = this.#hub.cluster.nodes().map(async ({ nodeId }) => {
+      const result = await peers.request<string, Denial[]>(nodeId, DENIALS_METHOD, clientId, LIVE_TIMEOUT_MS);
+      return result.failed === undefined ? result.reply : [];
+    });
+    return (await Promise.all(replies)).flat();
   }
 
   refused(clientId: string, refusal: DeviceRefusal): void {

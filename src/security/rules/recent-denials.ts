@@ -1,0 +1,140 @@
+// Remembers the denials whose cause a client cannot see. MQTT 3 has no negative acknowledgement, no version reports a
+// discarded will, and Kafka's Metadata response cannot name the missing `create` right.
+import { truncate } from '../../../protocols/access/audit.ts';
+import { extendPrincipal } from '../../../protocols/access/principals.ts';
+import { isBridgeStateTopic } from '../../../protocols/mapping/bridge-names.ts';
+import type {
+  AccessDecision,
+  Clock,
+  Denial,
+  Operation,
+  Principal,
+  RuleAdmin,
+  RuleKind,
+} from '../../../protocols/port/index.ts';
+
+const CLIENTS_MAX = 5000;
+const CLIENTS_PER_USER_MAX = 500;
+const DENIALS_PER_CLIENT_MAX = 4;
+
+interface Entry extends Pick<Denial, 'operation' | 'kind' | 'name'> {
+  count: number;
+  atMs: number;
+  /** The rules' version for which `reason` was computed; 0 if it has not been. */
+  version: number;
+  reason: string | undefined;
+}
+
+interface Client {
+  /** Without the rules from a login service, which can be large. */
+  readonly principal: Principal;
+  readonly hasLoginRules: boolean;
+  /** Oldest first. */
+  readonly entries: Entry[];
+}
+
+export class RecentDenials {
+  /** The denied publishes, subscriptions and wills of MQTT clients. */
+  mqttCount = 0;
+  readonly #clock: Clock;
+  readonly #explain: RuleAdmin['explain'];
+  /** Both collections are in order of the last denial. */
+  readonly #clients = new Set<Client>();
+  readonly #byUser = new Map<string, Map<string | undefined, Client>>();
+
+  constructor(clock: Clock, explain: RuleAdmin['explain']) {
+    this.#clock = clock;
+    this.#explain = explain;
+  }
+
+  add(principal: Principal, operation: Operation, kind: RuleKind, fullName: string): void {
+    if (!isTracked(principal, operation, kind, fullName)) return;
+    if (principal.clientId !== undefined) this.mqttCount++;
+    const { entries } = this.#touch(principal);
+    const name = truncate(fullName);
+    const index = entries.findIndex(
+      (entry) => entry.name === name && entry.operation === operation && entry.kind === kind,
+    );
+    const entry =
+      index < 0
+        ? { operation, kind, name: copyOf(name), count: 0, atMs: 0, version: 0, reason: undefined }
+        : entries.splice(index, 1)[0]!;
+    entry.count++;
+    entry.atMs = this.#clock.now();
+    if (entries.push(entry) <= DENIALS_PER_CLIENT_MAX) return;
+    // A subscription is denied only once, so a stream of denied publishes must not displace it.
+    const oldestAlike = entries.findIndex((other) => other !== entry && other.operation === operation);
+    entries.splice(Math.max(0, oldestAlike), 1);
+  }
+
+  /** Newest client first. Each denial is explained once for each `version` of the rules. */
+  *list(version: number, onlyClientId?: string): Generator<Denial> {
+    const wanted = onlyClientId && truncate(onlyClientId);
+    for (const { principal, hasLoginRules, entries } of [...this.#clients].reverse()) {
+      const { name: user, clientId } = principal;
+      if (wanted !== undefined && clientId !== wanted) continue;
+      for (const entry of entries.toReversed()) {
+        const { operation, kind, name, count, atMs } = entry;
+        if (entry.version !== version)
+          entry.reason = hasLoginRules
+            ? `the rules of its login do not allow this ${describeRequest(entry)}`
+            : reasonOf(entry, this.#explain(principal, operation, kind, name));
+        entry.version = version;
+        yield { user, clientId, operation, kind, name, count, atMs, reason: entry.reason };
+      }
+    }
+  }
+
+  #touch(principal: Principal): Client {
+    const clientId = principal.clientId && truncate(principal.clientId);
+    const own = this.#byUser.get(principal.name) ?? new Map<string | undefined, Client>();
+    const previous = own.get(clientId);
+    if (previous !== undefined) this.#remove(previous);
+    else if (own.size >= CLIENTS_PER_USER_MAX) this.#remove(own.values().next().value!);
+    else if (this.#clients.size >= CLIENTS_MAX) this.#remove(this.#clients.values().next().value!);
+    // Rules can depend on the address.
+    const client =
+      previous?.principal.remoteAddress === principal.remoteAddress
+        ? previous
+        : newClient(principal, clientId);
+    this.#byUser.set(principal.name, own.set(client.principal.clientId, client));
+    this.#clients.add(client);
+    return client;
+  }
+
+  #remove(client: Client): void {
+    const { name, clientId } = client.principal;
+    const own = this.#byUser.get(name)!;
+    this.#clients.delete(client);
+    if (own.delete(clientId) && own.size === 0) this.#byUser.delete(name);
+  }
+}
+
+/** A refused CONNECT is in the device's history. A bridge announces its state by default, and works without it. */
+function isTracked({ clientId }: Principal, operation: Operation, kind: RuleKind, name: string): boolean {
+  if (clientId === undefined) return kind === 'topic' && operation === 'create';
+  return kind !== 'client-id' && operation !== 'alter' && !isBridgeStateTopic(name);
+}
+
+function newClient({ loginRules, ...principal }: Principal, clientId: string | undefined): Client {
+  return {
+    principal: extendPrincipal(principal, clientId === undefined ? {} : { clientId: copyOf(clientId) }),
+    hasLoginRules: loginRules !== undefined,
+    entries: [],
+  };
+}
+
+/** Names a deny rule by its ID, because only an admin may read rules. */
+function reasonOf(entry: Entry, { allowed, rule }: AccessDecision): string | undefined {
+  if (allowed) return undefined;
+  return `${rule === undefined ? 'no rule allows' : `the rule ${rule.id} denies`} ${describeRequest(entry)}`;
+}
+
+function describeRequest({ operation, kind, name }: Entry): string {
+  return `${operation} on ${kind} ${JSON.stringify(name)}`;
+}
+
+/** A substring would keep the whole original in memory. */
+function copyOf(text: string): string {
+  return Buffer.from(text, 'utf16le').toString('utf16le');
+}
