@@ -24,7 +24,7 @@ const LAYERS = {
     'dashboard cluster monitoring openapi node prometheus series schemas delayed sinks mqtt queues transactions groups tail records decoding topics security auth http',
   'src/cluster/':
     'backup offline operations topics forwarding volume replication controller membership metadata peers etcd',
-  'src/cli/': 'demo import backup bench log messages admin init server credentials terminal',
+  'src/cli/': 'demo import backup bench log messages provisioning admin init server credentials terminal',
 };
 
 /** The only imports into a protocol's folder from outside, as [importer, imported] patterns. */

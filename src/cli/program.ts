@@ -41,6 +41,7 @@ import { addLogCommands } from './log/commands.ts';
 import { addConsumeCommands } from './messages/consume.ts';
 import { addMqttClientCommands } from './messages/mqtt-client.ts';
 import { addProduceCommand } from './messages/produce.ts';
+import { addProvisioningCommand } from './provisioning/command.ts';
 import type { CheckOptions } from './server/check.ts';
 import type { ConfigOptions } from './server/config-option.ts';
 import type { CommandLine } from './subcommands.ts';
@@ -168,7 +169,7 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addGroupCommands(cli);
   addConsumeCommands(cli);
   addProduceCommand(cli);
-  addDeviceCommands(cli);
+  addProvisioningCommand(cli, addDeviceCommands(cli));
   addClientCommands(cli);
   addSessionCommands(cli);
   addBridgeCommands(cli);

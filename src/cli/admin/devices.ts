@@ -1,4 +1,5 @@
-import { Option } from 'commander';
+import { type Command, Option } from 'commander';
+import type { DenialItem } from '../../admin/mqtt/device-schemas.ts';
 import { escapeControlCharacters } from '../../control-characters.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import {
@@ -43,6 +44,8 @@ interface Device extends DeviceItem {
   readonly will: { readonly topic: string; readonly qos: number; readonly delaySeconds: number } | null;
   readonly connections: readonly Connection[];
   readonly refusals: readonly { readonly atMs: number; readonly address: string; readonly reason: string }[];
+  /** Absent before release 0.7.0. */
+  readonly denials?: readonly DenialItem[];
 }
 
 interface Delivery {
@@ -84,14 +87,20 @@ Examples:
   polylog devices                            list all devices
   polylog devices --state offline            which are down, since when, and why
   polylog devices --sort reconnects          the least stable first
+  polylog devices add boiler-7               create its login
   polylog devices show boiler-7
   polylog devices messages boiler-7          what became of the commands to it
   polylog devices cancel boiler-7            drop the commands that wait for it
 `;
 
-export function addDeviceCommands(cli: CommandLine): void {
+export function addDeviceCommands(cli: CommandLine): Command {
   const { io } = cli;
-  const devices = addCommandGroup(cli, 'devices', 'show connected and offline MQTT devices', EXAMPLES);
+  const devices = addCommandGroup(
+    cli,
+    'devices',
+    'add MQTT devices, and show connected and offline ones',
+    EXAMPLES,
+  );
   const states = ['connected', 'offline', 'warning', 'flapping', 'duplicate-id', 'refused'];
   addAdminCommand(
     devices,
@@ -166,6 +175,7 @@ export function addDeviceCommands(cli: CommandLine): void {
         print(io, options, await admin.request<Cancellation>('POST', path), formatCancellation);
       }),
     );
+  return devices;
 }
 
 function formatCancellation({ cancelled, alreadySent }: Cancellation): string {
@@ -244,7 +254,7 @@ function deviceCells(device: DeviceItem): readonly Cell[] {
 }
 
 function formatDevice(device: Device, columns: number | undefined): string {
-  const { counters, will, connections, refusals, subscriptions } = device;
+  const { counters, will, connections, refusals, subscriptions, denials = [] } = device;
   const section = (headings: readonly string[], rows: readonly (readonly Cell[])[]) =>
     rows.length === 0 ? [] : table(headings, rows, columns);
   return [
@@ -282,6 +292,19 @@ function formatDevice(device: Device, columns: number | undefined): string {
       ['REFUSED AT', 'ADDRESS', 'REASON'],
       refusals.map(({ atMs, address, reason }) => [formatTimestamp(atMs), address, reason]),
     ),
+    // Not fitted to the terminal, which would cut off the topic.
+    denials.length === 0
+      ? []
+      : table(
+          ['DENIED AT', 'USER', 'COUNT', 'REASON'],
+          denials.map(({ atMs, user, count, operation, name, reason }) => [
+            formatTimestamp(atMs),
+            user,
+            count,
+            reason ?? `${operation} on "${name}" is allowed now`,
+          ]),
+          undefined,
+        ),
   ]
     .flat()
     .join('\n');

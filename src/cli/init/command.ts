@@ -14,6 +14,7 @@ Examples:
   polylog init --edge                                    flush less often, for an SD card or eMMC
   polylog init --secure                                  add TLS and an admin user, on loopback
   polylog init --secure --host hub.example,192.0.2.7 /etc/polylog
+  polylog init --fleet --host hub.example                add topics and rules for devices and a backend
   polylog init --renew --host other.example              renew the certificate, and add a name to it
 
 Only --renew replaces an existing file, hub.pem.
@@ -29,6 +30,12 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
       'for an SD card or eMMC: flush every 10 seconds and keep 2 GiB; a power loss can lose acknowledged messages',
     )
     .option('--secure', 'also write a local CA, a certificate and a random admin password')
+    .addOption(
+      new Option(
+        '--fleet',
+        'like --secure, plus topics, access rules for devices, and a backend user',
+      ).implies({ secure: true }),
+    )
     .option('--host <name>', 'accept remote clients under this name or IP address (repeatable)', addHosts)
     .option('--rsa', 'use RSA keys instead of ECDSA, for devices such as the ESP8266')
     .addOption(
@@ -48,7 +55,7 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
         if (options.caKey !== undefined) command.error('error: --ca-key requires --renew');
         for (const name of ['host', 'rsa'] as const) {
           if (options[name] !== undefined && options.secure !== true)
-            command.error(`error: --${name} requires --secure`);
+            command.error(`error: --${name} requires --secure or --fleet`);
         }
         const { init } = await import('./init.ts');
         finish(await init(directory, options, io));
@@ -60,7 +67,7 @@ function addHosts(list: string, previous: readonly string[] = []): readonly stri
   return [...previous, ...list.split(',').map(parseHost)];
 }
 
-function parseHost(text: string): string {
+export function parseHost(text: string): string {
   const name = text.trim().replace(/^\[|[\].]$/g, '');
   if (isWildcard(name)) throw new InvalidArgumentError('It must be an address that clients connect to.');
   if (isIP(name) !== 0 && !name.includes('%')) return name;

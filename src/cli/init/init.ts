@@ -10,6 +10,7 @@ import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
 export interface InitOptions {
   readonly edge?: boolean;
   readonly secure?: boolean;
+  readonly fleet?: boolean;
   readonly rsa?: boolean;
   readonly host?: readonly string[];
 }
@@ -25,6 +26,7 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
         options.host ?? [],
         options.rsa ? 'rsa' : 'ecdsa',
         options.edge ? await edgeSections() : '',
+        options.fleet === true,
       )
     : await localSetup(options.edge ? 'edge' : 'default');
   try {
@@ -38,7 +40,7 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
     io.err(`polylog: ${reason}. No files were written.\n`);
     return EXIT.failed;
   }
-  const list = files.map(({ name, purpose }) => `  ${name.padEnd(15)} ${purpose}\n`).join('');
+  const list = files.map(({ name, purpose }) => `  ${name.padEnd(16)} ${purpose}\n`).join('');
   io.out(
     `Created in ${directory}:\n${list}\n${options.edge ? EDGE_NOTICE : EDGE_OFFER}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
   );
@@ -50,7 +52,7 @@ async function localSetup(profile: Profile): Promise<Setup> {
   return {
     files: [{ name: 'polylog.toml', content, purpose: 'configuration' }],
     instructions:
-      'It listens on loopback without authentication. For a network, use polylog init --secure --host NAME.\n',
+      'It listens on loopback without authentication. For a network, use polylog init --secure --host NAME, or --fleet for devices.\n',
   };
 }
 

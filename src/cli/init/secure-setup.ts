@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { formatAddress, isLoopback } from '../../config/address.ts';
 import { hashPassword } from '../../security/users/hashing.ts';
+import { FLEET_INSTRUCTIONS, FLEET_RECEIPTS_SETTING, fleetTables } from './fleet.ts';
 import { createLocalCa, type KeyType, serverRequest } from './local-ca.ts';
 import { RECEIPTS_SETTING } from './profiles.ts';
 
@@ -21,6 +22,12 @@ export interface Setup {
 const PORTS = { kafka: 9093, mqtt: 8883, 'mqtt-ws': 8084, http: 9643 } as const;
 const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
 const PASSWORD_BYTES = 16;
+const EXAMPLE_RULE = `# Users without a role can do nothing until a rule allows it:
+# [[access]]
+# user = "*"
+# allow = ["read", "write"]
+# mqtt = "devices/{user}/#"
+`;
 
 /**
  * @param hosts names under which remote clients reach the hub; without any, it listens on loopback
@@ -31,13 +38,16 @@ export async function secureSetup(
   hosts: readonly string[],
   keyType: KeyType,
   storageSections: string,
+  isFleet: boolean,
 ): Promise<Setup> {
   const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
   const ca = await createLocalCa(Date.now(), keyType);
   const hubKeyPair = await ca.issue(serverRequest(names));
   const password = randomBytes(PASSWORD_BYTES).toString('hex');
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
-  const config = configText(directory, remoteHosts, await hashPassword(password), storageSections);
+  const backendPassword = randomBytes(PASSWORD_BYTES).toString('hex');
+  const fleet = isFleet ? fleetTables(await hashPassword(backendPassword)) : undefined;
+  const config = configText(directory, remoteHosts, await hashPassword(password), storageSections, fleet);
   return {
     files: [
       { name: 'polylog.toml', content: config, purpose: 'configuration', isSecret: true },
@@ -50,14 +60,19 @@ export async function secureSetup(
       },
       { name: 'hub.pem', content: hubKeyPair.cert, purpose: `certificate for ${names.join(', ')}` },
       { name: 'hub.key', content: hubKeyPair.key, purpose: 'key of hub.pem', isSecret: true },
-      {
-        name: 'admin.password',
-        content: `${password}\n`,
-        purpose: 'password of the user "admin"',
-        isSecret: true,
-      },
+      passwordFile('admin', password),
+      ...(isFleet ? [passwordFile('backend', backendPassword)] : []),
     ],
-    instructions: clientCommands(remoteHosts[0] ?? '127.0.0.1'),
+    instructions: isFleet ? FLEET_INSTRUCTIONS : clientCommands(remoteHosts[0] ?? '127.0.0.1'),
+  };
+}
+
+function passwordFile(user: string, password: string): NewFile {
+  return {
+    name: `${user}.password`,
+    content: `${password}\n`,
+    purpose: `password of the user "${user}"`,
+    isSecret: true,
   };
 }
 
@@ -66,6 +81,7 @@ function configText(
   remoteHosts: readonly string[],
   passwordHash: string,
   storageSections: string,
+  fleet: string | undefined,
 ): string {
   const [advertisedHost] = remoteHosts;
   const wildcard = remoteHosts.some((name) => name.includes(':')) ? '::' : '0.0.0.0';
@@ -104,18 +120,13 @@ delayed_publish = true
 queues = true
 last_values = true
 denied_action = "drop"
-${RECEIPTS_SETTING}
+${RECEIPTS_SETTING}${fleet === undefined ? '' : FLEET_RECEIPTS_SETTING}
 [[user]]
 name = "admin"
 role = "admin"
 password_hash = "${passwordHash}"
 
-# Users without a role can do nothing until a rule allows it:
-# [[access]]
-# user = "*"
-# allow = ["read", "write"]
-# mqtt = "devices/{user}/#"
-`;
+${fleet ?? EXAMPLE_RULE}`;
 }
 
 /** The commands read the password from its file, which keeps it out of logs and the shell history. */

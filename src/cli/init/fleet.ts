@@ -1,0 +1,53 @@
+// The topics, backend user and access rules of `polylog init --fleet`.
+
+/** A device may also use every topic below these. */
+export function deviceTopics(name: string): Record<'readings' | 'status' | 'commands', string> {
+  return { readings: `readings/${name}`, status: `status/${name}`, commands: `commands/${name}` };
+}
+
+export const FLEET_RECEIPTS_SETTING = `# Only commands get receipts, so a device cannot cause one for another's command.
+receipts_for = ["commands/#"]
+`;
+
+export const FLEET_INSTRUCTIONS = `Then add devices from the same directory:
+  export POLYLOG_USER=admin POLYLOG_PASSWORD="$(cat admin.password)"
+  polylog devices add pump-7
+
+docs/start/fleet.md has a device program and a backend.
+`;
+
+export function fleetTables(backendPasswordHash: string): string {
+  const { readings, status, commands } = deviceTopics('{user}');
+  return `[[user]]
+name = "backend"
+password_hash = "${backendPasswordHash}"
+
+[[topic]]
+name = "readings"
+
+[[topic]]
+name = "status"
+
+[[topic]]
+name = "commands"
+
+# Each device is a user. Its client ID is its user name, and it may use only its own topics.
+${rule('*', 'write', 'client_id', '{user}')}
+${rule('*', 'write', 'mqtt', `${readings}/#`)}
+${rule('*', 'write', 'mqtt', `${status}/#`)}
+${rule('*', 'read', 'mqtt', `${commands}/#`)}
+# The backend may use Kafka and MQTT.
+${rule('backend', 'read', 'topic', 'readings')}
+${rule('backend', 'read', 'topic', 'status')}
+${rule('backend', 'read', 'topic', 'receipts')}
+${rule('backend', 'write', 'topic', 'commands')}
+${rule('backend', 'read', 'group', 'backend*')}
+${rule('backend', 'write', 'transactional_id', 'backend*')}
+${rule('backend', 'write', 'client_id', 'backend*')}
+# This also keeps devices out of shared subscriptions, where one member can delay the others.
+${rule('backend', 'read', 'group', '$share/*')}`;
+}
+
+function rule(user: string, operation: string, kind: string, name: string): string {
+  return `[[access]]\nuser = "${user}"\nallow = ["${operation}"]\n${kind} = "${name}"\n`;
+}

@@ -1,0 +1,192 @@
+// `polylog devices add`: creates a user for each device. It never changes an existing user.
+import { randomBytes } from 'node:crypto';
+import path from 'node:path';
+import { mapConcurrently } from '../../../storage/base/concurrently.ts';
+import type { DecisionItem } from '../../admin/security/rules.ts';
+import type { UserItem } from '../../admin/security/users.ts';
+import { readImportFile } from '../admin/import-file.ts';
+import type { AdminClient, AdminOptions } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import { deviceTopics } from '../init/fleet.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { Progress } from '../terminal/progress.ts';
+import { table } from '../terminal/table.ts';
+import { DeviceFile, type DeviceRow } from './device-file.ts';
+import { deviceNameProblem, namesIn } from './device-names.ts';
+import { type Endpoint, findEndpoint } from './endpoint.ts';
+
+export interface AddOptions extends AdminOptions {
+  readonly from?: string;
+  readonly column?: string;
+  readonly out: string;
+  readonly host?: string;
+  readonly restore?: true;
+}
+
+const USERS_PATH = '/api/v1/users';
+const PASSWORD_BYTES = 16;
+const CONCURRENCY = 4;
+const DEVICES_PER_PROGRESS_LINE = 1000;
+const NAMES_SHOWN_MAX = 5;
+
+export async function addDevices(
+  admin: AdminClient,
+  operands: readonly string[],
+  options: AddOptions,
+  io: CliIo,
+): Promise<void> {
+  const names = await requestedNames(operands, options, io);
+  const file = await DeviceFile.open(options.out, io);
+  try {
+    const users = new Set<string>();
+    for await (const { name } of admin.items<UserItem>(USERS_PATH)) users.add(name);
+    // With logins, the caller itself is a user.
+    if (users.size === 0)
+      throw new CommandError('The hub has no logins. Set one up with polylog init --fleet --host NAME.');
+    const endpoint = await findEndpoint(admin, options, io);
+    const earlierRows = await file.read();
+    const earlier = byName(earlierRows);
+    const pending = byName((await file.readPending()).filter(({ username }) => !earlier.has(username)));
+    // A device that an interrupted run did not reach is added only if it is named again.
+    for (const name of pending.keys()) if (!users.has(name) && !names.has(name)) pending.delete(name);
+
+    const missing = [...names].filter((name) => !users.has(name));
+    for (const name of missing)
+      if (!earlier.has(name) && !pending.has(name)) pending.set(name, newRow(name, endpoint, file.path));
+    // A user may have been deleted because its device was stolen.
+    const deleted = new Set(options.restore ? [] : missing.filter((name) => earlier.has(name)));
+    const rowOf = (name: string): DeviceRow | [] =>
+      deleted.has(name) ? [] : (earlier.get(name) ?? pending.get(name) ?? []);
+    const additions = missing.flatMap(rowOf);
+
+    if (pending.size > 0) await file.writePending([...pending.values()]);
+    const taken = await createUsers(admin, additions, io);
+    for (const name of taken) pending.delete(name);
+    if (pending.size > 0) await file.write([...earlierRows, ...pending.values()]);
+    await file.clearPending();
+
+    const foreign = [...names].filter((name) => !earlier.has(name) && !pending.has(name));
+    warnOfSkipped(io, foreign, `The user exists, and its password is not in ${options.out}`);
+    warnOfSkipped(
+      io,
+      [...deleted],
+      `The user is in ${options.out}, but not in the hub. For a new password, remove its row; for the same one, use --restore`,
+    );
+    const rows = [...names].flatMap(rowOf);
+    await printResult(rows, { requested: names.size, added: additions.length - taken.length }, options, io);
+    if (rows[0] !== undefined) await warnOfMissingRules(admin, rows[0].username, io);
+  } finally {
+    await file.close();
+  }
+}
+
+async function requestedNames(
+  operands: readonly string[],
+  { from, column }: AddOptions,
+  io: CliIo,
+): Promise<Set<string>> {
+  if (from === undefined && (operands.length === 0 || column !== undefined))
+    throw new CommandError('Name a device, or a file of them with --from.', EXIT.usage);
+  for (const name of operands) {
+    if (/\.(?:csv|tsv|txt)$/i.test(name))
+      throw new CommandError(`"${name}" looks like a file. To read it, use --from ${name}.`, EXIT.usage);
+    const problem = deviceNameProblem(name);
+    if (problem !== undefined) throw new CommandError(`The ${problem}.`, EXIT.usage);
+  }
+  const listed = from === undefined ? [] : namesIn(from, await readImportFile(from, io), column);
+  const names = new Set<string>();
+  const repeated = new Set<string>();
+  for (const name of [...operands, ...listed]) (names.has(name) ? repeated : names).add(name);
+  if (repeated.size > 0)
+    io.err(`warning: named more than once: ${shortList([...repeated])}. Two devices cannot share a name.\n`);
+  return names;
+}
+
+function byName(rows: readonly DeviceRow[]): Map<string, DeviceRow> {
+  return new Map(rows.map((row) => [row.username, row]));
+}
+
+function newRow(name: string, { host, port, caFile }: Endpoint, outputFile: string): DeviceRow {
+  const { readings, status, commands } = deviceTopics(name);
+  return {
+    client_id: name,
+    username: name,
+    password: randomBytes(PASSWORD_BYTES).toString('hex'),
+    host,
+    port,
+    ca_file: caFile === undefined ? '' : path.relative(path.dirname(outputFile), caFile),
+    readings_topic: readings,
+    status_topic: status,
+    commands_topic: commands,
+  };
+}
+
+/** Returns the names that another caller has created in the meantime. */
+async function createUsers(admin: AdminClient, rows: readonly DeviceRow[], io: CliIo): Promise<string[]> {
+  const progress = new Progress(io);
+  const taken: string[] = [];
+  let done = 0;
+  let failure: CommandError | undefined;
+  const status = (): string => `${done} of ${rows.length} devices`;
+  // The requests in flight finish before a failure is thrown, so that none outlasts the file's lock.
+  await mapConcurrently(rows, CONCURRENCY, async ({ username: name, password }) => {
+    if (failure !== undefined) return;
+    try {
+      await admin.request('POST', USERS_PATH, { body: { name, password } });
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error;
+      if (error.code === 'exists') taken.push(name);
+      else failure ??= error;
+      return;
+    }
+    done++;
+    progress.update(status);
+    if (io.progress === undefined && done % DEVICES_PER_PROGRESS_LINE === 0) io.err(`${status()}\n`);
+  }).finally(() => progress.end());
+  if (failure === undefined) return taken;
+  throw new CommandError(
+    `${failure.message}\nStopped after ${status()}. Run the same command again to continue.`,
+    failure.exitCode,
+  );
+}
+
+async function printResult(
+  rows: readonly DeviceRow[],
+  { requested, added }: Record<'requested' | 'added', number>,
+  { output, out, from }: AddOptions,
+  io: CliIo,
+): Promise<void> {
+  if (output === 'json') {
+    for (const row of rows)
+      if (!(await io.write(`${JSON.stringify({ ...row, port: Number(row['port']) })}\n`))) return;
+    return;
+  }
+  if (rows.length === 1 && from === undefined)
+    io.out(`${table(['SETTING', 'VALUE'], Object.entries(rows[0]!), undefined)}\n`);
+  io.out(
+    `Devices added: ${added}. Unchanged: ${rows.length - added}. Skipped: ${requested - rows.length}.\n`,
+  );
+  if (rows.length > 0)
+    io.out(`The settings are in ${out}. Keep it secret; it has the only copy of the passwords.\n`);
+}
+
+function warnOfSkipped(io: CliIo, names: readonly string[], reason: string): void {
+  if (names.length > 0) io.err(`warning: skipped ${shortList(names)}. ${reason}.\n`);
+}
+
+function shortList(names: readonly string[]): string {
+  const rest = names.length - NAMES_SHOWN_MAX;
+  return names.slice(0, NAMES_SHOWN_MAX).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
+}
+
+/** The hub may have other rules than those of `init --fleet`. */
+async function warnOfMissingRules(admin: AdminClient, user: string, io: CliIo): Promise<void> {
+  for (const [purpose, name] of Object.entries(deviceTopics(user))) {
+    const operation = purpose === 'commands' ? 'read' : 'write';
+    const body = { user, clientId: user, operation, kind: 'mqtt', name };
+    if ((await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body })).allowed) continue;
+    io.err(
+      `warning: ${user} may not ${operation} ${name}. To allow it: polylog access allow '*' ${operation} --mqtt '${purpose}/{user}/#'\n`,
+    );
+  }
+}

@@ -1,0 +1,320 @@
+// Runs a hub from the files of `polylog init --fleet`, with the logins of `polylog devices add`.
+import '../helpers/preload.ts';
+import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { connect as connectTls } from 'node:tls';
+import { Kafka, logLevel, Partitioners } from 'kafkajs';
+import type { IConnectPacket } from 'mqtt-packet';
+import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { startAdmin } from '../../src/admin/start-admin.ts';
+import { startBroker } from '../../src/broker.ts';
+import { runCommandLine } from '../../src/cli/program.ts';
+import { Configuration } from '../../src/config/configuration.ts';
+import { loadConfig } from '../../src/config/load.ts';
+import { recordingLogger } from '../helpers/hub.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { TEST_IO_THREADS } from '../helpers/io-threads.ts';
+import { connectPacket, publish, subscribe } from '../helpers/mqtt-operations.ts';
+import { RawMqtt } from '../helpers/raw-mqtt.ts';
+
+const NOT_AUTHORIZED = 0x87;
+const TOPIC_NAME_INVALID = 0x90;
+const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } };
+const directory = temporaryDirectory();
+const pathOf = (name: string) => join(directory.path, name);
+const read = (name: string) => readFileSync(pathOf(name), 'utf8');
+const place = { environment: {}, workingDirectory: directory.path };
+
+async function polylog(command: string) {
+  let output = '';
+  const out = (text: string | Buffer) => {
+    output += text;
+  };
+  const write = async (text: string | Buffer) => {
+    out(text);
+    return true;
+  };
+  const code = await runCommandLine(command.split(' '), { ...place, out, err: out, write });
+  return { code, output };
+}
+
+await polylog('init --fleet');
+writeFileSync(pathOf('polylog.toml'), read('polylog.toml').replace(/127\.0\.0\.1:\d+/g, '127.0.0.1:0'));
+const options = { ...place, file: pathOf('polylog.toml'), settings: ['topics.partitions=3'] };
+const loaded = (await loadConfig(options)).config!;
+const log = recordingLogger([]);
+const configuration = new Configuration({ loaded, options, log, apply: (next) => broker.reconfigure(next) });
+const broker = await startBroker(loaded.broker, log, {
+  defaultIoThreads: TEST_IO_THREADS,
+  startAdmin: (target, listeners) =>
+    startAdmin({ target, listeners, version: 'test', log, operations: { configuration } }),
+});
+afterAll(async () => {
+  await broker.stop();
+  directory.remove();
+});
+const portOf = (listener: string) => broker.listeners().find(({ name }) => name === listener)!.port;
+Object.assign(place.environment, {
+  POLYLOG_ADMIN: `127.0.0.1:${portOf('local')}`,
+  POLYLOG_USER: 'admin',
+  POLYLOG_PASSWORD: read('admin.password').trim(),
+});
+
+function passwordOf(user: string): string {
+  if (existsSync(pathOf(`${user}.password`))) return read(`${user}.password`).trim();
+  return new RegExp(`^${user},${user},(\\w+)`, 'm').exec(read('devices.csv'))![1]!;
+}
+
+async function logIn(user: string, fields: Partial<IConnectPacket> = {}, version: 4 | 5 = 5) {
+  const client = new RawMqtt(connectTls(portOf('mqtt'), '127.0.0.1', { ca: read('ca.pem') }), version);
+  onTestFinished(() => void client.socket.destroy());
+  client.version = version;
+  client.send(
+    connectPacket(version, {
+      clientId: user,
+      username: user,
+      password: Buffer.from(passwordOf(user)),
+      ...fields,
+    }),
+  );
+  return Object.assign(client, { connack: await client.expect('connack') });
+}
+
+async function produce(username: string, topic: string, key: string, headers = {}): Promise<void> {
+  const producer = new Kafka({
+    brokers: [`127.0.0.1:${portOf('kafka')}`],
+    ssl: { ca: read('ca.pem') },
+    sasl: { mechanism: 'plain', username, password: passwordOf(username) },
+    logLevel: logLevel.NOTHING,
+  }).producer({ createPartitioner: Partitioners.DefaultPartitioner });
+  await producer.connect();
+  await producer
+    .send({ topic, messages: [{ key, value: username, headers }] })
+    .finally(() => producer.disconnect());
+}
+
+const http = (user: string, path: string) =>
+  fetch(`http://127.0.0.1:${portOf('local')}${path}`, {
+    headers: { authorization: `Basic ${btoa(`${user}:${passwordOf(user)}`)}` },
+  });
+const problems = async () => (await (await http('admin', '/api/v1/problems')).json()).items;
+
+test('the topics exist from the start, and the secrets are private', async () => {
+  for (const name of ['readings', 'status', 'commands', 'receipts'])
+    expect(broker.hub.topics.get(name), name).toBeDefined();
+  await polylog('devices add first');
+  for (const name of ['backend.password', 'devices.csv'])
+    expect(statSync(pathOf(name)).mode & 0o777).toBe(0o600);
+});
+
+describe('denials', () => {
+  test("a device within its rules, and a bridge's default will, cause no problem", async () => {
+    await polylog('devices add good');
+    const will = { topic: '$SYS/broker/connection/good/state', payload: Buffer.from('0') };
+    const device = await logIn('good', { will }, 4);
+    expect(await subscribe(device, 'commands/good/#')).toEqual([1]);
+    await publish(device, 'readings/good/temp');
+    expect(await problems()).toEqual([]);
+  });
+
+  test('an MQTT 3.1.1 device outside its rules is reported until they allow it', async () => {
+    await polylog('devices add stray');
+    const device = await logIn('stray', { will: { topic: 'old/will', payload: Buffer.from('x') } }, 4);
+    expect(await subscribe(device, 'old/set', '$share/team/commands/stray')).toEqual([0x80, 0x80]);
+    for (let count = 0; count < 3; count++) await publish(device, 'old/temp');
+    expect(await problems()).toMatchObject([
+      {
+        kind: 'mqtt-access-denied',
+        message: 'client "stray" of user "stray" was denied: no rule allows write on mqtt "old/temp"',
+        link: '#/devices?id=stray',
+      },
+    ]);
+    const { output } = await polylog('devices show stray');
+    expect(output).toMatch(/stray +3 +no rule allows write on mqtt "old\/temp"/);
+    for (const missing of [
+      'write on mqtt "old/will"',
+      'read on mqtt "old/set"',
+      'read on group "$share/team"',
+    ])
+      expect(output).toContain(missing);
+    expect(await (await http('admin', '/metrics')).text()).toContain(
+      '\npolylog_access_denied_mqtt_total 6\n',
+    );
+
+    await polylog('access allow stray read,write --mqtt old/#');
+    await polylog('access allow stray read --group $share/team');
+    expect(await problems()).toEqual([]);
+  });
+
+  test('a producer and the access test both learn of a missing create right', async () => {
+    expect((await polylog('access allow backend write --topic jobs --topic orders')).output).toMatch(
+      /jobs.*orders/s,
+    );
+    await expect(produce('backend', 'jobs', 'a')).rejects.toThrow(/Not authorized/);
+    expect(await problems()).toMatchObject([
+      { kind: 'topic-creation-denied', message: expect.stringMatching(/"backend".*create on topic "jobs"/) },
+    ]);
+    expect(await polylog('access test backend write --topic jobs')).toEqual({
+      code: 1,
+      output: expect.stringMatching(/^DENIED\n.*not the create right/),
+    });
+
+    await polylog('topics create jobs');
+    await polylog('access allow backend create --topic orders');
+    for (const topic of ['jobs', 'orders']) {
+      expect((await polylog(`access test backend write --topic ${topic}`)).code).toBe(0);
+      await produce('backend', topic, 'a');
+    }
+    expect(await problems()).toEqual([]);
+  });
+});
+
+describe('one device', () => {
+  test("cannot read another's messages", async () => {
+    // One name is a prefix of the other.
+    await polylog('devices add pump pump-1');
+    const [other, pump, backend] = [await logIn('pump-1'), await logIn('pump'), await logIn('backend')];
+    const sendAll = async () => {
+      for (const topic of ['readings/pump-1', 'status/pump-1'])
+        expect(await publish(other, topic, { retain: true })).toBeLessThan(0x80);
+      expect(await publish(backend, 'commands/pump-1', { retain: true })).toBeLessThan(0x80);
+    };
+    await sendAll();
+    for (const topic of ['commands/pump-1', 'readings/pump-1', 'status/+', 'receipts/#'])
+      for (const prefix of ['', '$last/', '$replay/earliest/', '$share/backend/', '$queue/backend/'])
+        expect(await subscribe(pump, prefix + topic), prefix + topic).toEqual([NOT_AUTHORIZED]);
+    expect(await subscribe(pump, '$SYS/#', '$share/backend/#')).toEqual([NOT_AUTHORIZED, NOT_AUTHORIZED]);
+    expect(await subscribe(pump, '#', '$last/+/+', '$replay/earliest/commands/#')).toEqual([1, 1, 1]);
+    await sendAll();
+    await publish(backend, 'commands/pump');
+    expect(await pump.expect('publish')).toMatchObject({ topic: 'commands/pump' });
+
+    for (const path of ['topics/commands/records', 'topics/readings/records', 'mqtt/devices/pump-1', 'users'])
+      expect((await http('pump', `/api/v1/${path}`)).status, path).toBe(403);
+    for (const topic of ['readings', 'status', 'commands', 'receipts'])
+      expect((await polylog(`access test pump read --topic ${topic}`)).code).toBe(1);
+  });
+
+  test("cannot write another's messages or receipts", async () => {
+    await polylog('devices add valve valve-1');
+    const [other, backend] = [await logIn('valve-1'), await logIn('backend')];
+    await subscribe(other, 'commands/valve-1');
+    await subscribe(backend, '+/valve-1', 'readings/valve', 'receipts/backend');
+    const valve = await logIn('valve', {
+      will: { topic: 'status/valve-1', payload: Buffer.from('offline') },
+    });
+    for (const topic of ['readings', 'status', 'commands', 'receipts']) {
+      for (const prefix of ['', '$delayed/1/'])
+        expect(await publish(valve, `${prefix}${topic}/valve-1`)).toBe(
+          topic === 'receipts' ? TOPIC_NAME_INVALID : NOT_AUTHORIZED,
+        );
+      await expect(produce('valve', topic, `${topic}/valve-1`)).rejects.toThrow(/Not authorized/);
+    }
+    const userProperties = { 'mqtt.topic': 'commands/valve-1', 'polylog.receipt': 'c-1' };
+    await publish(valve, 'readings/valve', { properties: { userProperties } });
+    const reading = await backend.expect('publish');
+    expect(reading.topic).toBe('readings/valve');
+    backend.send({ cmd: 'puback', messageId: reading.messageId! });
+    // A takeover would publish the will.
+    await logIn('valve');
+
+    await produce('backend', 'commands', 'commands/valve-1', { 'polylog.receipt': 'c-1' });
+    const command = await other.expect('publish');
+    expect(`${command.payload}`).toBe('backend');
+    other.send({ cmd: 'puback', messageId: command.messageId! });
+    expect(JSON.parse(`${(await backend.expect('publish')).payload}`)).toMatchObject({
+      id: 'c-1',
+      clientId: 'valve-1',
+      outcome: 'acknowledged',
+    });
+  });
+
+  test("cannot take another's client ID, connection or session", async () => {
+    await polylog('devices add door door-1');
+    const expectRefusals = async () => {
+      for (const clientId of ['door-1', 'backend'])
+        for (const clean of [true, false])
+          expect((await logIn('door', { clientId, clean })).connack.reasonCode).toBe(NOT_AUTHORIZED);
+    };
+    await expectRefusals();
+    const other = await logIn('door-1', PERSISTENT);
+    await expectRefusals();
+    await subscribe(other, 'commands/door-1');
+    other.send({ cmd: 'disconnect' });
+    await other.end();
+    await produce('backend', 'commands', 'commands/door-1');
+    await expectRefusals();
+    expect(await (await logIn('door-1', PERSISTENT)).expect('publish')).toMatchObject({
+      topic: 'commands/door-1',
+    });
+  });
+});
+
+describe('devices add', () => {
+  test.each(['line.csv', 'line.json'])('extends %s, and changes nothing when repeated', async (file) => {
+    const name = file.replace('.', '-');
+    writeFileSync(pathOf('names.txt'), `${name}-1\r\n${name}-2\r\n`);
+    const row = JSON.parse((await polylog(`devices add ${name}-1 --out ${file} -o json`)).output);
+    expect(row).toEqual({
+      client_id: `${name}-1`,
+      username: `${name}-1`,
+      password: expect.stringMatching(/^[0-9a-f]{32}$/),
+      host: '127.0.0.1',
+      port: portOf('mqtt'),
+      ca_file: 'ca.pem',
+      readings_topic: `readings/${name}-1`,
+      status_topic: `status/${name}-1`,
+      commands_topic: `commands/${name}-1`,
+    });
+    const command = `devices add --from names.txt --out ${file}`;
+    expect((await polylog(command)).output).toContain('added: 1. Unchanged: 1.');
+    const written = read(file);
+    expect(written).toContain(row.password);
+    expect((await polylog(command)).output).toContain('added: 0. Unchanged: 2.');
+    expect(read(file)).toBe(written);
+    expect(JSON.parse((await polylog(`devices add ${name}-1 --out ${file} -o json`)).output)).toEqual(row);
+  });
+
+  test('loses no password if the hub stores a user but reports a failure', async () => {
+    const { users } = broker.hub;
+    const put = users.put.bind(users);
+    const spy = vi.spyOn(users, 'put').mockImplementationOnce(async (...request) => {
+      await put(...request);
+      return { error: 'storage', message: 'The change may not have been stored.' };
+    });
+    onTestFinished(() => spy.mockRestore());
+    const names = Array.from({ length: 10 }, (_, index) => `cut-${index}`);
+    const command = `devices add ${names.join(' ')}`;
+    expect(await polylog(command)).toEqual({ code: 1, output: expect.stringContaining('again to continue') });
+    expect((await polylog(command)).code).toBe(0);
+    for (const name of names) expect((await logIn(name)).connack.reasonCode).toBe(0);
+    expect(existsSync(pathOf('devices.csv.pending'))).toBe(false);
+  });
+
+  test('leaves other users alone, and restores a deleted one only on request', async () => {
+    await polylog('devices add stolen');
+    await polylog('users delete stolen');
+    const written = read('devices.csv');
+    expect((await polylog('devices add stolen backend')).output).toContain('Skipped: 2.');
+    expect(broker.hub.users.get('stolen')).toBeUndefined();
+    await polylog('devices add stolen --restore');
+    expect((await logIn('stolen')).connack.reasonCode).toBe(0);
+    expect(read('devices.csv')).toBe(written);
+  });
+
+  test('adds nothing if a name is invalid, or the output is foreign, locked or unwritable', async () => {
+    writeFileSync(pathOf('order.csv'), 'serial\nnever\n');
+    writeFileSync(pathOf('busy.csv.lock'), `${process.pid}`);
+    for (const rest of [
+      'a/b',
+      'order.csv',
+      '--out order.csv',
+      '--out busy.csv',
+      '--out missing/a.csv',
+      '--out a.xlsx',
+    ])
+      expect((await polylog(`devices add never ${rest}`)).code, rest).not.toBe(0);
+    expect(broker.hub.users.get('never')).toBeUndefined();
+    expect(read('order.csv')).toBe('serial\nnever\n');
+  });
+});
