@@ -53,6 +53,8 @@ const CONDITIONS: Record<string, string> = {
     'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
   'connections-refused':
     'A listener turned a client away in the last five minutes. The message names the [limit](../reference/limits.md#connection-limit)',
+  'mqtt-access-denied':
+    "A device's request was [denied](../operations/devices.md#denied-requests) in the last hour, and the rules still deny it",
   'logins-failing':
     'A node rejected three or more logins in the last minute. The message names the last source',
   'messages-dropped':
@@ -83,6 +85,8 @@ const CONDITIONS: Record<string, string> = {
   'sparkplug-births-failing':
     '[Sparkplug births](../internals/feature-internals.md#sparkplug-births) could not be stored in the last minute',
   'sparkplug-births-lost': 'Sparkplug births were dropped in the last day, so some metrics may have no name',
+  'topic-creation-denied':
+    'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',
   'transactions-stalled': 'Transactions have been open for over a minute',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',
   'volume-move-failing': 'A partition cannot move to another [volume](../operations/volumes.md)',
