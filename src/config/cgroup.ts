@@ -6,7 +6,7 @@ export interface CgroupUse {
   readonly limitBytes: number;
   /** Without the page cache and other memory that the kernel reclaims before it kills a process. */
   readonly usedBytes: number;
-  /** The part of `usedBytes` in socket buffers. */
+  /** The part of `usedBytes` in the socket buffers of the process's own cgroup. */
   readonly socketBytes: number;
   /** The part of `usedBytes` that the process cannot reuse: sockets, kernel memory and other cgroups. */
   readonly outsideBytes: number;
@@ -18,6 +18,7 @@ export class Cgroup {
   readonly #ownDirectory: string;
   /** Only of version 2. Version 1 does not count socket buffers against the limit. */
   readonly #limitedDirectories: readonly string[];
+  readonly #throttledDirectories: readonly string[];
 
   /** @param root the directory that contains `proc` and `sys` */
   constructor(root = '/') {
@@ -25,9 +26,15 @@ export class Cgroup {
     const unified = withParents(join(root, 'sys/fs/cgroup'), /^0::(.*)/m.exec(membership)?.[1]);
     const legacy = withParents(join(root, 'sys/fs/cgroup/memory'), /^\d+:memory:(.*)/m.exec(membership)?.[1]);
     this.#ownDirectory = unified.findLast((directory) => read(directory, 'memory.current') !== '') ?? '';
-    this.#limitedDirectories = unified.filter((directory) => limitOf(directory) < Infinity);
+    this.#throttledDirectories = unified.filter(
+      (directory) => readLimit(directory, 'memory.high') < Infinity,
+    );
+    this.#limitedDirectories = unified.filter((directory) => this.#limitOf(directory) < Infinity);
     this.limitBytes = Math.min(
-      ...unified.map(limitOf),
+      ...unified.flatMap((directory) => [
+        readLimit(directory, 'memory.max'),
+        readLimit(directory, 'memory.high'),
+      ]),
       ...legacy.map((directory) => readLimit(directory, 'memory.limit_in_bytes')),
     );
   }
@@ -40,8 +47,20 @@ export class Cgroup {
       .sort((a, b) => freeBytes(a) - freeBytes(b))[0];
   }
 
+  /**
+   * Above `memory.high`, the kernel throttles the process almost to a halt, so the process must not fill one by itself.
+   * But that limit kills nothing, and other processes can keep a parent at it indefinitely, so their use does not count.
+   */
+  #limitOf(directory: string): number {
+    const throttled = directory === this.#ownDirectory ? this.#throttledDirectories : [];
+    return Math.min(
+      readLimit(directory, 'memory.max'),
+      ...throttled.map((each) => readLimit(each, 'memory.high')),
+    );
+  }
+
   #useOf(directory: string): CgroupUse | undefined {
-    const limitBytes = limitOf(directory);
+    const limitBytes = this.#limitOf(directory);
     const stat = read(directory, 'memory.stat');
     const ownStat = directory === this.#ownDirectory ? stat : read(this.#ownDirectory, 'memory.stat');
     const currentBytes = Number(read(directory, 'memory.current'));
@@ -51,7 +70,7 @@ export class Cgroup {
       field(stat, 'active_file') + field(stat, 'inactive_file') + field(stat, 'slab_reclaimable');
     const usedBytes = currentBytes - cacheBytes;
     const outsideBytes = Math.max(0, usedBytes - field(ownStat, 'anon'));
-    return { limitBytes, usedBytes, socketBytes: field(stat, 'sock'), outsideBytes };
+    return { limitBytes, usedBytes, socketBytes: field(ownStat, 'sock'), outsideBytes };
   }
 }
 
@@ -60,11 +79,6 @@ function withParents(mountPoint: string, path: string | undefined): string[] {
   if (path === undefined) return [];
   const names = path.split('/').filter((name) => name !== '');
   return [mountPoint, ...names.map((_, index) => join(mountPoint, ...names.slice(0, index + 1)))];
-}
-
-/** Above `memory.high`, the kernel throttles the process almost to a halt. */
-function limitOf(directory: string): number {
-  return Math.min(readLimit(directory, 'memory.max'), readLimit(directory, 'memory.high'));
 }
 
 function readLimit(directory: string, name: string): number {

@@ -3,7 +3,7 @@
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
 import type { Hub, MetricSink, Service, Timer } from '../../protocols/port/index.ts';
 import type { CgroupUse } from '../config/cgroup.ts';
-import { SocketShedder } from './socket-shedder.ts';
+import { outputBytesPerCheck, SocketShedder } from './socket-shedder.ts';
 
 export const MEMORY_CHECK_MS = 250;
 const RESIDENT_SHARE_MAX = 0.9;
@@ -21,8 +21,6 @@ const COLLECTION_PAUSE_FACTOR = 20;
 const COLLECTION_PAUSE_MIN_MS = 1000;
 /** This level ends that pause, in which an arriving fleet could otherwise fill the rest of the memory. */
 const URGENT_LEVEL = 1.1;
-/** The cgroup is also checked whenever this share of its limit has been written to sockets. */
-const OUTPUT_SHARE_PER_CHECK = 1 / 64;
 
 export interface MemoryUse {
   readonly residentBytes: number;
@@ -79,7 +77,9 @@ export class MemoryMonitor implements Service {
     const { closedCount } = this.#shedder;
     this.#shedder.check(this.#cgroup);
     if (this.#shedder.closedCount > closedCount) this.#cgroup = this.#process?.measureCgroup?.();
-    return (this.#cgroup?.limitBytes ?? this.#limitBytes) * OUTPUT_SHARE_PER_CHECK;
+    return outputBytesPerCheck(
+      this.#cgroup ?? { limitBytes: this.#limitBytes, usedBytes: 0, socketBytes: 0, outsideBytes: 0 },
+    );
   };
 
   #schedule(process: ProcessMemory): void {

@@ -1,7 +1,8 @@
 // Large output to real sockets. The cgroup is simulated from the kernel's queues.
 import { randomBytes } from 'node:crypto';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
+import { cgroupOf } from '../helpers/cgroup.ts';
 import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
@@ -25,21 +26,69 @@ async function start(options = {}) {
   return { hub, subscribers, sender: await connect(hub.mqttPort) };
 }
 
+const SMALL_PROCESS = {
+  measure: () => ({ residentBytes: 0, heapBytes: 0, heapBytesMax: 1, bufferBytes: 0 }),
+  collectGarbage() {},
+};
+
+function simulatedCgroup(limitBytes: number, otherBytes: number) {
+  return {
+    ...SMALL_PROCESS,
+    peakBytes: 0,
+    measureCgroup() {
+      const socketBytes = SOCKET_MEMORY.findBuffered().reduce((sum, { sendBytes }) => sum + sendBytes, 0);
+      const usedBytes = otherBytes + socketBytes;
+      this.peakBytes = Math.max(this.peakBytes, usedBytes);
+      return { limitBytes, usedBytes, socketBytes, outsideBytes: socketBytes };
+    },
+  };
+}
+
+it('serves every connection while other processes keep a parent at its memory.high', async () => {
+  const cgroup = cgroupOf('0::/slice/hub', {
+    'slice/memory.high': 2048 * MIB,
+    'slice/memory.current': 2048 * MIB,
+    'slice/memory.stat': `anon ${2048 * MIB}`,
+    'slice/hub/memory.current': 108 * MIB,
+    'slice/hub/memory.stat': `anon ${108 * MIB}`,
+  });
+  const measure = vi.fn(() => ({
+    ...SMALL_PROCESS.measure(),
+    residentBytes: 108 * MIB,
+    bufferBytes: 60 * MIB,
+  }));
+  const { subscribers } = await start({
+    processMemory: { ...SMALL_PROCESS, measure, measureCgroup: () => cgroup.measure() },
+  });
+  await expect.poll(() => measure).toHaveBeenCalled();
+  expect(await subscribers(150, 1)).toHaveLength(150);
+});
+
+it.runIf(process.platform === 'linux')(
+  'spares devices that read while other processes fill 82% of the cgroup (Linux only)',
+  async () => {
+    const limitBytes = 256 * MIB;
+    const processMemory = simulatedCgroup(limitBytes, 0.82 * limitBytes);
+    const { subscribers, sender } = await start({ processMemory });
+    const devices = await subscribers(200, 1);
+    for (const { socket } of devices) socket.on('data', () => socket.pause()).pause();
+    // A slow link: each tick reads one chunk.
+    const links = setInterval(() => {
+      for (const { socket } of devices) socket.resume();
+    }, 250);
+    onTestFinished(() => clearInterval(links));
+    await publish(sender, 'all/update', { payload: Buffer.alloc(400_000), qos: 1 });
+    for (const device of devices) expect((await device.expect('publish')).payload).toHaveLength(400_000);
+    expect(processMemory.peakBytes).toBeGreaterThan(0.9 * limitBytes);
+    expect(processMemory.peakBytes).toBeLessThan(limitBytes);
+  },
+);
+
 it.runIf(process.platform === 'linux')(
   'closes stalled subscribers before they fill the cgroup (Linux only)',
   async () => {
     const limitBytes = 64 * MIB;
-    let peakBytes = 0;
-    const processMemory = {
-      measure: () => ({ residentBytes: 0, heapBytes: 0, heapBytesMax: 1, bufferBytes: 0 }),
-      collectGarbage() {},
-      measureCgroup() {
-        const socketBytes = SOCKET_MEMORY.findBuffered().reduce((sum, { sendBytes }) => sum + sendBytes, 0);
-        const usedBytes = 42 * MIB + socketBytes;
-        peakBytes = Math.max(peakBytes, usedBytes);
-        return { limitBytes, usedBytes, socketBytes, outsideBytes: socketBytes };
-      },
-    };
+    const processMemory = simulatedCgroup(limitBytes, 42 * MIB);
     const { hub, subscribers, sender } = await start({ processMemory });
     const [reader, ...stalled] = await subscribers(17, 0);
     for (const { socket } of stalled) socket.pause();
@@ -47,7 +96,7 @@ it.runIf(process.platform === 'linux')(
       await publish(sender, 'all/update', { payload: Buffer.alloc(MIB / 16, count) });
       expect((await reader!.expect('publish')).payload[0]).toBe(count);
     }
-    expect(peakBytes).toBeLessThan(limitBytes);
+    expect(processMemory.peakBytes).toBeLessThan(limitBytes);
     const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
     expect(metrics).toMatch(/^polylog_stalled_connections_closed_total [1-9]/m);
   },

@@ -1,19 +1,5 @@
-import { mkdirSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
-import { Cgroup } from '../../../src/config/cgroup.ts';
-import { temporaryDirectory } from '../../helpers/hub-process.ts';
-
-function cgroupOf(membership: string, files: Record<string, string | number>): Cgroup {
-  const root = temporaryDirectory();
-  onTestFinished(root.remove);
-  for (const [name, text] of Object.entries({ ...files, '../../../proc/self/cgroup': membership })) {
-    const path = join(root.path, 'sys/fs/cgroup', name);
-    mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, `${text}\n`);
-  }
-  return new Cgroup(root.path);
-}
+import { expect, it } from 'vitest';
+import { cgroupOf } from '../../helpers/cgroup.ts';
 
 it.each([
   ['no cgroup', '', {}, Infinity],
@@ -38,4 +24,15 @@ it('measures the fullest cgroup, with sockets and tmpfs but without caches', () 
     'slice/hub/memory.stat': 'anon 200\nsock 300',
   });
   expect(cgroup.measure()).toEqual({ limitBytes: 1000, usedBytes: 830, socketBytes: 300, outsideBytes: 630 });
+});
+
+it("counts only the own cgroup against a parent's memory.high", () => {
+  const cgroup = cgroupOf('0::/slice/hub', {
+    'slice/memory.high': 2000,
+    'slice/memory.current': 2000,
+    'slice/memory.stat': 'anon 1900\nsock 100',
+    'slice/hub/memory.current': 110,
+    'slice/hub/memory.stat': 'anon 100\nsock 10',
+  });
+  expect(cgroup.measure()).toEqual({ limitBytes: 2000, usedBytes: 110, socketBytes: 10, outsideBytes: 10 });
 });

@@ -66,3 +66,17 @@ it('closes the largest buffers at once when the limit is close', () => {
 it('keeps sending if other processes or sockets fill the cgroup', () => {
   expect([cgroup(950, { 1: 20 })(0), cgroup(400, { 1: 20 }, 550)(0)]).toEqual(['sending 1', 'sending 1']);
 });
+
+it('divides the room that other processes leave', () => {
+  const check = cgroup(820, { 1: 40, 2: 40 });
+  expect([check(0), check(PAUSE_MAX_MS)]).toEqual(['sending 1,2', 'sending 1,2']);
+  expect(check(0, { 1: 60 })).toBe('paused 1,2');
+  expect(check(0, { 1: 100 })).toBe('sending 2');
+});
+
+it('does not take a queue that was refilled between two pauses for a stalled one', () => {
+  const check = cgroup(400, { 1: 220, 2: 220 });
+  check(0);
+  expect(check(STALLED_MS, { 1: 160, 2: 160 })).toBe('sending 1,2');
+  expect(check(1, { 1: 220, 2: 220 })).toBe('paused 1,2');
+});
