@@ -18,7 +18,7 @@ import type {
 import type { KafkaContext } from './api.ts';
 import { APIS } from './apis.ts';
 import { AutoCreation } from './auto-creation.ts';
-import { EncodedRangeCache } from './fetch/encoded-range-cache.ts';
+import { CACHE_BYTES_MAX, EncodedRangeCache } from './fetch/encoded-range-cache.ts';
 import { FetchSessions } from './fetch/sessions.ts';
 import { FetchThreads } from './fetch/threads.ts';
 import { GroupAdministration } from './groups/administration.ts';
@@ -85,9 +85,11 @@ export async function openKafkaContext(
     shareSessions: new ShareSessions(),
     apis: APIS,
     encoder: new BatchEncoder(),
-    rangeCache: new EncodedRangeCache(hub.clock, undefined, (bytes) => hub.keepElsewhere(bytes)),
+    rangeCache: new EncodedRangeCache(hub.clock, hub.memory.scale(CACHE_BYTES_MAX), (bytes) =>
+      hub.keepElsewhere(bytes),
+    ),
     cursor: hub.cursor(),
-    fetchThreads: options.threads && new FetchThreads(options.threads, hub.clock, hub.log),
+    fetchThreads: options.threads && new FetchThreads(options.threads, hub),
     counters: newCounters(),
     timings: new RequestTimings(hub),
   };

@@ -7,6 +7,7 @@ import { mqttSchema, retainedSizeMax } from './mqtt-schema.ts';
 import { configSchema } from './schema.ts';
 import { type Path, type SchemaNode, schemaTree } from './schema-tree.ts';
 import { dottedKey, type RawConfig, type Source, sourceOf, valueAt } from './sources.ts';
+import { defaultTailCacheBytes } from './storage-schema.ts';
 import { formatSize, parseSize } from './units.ts';
 
 export interface EffectiveValue {
@@ -33,6 +34,7 @@ function derivedDefault({ values }: RawConfig, path: Path): unknown {
   const memory = () => availableMemory(typeof limit === 'string' ? parseSize(limit) : undefined);
   if (section === 'kafka' && (key === 'request_size_max' || key === 'decompressed_size_max'))
     return formatSize(kafkaDefaults(memory())[key]);
+  if (section === 'storage' && key === 'tail_cache_size') return formatSize(defaultTailCacheBytes(memory()));
   if (section === 'listener' && path.at(-1) === 'connections')
     return defaultConnections(String(valueAt(values, [...path.slice(0, 2), 'protocol'])), memory());
   if (path.join('.') !== 'mqtt.retained_size_max') return undefined;

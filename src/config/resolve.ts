@@ -52,7 +52,7 @@ export function resolveBroker(
     listeners: listeners.filter((listener) => listener !== peer),
     ...(config.access.length === 0 ? {} : { access: config.access.map(resolveAccess) }),
     authentication: resolveAuthentication(config.user, config.security, workingDirectory),
-    storage: resolveStorage(storage),
+    storage: resolveStorage(storage, memory),
     ...(config.volume.length > 0 && {
       logDirs: config.volume.map((volume) =>
         resolveVolume(volume, storage.disk_reserve_size, workingDirectory),

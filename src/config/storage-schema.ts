@@ -1,5 +1,8 @@
 // The `[storage]` section: its schema and resolved form.
 import * as z from 'zod';
+import { scaleToMemory } from '../../storage/base/memory-budget.ts';
+import { STORE_DEFAULTS } from '../../storage/store-options.ts';
+import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
 export const storageSchema = z
@@ -86,17 +89,22 @@ export const storageSchema = z
       .prefault('8MiB')
       .meta({ restart: true, description: 'Bytes per second that this verification reads.' }),
     tail_cache_size: size(MIB, 64 * GIB)
-      .prefault('40MiB')
+      .optional()
       .meta({
         restart: true,
         description:
-          'Cache for the newest records of all partitions. Read-ahead buffers (up to 16 MiB) and cached encoded records (up to 36 MiB) may together use three quarters of it.',
+          'Cache for the newest records of all partitions. Read-ahead buffers (up to 16 MiB) and cached encoded records (up to 36 MiB) may together use three quarters of it. Unset: 1/16 of the memory, at most 40 MiB.',
       }),
   })
   .prefault({});
 
+/** In whole MiB. */
+export function defaultTailCacheBytes({ totalBytes }: AvailableMemory): number {
+  return Math.ceil(scaleToMemory(STORE_DEFAULTS.tailCacheBytes, totalBytes) / MIB) * MIB;
+}
+
 /** The log store's options. `flush_messages` and `flush_interval` become topic defaults instead. */
-export function resolveStorage(storage: z.output<typeof storageSchema>) {
+export function resolveStorage(storage: z.output<typeof storageSchema>, memory: AvailableMemory) {
   return {
     flushLingerMs: storage.flush_linger,
     flushTimeoutMs: storage.flush_timeout,
@@ -111,6 +119,7 @@ export function resolveStorage(storage: z.output<typeof storageSchema>) {
     scrubBytesPerSecond: storage.scrub_rate_max,
     checkpointBytes: storage.checkpoint_size,
     indexIntervalBytes: storage.index_interval_size,
-    tailCacheBytes: storage.tail_cache_size,
+    tailCacheBytes: storage.tail_cache_size ?? defaultTailCacheBytes(memory),
+    compactionMapBytes: scaleToMemory(STORE_DEFAULTS.compactionMapBytes, memory.totalBytes),
   };
 }

@@ -1,11 +1,15 @@
-// Watches the memory of the process. Near its limit, it empties the caches and, if that is not enough, marks the memory as
-// short. A level of 1 is the threshold.
+// Watches the memory of the process. Near its limit, it marks the memory as tight, which makes optional work give way,
+// and empties the caches. If that is not enough, it marks the memory as short. A level of 1 is the threshold.
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
 import type { Hub, MetricSink, Service, Timer } from '../../protocols/port/index.ts';
 import type { CgroupUse } from '../config/cgroup.ts';
 import { outputBytesPerCheck, SocketShedder } from './socket-shedder.ts';
 
 export const MEMORY_CHECK_MS = 250;
+/** Memory is tight when the kernel counts this share of the limit, whichever thread or library holds it. */
+const TIGHT_SHARE = 0.85;
+/** Freed pages can keep memory tight for good, so only this much further growth causes another collection. */
+const TIGHT_LEVEL_STEP = 0.02;
 const RESIDENT_SHARE_MAX = 0.9;
 /**
  * Above 80% of the old generation, V8 ends a process whose collections free too little. A hub that is short of memory must
@@ -14,7 +18,7 @@ const RESIDENT_SHARE_MAX = 0.9;
 const HEAP_SHARE_MAX = 0.7;
 /** The allocator keeps freed pages for reuse, so a high resident size counts only while this share is in use. */
 const LIVE_SHARE_MIN = 0.5;
-/** A shortage ends below this level, so that it does not flap. */
+/** Either state ends below this level, so that it does not flap. */
 const RECOVERY_LEVEL = 0.95;
 /** After a forced garbage collection, the next one waits this many times as long as the collection took. */
 const COLLECTION_PAUSE_FACTOR = 20;
@@ -27,10 +31,14 @@ export interface MemoryUse {
   readonly heapBytes: number;
   readonly heapBytesMax: number;
   readonly bufferBytes: number;
+  /** An estimate for the worker threads, whose heaps and buffers the other fields omit. */
+  readonly threadBytes?: number;
 }
 
 export interface ProcessMemory {
   measure(): MemoryUse;
+  /** The resident size without mapped files, which the kernel can drop. */
+  measureAnonymous?(): number;
   measureCgroup?(): CgroupUse | undefined;
   collectGarbage(): void;
 }
@@ -44,6 +52,7 @@ export class MemoryMonitor implements Service {
   readonly #shedder: SocketShedder;
   #cgroup: CgroupUse | undefined;
   #timer: Timer | undefined;
+  #reclaimAtTightLevel = 1;
   #pauseEndMs = Number.NEGATIVE_INFINITY;
 
   /** @param process undefined in an embedded hub, whose process belongs to the application */
@@ -61,6 +70,7 @@ export class MemoryMonitor implements Service {
 
   collect(sink: MetricSink): void {
     sink.add('memory_limit_bytes', this.#limitBytes);
+    sink.add('memory_tight', Number(this.#hub.memory.pressure.isTight));
     sink.add('memory_short', Number(this.#hub.memory.pressure.isShort));
     sink.add('stalled_connections_closed_total', this.#shedder.closedCount);
   }
@@ -85,15 +95,19 @@ export class MemoryMonitor implements Service {
   #schedule(process: ProcessMemory): void {
     this.#timer = this.#hub.clock.setTimer(MEMORY_CHECK_MS, () => {
       this.#checkSockets();
-      if (this.#isCollectionDue(process)) this.#reclaim(process);
+      const use = process.measure();
+      const tightLevel = this.#tightLevelOf(use);
+      if (this.#isCollectionDue(use, tightLevel)) this.#reclaim(process);
+      else this.#updateTightness(use, tightLevel);
       this.#schedule(process);
     });
   }
 
-  #isCollectionDue(process: ProcessMemory): boolean {
+  #isCollectionDue(use: MemoryUse, tightLevel: number): boolean {
     const isPaused = this.#hub.clock.monotonic() < this.#pauseEndMs;
     if (this.#hub.memory.pressure.isShort) return !isPaused;
-    return this.#levelOf(process.measure()) >= (isPaused ? URGENT_LEVEL : 1);
+    if (!isPaused && tightLevel >= this.#reclaimAtTightLevel) return true;
+    return this.#levelOf(use) >= (isPaused ? URGENT_LEVEL : 1);
   }
 
   #reclaim(process: ProcessMemory): void {
@@ -102,14 +116,17 @@ export class MemoryMonitor implements Service {
     const wasShort = pressure.isShort;
     const startMs = clock.monotonic();
     // The tail cache stays at its minimum for as long as this charge lasts.
-    if (!wasShort) this.#hub.keepElsewhere(this.#limitBytes);
+    this.#hub.keepElsewhere(this.#limitBytes);
     for (const empty of pressure.caches) empty();
     // Garbage must neither start a shortage nor prolong it, and a hub that refuses work may not collect by itself.
     process.collectGarbage();
     const use = process.measure();
     this.#cgroup = process.measureCgroup?.();
     pressure.isShort = this.#levelOf(use) >= (wasShort ? RECOVERY_LEVEL : 1);
-    if (!pressure.isShort) this.#hub.keepElsewhere(-this.#limitBytes);
+    const tightLevel = this.#tightLevelOf(use);
+    this.#reclaimAtTightLevel = Math.max(1, tightLevel + TIGHT_LEVEL_STEP);
+    this.#updateTightness(use, tightLevel);
+    this.#hub.keepElsewhere(-this.#limitBytes);
     if (pressure.isShort && !wasShort)
       log.warn('memory-short', { ...use, limitBytes: this.#limitBytes, cgroup: this.#cgroup });
     if (wasShort && !pressure.isShort) log.info('memory-back', use);
@@ -117,8 +134,34 @@ export class MemoryMonitor implements Service {
     this.#pauseEndMs = endMs + Math.max(COLLECTION_PAUSE_MIN_MS, COLLECTION_PAUSE_FACTOR * (endMs - startMs));
   }
 
-  #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes }: MemoryUse): number {
-    const neededBytes = (heapBytes + bufferBytes) / LIVE_SHARE_MIN;
+  #updateTightness(use: MemoryUse, level: number): void {
+    const { log, memory } = this.#hub;
+    const { pressure } = memory;
+    const isTight = pressure.isShort || level >= (pressure.isTight ? RECOVERY_LEVEL : 1);
+    if (isTight === pressure.isTight) return;
+    pressure.isTight = isTight;
+    this.#hub.keepElsewhere(isTight ? this.#limitBytes : -this.#limitBytes);
+    if (!isTight) this.#reclaimAtTightLevel = 1;
+    else if (!pressure.isShort)
+      log.warn('memory-tight', { ...use, limitBytes: this.#limitBytes, cgroup: this.#cgroup });
+  }
+
+  /** Freed pages count, because the allocator reuses them only for buffers of the same thread. */
+  #tightLevelOf({ residentBytes }: MemoryUse): number {
+    const tightBytes = TIGHT_SHARE * this.#limitBytes;
+    const mayBeTight = residentBytes >= RECOVERY_LEVEL * tightBytes;
+    const ownBytes = (mayBeTight ? this.#process?.measureAnonymous?.() : undefined) ?? residentBytes;
+    const { usedBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
+    // A large parent cgroup is tight only when it has as little room as a tight hub.
+    const freeBytes = limitBytes - usedBytes;
+    return Math.max(
+      ownBytes / tightBytes,
+      (1 - freeBytes / Math.min(limitBytes, this.#limitBytes)) / TIGHT_SHARE,
+    );
+  }
+
+  #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes, threadBytes = 0 }: MemoryUse): number {
+    const neededBytes = (heapBytes + bufferBytes + threadBytes) / LIVE_SHARE_MIN;
     const { usedBytes = 0, outsideBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
     return Math.max(
       Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes,

@@ -316,6 +316,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'stalled-connection-closed':
       'A connection was reset, because socket buffers had nearly filled the memory of the cgroup.',
     'memory-short': 'The process is near its memory limit even without its caches. New work is refused.',
+    'memory-tight': 'The process is near its memory limit. Caches shrink and optional threads stop.',
     'topic-unknown': 'A topic exists on disk but not in the metadata.',
   },
   storage: {

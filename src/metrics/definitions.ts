@@ -280,6 +280,9 @@ export const METRICS = {
   stalled_connections_closed_total: counter(
     'Connections reset because socket buffers had nearly filled the memory of the cgroup',
   ),
+  memory_tight: gauge(
+    '1 while caches and optional threads give way because the process is near its memory limit',
+  ),
   memory_short: gauge('1 while new work is refused because the process is near its memory limit'),
   memory_budget_actions_total: counter(
     'Requests delayed, and connections paused or closed, by the memory budget',

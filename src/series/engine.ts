@@ -39,7 +39,8 @@ export class SeriesEngine {
       startWorker('src/series/series.worker', {
         resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
       });
-    this.threads = new ScanThreads(threads, start, clock);
+    this.threads = new ScanThreads(threads, start, clock, () => memory.pressure.isTight);
+    memory.pressure.caches.add(() => this.threads.stopIdle());
     this.extracts = new ExtractStore(hub, diskBytesMax);
     this.builder = new ExtractBuilder(hub, this.extracts, new ScanThreads(1, start, clock));
     this.redirects = new RedirectBackfill(hub);

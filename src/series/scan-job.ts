@@ -47,6 +47,9 @@ export interface ScanReply {
   readonly progress: SpanProgress | undefined;
 }
 
+/** The largest `contentBytes` of a job. */
+export const EXTRACT_CONTENT_BYTES = 16 * 1024 * 1024;
+
 /** Adds records to the extract that the thread is building. */
 export interface ExtractJob extends RecordOrigin {
   readonly source: { readonly batches: Batches };
@@ -56,6 +59,8 @@ export interface ExtractJob extends RecordOrigin {
   readonly offset: number;
   /** Whether missing offsets are expected. Otherwise they are damage, which a repair may undo. */
   readonly isCompacted: boolean;
+  /** The uncompressed size at which the extract is full. */
+  readonly contentBytes: number;
 }
 
 /** A finished extract is returned as the content of its file. */

@@ -7,6 +7,8 @@ import type { ScanJob, ScanReply } from './scan-job.ts';
 
 /** Longer than the usual refresh intervals of dashboards. */
 const IDLE_MS = 90_000;
+/** While memory is tight, a thread only outlasts the pauses within a query. */
+const TIGHT_IDLE_MS = 2000;
 
 interface Task<Job, Reply> {
   readonly job: Job;
@@ -25,11 +27,18 @@ export class ScanThreads<Job extends Pick<ScanJob, 'source'> = ScanJob, Reply = 
   readonly countMax: number;
   readonly #start: () => Worker;
   readonly #clock: Pick<Clock, 'setTimer'>;
+  readonly #isMemoryTight: () => boolean;
   readonly #threads = new Set<Thread<Job, Reply>>();
   readonly #queue = new FairQueue<Task<Job, Reply>>();
   #isClosed = false;
 
-  constructor(countMax: number, start: () => Worker, clock: Pick<Clock, 'setTimer'>) {
+  constructor(
+    countMax: number,
+    start: () => Worker,
+    clock: Pick<Clock, 'setTimer'>,
+    isMemoryTight = () => false,
+  ) {
+    this.#isMemoryTight = isMemoryTight;
     this.countMax = countMax;
     this.#start = start;
     this.#clock = clock;
@@ -46,15 +55,26 @@ export class ScanThreads<Job extends Pick<ScanJob, 'source'> = ScanJob, Reply = 
     });
   }
 
+  stopIdle(): void {
+    for (const thread of this.#threads) if (thread.task === undefined) this.#stop(thread);
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all([...this.#threads].map(({ worker }) => worker.terminate()));
   }
 
+  #stop(thread: Thread<Job, Reply>): void {
+    this.#threads.delete(thread);
+    thread.idleTimer?.cancel();
+    void thread.worker.terminate();
+  }
+
   #dispatch(): void {
+    const countMax = this.#isMemoryTight() ? 1 : this.countMax;
     for (;;) {
       const idle = [...this.#threads].find(({ task }) => task === undefined);
-      const task = idle !== undefined || this.#threads.size < this.countMax ? this.#queue.shift() : undefined;
+      const task = idle !== undefined || this.#threads.size < countMax ? this.#queue.shift() : undefined;
       if (task === undefined) return;
       try {
         if (this.#isClosed || !task.isWanted()) task.resolve(undefined);
@@ -79,10 +99,9 @@ export class ScanThreads<Job extends Pick<ScanJob, 'source'> = ScanJob, Reply = 
     worker.on('message', (reply: Reply) => {
       thread.task?.resolve(reply);
       thread.task = undefined;
-      thread.idleTimer = this.#clock.setTimer(IDLE_MS, () => {
-        this.#threads.delete(thread);
-        void worker.terminate();
-      });
+      thread.idleTimer = this.#clock.setTimer(this.#isMemoryTight() ? TIGHT_IDLE_MS : IDLE_MS, () =>
+        this.#stop(thread),
+      );
       this.#dispatch();
     });
     worker.on('error', (error) => {

@@ -5,7 +5,7 @@ import type { RecordRange } from '../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../protocols/records/committed.ts';
 import { assert } from '../../storage/base/assert.ts';
 import { nextTurn } from '../../storage/base/event-loop.ts';
-import { BatchCursor, prepareSpan, SpanReader } from '../../storage/read/index.ts';
+import { BatchCursor, freeBuffer, prepareSpan, SpanReader } from '../../storage/read/index.ts';
 import { ExtractWriter, readExtract } from './extracts/format.ts';
 import { extractName } from './extracts/names.ts';
 import type { Batches, ExtractJob, ExtractReply, RecordOrigin, ScanJob, ScanReply } from './scan-job.ts';
@@ -27,6 +27,7 @@ let building: { readonly writer: ExtractWriter; nextOffset: number } | undefined
 parentPort?.on('message', (job: ScanJob | ExtractJob) => {
   if ('extract' in job) {
     parentPort?.postMessage(extend(job));
+    freeBuffer(job.source.batches.bytes);
     return;
   }
   run(job).then(
@@ -60,13 +61,15 @@ async function run(job: ScanJob): Promise<ScanReply> {
   } else {
     const ranges = [rangeOf(source.batches)];
     await scanner.run(async () => ranges.pop());
+    freeBuffer(source.batches.bytes);
   }
   return { blocks: scanner.blocks, encoded: scanner.encoded, progress: reader?.progress };
 }
 
 function extend(job: ExtractJob): ExtractReply {
   const { extract, offset } = job;
-  if (offset === extract.start) building = { writer: new ExtractWriter(), nextOffset: offset };
+  if (offset === extract.start)
+    building = { writer: new ExtractWriter(job.contentBytes), nextOffset: offset };
   assert(building?.nextOffset === offset, 'an extract has consecutive offsets');
   const range = rangeOf(job.source.batches);
   const end = Math.min(range.nextOffset, extract.end);

@@ -1,7 +1,7 @@
 // Bounds the open spans of all partitions together.
 import type { OpenSpan } from './open-span.ts';
 
-const MEMORY_BYTES_MAX = 32 * 1024 * 1024;
+export const OPEN_SPANS_BYTES = 32 * 1024 * 1024;
 /** The log bytes that a crash makes the hub index again. */
 const LOG_BYTES_MAX = 256 * 1024 * 1024;
 /** Spans are stored until this share of both limits is left in use. */
@@ -14,15 +14,17 @@ interface Charge {
   store(): Promise<void>;
 }
 
-const shareOf = ({ memoryBytes, logBytes }: Omit<Charge, 'store'>) =>
-  Math.max(memoryBytes / MEMORY_BYTES_MAX, logBytes / LOG_BYTES_MAX);
-
 export class OpenSpanBudget {
   memoryBytes = 0;
   logBytes = 0;
   /** Defined while the budget is exceeded. No span may grow until it resolves. Never rejects. */
   relief: Promise<void> | undefined;
+  readonly #memoryBytesMax: number;
   readonly #charges = new Map<OpenSpan, Charge>();
+
+  constructor(memoryBytesMax: number) {
+    this.#memoryBytesMax = memoryBytesMax;
+  }
 
   add(span: OpenSpan, store: Charge['store']): void {
     this.#charges.set(span, { memoryBytes: 0, logBytes: 0, store });
@@ -31,7 +33,7 @@ export class OpenSpanBudget {
   /** Call when the span may have grown. */
   update(span: OpenSpan): void {
     this.#charge(span, span.memoryBytes, span.logBytes);
-    if (shareOf(this) <= 1) return;
+    if (this.#shareOf(this) <= 1) return;
     this.relief ??= this.#storeLargest().finally(() => {
       this.relief = undefined;
     });
@@ -48,11 +50,15 @@ export class OpenSpanBudget {
   }
 
   async #storeLargest(): Promise<void> {
-    for (const charge of this.#largestFirst()) if (shareOf(this) > RELIEVED_SHARE) await charge.store();
+    for (const charge of this.#largestFirst()) if (this.#shareOf(this) > RELIEVED_SHARE) await charge.store();
+  }
+
+  #shareOf({ memoryBytes, logBytes }: Omit<Charge, 'store'>): number {
+    return Math.max(memoryBytes / this.#memoryBytesMax, logBytes / LOG_BYTES_MAX);
   }
 
   #largestFirst(): Charge[] {
-    return [...this.#charges.values()].sort((left, right) => shareOf(right) - shareOf(left));
+    return [...this.#charges.values()].sort((left, right) => this.#shareOf(right) - this.#shareOf(left));
   }
 
   #charge(span: OpenSpan, memoryBytes: number, logBytes: number): void {

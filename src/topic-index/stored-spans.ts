@@ -9,7 +9,6 @@ import { COMPARISONS_MAX, Comparisons, type IndexFilter } from './filter.ts';
 import { floorTable, mayHaveTerms, pageRange, type SpanRows, searchPage } from './pages.ts';
 import type { RowStore } from './row-store.ts';
 
-const CACHE_BYTES = 8 * 1024 * 1024;
 const DIRECTORY_CACHE_BYTES = 2 * 1024 * 1024;
 const CACHE_ENTRY_BYTES = 256;
 const DIRECTORY_KEY_BYTES = 32;
@@ -57,11 +56,12 @@ type Plan = [name: string, filters: IndexFilter[]][];
 
 export class StoredSpans {
   readonly #store: RowStore;
-  readonly #rows = new SizedCache<string>(CACHE_BYTES);
+  readonly #rows: SizedCache<string>;
   readonly #directories = new SizedCache<readonly string[]>(DIRECTORY_CACHE_BYTES);
   readonly #searches = new Semaphore(SEARCHES_MAX);
 
-  constructor(store: RowStore) {
+  constructor(store: RowStore, cacheBytes: number) {
+    this.#rows = new SizedCache(cacheBytes);
     this.#store = store;
   }
 

@@ -16,7 +16,7 @@ import { withDeadline } from '../../storage/base/timeout.ts';
 import { errorCodeOf } from '../../storage/index.ts';
 import { type IndexHost, isRemote, type LocalPartition } from './context.ts';
 import { Follower, SMALL_LOG_BYTES } from './follower.ts';
-import { OpenSpanBudget } from './open-span-budget.ts';
+import { OPEN_SPANS_BYTES, OpenSpanBudget } from './open-span-budget.ts';
 import { manifestName, PartitionIndex } from './partition-index.ts';
 import { IndexQuery, type QueryContext } from './query.ts';
 import { RemoteIndex } from './remote.ts';
@@ -24,6 +24,7 @@ import { type DatabaseSource, RowStore } from './row-store.ts';
 import { StoredSpans } from './stored-spans.ts';
 
 const LOG_READS_MAX = 4;
+const ROW_CACHE_BYTES = 8 * 1024 * 1024;
 const RESULT_CACHE_BYTES = 8 * 1024 * 1024;
 export const SWEEP_INTERVAL_MS = 600_000;
 const CLOSE_WAIT_MS = 2000;
@@ -56,9 +57,9 @@ export class HubTopicIndex implements TopicIndex {
       hub,
       store,
       remote,
-      stored: new StoredSpans(store),
-      results: new SizedCache(RESULT_CACHE_BYTES),
-      budget: new OpenSpanBudget(),
+      stored: new StoredSpans(store, hub.memory.scale(ROW_CACHE_BYTES)),
+      results: new SizedCache(hub.memory.scale(RESULT_CACHE_BYTES)),
+      budget: new OpenSpanBudget(hub.memory.scale(OPEN_SPANS_BYTES)),
       reads: new Semaphore(LOG_READS_MAX),
       merges: new Semaphore(1),
       counters: { indexedBytes: 0 },

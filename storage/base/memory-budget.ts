@@ -8,12 +8,16 @@ const MEBIBYTE = 1024 ** 2;
 /** The smallest budget fits the largest HTTP upload. */
 const BUDGET_BYTES_MIN = 64 * MEBIBYTE;
 const BUDGET_BYTES_MAX = 2048 * MEBIBYTE;
+/** With less memory, caches and the buffers of background work shrink in proportion. */
+const FULL_SIZE_MEMORY_BYTES = 640 * MEBIBYTE;
 
 /** The state of the whole process, whose separate limits add up to more than its memory. */
 export interface MemoryPressure {
+  /** While this is set, optional work gives way: it starts no thread that it can do without. Precedes `isShort`. */
+  isTight: boolean;
   /** While this is set, work that would keep more memory is refused. Work on existing state continues. */
   isShort: boolean;
-  /** Each function empties a cache. They are called before any work is refused. */
+  /** Each function empties a cache or stops idle threads. They are called before any work is refused. */
   readonly caches: Set<() => void>;
 }
 
@@ -21,6 +25,13 @@ export interface MemoryBudget {
   readonly pressure: MemoryPressure;
   readonly buffers: ClientBuffers;
   readonly work: WorkMemory;
+  /** See {@link scaleToMemory}. */
+  scale(fullBytes: number): number;
+}
+
+/** The size of a cache or of a background task's buffer in a process with this much memory. */
+export function scaleToMemory(fullBytes: number, memoryBytes: number): number {
+  return Math.floor(fullBytes * Math.min(1, memoryBytes / FULL_SIZE_MEMORY_BYTES));
 }
 
 /** @param memoryBytes the memory of the process, a quarter of which becomes the budget */
@@ -28,8 +39,9 @@ export function createMemoryBudget(clock: Pick<Clock, 'setTimer'>, memoryBytes =
   const budgetBytes = Math.min(BUDGET_BYTES_MAX, Math.max(BUDGET_BYTES_MIN, memoryBytes / 4));
   const workBytes = Math.floor(budgetBytes / 4);
   return {
-    pressure: { isShort: false, caches: new Set() },
+    pressure: { isTight: false, isShort: false, caches: new Set() },
     buffers: new ClientBuffers(3 * workBytes, clock),
     work: new WorkMemory(workBytes),
+    scale: (fullBytes) => scaleToMemory(fullBytes, memoryBytes),
   };
 }

@@ -19,7 +19,7 @@ export class BlockCache {
   /** Tables and blocks get half of `bytesMax` each, so that a scan does not evict the tables. */
   constructor(bytesMax: number) {
     this.tables = new SizedCache(bytesMax / 2);
-    this.blocks = new SizedCache(bytesMax / 2, freeBuffer);
+    this.blocks = new SizedCache<Buffer>(bytesMax / 2, freeBuffer);
   }
 
   /** Frees the entries of a closed descriptor, whose key is never used again. */

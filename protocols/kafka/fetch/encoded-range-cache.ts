@@ -13,7 +13,7 @@ import { type RefCountedBytes, RefCountedPool } from '../wire/ref-counted-bytes.
  * Total cache size, excluding evicted ranges still held by responses. Consumers of one partition drift apart: ten of
  * them on two cores need more than 16 MiB to avoid re-encoding.
  */
-const CACHE_BYTES_MAX = 36 * 1024 * 1024;
+export const CACHE_BYTES_MAX = 36 * 1024 * 1024;
 /** Smaller ranges are not cached, because encoding them costs less than building the rest of the response. */
 const RANGE_BYTES_MIN = 4 * 1024;
 const RANGE_BYTES_MAX = 4 * 1024 * 1024;

@@ -3,7 +3,8 @@
 // plus one continuation per thread.
 
 import type { Worker } from 'node:worker_threads';
-import type { Clock, FileSpan, Logger, Timer } from '../../port/index.ts';
+import type { MemoryPressure } from '../../../storage/base/memory-budget.ts';
+import type { Clock, FileSpan, Hub, Logger, Timer } from '../../port/index.ts';
 import { RefCountedBytes, type RefCountedPool } from '../wire/ref-counted-bytes.ts';
 import type { EncodedSpan, EncodeJob, EncodeReply } from './span-encoding.ts';
 
@@ -47,15 +48,20 @@ export class FetchThreads {
   readonly #options: FetchThreadOptions;
   readonly #clock: Clock;
   readonly #log: Logger;
+  readonly #pressure: MemoryPressure;
   readonly #threads = new Set<Thread>();
   #noStartBeforeMs = Number.NEGATIVE_INFINITY;
   #failures = 0;
   #encodedBytes = 0;
 
-  constructor(options: FetchThreadOptions, clock: Clock, log: Logger) {
+  constructor(options: FetchThreadOptions, { clock, log, memory }: Pick<Hub, 'clock' | 'log' | 'memory'>) {
     this.#options = options;
     this.#clock = clock;
     this.#log = log;
+    this.#pressure = memory.pressure;
+    memory.pressure.caches.add(() => {
+      for (const thread of this.#threads) if (thread.jobs.length === 0) this.#stop(thread);
+    });
   }
 
   /**
@@ -72,6 +78,7 @@ export class FetchThreads {
    * then need not wait for the main thread between the two. Does nothing if the thread has other work.
    */
   async encodeNext(span: FileSpan, bytesMax: number, pool: RefCountedPool): Promise<ThreadResult> {
+    if (this.#pressure.isTight) return undefined;
     for (const thread of this.#threads) {
       const job = thread.jobs.length === 1 ? thread.jobs[0] : undefined;
       if (job?.descriptor === span.descriptor && job.position === span.position)
@@ -109,6 +116,7 @@ export class FetchThreads {
   }
 
   #selectThread(): Thread | undefined {
+    if (this.#pressure.isTight) return undefined;
     let leastBusy: Thread | undefined;
     for (const thread of this.#threads) {
       if (leastBusy === undefined || thread.jobs.length < leastBusy.jobs.length) leastBusy = thread;

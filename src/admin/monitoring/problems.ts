@@ -253,6 +253,10 @@ function* overload({ target }: CheckContext): Generator<Problem> {
   if (target.hub.memory.pressure.isShort) {
     const message = 'the hub is near its memory limit and refuses new work. Add memory, or reduce the load';
     yield error('memory-short', message, link);
+  } else if (target.hub.memory.pressure.isTight) {
+    const message =
+      'the hub is near its memory limit, so backlogs and history are read more slowly. Add memory, or reduce the load';
+    yield warning('memory-tight', message, link);
   }
   const waitingCount = target.messaging?.waitingPublishCount() ?? 0;
   if (waitingCount > 0) {

@@ -1,11 +1,14 @@
 // Gives the memory monitor access to this process. It sets a V8 flag, so an embedded hub must not use it.
 
+import { readFileSync } from 'node:fs';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { Cgroup } from '../../config/cgroup.ts';
 import type { ProcessMemory } from '../../hub/memory-monitor.ts';
 
 const MIB = 1024 * 1024;
+/** About what a busy fetch, scan or I/O thread holds. Node 20 cannot measure a thread from outside. */
+const THREAD_BYTES = 15 * MIB;
 
 /**
  * V8 reports only the sum of both generations. The young one's part is small by default, but can be a large share of a
@@ -21,6 +24,12 @@ type Collector = (options?: { type: 'minor' }) => void;
 let gc: Collector | undefined;
 let cgroup: Cgroup | undefined;
 let residentBytes = 0;
+let threadCount = 0;
+
+process.on('worker', (worker) => {
+  threadCount++;
+  worker.once('exit', () => threadCount--);
+});
 
 export const PROCESS_MEMORY: ProcessMemory = {
   measure() {
@@ -35,7 +44,19 @@ export const PROCESS_MEMORY: ProcessMemory = {
       heapBytes: used_heap_size,
       heapBytesMax: oldGenerationBytesMax(heap_size_limit),
       bufferBytes: external_memory,
+      threadBytes: threadCount * THREAD_BYTES,
     };
+  },
+
+  measureAnonymous() {
+    try {
+      return (
+        Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1]) * 1024 ||
+        residentBytes
+      );
+    } catch {
+      return residentBytes;
+    }
   },
 
   measureCgroup() {

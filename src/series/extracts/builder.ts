@@ -2,7 +2,7 @@
 import type { Hub, Partition } from '../../../protocols/port/index.ts';
 import { readRanges } from '../../../protocols/records/read-ranges.ts';
 import { type Offsets, subtract } from '../block.ts';
-import type { ExtractJob, ExtractReply } from '../scan-job.ts';
+import { EXTRACT_CONTENT_BYTES, type ExtractJob, type ExtractReply } from '../scan-job.ts';
 import type { ScanThreads } from '../scan-threads.ts';
 import type { ExtractStore } from './store.ts';
 
@@ -10,7 +10,7 @@ import type { ExtractStore } from './store.ts';
 const SEGMENT_BYTES_MIN = 256 * 1024;
 /** A segment with a larger batch gets no extract. */
 const BATCH_BYTES_MAX = 16 * 1024 * 1024;
-/** The pause after a failure or a full budget. */
+/** The pause after a failure, a full budget or tight memory. */
 const RETRY_MS = 60_000;
 
 type Outcome = 'done' | 'unsuitable' | 'no-room';
@@ -63,6 +63,7 @@ export class ExtractBuilder {
         this.#retryAtMs.set(log, this.#hub.clock.monotonic() + RETRY_MS);
       else if (outcome !== undefined) this.request(log, fromOffset);
     }
+    this.#thread.stopIdle();
     this.#isBuilding = false;
   }
 
@@ -91,6 +92,7 @@ export class ExtractBuilder {
   async #build(log: Partition, segmentKey: string, { start, end }: Offsets): Promise<Outcome> {
     const partition = { topicId: log.topicId, partition: log.partition };
     const extract = { segmentKey, start, end };
+    const { memory } = this.#hub;
     const { routing } = this.#hub.mapping;
     const common = {
       routing,
@@ -98,11 +100,13 @@ export class ExtractBuilder {
       partition,
       extract,
       isCompacted: this.#store.isCompacted(log),
+      contentBytes: memory.scale(EXTRACT_CONTENT_BYTES),
     };
-    if (!(await this.#store.makeRoom())) return 'no-room';
+    if (memory.pressure.isTight || !(await this.#store.makeRoom())) return 'no-room';
     let offset = start;
     for await (const range of readRanges(log, start, end)) {
       if (log.logStartOffset > start) break;
+      if (memory.pressure.isTight) return 'no-room';
       if (range.end - range.start > BATCH_BYTES_MAX) return 'unsuitable';
       const { nextOffset, aborted } = range;
       const batches = {

@@ -9,15 +9,24 @@ import { closeSync, openSync, readSync } from 'node:fs';
 import { basename } from 'node:path';
 import type { RecordCursor } from '../../../protocols/port/index.ts';
 import { crc32c } from '../../../storage/base/crc32c.ts';
+import { sum } from '../../../storage/base/sum.ts';
 import { loadZstd } from '../../../storage/base/zstd.ts';
+import { freeBuffer } from '../../../storage/read/index.ts';
 import { valueSchemaHeader } from '../../features/schemas/decoding/encoded-record.ts';
 import { VALUE_BYTES_MAX } from '../message-reader.ts';
+import { EXTRACT_CONTENT_BYTES } from '../scan-job.ts';
 
 const [TIMESTAMP_AT, VALUE_LENGTH_AT, HEADER_LENGTH_AT, RECORD_HEAD_BYTES] = [8, 16, 20, 22];
 const [STORED_LENGTH_AT, CONTENT_LENGTH_AT, SECTION_HEAD_BYTES] = [4, 8, 12];
 const PAGE_BYTES = 32 * 1024;
-const CONTENT_BYTES = 16 * 1024 * 1024;
-const SECTION_BYTES_MAX = 4 * CONTENT_BYTES;
+const SECTION_BYTES_MAX = 4 * EXTRACT_CONTENT_BYTES;
+/**
+ * glibc maps a block of this size separately, so only its written pages take memory, and they return to the system when
+ * it is freed. Smaller blocks stay in the thread's arena, even after the thread has ended.
+ */
+const WRITER_BUFFER_BYTES = 32 * 1024 * 1024;
+/** In the writer's buffer, each record follows its length and the position of its topic's next record. */
+const [NEXT_AT, LINK_BYTES] = [4, 8];
 /** Estimated memory of a topic in the writer, apart from its name. */
 const TOPIC_BYTES = 256;
 /** A query that selects more records spends its time on parsing them, and the log serves it in less memory. */
@@ -53,7 +62,9 @@ export interface ExtractSelection extends Pick<Directory, 'minMs' | 'maxMs'> {
 }
 
 interface TopicRecords {
-  bytes: Buffer;
+  /** The positions of the first and the last record's link. */
+  readonly first: number;
+  last: number;
   length: number;
   count: number;
   offset: number;
@@ -62,12 +73,19 @@ interface TopicRecords {
 
 export class ExtractWriter {
   readonly #topics = new Map<string, TopicRecords>();
+  readonly #contentBytes: number;
+  #buffer = Buffer.allocUnsafeSlow(WRITER_BUFFER_BYTES);
+  #end = 0;
   #bytes = 0;
   #minMs = TIMESTAMP_MS_MAX;
   #maxMs = -1;
 
+  constructor(contentBytes: number) {
+    this.#contentBytes = contentBytes;
+  }
+
   get isFull(): boolean {
-    return this.#bytes >= CONTENT_BYTES;
+    return this.#bytes >= this.#contentBytes;
   }
 
   add(topic: string, cursor: RecordCursor): void {
@@ -78,7 +96,8 @@ export class ExtractWriter {
     const valueAt = RECORD_HEAD_BYTES + (header?.length ?? 0);
     const recordBytes = valueAt + storedLength(valueBytes);
     const records = this.#reserve(topic, recordBytes);
-    const { bytes, length: at } = records;
+    const bytes = this.#buffer;
+    const at = records.last + LINK_BYTES;
     bytes.writeDoubleLE(offset - records.offset, at);
     bytes.writeDoubleLE(timestampMs - records.timestampMs, at + TIMESTAMP_AT);
     bytes.writeUInt32LE(valueBytes, at + VALUE_LENGTH_AT);
@@ -93,39 +112,54 @@ export class ExtractWriter {
     this.#maxMs = Math.max(this.#maxMs, timestampMs);
   }
 
-  /** Returns the content of the file with this name. */
+  /** Returns the content of the file with this name. The writer cannot be used afterwards. */
   finish(name: string): Buffer {
     const topics = [...this.#topics.keys()].sort();
     const pages: Page[] = [];
     const sections: Buffer[] = [];
     for (let next = 0; next < topics.length; ) {
       const page: Page = { topics: [], counts: [], storedBytes: 0 };
-      const parts: Buffer[] = [];
+      const parts: TopicRecords[] = [];
       for (let pageBytes = 0; pageBytes < PAGE_BYTES && next < topics.length; next++) {
-        const { bytes, length, count } = this.#topics.get(topics[next]!)!;
+        const records = this.#topics.get(topics[next]!)!;
         page.topics.push(topics[next]!);
-        page.counts.push(count);
-        parts.push(bytes.subarray(0, length));
-        pageBytes += length;
+        page.counts.push(records.count);
+        parts.push(records);
+        pageBytes += records.length;
       }
-      const section = encodeSection(Buffer.concat(parts));
+      const section = encodeSection(this.#gather(parts));
       page.storedBytes = section.length;
       pages.push(page);
       sections.push(section);
     }
+    freeBuffer(this.#buffer);
     const directory: Directory = { name, minMs: this.#minMs, maxMs: this.#maxMs, pages };
     return Buffer.concat([encodeSection(Buffer.from(JSON.stringify(directory))), ...sections]);
   }
 
+  #gather(topics: readonly TopicRecords[]): Buffer {
+    const buffer = this.#buffer;
+    const content = Buffer.allocUnsafe(sum(topics, ({ length }) => length));
+    let end = 0;
+    for (const { first, count } of topics)
+      for (let left = count, at = first; left > 0; left--, at = buffer.readUInt32LE(at + NEXT_AT))
+        end += buffer.copy(content, end, at + LINK_BYTES, at + LINK_BYTES + buffer.readUInt32LE(at));
+    return content;
+  }
+
   #reserve(topic: string, recordBytes: number): TopicRecords {
+    const at = this.#end;
     let records = this.#topics.get(topic);
     if (records === undefined) {
-      records = { bytes: Buffer.allocUnsafe(recordBytes), length: 0, count: 0, offset: 0, timestampMs: 0 };
+      records = { first: at, last: at, length: 0, count: 0, offset: 0, timestampMs: 0 };
       this.#topics.set(topic, records);
       this.#bytes += TOPIC_BYTES + topic.length;
     }
-    const neededBytes = records.length + recordBytes;
-    if (neededBytes > records.bytes.length) records.bytes = Buffer.concat([records.bytes], 2 * neededBytes);
+    this.#end += LINK_BYTES + recordBytes;
+    if (this.#end > this.#buffer.length) this.#buffer = Buffer.concat([this.#buffer], 2 * this.#end);
+    this.#buffer.writeUInt32LE(recordBytes, at);
+    this.#buffer.writeUInt32LE(at, records.last + NEXT_AT);
+    records.last = at;
     this.#bytes += recordBytes;
     return records;
   }
@@ -201,14 +235,15 @@ function storedLength(valueBytes: number): number {
   return valueBytes > VALUE_BYTES_MAX ? 0 : valueBytes;
 }
 
+/** Frees `content`. */
 function encodeSection(content: Buffer): Buffer {
-  const section = Buffer.concat([
-    Buffer.alloc(SECTION_HEAD_BYTES),
-    loadZstd().encodeSync(content, ZSTD_LEVEL),
-  ]);
+  const frame = loadZstd().encodeSync(content, ZSTD_LEVEL);
+  const section = Buffer.concat([Buffer.alloc(SECTION_HEAD_BYTES), frame]);
   section.writeUInt32LE(section.length, STORED_LENGTH_AT);
   section.writeUInt32LE(content.length, CONTENT_LENGTH_AT);
   section.writeUInt32LE(checksumOf(section));
+  freeBuffer(content);
+  freeBuffer(frame);
   return section;
 }
 
