@@ -5,6 +5,7 @@ import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
+import { writePauseMs } from '../limits/open-exchanges.ts';
 import type { SentPosition, Session, SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
@@ -212,6 +213,9 @@ export class DurableSession implements SessionPersistence {
     this.#pendingWrite = written;
     const failure = await written;
     if (failure === undefined) this.#unstoredChunks = undefined;
+    const pauseMs =
+      failure === undefined && !this.#closed ? writePauseMs(changes.received?.publishes.length ?? 0) : 0;
+    if (pauseMs > 0) await new Promise<void>((resolve) => this.#host.hub.clock.setTimer(pauseMs, resolve));
     this.#isWriting = false;
     if (this.#closed) return;
     if (failure !== undefined) {

@@ -1,5 +1,7 @@
 // Inbound and outbound QoS 2 across reconnects and crashes.
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { OVERTAKEN_EXCHANGES_MAX, writePauseMs } from '../../../../protocols/mqtt/limits/open-exchanges.ts';
+import { ReceivedPublishes } from '../../../../protocols/mqtt/standalone/received-publishes.ts';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { serve } from '../front-end-fixture.ts';
@@ -7,6 +9,57 @@ import { crash, leave, message, PERSISTENT, ping, recordCount, stateLogOf } from
 
 const FIRST = publishPacket('t', { payload: 'once', qos: 2, messageId: 5 });
 const DUPLICATE = publishPacket('t', { payload: 'once', qos: 2, messageId: 5, dup: true });
+
+describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (version) => {
+  async function leaveOpen(count: number) {
+    const broker = await serve();
+    const client = await broker.client(version, { clientId: 'p', ...PERSISTENT });
+    const ids = Array.from({ length: count }, (_, index) => index + 1);
+    const send = async (messageIds: number[], dup = false) => {
+      client.send(...messageIds.map((messageId) => publishPacket('t', { qos: 2, messageId, dup })));
+      for (const _ of messageIds) await client.expect('pubrec');
+    };
+    const release = async (messageIds: number[]) => {
+      client.send(...messageIds.map((messageId) => ({ cmd: 'pubrel' as const, messageId })));
+      for (const _ of messageIds) expect((await client.expect('pubcomp')).reasonCode ?? 0).toBe(0);
+    };
+    await send(ids);
+    return { broker, ids, send, release };
+  }
+
+  it('store only the newest of those that the client has skipped', async () => {
+    const { broker, ids, send, release } = await leaveOpen(30_000);
+    const snapshot = vi.spyOn(ReceivedPublishes.prototype, 'snapshot');
+    onTestFinished(() => snapshot.mockRestore());
+    await send([40_000]);
+    await release([40_000]);
+    const kept = ids.slice(-OVERTAKEN_EXCHANGES_MAX);
+    expect(snapshot.mock.results.at(-1)!.value.publishes.map(({ packetId }) => packetId)).toEqual(kept);
+    await send(kept, true);
+    expect(recordCount(broker, 't')).toBe(30_001);
+  });
+
+  it("keep all of a bridge's backlog, also while it resends", async () => {
+    const { broker, ids, send, release } = await leaveOpen(3000);
+    await release(ids.slice(0, 100));
+    await send([40_000], true);
+    await release([40_000]);
+    await send([40_001]);
+    await send(ids.slice(100), true);
+    await release([...ids.slice(100), 40_001]);
+    expect(recordCount(broker, 't')).toBe(3002);
+  });
+
+  it('are written at a limited rate', async () => {
+    const { broker, release } = await leaveOpen(5001);
+    const setTimer = vi.spyOn(broker.hub.clock, 'setTimer');
+    onTestFinished(() => setTimer.mockRestore());
+    const released = release([1]);
+    await expect.poll(() => setTimer).toHaveBeenCalledWith(writePauseMs(5000), expect.anything());
+    broker.hub.clock.advance(1000);
+    await released;
+  });
+});
 
 describe('inbound QoS 2', () => {
   it('deduplicates an unreleased publish after a crash', async () => {
