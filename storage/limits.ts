@@ -306,6 +306,8 @@ export const LOG_DIR_CHECK_INTERVAL_MS = 5000;
 export const FILE_WATCH_INTERVAL_MS = 3000;
 /** Logs without new records that one such check covers. Any others take turns. */
 export const FILE_WATCH_IDLE_LOGS_MAX = 256;
+/** Idle logs whose changes the kernel reports instead. Each takes up to two of a user's inotify watches, at least 8,192. */
+export const FILE_WATCH_NOTIFIED_LOGS_MAX = 2048;
 export const FILE_WATCH_CHECKS_MAX = 2;
 export const MOVE_BLOCK_BYTES = 256 * 1024;
 /** A move closes the log after a pass that wrote at most this much, or after MOVE_LIVE_PASSES_MAX passes. */

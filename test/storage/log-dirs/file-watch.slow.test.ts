@@ -1,6 +1,7 @@
 import fs from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
-import { expect, it, vi } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { PinnedDirectory } from '../../../storage/files/pinned-directory.ts';
 import { FileWatch } from '../../../storage/log-dirs/file-watch.ts';
 import { PARTITIONS, Site } from '../../end-to-end/data-directory/site.ts';
@@ -36,6 +37,39 @@ it('raises no alarm during rolls, retention, compaction and compression', async 
   expect(site.log('deleted').logStartOffset).toBeGreaterThan(0);
   expect(logs.filter((log) => log.failed || log.losses.mayHaveDamage).map(({ name }) => name)).toEqual([]);
 });
+
+it.runIf(process.platform === 'linux').each([
+  ["a partition's directory", '.'],
+  ["a topic's directory", '..'],
+])('polls one of many idle logs, and still notices that %s was moved (Linux only)', (_name, moved) =>
+  withDirectory(async (root) => {
+    const { store } = await openStore({ directory: join(root, 'data') });
+    const logs = await Promise.all(
+      Array.from({ length: 20 }, (_, at) =>
+        store.openPartition({ ...PARTITION, partition: at, logId: PARTITION.logId + at }),
+      ),
+    );
+    const watch = new FileWatch(store.context, () => logs);
+    const stat = vi.spyOn(fs, 'stat');
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      watch.stop();
+      stat.mockRestore();
+      syncBuiltinESMExports();
+    });
+    const polledLogs = async () => {
+      stat.mockClear();
+      await watch.check();
+      return logs.filter(({ directory }) => stat.mock.calls.some(([path]) => path === directory)).length;
+    };
+    expect(await polledLogs()).toBe(20);
+    await expect.poll(polledLogs).toBe(1);
+    await fs.rename(join(logs[0]!.directory, moved), join(root, 'away'));
+    await watch.check();
+    expect(logs[0]!.failed?.message).toContain('was removed');
+    await store.close();
+  }),
+);
 
 it('checks the data directory while a pool volume hangs', () =>
   withDirectory(async (root) => {
