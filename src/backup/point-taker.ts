@@ -2,6 +2,7 @@
 
 import { levelOf } from '../../storage/base/assert.ts';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
+import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
 import { type Clock, type Logger, type Random, StorageError, type Timer } from '../../storage/index.ts';
 import type { BackupConfig } from '../config/backup.ts';
 import { BackupError } from './format.ts';
@@ -38,6 +39,7 @@ export interface TakerEnvironment {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  readonly memory?: Pick<MemoryBudget, 'scale'> | undefined;
   /** The data directory and the pool's volumes. */
   localDirectories(): readonly string[];
   outputNames(): readonly string[];

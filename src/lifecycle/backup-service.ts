@@ -18,6 +18,7 @@ export function createBackupService({ hub, node, config: initial }: ServiceConte
     clock,
     random,
     log,
+    memory: hub.memory,
     outputNames: () => backups.outputs,
     localDirectories: () => [
       config.dataDirectory,

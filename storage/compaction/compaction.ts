@@ -218,6 +218,7 @@ export class Compaction {
         bytes: log.segments.byteSize,
       });
     }
+    map?.free();
     if (passes === 0) return;
     this.#context.counters.compactions++;
     const tookMs = Math.round(clock.monotonic() - startedAtMs);

@@ -2,6 +2,7 @@
 // hashes rather than keys; see key-hash.ts for the collision probability.
 //
 //   slot   hash 16 bytes | offset + 1, high u32, low u32; an all-zero slot is free
+import { freeBuffer } from '../compressed/free-buffer.ts';
 import { KeyHash } from './key-hash.ts';
 
 const HASH_WORDS = 4;
@@ -63,6 +64,11 @@ export class KeyOffsetMap {
   clear(): void {
     this.#words.fill(0);
     this.#entryCount = 0;
+  }
+
+  /** Returns the memory without waiting for a full garbage collection. The map must not be used afterwards. */
+  free(): void {
+    freeBuffer(new Uint8Array(this.#words.buffer));
   }
 
   /** Returns the key's slot or the next free one. LOAD_FACTOR_MAX guarantees a free slot. */

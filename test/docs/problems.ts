@@ -51,6 +51,8 @@ const CONDITIONS: Record<string, string> = {
     'A request to the [login service](../operations/login-service.md) failed in the last minute',
   'memory-short':
     'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
+  'memory-tight':
+    'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit), and optional work gives way',
   'connections-refused':
     'A listener turned a client away in the last five minutes. The message names the [limit](../reference/limits.md#connection-limit)',
   'mqtt-access-denied':

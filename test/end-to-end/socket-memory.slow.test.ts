@@ -2,7 +2,9 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
+import { STALLED_MS } from '../../src/hub/socket-shedder.ts';
 import { cgroupOf } from '../helpers/cgroup.ts';
+import { SkippingClock } from '../helpers/clocks.ts';
 import { startHub } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
@@ -69,15 +71,15 @@ it.runIf(process.platform === 'linux')(
   async () => {
     const limitBytes = 256 * MIB;
     const processMemory = simulatedCgroup(limitBytes, 0.82 * limitBytes);
-    const { subscribers, sender } = await start({ processMemory });
+    const clock = new SkippingClock();
+    const { subscribers, sender } = await start({ processMemory, clock });
     const devices = await subscribers(200, 1);
-    for (const { socket } of devices) socket.on('data', () => socket.pause()).pause();
-    // A slow link: each tick reads one chunk.
-    const links = setInterval(() => {
-      for (const { socket } of devices) socket.resume();
-    }, 250);
-    onTestFinished(() => clearInterval(links));
+    for (const { socket } of devices) socket.pause();
     await publish(sender, 'all/update', { payload: Buffer.alloc(400_000), qos: 1 });
+    await expect.poll(() => SOCKET_MEMORY.isOutputPaused).toBe(true);
+    // On a slow link, seconds pass before the window reopens.
+    clock.skip(3000);
+    for (const { socket } of devices) socket.resume();
     for (const device of devices) expect((await device.expect('publish')).payload).toHaveLength(400_000);
     expect(processMemory.peakBytes).toBeGreaterThan(0.9 * limitBytes);
     expect(processMemory.peakBytes).toBeLessThan(limitBytes);
@@ -89,12 +91,25 @@ it.runIf(process.platform === 'linux')(
   async () => {
     const limitBytes = 64 * MIB;
     const processMemory = simulatedCgroup(limitBytes, 42 * MIB);
-    const { hub, subscribers, sender } = await start({ processMemory });
+    const clock = new SkippingClock();
+    const { hub, subscribers, sender } = await start({ processMemory, clock });
     const [reader, ...stalled] = await subscribers(17, 0);
     for (const { socket } of stalled) socket.pause();
     for (let count = 0; count < 32; count++) {
       await publish(sender, 'all/update', { payload: Buffer.alloc(MIB / 16, count) });
-      expect((await reader!.expect('publish')).payload[0]).toBe(count);
+      let received: unknown;
+      void reader!.expect('publish').then(({ payload }) => {
+        received = payload[0];
+      });
+      await expect
+        .poll(
+          () => {
+            if (SOCKET_MEMORY.isOutputPaused) clock.skip(STALLED_MS / 4);
+            return received;
+          },
+          { interval: 10 },
+        )
+        .toBe(count);
     }
     expect(processMemory.peakBytes).toBeLessThan(limitBytes);
     const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();

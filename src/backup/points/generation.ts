@@ -2,6 +2,7 @@
 // point is the hub's own, and otherwise starts a new one. Packs are never shared between generations.
 import * as z from 'zod';
 import { assert } from '../../../storage/base/assert.ts';
+import type { MemoryBudget } from '../../../storage/base/memory-budget.ts';
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { sum } from '../../../storage/base/sum.ts';
 import type { Clock, Logger, Random } from '../../../storage/index.ts';
@@ -56,6 +57,7 @@ export interface GenerationContext {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
+  readonly memory?: Pick<MemoryBudget, 'scale'> | undefined;
   readonly limits?: GenerationLimits | undefined;
   onUploaded(bytes: number): void;
   onChecked(bytes: number): void;
@@ -126,6 +128,7 @@ export class Generation {
       writer: this.#writer,
       catalog,
       sequence,
+      memory: context.memory,
       onUploaded: (key, bytes) => {
         this.#inventory?.add(key, bytes);
         this.#check.onUploaded(bytes);

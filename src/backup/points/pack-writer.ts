@@ -2,6 +2,7 @@
 // refers to a lost block, and a failed attempt keeps its progress. At most one pack waits while the next one fills.
 
 import { assert } from '../../../storage/base/assert.ts';
+import type { MemoryBudget } from '../../../storage/base/memory-budget.ts';
 import { TargetError, TransferInterrupted } from '../targets/target.ts';
 import { halveSection } from './blocks.ts';
 import type { Catalog } from './catalog.ts';
@@ -26,7 +27,8 @@ export class PackWriter {
   /** The sequence number of the point that is being built. */
   sequence: number;
   /** The size at which a pack is closed. It shrinks when the link interrupts uploads. */
-  packBytes = PACK_BYTES_MAX;
+  packBytes: number;
+  readonly #packBytesMax: number;
   readonly #repository: Repository;
   readonly #generation: string;
   readonly #writer: string;
@@ -46,8 +48,11 @@ export class PackWriter {
     readonly writer: string;
     readonly catalog: Catalog;
     readonly sequence: number;
+    readonly memory?: Pick<MemoryBudget, 'scale'> | undefined;
     onUploaded(key: string, bytes: number): void;
   }) {
+    this.#packBytesMax = options.memory?.scale(PACK_BYTES_MAX) ?? PACK_BYTES_MAX;
+    this.packBytes = this.#packBytesMax;
     this.sequence = options.sequence;
     this.#repository = options.repository;
     this.#generation = options.generation;
@@ -159,7 +164,7 @@ export class PackWriter {
   }
 
   #resize(packBytes: number): void {
-    this.packBytes = Math.min(Math.max(packBytes, PACK_BYTES_MIN), PACK_BYTES_MAX);
+    this.packBytes = Math.min(Math.max(packBytes, PACK_BYTES_MIN), this.#packBytesMax);
     this.#uploadsAtSize = 0;
   }
 

@@ -1,5 +1,5 @@
 // Builds the extracts of the segments that queries have scanned, one at a time, in a thread of its own.
-import type { Hub, Partition } from '../../../protocols/port/index.ts';
+import type { Hub, Partition, Timer } from '../../../protocols/port/index.ts';
 import { readRanges } from '../../../protocols/records/read-ranges.ts';
 import { type Offsets, subtract } from '../block.ts';
 import { EXTRACT_CONTENT_BYTES, type ExtractJob, type ExtractReply } from '../scan-job.ts';
@@ -12,6 +12,8 @@ const SEGMENT_BYTES_MIN = 256 * 1024;
 const BATCH_BYTES_MAX = 16 * 1024 * 1024;
 /** The pause after a failure, a full budget or tight memory. */
 const RETRY_MS = 60_000;
+/** The thread outlasts only the pause between two queries of a page. */
+const IDLE_MS = 1000;
 
 type Outcome = 'done' | 'unsuitable' | 'no-room';
 
@@ -24,6 +26,7 @@ export class ExtractBuilder {
   /** The keys of the segments that get no extract. */
   readonly #unsuitable = new WeakMap<Partition, Set<string>>();
   readonly #retryAtMs = new WeakMap<Partition, number>();
+  #idleTimer: Timer | undefined;
   #isBuilding = false;
   #isClosed = false;
 
@@ -46,12 +49,14 @@ export class ExtractBuilder {
 
   close(): Promise<void> {
     this.#isClosed = true;
+    this.#idleTimer?.cancel();
     return this.#thread.close();
   }
 
   /** Partitions take turns, segment by segment. */
   async #run(): Promise<void> {
     this.#isBuilding = true;
+    this.#idleTimer?.cancel();
     for (const [log, fromOffset] of this.#wanted) {
       if (this.#isClosed) break;
       this.#wanted.delete(log);
@@ -63,7 +68,7 @@ export class ExtractBuilder {
         this.#retryAtMs.set(log, this.#hub.clock.monotonic() + RETRY_MS);
       else if (outcome !== undefined) this.request(log, fromOffset);
     }
-    this.#thread.stopIdle();
+    if (!this.#isClosed) this.#idleTimer = this.#hub.clock.setTimer(IDLE_MS, () => this.#thread.stopIdle());
     this.#isBuilding = false;
   }
 

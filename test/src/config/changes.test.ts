@@ -48,9 +48,10 @@ describe('keys', () => {
       'topics.state_partitions',
       'log.format',
     ]);
+    expect(merged.storage.tail_cache_size).toBeUndefined();
     expect(merged).toMatchObject({
       server: { node_id: 1 },
-      storage: { flush_messages: 5, tail_cache_size: 40 * 1024 ** 2 },
+      storage: { flush_messages: 5 },
       topics: { partitions: 3, state_partitions: 16, config: { 'retention.ms': 86_400_000 } },
       log: { level: 'debug', format: 'text' },
     });

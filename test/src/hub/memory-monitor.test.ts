@@ -5,7 +5,10 @@ import { TestClock } from '../../helpers/clocks.ts';
 import { TestLog } from './test-log.ts';
 
 /** Runs the first check of a process with a limit of 1,000 bytes. */
-async function check(initial: Partial<MemoryUse> & { cgroup?: object }, cachedBytes = 0) {
+async function check(
+  initial: Partial<MemoryUse> & { cgroup?: object; anonymousBytes?: number },
+  cachedBytes = 0,
+) {
   const clock = new TestClock();
   const log = new TestLog();
   const memory = createMemoryBudget(clock);
@@ -23,6 +26,7 @@ async function check(initial: Partial<MemoryUse> & { cgroup?: object }, cachedBy
   };
   const monitor = new MemoryMonitor({ clock, log, memory, keepElsewhere }, 1000, {
     measure: () => use,
+    measureAnonymous: () => use.anonymousBytes ?? use.residentBytes,
     collectGarbage,
     measureCgroup: () => use.cgroup && { limitBytes: 2000, socketBytes: 0, ...use.cgroup },
   });
@@ -36,12 +40,12 @@ it.each([
   ['plenty of memory', {}, false],
   ['a nearly full heap', { heapBytes: 360 }, true],
   ['many buffers', { residentBytes: 910, bufferBytes: 600 }, true],
+  ['worker threads', { residentBytes: 910, threadBytes: 600 }, true],
   ['a cgroup that others have filled', { cgroup: { usedBytes: 1980, outsideBytes: 1910 } }, true],
   ['freed pages in a cgroup', { cgroup: { usedBytes: 1980, outsideBytes: 100 } }, false],
   ['freed pages that are still resident', { residentBytes: 990 }, false],
 ])('detects a shortage correctly with %s', async (_name, use, isShort) => {
-  const { pressure, state } = await check(use);
-  expect([pressure.isShort, state.collections]).toEqual([isShort, Number(isShort)]);
+  expect((await check(use)).pressure.isShort).toBe(isShort);
 });
 
 it('refuses nothing if shedding the caches is enough', async () => {
@@ -68,4 +72,27 @@ it('ends the pause after a collection only if the heap grows well above the thre
   use.heapBytes = 390;
   clock.advance(MEMORY_CHECK_MS);
   expect([state.collections, pressure.isShort]).toEqual([2, true]);
+});
+
+it.each([
+  ['plenty of memory', {}, false],
+  ['native memory', { residentBytes: 860 }, true],
+  ['mapped files', { residentBytes: 860, anonymousBytes: 700 }, false],
+  ['a nearly full parent cgroup', { cgroup: { usedBytes: 1900, outsideBytes: 100 } }, true],
+  ['a large parent cgroup that has room', { cgroup: { usedBytes: 1800, outsideBytes: 1700 } }, false],
+])('detects tight memory correctly with %s', async (_name, use, isTight) => {
+  const { pressure, state } = await check(use);
+  expect([pressure.isTight, pressure.isShort, state.collections]).toEqual([isTight, false, Number(isTight)]);
+});
+
+it('warns once of tight memory, and collects again only if the process grows', async () => {
+  const { clock, log, use, pressure, state } = await check({ residentBytes: 860 });
+  clock.advance(60_000);
+  expect([state.collections, state.chargedBytes]).toEqual([1, 1000]);
+  use.residentBytes = 890;
+  clock.advance(60_000);
+  use.residentBytes = 800;
+  clock.advance(MEMORY_CHECK_MS);
+  expect([state.collections, state.chargedBytes, pressure.isTight]).toEqual([2, 0, false]);
+  expect(log.events('warn')).toEqual(['memory-tight']);
 });

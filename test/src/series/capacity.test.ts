@@ -5,7 +5,7 @@ import { ScanThreads } from '../../../src/series/scan-threads.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 
 describe('the scan threads', () => {
-  function open() {
+  function open(countMax = 1, isMemoryTight = false) {
     const clock = new TestClock();
     const workers = [];
     const started = [];
@@ -18,7 +18,7 @@ describe('the scan threads', () => {
       workers.push(worker);
       return worker;
     };
-    const threads = new ScanThreads(1, start, clock);
+    const threads = new ScanThreads(countMax, start, clock, () => isMemoryTight);
     const run = (name, isWanted = true) => threads.run(name[0], { name, source: {} }, () => isWanted);
     return { clock, workers, started, run };
   }
@@ -29,6 +29,16 @@ describe('the scan threads', () => {
     for (let count = 0; count < 5; count++) workers[0].emit('message', {});
     await Promise.all(jobs);
     expect(started).toEqual(['a1', 'a2', 'b1', 'a3', 'a4']);
+  });
+
+  it('are one short-lived thread while memory is tight', () => {
+    const { clock, workers, run } = open(4, true);
+    for (const name of ['a1', 'b1']) void run(name);
+    for (let count = 0; count < 2; count++) workers[0].emit('message', {});
+    expect(workers).toHaveLength(1);
+    clock.advance(2000);
+    void run('a2');
+    expect(workers).toHaveLength(2);
   });
 
   it('replace a thread that failed or was idle', async () => {

@@ -70,6 +70,20 @@ it.each([
   expect(await site.running.metric('series_scanned_bytes_total')).toBeLessThan(site.log().byteSize / 5);
 });
 
+it('is not built while memory is tight, and queries are still answered', async () => {
+  const site = await open();
+  const { pressure } = site.running.hub.memory;
+  pressure.isTight = true;
+  for (const shed of pressure.caches) shed();
+  for (let round = 0; round < 2; round++) await appendRound(site.log());
+  expect(await site.count(1)).toBe(ROUNDS + 2);
+  expect(await site.running.cacheFiles()).toHaveLength(3);
+  pressure.isTight = false;
+  site.clock.skip(60_000);
+  await site.count(2);
+  await site.hasFiles(4);
+});
+
 it('is absent from archives and restore points, and is built again after a restore', async () => {
   new MemoryTarget();
   const site = await open({ toml: backupToml() });

@@ -388,6 +388,21 @@ test('a thread stops when it is idle, but not while it has a job', async () => {
   expect([metric('fetch_threads'), metric('fetch_thread_failures_total')]).toEqual([0, 0]);
 });
 
+test('tight memory stops an idle thread, and leaves backlogs to the main thread', async () => {
+  const { kafka, worker, threads, consume } = await openBacklog();
+  await consume();
+  const { pressure } = kafka.hub.memory;
+  pressure.isTight = true;
+  await expect
+    .poll(() => {
+      for (const shed of pressure.caches) shed();
+      return worker.isTerminated;
+    })
+    .toBe(true);
+  expect((await consume()).values).toEqual(numbers(0, RECORDS));
+  expect(threads.start).toHaveBeenCalledOnce();
+});
+
 test('the default number of threads leaves a core to the main thread, and is 0 with little memory', () => {
   const withMebibytes = (mebibytes: number) => ({ totalBytes: mebibytes * 1024 * 1024, heapBytes: 0 });
   expect([1, 2, 3, 64].map((cores) => automaticFetchThreads(withMebibytes(512), cores))).toEqual([
