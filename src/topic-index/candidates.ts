@@ -127,7 +127,7 @@ export const KIND = {
   QOS_0: 1,
   /** The mapping rule gives the QoS. */
   RULE_QOS: 2,
-  /** A gap, or a record that has another MQTT topic for sessions of release 0.5.0. It is then indexed under both. */
+  /** A gap, an abridged topic, or either MQTT topic of a record that has another one for sessions of release 0.5.0. */
   UNCERTAIN: 3,
   ABORTED: 4,
   /** The record has the header that asks for receipts. */

@@ -1,5 +1,6 @@
 // Topic filters as the index uses them. Topics and filters are in Latin-1 form: one character for each UTF-8 byte.
 import { HASH, PLUS, SLASH } from '../../protocols/mapping/topic-filter.ts';
+import { abridge } from './abridged.ts';
 
 /** Deeper levels have no term, so they are only tested. */
 const TERM_LEVELS_MAX = 12;
@@ -56,8 +57,11 @@ export class IndexFilter {
   readonly isLiteral: boolean;
   #terms: readonly number[] | undefined;
 
-  constructor(filter: string) {
-    this.text = Buffer.byteLength(filter) === filter.length ? filter : Buffer.from(filter).toString('latin1');
+  constructor(filter: string, isLatin1 = false) {
+    this.text =
+      isLatin1 || Buffer.byteLength(filter) === filter.length
+        ? filter
+        : Buffer.from(filter).toString('latin1');
     const wildcardAt = this.text.search(/[+#]/);
     this.isLiteral = wildcardAt < 0;
     this.prefix = this.isLiteral ? this.text : this.text.slice(0, Math.max(0, wildcardAt - 1));
@@ -109,6 +113,15 @@ export class IndexFilter {
     }
     return at === end;
   }
+}
+
+/** Includes the abridged forms that differ. */
+export function compileFilters(texts: readonly string[]): IndexFilter[] {
+  const filters = texts.map((text) => new IndexFilter(text));
+  const abridged = new Set(filters.map(({ text }) => abridge(text)));
+  for (const { text } of filters) abridged.delete(text);
+  for (const text of abridged) filters.push(new IndexFilter(text, true));
+  return filters;
 }
 
 /** The empty topic, which stands for gaps, always matches. */

@@ -18,7 +18,7 @@ import { planMerge, type StoredSpan } from './stored-spans.ts';
 
 /** Raise it when the rows change, or when a release gives stored records other MQTT topics. */
 const FORMAT_VERSION = 2;
-/** Version 1 differs only in `StoredSpan.marksRequests`. */
+/** Version 1 has no abridged topics, and lacks `StoredSpan.marksRequests`. */
 const READABLE_VERSIONS = [1, FORMAT_VERSION];
 const READ_BYTES = 1024 * 1024;
 const CACHED_READ_BYTES = 256 * 1024;

@@ -4,7 +4,7 @@ import { runSliced } from '../../storage/base/scheduler.ts';
 import type { SizedCache } from '../../storage/base/sized-cache.ts';
 import { everyOffset, KIND, type Lookup, RunCollector, type RunSelector, RunWindow } from './candidates.ts';
 import { type IndexContext, isRemote } from './context.ts';
-import { IndexFilter } from './filter.ts';
+import { compileFilters, type IndexFilter } from './filter.ts';
 import { OpenSpan } from './open-span.ts';
 import type { PartitionIndex, Span } from './partition-index.ts';
 import type { RemoteIndex } from './remote.ts';
@@ -72,7 +72,7 @@ export class IndexQuery implements TopicQuery {
   }
 
   get #filters(): readonly IndexFilter[] {
-    this.#compiled ??= this.#texts.map((text) => new IndexFilter(text));
+    this.#compiled ??= compileFilters(this.#texts);
     return this.#compiled;
   }
 

@@ -7,9 +7,11 @@ import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts'
 import type { RecordRange } from '../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
+import { abridge, WHOLE_TOPIC_BYTES_MAX } from './abridged.ts';
 import { GAP_TOPIC, KIND } from './candidates.ts';
 import { encodeTable, tableKey } from './excerpt-table.ts';
 import type { OpenSpan } from './open-span.ts';
+import { flatten } from './pages.ts';
 
 const QOS_NAME = Buffer.from(ATTRIBUTE.QOS);
 const ZERO = 0x30;
@@ -93,13 +95,14 @@ export class RangeIndexer {
       const record = this.#record.read(cursor, this.#name);
       const isPublish = record.by === 'publish';
       if (!isPublish) span.usesRouting = true;
-      const id = span.idOfBytes(record.bytes, record.start, record.end);
+      const id = this.#idOf(record);
+      const isWhole = record.end - record.start <= WHOLE_TOPIC_BYTES_MAX;
       const legacyId = isPublish ? id : (this.#legacyId() ?? id);
       span.add(
         id,
         cursor.offset,
         1,
-        legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
+        isWhole && legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
       );
       if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
       if (++this.#uncheckedRecords < RECORDS_PER_CHECK) continue;
@@ -113,8 +116,13 @@ export class RangeIndexer {
   #legacyId(): number | undefined {
     const { legacy } = this.#name;
     if (legacy === undefined || this.#cursor.arrivalStamp > 0) return undefined;
-    const { bytes, start, end } = this.#record.read(this.#cursor, legacy);
-    return this.#span.idOfBytes(bytes, start, end);
+    return this.#idOf(this.#record.read(this.#cursor, legacy));
+  }
+
+  #idOf({ bytes, start, end }: RecordTopic): number {
+    const span = this.#span;
+    if (end - start <= WHOLE_TOPIC_BYTES_MAX) return span.idOfBytes(bytes, start, end);
+    return span.idOf(flatten(abridge(bytes.toString('latin1', start, end))));
   }
 
   #readRequest(): number {

@@ -22,14 +22,14 @@ export const MEMORY_LIMIT_BYTES = 1024 * MIB;
 const HEAP_LIMIT_MIB = 512;
 
 /** `admin` has the role of that name. The other users have no role. */
-function configText(extraToml: string, listenerToml: string): string {
+function configText(extraToml: string, listenerToml: string, limitMiB: number): string {
   const listener = (name: string): string =>
     `[[listener]]\nname = "${name}"\nprotocol = "${name}"\nbind = "127.0.0.1:0"\nauth = ["plain"]\n${listenerToml}`;
   const user = (name: string): string => `[[user]]\nname = "${name}"\npassword = "${passwordOf(name)}"`;
   const rule = (resource: string): string =>
     `[[access]]\nuser = "*"\nallow = ["all"]\n${resource} = "{user}*"`;
   return [
-    `[server]\ndata_dir = "data"\nmemory_limit = "${MEMORY_LIMIT_BYTES / MIB}MiB"`,
+    `[server]\ndata_dir = "data"\nmemory_limit = "${limitMiB}MiB"`,
     '[log]\nformat = "json"',
     ...['kafka', 'mqtt', 'http'].map(listener),
     ...['greedy', 'ordinary'].map(user),
@@ -56,11 +56,15 @@ export class LimitedHub extends HubClients {
    * @param extraToml further tables, such as `[mqtt]` or `[[quota]]`
    * @param listenerToml further keys of every listener
    */
-  static async start(extraToml = '', listenerToml = ''): Promise<LimitedHub> {
+  static async start(
+    extraToml = '',
+    listenerToml = '',
+    limitMiB = MEMORY_LIMIT_BYTES / MIB,
+  ): Promise<LimitedHub> {
     const directory = temporaryDirectory();
     writeFileSync(
       join(directory.path, 'polylog.toml'),
-      withShippedSettings(configText(extraToml, listenerToml)),
+      withShippedSettings(configText(extraToml, listenerToml, limitMiB)),
     );
     return LimitedHub.#startIn(directory);
   }

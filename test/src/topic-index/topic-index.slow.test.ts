@@ -469,10 +469,10 @@ describe('deleted records', () => {
 describe('long work', () => {
   it.each([
     ['an open span', 500, 1000],
-    ['an open span', 100, 100],
-    ['a stored span', 100, 10],
+    ['an open span', 200, 100],
+    ['a stored span', 200, 10],
   ])('is spread over turns in %s with %i long topics and %i deep filters', async (span, topics, count) => {
-    const levels = `${'x'.repeat(170)}/`.repeat(11);
+    const levels = `${'x'.repeat(88)}/`.repeat(11);
     const messages = Array.from({ length: topics }, (_, at) => ({ topic: `site/${levels}t${at}`, qos: 1 }));
     const filters = Array.from({ length: count }, (_, at) => `${'+/'.repeat(12)}t${at === 0 ? 7 : -at}`);
     const site = await open(
@@ -511,4 +511,31 @@ describe('long work', () => {
     expect(found).toEqual(searches.map((search) => matches(messages, DEVICE, search)));
     expect(readings).toBeGreaterThan(100);
   });
+});
+
+it('abridges long topics, misses none of their records, and stays exact for other filters', async () => {
+  const wide = `site/a${'ü'.repeat(20_000)}`;
+  const deep = `site/${'deep-level/'.repeat(120)}end`;
+  const topics = [deep, `${deep}/x`, wide, ...Array.from({ length: 20 }, (_, at) => `${wide}/${at}`)];
+  const messages = [...fleet(100, 10), ...topics.map((topic) => ({ topic, qos: 1 }))];
+  const filters = [
+    wide,
+    `${wide}/#`,
+    'site/+/7',
+    deep,
+    `${deep}/+`,
+    `${deep}/#`,
+    ...[11, 12, 13].map((depth) => `${'+/'.repeat(depth)}#`),
+  ];
+  const { directory, database } = await indexed(messages);
+  const rows = (await withLevel(database, (level) => level.values().all())).join();
+  expect(rows.length).toBeLessThan(10_000);
+  expect(rows).toContain('"version":2');
+  const site = await open(directory);
+  for (const filter of filters) {
+    const { offsets } = matches(messages, [filter]);
+    expect(await site.find([filter])).toEqual({ offsets: expect.arrayContaining(offsets), isExact: false });
+  }
+  expect((await site.find(['site/+/7'])).offsets).toHaveLength(1);
+  expect(await site.find()).toEqual(matches(messages, DEVICE));
 });
