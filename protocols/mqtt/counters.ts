@@ -37,6 +37,8 @@ export function newCounters() {
     droppedExpired: 0,
     /** Records deleted by retention before a slow client or the dispatcher read them. */
     droppedRetention: 0,
+    /** @internal */
+    unknownLosses: 0,
     /** Messages skipped because a session exceeded its queue limit. */
     droppedQueueLimit: 0,
     /** QoS 0 messages published while the client was offline. */

@@ -149,8 +149,10 @@ export interface SessionView {
 }
 
 export interface SessionDetail extends SessionView, QueueSize {
-  /** QoS 1 and 2 messages deleted before delivery, over the life of the session. An upper bound. */
+  /** QoS 1 and 2 messages deleted before delivery, over the life of the session. */
   readonly lostToRetention: number;
+  /** Whether other deleted records may have held messages for the session. @internal */
+  readonly hasUnknownLoss?: boolean;
   readonly filters: readonly SubscriptionView[];
   /** Next offset to deliver, per partition. Empty without subscriptions. */
   readonly cursors: readonly {

@@ -49,6 +49,13 @@ export interface MqttRequest {
 }
 
 /** Access decisions. All are synchronous and have no side effects; callers report denials with `denied`. */
+export interface ReadableParts {
+  /** Together, they match every readable topic of the filter. */
+  readonly filters: readonly string[];
+  /** Whether every topic that they match is readable. */
+  readonly isExact: boolean;
+}
+
 export interface Access {
   /** False if no listener has `auth`. Everything is then allowed, and hot paths may skip their checks. */
   readonly enforced: boolean;
@@ -81,6 +88,12 @@ export interface Access {
   ): boolean;
   /** False if the principal can read nothing that the filter matches. Each delivery still needs `allowsMqtt`. */
   allowsSubscription(principal: Principal, filter: string, qos?: number): boolean;
+  /**
+   * Narrows an unshared filter for the messages of one Kafka topic. Undefined if the principal may read all its matches.
+   * A filter that is denied altogether stays whole, because a rule is then probably missing.
+   * @internal
+   */
+  readableParts(principal: Principal, filter: string, kafkaTopic: string): ReadableParts | undefined;
   /** Whether the principal may connect with an MQTT client ID. An ID that no rule restricts is allowed. */
   allowsClientId(principal: Principal, clientId: string): boolean;
   /** Returns the check for records that Kafka or HTTP writes to a topic, or undefined if none can be denied. */

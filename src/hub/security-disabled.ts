@@ -29,6 +29,7 @@ export const SECURITY_DISABLED: Security = {
     allowsMqtt: () => true,
     allowsPublishFlags: () => true,
     allowsSubscription: () => true,
+    readableParts: () => undefined,
     allowsClientId: () => true,
     recordGuard: () => undefined,
     denied: ignore,

@@ -67,7 +67,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'The topic index could not be read or written. Readers scan the log until it has been rebuilt.',
     'mqtt-devices-not-stored': 'The last states of devices could not be written. They are retried every 5 s.',
     'mqtt-client-events-delayed': 'Client events could not be written. They are retried every second.',
-    'mqtt-client-overtaken': 'Retention deleted messages before a lagging client received them.',
+    'mqtt-client-overtaken':
+      'Retention overtook a client in a topic that it subscribes to. `lost` is the number of its messages, or `unknown`.',
     'mqtt-delivery-held':
       'A persistent session may read none of its subscriptions. Its messages wait for an access rule.',
     'mqtt-prefix-disabled':

@@ -75,6 +75,9 @@ export const METRICS = {
   mqtt_client_events_pending: gauge('Client events that wait to be written'),
   mqtt_receipts_total: counter('Receipts that were written, dropped or retried', 'result'),
   mqtt_receipts_pending: gauge('Receipts that wait to be written'),
+  mqtt_unknown_losses_total: counter(
+    'Deleted ranges of records that may have held messages for a subscriber',
+  ),
   mqtt_outcome_evictions_total: counter('Clients removed from the full table of recent outcomes'),
   mqtt_last_values: gauge('MQTT topics in the last-value index, counted once per partition that has them'),
   mqtt_last_values_unindexed_records: gauge('Committed records that the last-value index has yet to read'),

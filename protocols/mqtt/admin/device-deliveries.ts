@@ -1,11 +1,12 @@
 // Lists the messages to a device: those whose outcome a node remembers, and the newest that match its subscriptions.
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
-import type { DeviceDeliveries, DeviceDelivery, Hub, Partition, Principal } from '../../port/index.ts';
+import type { DeviceDeliveries, DeviceDelivery, Partition, Principal } from '../../port/index.ts';
 import type { TopicQuery } from '../../port/topic-index.ts';
 import type { Context } from '../client.ts';
 import type { NodeDeliveries, SessionPositions } from '../devices/directory.ts';
 import { type RecentOutcome, topicTag } from '../outcomes/recent-outcomes.ts';
+import { QueueSearch } from '../reader/queue-search.ts';
 import type { QueuedMessage } from '../reader/queues.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 
@@ -145,15 +146,15 @@ class DeliverySearch {
       .slice(0, FILTERS_MAX)
       .filter(({ filter }) => !isShared(filter));
     if (subscriptions.length === 0) return true;
-    const filters = subscriptions.map(({ filter }) => filter);
     const offsets = new Map(session.cursors.map((cursor) => [topicPartitionKey(cursor), cursor.offset]));
     const cursorOf = (log: Partition) => offsets.get(topicPartitionKey(log)) ?? 0;
     const awaited = new Map(session.inFlight?.map((sent) => [keyOf(sent), sent.awaited]));
-    const logs = partitionsFor(hub, filters);
-    const query = hub.topicIndex.query(filters);
+    const { subscriber } = queues.ofStored(this.#clientId, { subscriptions, cursors: [] }, session.owner);
+    const search = new QueueSearch(hub, subscriber);
+    const logs = search.scope.partitions.filter((log) => log.highWatermark > log.logStartOffset);
     const starts = new Map<Partition, number>();
     for (const log of logs.slice(0, PARTITIONS_MAX))
-      if (!this.#isFinished) starts.set(log, await startOfNewest(query, log, cursorOf(log)));
+      if (!this.#isFinished) starts.set(log, await startOfNewest(search.queryOf(log), log, cursorOf(log)));
     const cursors = hub.topics
       .list()
       .flatMap(({ partitions }) =>
@@ -187,13 +188,6 @@ class DeliverySearch {
     const receiptId = message.receiptId || undefined;
     return { topic, partition, offset, mqttTopic, timestampMs: message.receivedAtMs, receiptId, ...status };
   }
-}
-
-function partitionsFor({ mapping, topics }: Hub, filters: readonly string[]): Partition[] {
-  const names = new Set(filters.flatMap((filter) => mapping.topicsFor(filter).map(({ topic }) => topic)));
-  return [...names]
-    .flatMap((name) => topics.get(name)?.partitions ?? [])
-    .filter((log) => log.highWatermark > log.logStartOffset);
 }
 
 /** An offset from which the partition has its newest {@link MATCHES_MAX} matches. */

@@ -8,6 +8,7 @@ import type {
   Topics,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import type { Losses } from '../reader/queues.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
@@ -56,25 +57,32 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
     if (view === undefined) return undefined;
     const connectedSession = liveSession(context, clientId);
     if (connectedSession !== undefined) {
-      const { lostToRetention } = connectedSession;
+      const { lostToRetention, hasUnknownLoss } = connectedSession;
       const cursors = dispatchers.cursorPositions(connectedSession);
       const unreached = await queues.countDeleted(queues.ofSession(connectedSession));
       const size = await sizes.ofLive(connectedSession);
       const filters = liveSubscriptions(connectedSession);
       // A session that has closed meanwhile has lost its subscriptions and cursors.
       if (liveSession(context, clientId) === connectedSession)
-        return toSessionDetail(view, size, filters, cursors, lostToRetention + unreached, hub.topics);
+        return toSessionDetail(
+          view,
+          size,
+          filters,
+          cursors,
+          [{ lostToRetention, hasUnknownLoss }, unreached],
+          hub.topics,
+        );
     }
     const storedSession = await sessions.peek(clientId);
     if (storedSession === undefined) return undefined;
-    const { subscriptions, cursors, lostToRetention } = storedSession;
+    const { subscriptions, cursors } = storedSession;
     const unreached = await queues.countDeleted(queues.ofStored(clientId, storedSession));
     return toSessionDetail(
       getSessionView(clientId) ?? view,
       await sizes.ofStored(clientId, storedSession),
       storedSubscriptions(clientId, subscriptions),
       cursors,
-      lostToRetention + unreached,
+      [storedSession, unreached],
       hub.topics,
     );
   }
@@ -105,7 +113,7 @@ function toSessionDetail(
   { queued, queuedIsEstimate }: QueueSize,
   filters: readonly SubscriptionView[],
   cursors: readonly LogPosition[],
-  lostToRetention: number,
+  [past, unreached]: readonly [Losses, Losses],
   topics: Topics,
 ): SessionDetail {
   return {
@@ -113,7 +121,8 @@ function toSessionDetail(
     queued,
     queuedIsEstimate,
     filters,
-    lostToRetention,
+    lostToRetention: past.lostToRetention + unreached.lostToRetention,
+    hasUnknownLoss: past.hasUnknownLoss === true || unreached.hasUnknownLoss === true,
     cursors: filters.length === 0 ? [] : cursorViews(cursors, topics),
   };
 }

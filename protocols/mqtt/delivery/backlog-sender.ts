@@ -1,6 +1,7 @@
 // Sends or drops the messages that the reader finds for a lagging session, and reports the losses.
 
 import type { CandidateSelection, Hub } from '../../port/index.ts';
+import type { Loss } from '../reader/losses.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
 import { type Queues, selectSendable } from '../reader/queues.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
@@ -78,19 +79,25 @@ export class BacklogSender {
     this.#session.dropRange('offline', first, count);
   }
 
-  onDeleted(
-    { source, offset: fromOffset }: QueueCursor,
-    toOffset: number,
-    count: number,
-    queuedCount: number,
-  ): void {
+  onDeleted({ source, offset: fromOffset }: QueueCursor, toOffset: number, loss: Loss | 'unknown'): void {
     const session = this.#session;
     const { clientId } = session;
     const { topic, partition } = source.partition;
-    this.#options.hub.log.warn('mqtt-client-overtaken', { clientId, topic, partition, fromOffset, toOffset });
-    session.dropRange('retention', { source: source.partition, sourceOffset: fromOffset }, count);
-    session.perClient.skippedOffsets += count;
-    session.lostToRetention += queuedCount;
+    const lost = loss === 'unknown' ? loss : loss.count;
+    this.#options.hub.log.warn('mqtt-client-overtaken', {
+      clientId,
+      topic,
+      partition,
+      fromOffset,
+      toOffset,
+      lost,
+    });
+    if (loss === 'unknown') session.noteUnknownLoss();
+    else {
+      session.dropRange('retention', { source: source.partition, sourceOffset: fromOffset }, loss.count);
+      session.perClient.skippedOffsets += loss.count;
+      session.lostToRetention += loss.queuedCount;
+    }
     session.noteSkipped(source);
   }
 

@@ -1,5 +1,7 @@
 // Finds the partitions in which a returning session may have a backlog, without visiting the others. A partition is
-// omitted only if all its records from the session's base on share a first topic level that no filter matches.
+// omitted only if it is outside the session's scope, or if all its records
+// from the session's base on share a first topic level that no filter matches.
+import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { Hub } from '../../port/index.ts';
 import type { CursorBase } from '../state-records/cursor-base.ts';
 import { ANY_LEVEL, type LogSource } from '../subscriptions/log-source.ts';
@@ -18,11 +20,11 @@ interface EarlierRecords<Source> {
 
 export class BacklogSources<Source extends DispatchedSource> {
   readonly #all: ReadonlyMap<unknown, Source>;
-  readonly #hub: Pick<Hub, 'topicIndex'>;
+  readonly #hub: Pick<Hub, 'topicIndex' | 'mapping'>;
   readonly #dispatched = new SourcesByLevel<Source>();
   #earlier = new WeakMap<CursorBase, EarlierRecords<Source>>();
 
-  constructor(all: ReadonlyMap<unknown, Source>, hub: Pick<Hub, 'topicIndex'>) {
+  constructor(all: ReadonlyMap<unknown, Source>, hub: Pick<Hub, 'topicIndex' | 'mapping'>) {
     this.#all = all;
     this.#hub = hub;
   }
@@ -46,13 +48,23 @@ export class BacklogSources<Source extends DispatchedSource> {
   find(base: CursorBase | undefined, filters: ReadonlyMap<string, unknown>): Set<Source> {
     if (base === undefined) return new Set(this.#all.values());
     const { known, unknown } = this.#earlier.get(base) ?? this.#compare(base);
-    for (const source of unknown) {
+    const sources = this.#inScope(unknown, filters);
+    for (const source of sources) {
       const { partition, firstLevelFrom } = source;
       const level = this.#hub.topicIndex.firstLevelOf(partition, base.offsetOf(partition), firstLevelFrom);
       known.add(level, source);
-      if (level !== undefined) unknown.delete(source);
+      if (level === undefined) continue;
+      unknown.delete(source);
+      sources.delete(source);
     }
-    return new Set([...unknown, ...known.matching(filters), ...this.#dispatched.matching(filters)]);
+    return new Set([...sources, ...known.matching(filters), ...this.#dispatched.matching(filters)]);
+  }
+
+  #inScope(sources: ReadonlySet<Source>, filters: ReadonlyMap<string, unknown>): Set<Source> {
+    const scope = sources.size === 0 ? undefined : mappingOf(this.#hub).scopes.of(filters.keys());
+    if (scope === undefined || scope.isEverything) return new Set(sources);
+    const reached = scope.partitions.flatMap((partition) => this.#all.get(partition) ?? []);
+    return new Set(reached.filter((source) => sources.has(source)));
   }
 
   #compare(base: CursorBase): EarlierRecords<Source> {

@@ -133,6 +133,7 @@ export class Outcomes {
   collect(sink: MetricSink): void {
     sink.add('mqtt_memory_bytes', this.recent.bytes, { use: 'outcomes' });
     sink.add('mqtt_memory_bytes', this.#receipts.memory.total, { use: 'receipts' });
+    sink.add('mqtt_unknown_losses_total', this.#counters.unknownLosses);
     sink.add('mqtt_outcome_evictions_total', this.recent.evictions);
     const { pending, written, dropped, failures } = this.#receipts.topic.counts;
     sink.add('mqtt_receipts_pending', pending);

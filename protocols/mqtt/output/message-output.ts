@@ -21,6 +21,8 @@ const SCRATCH = new PerClientProperties();
 export class PerClientState {
   /** Skipped offsets not yet reported to the client. */
   skippedOffsets = 0;
+  /** Whether further messages may have been skipped. */
+  hasUnknownSkips = false;
   /** Set while a queue's record is sent. */
   deliveryCount = 0;
   readonly #version: Version;
@@ -36,7 +38,8 @@ export class PerClientState {
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
-    const hasUserProperties = this.#addsRecordTime || this.skippedOffsets + this.deliveryCount > 0;
+    const hasUserProperties =
+      this.#addsRecordTime || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
     if (this.#aliases === undefined && (!hasUserProperties || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined && mayHaveAlias(message)) {
@@ -44,7 +47,8 @@ export class PerClientState {
       const alias = existingAlias || this.#aliases.next;
       if (alias > 0) SCRATCH.topicAlias(alias, existingAlias > 0);
     }
-    if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
+    if (this.hasUnknownSkips) SCRATCH.userProperty(SKIPPED_PROPERTY, 'unknown');
+    else if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
     if (this.deliveryCount > 0) SCRATCH.userProperty(DELIVERY_COUNT_PROPERTY, String(this.deliveryCount));
     if (this.#addsRecordTime && message.timestampMs > 0)
       SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(message.timestampMs));
@@ -53,6 +57,7 @@ export class PerClientState {
 
   noteSent(message: MessageView, perClient: PerClientProperties): void {
     this.skippedOffsets = 0;
+    this.hasUnknownSkips = false;
     if (this.#aliases === undefined || perClient.omitsTopic || this.#aliases.next === 0) return;
     if (mayHaveAlias(message)) this.#aliases.assign(topicKey(message));
   }

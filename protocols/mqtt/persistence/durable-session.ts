@@ -324,6 +324,7 @@ export class DurableSession implements SessionPersistence {
       lastPacketId: this.#session.inFlight.lastPacketId,
       inFlight,
       lostToRetention: this.#session.lostToRetention,
+      hasUnknownLoss: this.#session.hasUnknownLoss,
       checkpoint,
     };
   }

@@ -36,6 +36,7 @@ export function restoreSession(
     : 0;
   session.inFlight.restore(delivery.inFlight, (delivery.lastPacketId + skippedIds) & 0xffff);
   session.lostToRetention = delivery.lostToRetention ?? 0;
+  session.hasUnknownLoss = delivery.hasUnknownLoss === true;
   session.passedStamp = delivery.checkpoint?.passedStamp;
   const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
   const cursors = new CursorChanges(

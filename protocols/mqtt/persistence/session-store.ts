@@ -72,6 +72,8 @@ export interface SessionContents {
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly LogPosition[];
   readonly lostToRetention: number;
+  readonly hasUnknownLoss?: boolean | undefined;
+  readonly owner?: StoredSession['owner'];
   /** A node of release 0.2.0 reports neither of these. */
   readonly inflight?: number;
   readonly will?: StoredWill | undefined;
@@ -345,6 +347,8 @@ export class SessionStore {
       subscriptions: stored.subscriptions,
       cursors,
       lostToRetention,
+      hasUnknownLoss: stored.delivery.hasUnknownLoss,
+      owner: stored.session.owner,
       inflight: inFlight.length,
       inFlight,
       replayEnds,

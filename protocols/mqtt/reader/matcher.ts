@@ -8,6 +8,7 @@ import { findDelivery, hasFewFilters, scanSteps, scanSubscriptions } from '../su
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
+import type { RestrictedSubscriber } from './readable-filters.ts';
 import type { RecordReader } from './record-reader.ts';
 import type { Subscriber } from './rule.ts';
 
@@ -16,7 +17,7 @@ export interface StartedSubscription extends Subscription<unknown> {
 }
 
 /** A connected session, a shared group or a stored session. */
-export interface QueueOwner extends Subscriber {
+export interface QueueOwner extends Subscriber, RestrictedSubscriber {
   readonly owner: Owner;
   readonly subscriptions: ReadonlyMap<string, StartedSubscription>;
   /** See `CheckpointReference.passedStamp`. */

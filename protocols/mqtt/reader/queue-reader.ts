@@ -11,10 +11,12 @@ import { StampHeap } from '../order/stamp-heap.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { readCommitted } from './log-reads.ts';
+import { type Loss, lossIn } from './losses.ts';
 import { Matcher, type MatcherOptions, type QueueOwner } from './matcher.ts';
 import { type KeptRangesBudget, type OpenRange, OpenRanges } from './open-ranges.ts';
 import type { QueueCursor } from './queue-cursor.ts';
 import { QueueSearch, type SearchWindow } from './queue-search.ts';
+import { isForOthers } from './readable-filters.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import type { RecordReader } from './record-reader.ts';
 import { type Verdict, verdictOf } from './rule.ts';
@@ -55,8 +57,8 @@ export interface QueueConsumer {
   ): boolean | Promise<boolean>;
   /** The cursor is about to skip this many QoS 0 messages. */
   onUnselected?(cursor: QueueCursor, count: number): void;
-  /** The cursor is about to skip deleted records, which held at most `count` messages, `queuedCount` at QoS 1 or 2. */
-  onDeleted?(cursor: QueueCursor, toOffset: number, count: number, queuedCount: number): void;
+  /** The cursor is about to skip deleted records that held messages, or may have. */
+  onDeleted?(cursor: QueueCursor, toOffset: number, loss: Loss | 'unknown'): void;
   /** The cursor has reached its end, and has been removed. */
   onEnd?(cursor: QueueCursor): void;
   /** Whether to leave the partition out until {@link QueueReader.retryUnreadable}, although it may be readable. */
@@ -82,7 +84,6 @@ export class QueueReader {
   readonly #ranges: OpenRanges;
   readonly #wait = { wasOffline: false, isTooOld: false, isDisplaced: false };
   #search: QueueSearch | undefined;
-  #rulesVersion: number;
   /** Messages that arrived before this time exceed the age limit; 0 if none does. */
   #oldestMs = 0;
   /** Whether the last matching record had an arrival stamp. */
@@ -96,7 +97,6 @@ export class QueueReader {
     this.#options = options;
     this.#matcher = new Matcher(subscriber, options);
     this.#ranges = new OpenRanges(options.readers, options.keptRanges, options.hub.clock);
-    this.#rulesVersion = options.mappings.version;
   }
 
   get cursors(): ReadonlyMap<LogSource, QueueCursor> {
@@ -131,7 +131,6 @@ export class QueueReader {
   /** Discards the answers of the index. Call when the subscriptions change. */
   resetSearch(): void {
     this.#search = undefined;
-    this.#rulesVersion = this.#options.mappings.version;
     for (const cursor of this.#cursors.values()) cursor.window = undefined;
   }
 
@@ -217,10 +216,12 @@ export class QueueReader {
   /** Returns the window at the cursor's offset, or undefined until `cursor.lookup` has resolved. */
   #windowOf(cursor: QueueCursor): SearchWindow | undefined {
     const { source, offset, end, liveStart, liveCount, isReplay } = cursor;
-    if (this.#rulesVersion !== this.#options.mappings.version) this.resetSearch();
-    if (cursor.window?.covers(offset)) return cursor.window;
+    if (this.#search?.isCurrent === false) this.resetSearch();
+    // Only the index can tell which of the deleted records were messages.
+    const isDeleted = offset < source.partition.logStartOffset;
+    if (cursor.window?.covers(offset) && !(isDeleted && cursor.window.isScan)) return cursor.window;
     if (cursor.lookup !== undefined) return undefined;
-    this.#search ??= new QueueSearch(this.#options.hub.topicIndex, this.#subscriber);
+    this.#search ??= new QueueSearch(this.#options.hub, this.#subscriber);
     const search = this.#search;
     const isLive = offset >= liveStart;
     const isDense = isLive
@@ -228,7 +229,8 @@ export class QueueReader {
       : isReplay && this.#subscriber.subscriptions.has('#');
     // A window ends with the offline records, so that one selection applies to all of it.
     const to = isLive ? end : Math.min(end, liveStart);
-    const found = isDense ? search.scan(offset, to) : search.find(source.partition, offset, to);
+    const scans = isDense && !isDeleted && !search.isNarrowed(source.partition);
+    const found = scans ? search.scan(offset, to) : search.find(source.partition, offset, to);
     if (found instanceof Promise) {
       cursor.lookup = found.then((window) => {
         cursor.lookup = undefined;
@@ -242,12 +244,11 @@ export class QueueReader {
   }
 
   #skipDeleted(cursor: QueueCursor, window: SearchWindow): void {
-    const { source, offset, offlineEnd, liveStart, liveCount } = cursor;
+    const { source, offset, liveStart } = cursor;
     const to = Math.min(window.to, source.partition.logStartOffset);
-    const countMax = offset >= liveStart ? liveCount : to - offset;
-    const queuedCount = Math.min(countMax, window.count(offset, to, 'queued'));
-    const count = offset < offlineEnd ? queuedCount : Math.min(countMax, window.count(offset, to, 'all'));
-    if (count > 0) this.#consumer.onDeleted?.(cursor, to, count, queuedCount);
+    const loss = lossIn(this.#search!, window, cursor, offset, to);
+    if (loss === 'unknown' || loss.count > 0) this.#consumer.onDeleted?.(cursor, to, loss);
+    if (offset >= liveStart && loss !== 'unknown') cursor.liveCount -= loss.count;
     cursor.offset = to;
   }
 
@@ -298,7 +299,7 @@ export class QueueReader {
 
   /** Offers the range's messages until another partition may have an earlier one, and repositions the cursor. */
   #consume(cursor: QueueCursor, open: OpenRange): Stop | undefined {
-    if (this.#rulesVersion !== this.#options.mappings.version) this.resetSearch();
+    if (this.#search?.isCurrent === false) this.resetSearch();
     this.#matcher.begin();
     this.#isStamped = true;
     const stop = this.#offerRange(cursor, open, this.#merged.lowestStampExcept(cursor));
@@ -375,6 +376,7 @@ export class QueueReader {
       wait.isDisplaced = offset < cursor.displacedEnd;
       wait.isTooOld = this.#oldestMs > 0 && !cursor.isReplay && this.#arrivalMs(record) < this.#oldestMs;
       const mayRead = this.#subscriber.mayRead(match.topic, source.partition.topic);
+      if (!mayRead && isForOthers(this.#subscriber, match.topic, source.partition.topic)) return 'unrelated';
       const verdict = verdictOf(this.#subscriber, delivery, record.message, mayRead, wait);
       const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);
       return taken === true ? 'taken' : taken || 'refused';

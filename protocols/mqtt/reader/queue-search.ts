@@ -1,7 +1,14 @@
-// The topic index as seen through one subscriber's filters. Valid until they or the mapping rules change.
+// The topic index as seen through one subscriber's filters, scope and access rules.
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { Mappings } from '../../mapping/mappings.ts';
+import { intersects } from '../../mapping/pattern.ts';
+import { filterPattern } from '../../mapping/reach.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
-import type { CandidateSelection, Candidates, Partition, TopicIndex, TopicQuery } from '../../port/index.ts';
-import type { QueueOwner } from './matcher.ts';
+import type { CandidateSelection, Candidates, Hub, Partition, TopicQuery } from '../../port/index.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import type { QueueOwner, StartedSubscription } from './matcher.ts';
+import { NARROWED_SUBSCRIPTIONS_MAX, narrowFilter } from './readable-filters.ts';
 
 type Offsets = Pick<Candidates, 'to' | 'isExact' | 'next' | 'count'>;
 
@@ -10,11 +17,14 @@ export class SearchWindow {
   readonly from: number;
   readonly to: number;
   readonly isExact: boolean;
+  /** The index was not asked. */
+  readonly isScan: boolean;
   readonly #all: Offsets;
   readonly #queued: Offsets;
   readonly #queuedSelection: CandidateSelection;
 
-  constructor(from: number, all: Offsets, queued: Offsets, qosMin: number) {
+  constructor(from: number, all: Offsets, queued: Offsets, qosMin: number, isScan = false) {
+    this.isScan = isScan;
     this.from = from;
     this.to = Math.min(all.to, queued.to);
     this.isExact = all.isExact && queued.isExact;
@@ -42,47 +52,130 @@ export class SearchWindow {
   }
 }
 
-export class QueueSearch {
-  readonly #index: TopicIndex;
-  readonly #qosMin: number;
-  readonly #filters: string[] = [];
-  readonly #queuedFilters: string[] = [];
-  #all: TopicQuery | undefined;
-  #queued: TopicQuery | undefined;
+/** The subscriber's filters for one Kafka topic, narrowed by its access rules. */
+interface TopicFilters {
+  readonly all: readonly string[];
+  /** Those of subscriptions at QoS 1 or 2. */
+  readonly queued: readonly string[];
+  readonly isNarrowed: boolean;
+  readonly mayMatchDenied: boolean;
+  allQuery?: TopicQuery;
+  queuedQuery?: TopicQuery;
+}
 
-  constructor(index: TopicIndex, { subscriptions, qosMin }: QueueOwner) {
-    this.#index = index;
-    this.#qosMin = qosMin;
-    for (const { filter, qos } of subscriptions.values()) {
-      // The backlog of a shared subscription belongs to its group.
-      if (isShared(filter)) continue;
-      this.#filters.push(filter);
-      if (qos > 0) this.#queuedFilters.push(filter);
-    }
+/** Valid until the subscriptions change, and while {@link isCurrent}. */
+export class QueueSearch {
+  readonly scope: Scope;
+  readonly #hub: Hub;
+  readonly #mappings: Mappings;
+  readonly #subscriber: QueueOwner;
+  /** Without the shared ones, whose backlog belongs to their groups. */
+  readonly #subscriptions: readonly StartedSubscription[];
+  readonly #version: number;
+  /** For all topics, unless access rules apply. */
+  #latest: { readonly topic: string; readonly filters: TopicFilters } | undefined;
+
+  constructor(hub: Hub, subscriber: QueueOwner) {
+    const { mappings, scopes } = mappingOf(hub);
+    this.#hub = hub;
+    this.#mappings = mappings;
+    this.#subscriber = subscriber;
+    this.#subscriptions = [...subscriber.subscriptions.values()].filter(({ filter }) => !isShared(filter));
+    this.#version = mappings.version + hub.access.version;
+    this.scope = scopes.of(this.#subscriptions.map(({ filter }) => filter));
+  }
+
+  /** False once the mapping or the access rules have changed. */
+  get isCurrent(): boolean {
+    return this.#version === this.#mappings.version + this.#hub.access.version;
   }
 
   /** Returns a window that starts at `from`, and may end before `to`. Never rejects. */
   find(partition: Partition, from: number, to: number): SearchWindow | Promise<SearchWindow> {
-    if (this.#filters.length === 0) return new SearchWindow(from, noOffset(to), noOffset(to), 0);
-    this.#all ??= this.#index.query(this.#filters);
-    const all = this.#all.find(partition, from, to);
-    const queued =
-      this.#queuedFilters.length === this.#filters.length ? all : this.#findQueued(partition, from, to);
+    const filters = this.scope.has(partition) ? this.#filtersOf(partition) : undefined;
+    if (!filters?.all.length) return new SearchWindow(from, noOffset(to), noOffset(to), 0);
+    const { qosMin } = this.#subscriber;
+    const all = this.queryOf(partition).find(partition, from, to);
+    const queued = filters.queued.length === filters.all.length ? all : this.#findQueued(partition, from, to);
     if (all instanceof Promise || queued instanceof Promise)
-      return Promise.all([all, queued]).then((found) => new SearchWindow(from, ...found, this.#qosMin));
-    return new SearchWindow(from, all, queued, this.#qosMin);
+      return Promise.all([all, queued]).then((found) => new SearchWindow(from, ...found, qosMin));
+    return new SearchWindow(from, all, queued, qosMin);
   }
 
   /** Returns a window in which every offset is a candidate, without asking the index. */
   scan(from: number, to: number): SearchWindow {
     const all: Offsets = { to, isExact: false, next: (offset) => offset, count: (start, end) => end - start };
-    return new SearchWindow(from, all, this.#queuedFilters.length > 0 ? all : noOffset(to), 0);
+    return new SearchWindow(
+      from,
+      all,
+      this.#subscriptions.some(({ qos }) => qos > 0) ? all : noOffset(to),
+      0,
+      true,
+    );
+  }
+
+  /** The query for the partition's messages of every QoS. */
+  queryOf(partition: Partition): TopicQuery {
+    const filters = this.#filtersOf(partition);
+    filters.allQuery ??= this.#hub.topicIndex.query(filters.all);
+    return filters.allQuery;
+  }
+
+  /** Whether the dispatcher's matches can include messages that the subscriber may not read. */
+  isNarrowed(partition: Partition): boolean {
+    return this.#filtersOf(partition).isNarrowed;
+  }
+
+  /** Whether each match of the index from this offset on is a message for the subscriber. */
+  wantsEveryMatch(source: LogSource, offset: number): boolean {
+    const { partition } = source;
+    const { all, mayMatchDenied } = this.#filtersOf(partition);
+    if (mayMatchDenied || this.#subscriptions.some(({ starts }) => (starts.get(source) ?? 0) > offset))
+      return false;
+    return !this.#mappings.rules.some(
+      (rule) =>
+        rule.rule.direction === 'in' &&
+        rule.readKafkaTopic(partition.topic) !== undefined &&
+        all.some((filter) => intersects(rule.pattern, filterPattern(filter))),
+    );
+  }
+
+  /** Whether the subscriber takes the whole Kafka topic. An offline one does only if it also queues QoS 0. */
+  wantsEveryRecord(partition: Partition, wasOffline: boolean): boolean {
+    if (wasOffline && this.#subscriber.qosMin === 0) return false;
+    const { all, queued } = this.#filtersOf(partition);
+    const filters = wasOffline ? queued : all;
+    const isDefault =
+      this.#mappings.rules.length === 0 && !mappingOf(this.#hub).redirects.hasAny(partition.topicId);
+    return filters.includes('#') || (isDefault && filters.includes(`${partition.topic}/#`));
   }
 
   #findQueued(partition: Partition, from: number, to: number): Offsets | Promise<Offsets> {
-    if (this.#queuedFilters.length === 0) return noOffset(to);
-    this.#queued ??= this.#index.query(this.#queuedFilters);
-    return this.#queued.find(partition, from, to);
+    const filters = this.#filtersOf(partition);
+    if (filters.queued.length === 0) return noOffset(to);
+    filters.queuedQuery ??= this.#hub.topicIndex.query(filters.queued);
+    return filters.queuedQuery.find(partition, from, to);
+  }
+
+  #filtersOf({ topic }: Partition): TopicFilters {
+    const latest = this.#latest;
+    const { enforced } = this.#hub.access;
+    const isNarrowable = enforced && this.#subscriber.subscriptions.size <= NARROWED_SUBSCRIPTIONS_MAX;
+    if (latest !== undefined && (latest.topic === topic || !isNarrowable)) return latest.filters;
+    const mayMatchDenied = enforced && !isNarrowable;
+    const found = { all: [] as string[], queued: [] as string[], isNarrowed: false, mayMatchDenied };
+    for (const { filter, qos } of this.#subscriptions) {
+      const parts = isNarrowable ? narrowFilter(this.#subscriber, filter, topic) : undefined;
+      const filters = parts?.filters ?? [filter];
+      found.all.push(...filters);
+      if (qos > 0) found.queued.push(...filters);
+      found.isNarrowed ||= parts !== undefined;
+      found.mayMatchDenied ||= parts?.isExact === false;
+    }
+    // A query remembers where scanning is cheaper, so it is kept if possible.
+    const filters = latest?.filters.isNarrowed === false && !found.isNarrowed ? latest.filters : found;
+    this.#latest = { topic, filters };
+    return filters;
   }
 }
 

@@ -12,6 +12,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
+import { lossIn } from './losses.ts';
 import type { QueueOwner, StartedSubscription } from './matcher.ts';
 import { QueueCursor } from './queue-cursor.ts';
 import { PASSES_MAX, type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
@@ -39,6 +40,12 @@ export interface StoredQueue {
   /** A partition without a cursor is read from its beginning. */
   readonly cursors: readonly LogPosition[];
   readonly passedStamp?: number | undefined;
+  readonly owner?: Principal | undefined;
+}
+
+export interface Losses {
+  readonly lostToRetention: number;
+  readonly hasUnknownLoss?: boolean | undefined;
 }
 
 export interface QueuedMessage {
@@ -89,7 +96,7 @@ export class Queues {
   }
 
   /** @param principal the user whose access rules apply; without it, every message counts as readable */
-  ofStored(clientId: string, stored: StoredQueue, principal?: Principal): Queue {
+  ofStored(clientId: string, stored: StoredQueue, principal = stored.owner): Queue {
     const { hub, settings } = this.#options;
     const bridge = settings.bridges.find(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
     const subscriptions = new Map<string, StartedSubscription>();
@@ -104,12 +111,13 @@ export class Queues {
       owner: principal?.name,
       subscriptions,
       passedStamp: stored.passedStamp,
+      readableParts: (...target) => principal && hub.access.readableParts(principal, ...target),
       mayRead: (...topics) =>
         principal === undefined ||
         !hub.access.enforced ||
         hub.access.allowsMqtt(principal, 'read', ...topics),
     };
-    const cursors = subscriptions.size === 0 ? [] : this.#offlineCursors(stored.cursors);
+    const cursors = subscriptions.size === 0 ? [] : this.#offlineCursors(stored);
     return { subscriber, cursors, limits: bridge === undefined ? settings : NO_LIMITS };
   }
 
@@ -185,7 +193,7 @@ export class Queues {
 
   /** Like {@link count}, from what the cursors already know. */
   estimate(queue: Queue): QueueCount {
-    return this.#sum(queue, (cursor) => {
+    const estimate = this.#sum(queue, (cursor) => {
       const { window, liveStart } = cursor;
       const from = firstStored(cursor);
       if (!window?.covers(from) || from >= liveStart)
@@ -193,19 +201,35 @@ export class Queues {
       const count = window.count(from, liveStart, 'queued') + liveStart - window.to;
       return { count, isExact: window.isExact && window.to === liveStart };
     });
+    const { hub } = this.#options;
+    if (!estimate.isExact || estimate.count === 0 || !hub.access.enforced) return estimate;
+    const search = new QueueSearch(hub, queue.subscriber);
+    const countsOthers = queue.cursors.some(
+      ({ source, liveCount }) => liveCount > 0 && search.isNarrowed(source.partition),
+    );
+    return { ...estimate, isExact: !countsOthers };
   }
 
-  /** An upper bound on the QoS 1 and 2 messages ahead of the cursors that retention has deleted. */
-  async countDeleted({ subscriber, cursors }: Queue): Promise<number> {
-    const search = new QueueSearch(this.#options.hub.topicIndex, subscriber);
-    let count = 0;
-    for (const {
-      source: { partition },
-      offset,
-      end,
-    } of cursors)
-      count += (await countIndexed(search, partition, offset, Math.min(end, partition.logStartOffset))).count;
-    return count;
+  /** The QoS 1 and 2 messages ahead of the cursors that retention has deleted. */
+  async countDeleted({ subscriber, cursors }: Queue): Promise<Losses> {
+    const search = new QueueSearch(this.#options.hub, subscriber);
+    const losses = { lostToRetention: 0, hasUnknownLoss: false };
+    for (const cursor of cursors.map((original) => original.copy())) {
+      const { source, liveStart } = cursor;
+      const end = Math.min(cursor.end, source.partition.logStartOffset);
+      for (let from = cursor.offset; from < end; ) {
+        const window = await search.find(
+          source.partition,
+          from,
+          from < liveStart ? Math.min(end, liveStart) : end,
+        );
+        const loss = lossIn(search, window, cursor, from, window.to);
+        if (loss === 'unknown') losses.hasUnknownLoss = true;
+        else losses.lostToRetention += loss.queuedCount;
+        from = window.to;
+      }
+    }
+    return losses;
   }
 
   /**
@@ -272,14 +296,16 @@ export class Queues {
   }
 
   async #countCandidates(queue: Queue): Promise<QueueCount> {
-    const search = new QueueSearch(this.#options.hub.topicIndex, queue.subscriber);
+    const search = new QueueSearch(this.#options.hub, queue.subscriber);
     const counts = new Map<QueueCursor, PartCount>();
-    for (const cursor of queue.cursors)
-      counts.set(
-        cursor,
-        await countIndexed(search, cursor.source.partition, firstStored(cursor), cursor.liveStart),
-      );
-    return this.#sum(queue, (cursor) => counts.get(cursor)!);
+    for (const original of queue.cursors) {
+      const cursor = original.copy();
+      const { partition } = cursor.source;
+      // The dispatcher also reports the messages of other devices.
+      if (search.isNarrowed(partition)) cursor.liveStart = cursor.end;
+      counts.set(cursor, await countIndexed(search, partition, firstStored(cursor), cursor.liveStart));
+    }
+    return this.#sum({ ...queue, cursors: [...counts.keys()] }, (cursor) => counts.get(cursor)!);
   }
 
   /** Adds the matches that the dispatchers have reported to those that arrived offline. */
@@ -314,17 +340,16 @@ export class Queues {
     return { count, byPartition, isExact };
   }
 
-  #offlineCursors(positions: readonly LogPosition[]): QueueCursor[] {
+  #offlineCursors({ subscriptions, cursors: positions }: StoredQueue): QueueCursor[] {
     const offsets = this.#byPartition(positions);
+    const scope = mappingOf(this.#options.hub).scopes.of(subscriptions.map(({ filter }) => filter));
     const cursors: QueueCursor[] = [];
-    for (const { internal, partitions } of this.#options.hub.topics.list()) {
-      for (const partition of internal ? [] : partitions) {
-        const offset = offsets.get(partition) ?? 0;
-        if (offset >= partition.highWatermark) continue;
-        const cursor = new QueueCursor(this.#sourceOf(partition), offset);
-        cursor.offlineEnd = cursor.end;
-        cursors.push(cursor);
-      }
+    for (const partition of scope.partitions) {
+      const offset = offsets.get(partition) ?? 0;
+      if (offset >= partition.highWatermark) continue;
+      const cursor = new QueueCursor(this.#sourceOf(partition), offset);
+      cursor.offlineEnd = cursor.end;
+      cursors.push(cursor);
     }
     return cursors;
   }

@@ -7,6 +7,7 @@ import type { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import { isForOthers } from './readable-filters.ts';
 import { applyNoLocal, type Verdict } from './rule.ts';
 
 interface RecordReaderOptions {
@@ -190,7 +191,10 @@ export class RecordReader implements Origin {
 
   #drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'>): boolean {
     if (reason === 'not-authorized' && session.holdsDenied()) return false;
-    if (!session.drop(reason, this.message, this)) return false;
+    // Without an origin, the messages of other devices do not displace the session's recent outcomes.
+    const isForeign =
+      reason === 'not-authorized' && isForOthers(session, this.message.topicName, this.source.topic);
+    if (!session.drop(reason, this.message, isForeign ? undefined : this)) return false;
     session.noteSkipped(this.#source!);
     return true;
   }

@@ -6,7 +6,16 @@ import { Slabs } from '../../../storage/base/slabs.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
 import { ReadQuota } from '../../access/read-quota.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
-import type { Access, Clock, Hub, Logger, Partition, Principal, Timer } from '../../port/index.ts';
+import type {
+  Access,
+  Clock,
+  Hub,
+  Logger,
+  Partition,
+  Principal,
+  ReadableParts,
+  Timer,
+} from '../../port/index.ts';
 import { COPY_BYTES_MAX } from '../copy-bytes.ts';
 import type { MqttCounters } from '../counters.ts';
 import { protocolError } from '../errors.ts';
@@ -202,6 +211,8 @@ export class Session implements Recipient {
   receipts: ReceiptWriter | undefined;
   /** QoS 1 and 2 messages that retention deleted before delivery, over the life of the session. */
   lostToRetention = 0;
+  /** Whether retention has deleted records that may have held further messages. */
+  hasUnknownLoss = false;
   /** The partition of the client's last publish. */
   lastPublishedTo: Partition | undefined;
   /** Set while retained messages are being sent. */
@@ -325,6 +336,10 @@ export class Session implements Recipient {
   /** Must be called directly before every delivery. `kafkaTopic` is undefined for `$SYS`. */
   mayRead(mqttTopic: string, kafkaTopic: string | undefined): boolean {
     return !this.#access.enforced || this.#access.allowsMqtt(this.principal, 'read', mqttTopic, kafkaTopic);
+  }
+
+  readableParts(filter: string, kafkaTopic: string): ReadableParts | undefined {
+    return this.#access.readableParts(this.principal, filter, kafkaTopic);
   }
 
   /**
@@ -621,6 +636,12 @@ export class Session implements Recipient {
       return false;
     this.#outcomes.record(this, reason, message, origin, 0);
     return true;
+  }
+
+  /** Reports deleted records of which it is unknown whether they held messages for the client. */
+  noteUnknownLoss(): void {
+    this.hasUnknownLoss = this.perClient.hasUnknownSkips = true;
+    this.#counters.unknownLosses++;
   }
 
   /** Gives up messages whose records were not read. */

@@ -1,7 +1,7 @@
 // A shared subscription with connected members (section 4.8.2). Dispatchers treat it as one session with one cursor per
 // partition. It distributes messages round-robin and redelivers a departed member's unacknowledged QoS 1 messages.
 import { assert } from '../../../storage/base/assert.ts';
-import type { Hub, Principal } from '../../port/index.ts';
+import type { Hub, Principal, ReadableParts } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { readDelivered, tryReadDelivered } from '../persistence/resumption.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
@@ -148,6 +148,11 @@ export class SharedGroup extends Session implements LeaseOwner {
     this.#hasConnectedReader =
       !this.#options.hub.access.enforced || this.#members.some((member) => this.#isReader(member));
     return this.#hasConnectedReader || this.#options.hasOfflineReader(this.#members, mqttTopic, kafkaTopic);
+  }
+
+  /** The members' rules differ and change, so they narrow nothing. */
+  override readableParts(): ReadableParts | undefined {
+    return undefined;
   }
 
   /** The group keeps its position while no connected member may use its filter. */

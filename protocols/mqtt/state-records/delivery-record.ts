@@ -56,6 +56,8 @@ export interface StoredDelivery {
   /** In original send order. */
   readonly inFlight: readonly StoredInFlight[];
   readonly lostToRetention?: number;
+  /** Stored only with `cursors`. */
+  readonly hasUnknownLoss?: boolean;
   readonly checkpoint?: CheckpointReference | undefined;
 }
 
@@ -93,10 +95,13 @@ export function snapshotIdOf(value: Buffer): string {
 const IN_FLIGHT_FIELDS = 5;
 const EXPECTED_ACKS: readonly ExpectedAck[] = ['puback', 'pubrec', 'pubcomp'];
 
+/** A bit of the byte that announces the cursors. Releases before 0.7.0 only compare that byte with 0. */
+const UNKNOWN_LOSS = 2;
+
 export function encodeDelivery(delivery: StoredDelivery): Buffer {
   const writer = new RecordWriter();
   writer.byte(DELIVERY_VERSION);
-  writer.byte(delivery.cursors === undefined ? 0 : 1);
+  writer.byte(delivery.cursors === undefined ? 0 : 1 | (delivery.hasUnknownLoss ? UNKNOWN_LOSS : 0));
   const replayEnds = delivery.replayEnds?.map((end) => ({
     ...end,
     partition: end.partition + REPLAY_END_BIAS,
@@ -148,7 +153,8 @@ function isReplayEnd({ partition }: LogPosition): boolean {
 
 export function decodeDelivery(value: Buffer): StoredDelivery {
   const { parser } = openRecord(value, DELIVERY_VERSION);
-  const cursors = parser.byte() === 0 ? undefined : readPositions(parser);
+  const cursorFlags = parser.byte();
+  const cursors = cursorFlags === 0 ? undefined : readPositions(parser);
   const lastPacketId = parser.integer();
   const topicIds = readList(parser, 1, () => parser.topicId());
   const inFlight = readList(parser, IN_FLIGHT_FIELDS, () => {
@@ -179,6 +185,7 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
     }),
     lastPacketId,
     inFlight,
+    ...((cursorFlags & UNKNOWN_LOSS) !== 0 && { hasUnknownLoss: true }),
     ...(parser.remaining > 0 && { lostToRetention: parser.integer() }),
     ...(parser.remaining > 0 && {
       checkpoint: {

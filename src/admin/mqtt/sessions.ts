@@ -40,9 +40,12 @@ const sessionSchema = z
     ...itemSchema.shape,
     ...optionalQueueFields,
     lostToRetention: count.meta({
-      description:
-        'QoS 1 and 2 messages deleted before delivery, over the life of the session. An upper bound.',
+      description: 'QoS 1 and 2 messages deleted before delivery, over the life of the session.',
     }),
+    hasUnknownLoss: z
+      .boolean()
+      .optional()
+      .meta({ description: 'Whether other deleted records may have held messages for the session.' }),
     filters: z.array(subscriptionSchema),
     partitions: z.array(consumedPartitionSchema).meta({
       description:
@@ -93,6 +96,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
         ...toSessionItem(detail),
         ...queueItem(detail, request.query),
         lostToRetention: detail.lostToRetention,
+        hasUnknownLoss: detail.hasUnknownLoss === true,
         filters: detail.filters.map(subscriptionItem),
         partitions,
       };

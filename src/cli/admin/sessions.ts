@@ -23,6 +23,7 @@ interface SessionItem {
 
 interface Session extends SessionItem, QueueSize {
   readonly lostToRetention: number;
+  readonly hasUnknownLoss?: boolean;
   readonly filters: readonly Subscription[];
   readonly partitions: Parameters<typeof lagTable>[0];
 }
@@ -61,7 +62,7 @@ export function addSessionCommands(cli: CommandLine): void {
           [
             table(
               [...HEADINGS, 'LOST TO RETENTION', 'QUEUED'],
-              [[...sessionCells(session), session.lostToRetention, formatQueued(session)]],
+              [[...sessionCells(session), formatLost(session), formatQueued(session)]],
               columns,
             ),
             filterTable(session.filters, columns),
@@ -90,4 +91,9 @@ function sessionCells({
   inflight,
 }: SessionItem): readonly Cell[] {
   return [clientId, connected ? 'yes' : 'no', formatTimestamp(expiresAtMs), subscriptions, inflight];
+}
+
+function formatLost({ lostToRetention, hasUnknownLoss }: Session): number | string {
+  if (hasUnknownLoss !== true) return lostToRetention;
+  return lostToRetention === 0 ? 'unknown' : `at least ${lostToRetention}`;
 }

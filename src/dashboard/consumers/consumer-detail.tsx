@@ -125,11 +125,13 @@ function uncommittedNote({ uncommittedRecords }: Detail): string {
 }
 
 function LostToRetention({ id }: Pick<Consumer, 'id'>) {
-  const { data } = useApi<{ lostToRetention: number }>(path`mqtt/sessions/${id}`);
+  const { data } = useApi<{ lostToRetention: number; hasUnknownLoss?: boolean }>(path`mqtt/sessions/${id}`);
+  const count = data ? formatCount(data.lostToRetention) : '–';
+  const lowerBound = data?.lostToRetention ? `At least ${count}` : 'Unknown';
   return (
     <Stat
       label="Lost to retention"
-      value={data ? formatCount(data.lostToRetention) : '–'}
+      value={data?.hasUnknownLoss ? lowerBound : count}
       note="Messages deleted before delivery"
     />
   );

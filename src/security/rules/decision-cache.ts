@@ -14,9 +14,9 @@ export class DecisionCache<Value> {
     return this.#entries.get(principal)?.get(name);
   }
 
-  set(principal: Principal, name: string, value: Value): Value {
+  set(principal: Principal, name: string, value: Value, valueBytes = 0): Value {
     if (this.#bytes > BYTES_MAX) this.clear();
-    this.#bytes += ENTRY_BYTES + 2 * name.length;
+    this.#bytes += ENTRY_BYTES + 2 * name.length + valueBytes;
     this.#entries.set(principal, (this.#entries.get(principal) ?? new Map<string, Value>()).set(name, value));
     return value;
   }

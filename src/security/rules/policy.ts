@@ -18,6 +18,7 @@ import type {
   AccessRuleView,
   Operation,
   Principal,
+  ReadableParts,
   ResourceKind,
   Role,
 } from '../../../protocols/port/index.ts';
@@ -25,6 +26,7 @@ import { DELAY_TOPIC, DELAYED_PREFIX, parseDelayedName } from '../../../protocol
 import { isReservedTopicName } from '../../config/definitions/topic-names.ts';
 import { ClientIdRestrictions } from './client-ids.ts';
 import { hasExceptions, holds, overrides, type RankedRule } from './login-rules.ts';
+import { findReadableParts } from './readable-parts.ts';
 import { type Query, RuleSet } from './rule-set.ts';
 
 /** The rule or role that decides a request. Undefined means denial by default. */
@@ -198,6 +200,22 @@ export class Policy {
       return mqttRule ?? this.anyResource(query, 'topic', (name) => mayStore(name, pattern, rules));
     const verdicts = topics.map((name) => this.#byName(query, 'topic', name) ?? mqttRule);
     return verdicts.find(isAllowed) ?? verdicts[0];
+  }
+
+  /** See `Access.readableParts`. */
+  readableParts(principal: Principal, filter: string, kafkaTopic: string): ReadableParts | undefined {
+    if (this.roleOf(principal) === 'admin') return undefined;
+    if (!isAllowed(this.subscription(principal, filter))) return { filters: [filter], isExact: false };
+    const query: Query = { principal, operation: 'read' };
+    // There, the rules of other Kafka topics apply, or none.
+    if (kafkaTopic === OVERFLOW_TOPIC || isSystemTopic(filter)) {
+      const mayReadTopics = this.anyResource(query, 'topic') !== undefined;
+      const parts = findReadableParts(this.#rules, query, filter, mayReadTopics);
+      return { filters: parts?.filters ?? [filter], isExact: false };
+    }
+    const verdict = this.#byName(query, 'topic', kafkaTopic);
+    if (verdict !== undefined && !isAllowed(verdict)) return { filters: [], isExact: true };
+    return findReadableParts(this.#rules, query, filter, verdict !== undefined);
   }
 
   /**

@@ -4,12 +4,16 @@ import type {
   Access,
   Operation,
   Principal,
+  ReadableParts,
   RecordGuard,
   ResourceKind,
 } from '../../../protocols/port/index.ts';
+import { sum } from '../../../storage/base/sum.ts';
 import { DecisionCache } from './decision-cache.ts';
 import { isAllowed, type Policy } from './policy.ts';
 import { createRecordGuard, RECORD_FLAGS } from './record-guard.ts';
+
+const PART_BYTES = 64;
 
 interface RuleAccessOptions {
   /** Builds the policy from the current rules. Called on first use and on the first use after each change. */
@@ -35,6 +39,7 @@ export class RuleAccess implements Access {
   readonly #listeners = new Set<() => void>();
   readonly #topics = new DecisionCache<TopicDecisions>();
   readonly #mqttTopics = new DecisionCache<MqttDecisions>();
+  readonly #filters = new DecisionCache<{ readonly parts: ReadableParts | undefined }>();
   #policy: Policy | undefined;
   #version = 1;
 
@@ -57,6 +62,7 @@ export class RuleAccess implements Access {
     this.#policy = undefined;
     this.#topics.clear();
     this.#mqttTopics.clear();
+    this.#filters.clear();
     this.#version++;
     for (const listener of [...this.#listeners]) listener();
   }
@@ -111,6 +117,15 @@ export class RuleAccess implements Access {
     return isAllowed(
       this.policy.subscription(principal, isShared(filter) ? stripSharePrefix(filter) : filter, qos),
     );
+  }
+
+  readableParts(principal: Principal, filter: string, kafkaTopic: string): ReadableParts | undefined {
+    const key = `${kafkaTopic} ${filter}`;
+    const cached = this.#filters.get(principal, key);
+    if (cached !== undefined) return cached.parts;
+    const parts = this.policy.readableParts(principal, filter, kafkaTopic);
+    const bytes = sum(parts?.filters ?? [], ({ length }) => PART_BYTES + 2 * length);
+    return this.#filters.set(principal, key, { parts }, bytes).parts;
   }
 
   allowsClientId(principal: Principal, clientId: string): boolean {

@@ -1,0 +1,42 @@
+// Intersects a subscription's filter with the `mqtt` rules that allow reading.
+import { covers, intersection, intersects, type Pattern } from '../../../protocols/mapping/pattern.ts';
+import { filterPattern } from '../../../protocols/mapping/reach.ts';
+import type { ReadableParts } from '../../../protocols/port/index.ts';
+import type { Query, RuleSet } from './rule-set.ts';
+
+/** With more parts, the filter stays whole. */
+const PARTS_MAX = 32;
+
+/** See `Access.readableParts`. @param isTopicAllowed whether a role or a `topic` rule makes `mqtt` allow rules needless */
+export function findReadableParts(
+  rules: RuleSet,
+  query: Query,
+  filter: string,
+  isTopicAllowed: boolean,
+): ReadableParts | undefined {
+  const pattern = filterPattern(filter);
+  const hasDenials = (part: string) =>
+    rules.byFilter(query, 'deny', part, (name) => intersects(filterPattern(name), filterPattern(part))) !==
+    undefined;
+  if (
+    isTopicAllowed ||
+    rules.byFilter(query, 'allow', filter, (name) => covers(filterPattern(name), pattern))
+  )
+    return hasDenials(filter) ? { filters: [filter], isExact: false } : undefined;
+  const parts = new Set<string>();
+  let isExact = true;
+  rules.byFilter(query, 'allow', filter, (name, { from }) => {
+    const part = intersection(filterPattern(name), pattern);
+    if (part === undefined) return false;
+    // The search checks a rule's address only after this condition.
+    isExact &&= from === undefined;
+    return parts.add(filterOf(part)).size > PARTS_MAX;
+  });
+  if (parts.size > PARTS_MAX) return { filters: [filter], isExact: false };
+  return { filters: [...parts], isExact: isExact && ![...parts].some(hasDenials) };
+}
+
+function filterOf({ levels, hasMultiLevelWildcard }: Pattern): string {
+  const texts = levels.map((level) => (level.kind === 'literal' ? level.text : '+'));
+  return (hasMultiLevelWildcard ? [...texts, '#'] : texts).join('/');
+}
