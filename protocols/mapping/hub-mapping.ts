@@ -63,6 +63,12 @@ export class HubMapping implements Mapping {
   }
 
   get routing(): string {
+    const { routing } = this.mappings;
+    return JSON.stringify({ ...routing, rules: routing.rules.map(({ declaredAt: _, ...rule }) => rule) });
+  }
+
+  /** The {@link routing} under which releases before 0.7.0 stored their caches. It has the rules' line numbers. @internal */
+  get legacyRouting(): string {
     return JSON.stringify(this.mappings.routing);
   }
 

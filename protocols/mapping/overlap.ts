@@ -10,6 +10,8 @@ import { isSystemTopic } from './topic-filter.ts';
 
 /** A Kafka topic name of this length may have been truncated and hashed, so it cannot be mapped back. */
 const TRUNCATED_NAME_LENGTH = 249;
+/** Truncation leaves this much of a name unchanged. */
+const PREFIX_LENGTH_MAX = 200;
 /** Covers the only system topics that are stored. A bridge's name may span several levels. */
 const BRIDGE_STATE_TOPICS = filterPattern('$SYS/broker/connection/+/+/#');
 
@@ -56,13 +58,31 @@ export function kafkaTopicsOf(filter: Pattern, rules: readonly CompiledRule[]): 
 function singleMappedTopic(filter: Pattern, rule: CompiledRule): string | undefined {
   if (!covers(rule.pattern, filter)) return undefined;
   // A name that depends on a wildcard changes when the wildcards are filled in differently.
-  const [firstTopic, secondTopic] = ['x', 'y'].map((filler) => {
-    const levels = filter.levels.map((level) => (level.kind === 'literal' ? level.text : filler));
-    if (filter.hasMultiLevelWildcard) levels.push(filler);
-    const captures = rule.captures(levels);
-    return captures && rule.kafkaTopicOf(levels.join('/'), captures);
-  });
-  return firstTopic === secondTopic ? firstTopic : undefined;
+  const topic = sampleMappedTopic(filter, rule, 'x');
+  return topic === sampleMappedTopic(filter, rule, 'y') ? topic : undefined;
+}
+
+/** A prefix, which may be empty, of all the Kafka topics that the rules assign a filter's messages to. */
+export function kafkaTopicPrefixOf(filter: Pattern, rules: readonly CompiledRule[]): string {
+  const [rule, ...others] = rules.filter(({ pattern }) => intersects(pattern, filter));
+  if (!rule?.namesTopic || !covers(rule.pattern, filter) || others.some(({ isDownlink }) => isDownlink))
+    return '';
+  const [first = '', ...names] = [
+    sampleMappedTopic(filter, rule, 'x'),
+    sampleMappedTopic(filter, rule, 'y'),
+    sampleMappedTopic({ ...filter, hasMultiLevelWildcard: false }, rule, ''),
+  ];
+  let length = 0;
+  while (length < PREFIX_LENGTH_MAX && names.every((name) => name?.[length] === first[length])) length++;
+  return first.slice(0, length);
+}
+
+/** The Kafka topic of the match that has `filler` for each wildcard. */
+function sampleMappedTopic(filter: Pattern, rule: CompiledRule, filler: string): string | undefined {
+  const levels = filter.levels.map((level) => (level.kind === 'literal' ? level.text : filler));
+  if (filter.hasMultiLevelWildcard) levels.push(filler);
+  const captures = rule.captures(levels);
+  return captures && rule.kafkaTopicOf(levels.join('/'), captures);
 }
 
 function ruleMayStore(kafkaTopic: string, filter: Pattern, compiled: CompiledRule): boolean {

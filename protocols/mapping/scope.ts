@@ -1,7 +1,7 @@
 // A scope is the set of Kafka topics that some MQTT filters can reach. It may be too wide, but never too narrow.
 import type { Partition, Topics, TopicView } from '../port/index.ts';
 import type { Mappings } from './mappings.ts';
-import { kafkaTopicsOf, mapsTo } from './overlap.ts';
+import { kafkaTopicPrefixOf, kafkaTopicsOf, mapsTo } from './overlap.ts';
 import { covers, type Pattern } from './pattern.ts';
 import { filterPattern } from './reach.ts';
 import type { Redirects } from './redirects.ts';
@@ -124,7 +124,9 @@ class Reach {
   #addMapped(filter: Pattern, rules: readonly CompiledRule[], appliesTo: (name: string) => boolean): void {
     const test = (name: string): boolean => appliesTo(name) && mapsTo(name, filter, rules);
     const candidates = kafkaTopicsOf(filter, rules);
-    if (candidates === undefined) this.#tests.push(test);
-    else for (const name of candidates) if (test(name)) this.#names.add(name);
+    if (candidates === undefined) {
+      const prefix = kafkaTopicPrefixOf(filter, rules);
+      this.#tests.push((name) => name.startsWith(prefix) && test(name));
+    } else for (const name of candidates) if (test(name)) this.#names.add(name);
   }
 }

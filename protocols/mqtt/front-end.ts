@@ -396,7 +396,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       topics,
       userOf: (id) =>
         clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.connections[0]?.user,
-      refreshOffsets: () => hub.cluster.multiNode?.dataPlane.refreshOffsets(),
+      refreshOffsets: (scope) => hub.cluster.multiNode?.dataPlane.refreshScope(scope),
     });
     return {
       hub,

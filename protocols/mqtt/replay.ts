@@ -2,6 +2,7 @@
 // The start is `earliest`, `latest`, an offset, a timestamp (epoch milliseconds or ISO 8601) or a duration before now.
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import { parseTimeSpec } from '../../storage/base/time-spec.ts';
+import type { Scope } from '../mapping/scopes.ts';
 import type { Hub, Partition } from '../port/index.ts';
 
 export const FROM_PROPERTY = 'polylog.from';
@@ -38,22 +39,22 @@ export function splitReplayFilter(filter: string): {
   return { filter: filter.slice(end + 1), from: filter.slice(FILTER_PREFIX.length, end) };
 }
 
-/** Resolves the start to an offset in every partition. Rejects if a log cannot be read. */
-export async function replayOffsets(hub: Hub, start: ReplayStart): Promise<Map<Partition, number>> {
+/** Resolves the start to an offset in every partition of the scope. Rejects if a log cannot be read. */
+export async function replayOffsets(
+  hub: Hub,
+  start: ReplayStart,
+  scope: Scope,
+): Promise<Map<Partition, number>> {
   if (start.timeMs !== undefined && start.isLocal) {
     hub.log.warn('mqtt-replay-zone-assumed', { readAs: new Date(start.timeMs).toISOString() });
   }
-  const partitions = hub.topics
-    .list()
-    .filter(({ internal }) => !internal)
-    .flatMap((topic) => topic.partitions);
-  const entries = await mapConcurrently(partitions, CONCURRENT_LOOKUPS_MAX, async (partition) => {
-    return [
-      partition,
-      Math.max(await resolveStartOffset(partition, start), partition.logStartOffset),
-    ] as const;
-  });
-  return new Map(entries);
+  const offsets = new Map<Partition, number>();
+  // The scope can widen during the lookups.
+  for (let due = scope.partitions; due.length > 0; due = scope.partitions.filter((log) => !offsets.has(log)))
+    await mapConcurrently(due, CONCURRENT_LOOKUPS_MAX, async (partition) => {
+      offsets.set(partition, Math.max(await resolveStartOffset(partition, start), partition.logStartOffset));
+    });
+  return offsets;
 }
 
 async function resolveStartOffset(partition: Partition, start: ReplayStart): Promise<number> {

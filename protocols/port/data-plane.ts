@@ -42,6 +42,8 @@ export interface DataPlane {
    * @returns the partitions that are offline or whose leader did not answer within a few seconds
    */
   refreshOffsets(topic?: string): Promise<readonly Partition[]>;
+  /** Like {@link refreshOffsets}, for the partitions that a scope has once the metadata is current. @internal */
+  refreshScope(scope: { readonly partitions: readonly Partition[] }): Promise<readonly Partition[]>;
 
   /** @internal Orders the next write, which must follow synchronously, after this node's pending writes to a partition. */
   orderNextAfter(partition: Partition): void;

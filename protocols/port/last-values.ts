@@ -55,8 +55,9 @@ export interface MqttLastValues {
   /**
    * Brings the index up to date with every acknowledged write, and waits for that for a few seconds at most. Call it
    * once before the {@link find} calls of a request. Never rejects.
+   * @param filter limits the wait and the result to the Kafka topics that it can reach
    */
-  refresh(): Promise<LastValuesGap | undefined>;
+  refresh(filter?: string): Promise<LastValuesGap | undefined>;
   /**
    * Returns up to `limit` values without reading the log. They are sorted level by level, so a topic directly precedes
    * those below it. Compaction may have removed a value's record, which only {@link read} detects.

@@ -44,9 +44,10 @@ export class OpenSpanBudget {
     this.#charges.delete(span);
   }
 
-  /** Stores the spans with at least this much of the log, largest first. */
-  async storeAll(logBytesMin: number): Promise<void> {
+  /** Stores the spans with at least this much of the log, largest first, and then the `others`. */
+  async storeAll(logBytesMin: number, others: readonly OpenSpan[] = []): Promise<void> {
     for (const charge of this.#largestFirst()) if (charge.logBytes >= logBytesMin) await charge.store();
+    for (const span of others) await this.#charges.get(span)?.store();
   }
 
   async #storeLargest(): Promise<void> {

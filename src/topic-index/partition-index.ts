@@ -1,6 +1,6 @@
 // The spans of one partition: loading, building, storing and expiring them. An instance is valid for one opened log and
 // one version of the mapping.
-import { randomBytes } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import type { Partition, RecordRange } from '../../protocols/port/index.ts';
 import { assert } from '../../storage/base/assert.ts';
 import { partitionPoint } from '../../storage/base/binary-search.ts';
@@ -46,6 +46,8 @@ interface Manifest {
 /** The manifest's name, which also starts the names of the partition's other rows. */
 export const manifestName = ({ topicId, partition }: Pick<Partition, 'topicId' | 'partition'>) =>
   `${topicId} ${partition} `;
+
+export const hashRouting = (routing: string): string => createHash('sha256').update(routing).digest('base64');
 
 const isStored = (span: Span): span is StoredSpan => !(span instanceof OpenSpan);
 
@@ -102,6 +104,13 @@ export class PartitionIndex {
 
   get storedBytes(): number {
     return sum(this.#spans.filter(isStored), ({ bytes }) => bytes);
+  }
+
+  /** The open spans that could not be built again, because some of their records are deleted. */
+  get irreplaceableSpans(): OpenSpan[] {
+    return this.#spans
+      .filter((span) => span instanceof OpenSpan)
+      .filter(({ from }) => from < this.partition.logStartOffset);
   }
 
   /** The last span that starts at or before the offset, and the one after it. */
@@ -193,9 +202,8 @@ export class PartitionIndex {
     const row = await store.find(name);
     const manifest = row === undefined ? undefined : (JSON.parse(row) as Manifest);
     if (manifest !== undefined && READABLE_VERSIONS.includes(manifest.version)) {
-      const spans = manifest.spans.filter(
-        ({ usesRouting }) => !usesRouting || manifest.routing === this.routing,
-      );
+      const hasSameRouting = manifest.routing === this.routing || (await this.#upgradeRouting(manifest));
+      const spans = manifest.spans.filter(({ usesRouting }) => !usesRouting || hasSameRouting);
       // Two logs with the same batch at an offset are equal before it, so one anchor proves all earlier spans.
       while (spans.length > 0 && !(await reads.run(() => this.#matchesLog(spans.at(-1)!)))) spans.pop();
       if (this.#isClosed) return;
@@ -206,6 +214,15 @@ export class PartitionIndex {
       this.#spans = [...kept];
     } else if (manifest !== undefined && !this.#isClosed) await store.clear(name);
     this.#isLoaded = true;
+  }
+
+  /** Returns whether an older release stored the manifest under the present rules, and if so renames its routing. */
+  async #upgradeRouting(manifest: Manifest): Promise<boolean> {
+    const { hub, store, onStoreError } = this.#context;
+    if (this.#isClosed || manifest.routing !== hashRouting(hub.mapping.legacyRouting)) return false;
+    const upgraded = JSON.stringify({ ...manifest, routing: this.routing });
+    await store.write([[manifestName(this.partition), upgraded]]).catch(onStoreError);
+    return true;
   }
 
   async #matchesLog({ to, anchor }: StoredSpan): Promise<boolean> {

@@ -1,5 +1,4 @@
 // Implements the port's `TopicIndex`, and owns the database and the indexes of the partitions. See README.md.
-import { createHash } from 'node:crypto';
 import type {
   MetricSink,
   Partition,
@@ -17,7 +16,7 @@ import { errorCodeOf } from '../../storage/index.ts';
 import { type IndexHost, isRemote, type LocalPartition } from './context.ts';
 import { Follower, SMALL_LOG_BYTES } from './follower.ts';
 import { OPEN_SPANS_BYTES, OpenSpanBudget } from './open-span-budget.ts';
-import { manifestName, PartitionIndex } from './partition-index.ts';
+import { hashRouting, manifestName, PartitionIndex } from './partition-index.ts';
 import { IndexQuery, type QueryContext } from './query.ts';
 import { RemoteIndex } from './remote.ts';
 import { type DatabaseSource, RowStore } from './row-store.ts';
@@ -160,7 +159,8 @@ export class HubTopicIndex implements TopicIndex {
     this.#sweepTimer?.cancel();
     this.#follower?.close();
     for (const unsubscribe of this.#subscriptions) unsubscribe?.();
-    await withDeadline(clock, CLOSE_WAIT_MS, budget.storeAll(SMALL_LOG_BYTES));
+    const irreplaceable = [...this.#partitions.values()].flatMap((index) => index.irreplaceableSpans);
+    await withDeadline(clock, CLOSE_WAIT_MS, budget.storeAll(SMALL_LOG_BYTES, irreplaceable));
     for (const partition of this.#partitions.keys()) this.#forget(partition);
     await store.close().catch((error: unknown) => this.#report(error));
   }
@@ -189,8 +189,7 @@ export class HubTopicIndex implements TopicIndex {
   #routingHash(): string {
     const { mapping } = this.#hub;
     const { version } = mapping.mappings;
-    if (this.#routing?.version !== version)
-      this.#routing = { version, hash: createHash('sha256').update(mapping.routing).digest('base64') };
+    if (this.#routing?.version !== version) this.#routing = { version, hash: hashRouting(mapping.routing) };
     return this.#routing.hash;
   }
 

@@ -1,6 +1,8 @@
 // SUBSCRIBE (section 3.8). Unless it requests a replay, a subscription receives exactly the records that become
 // readable after this packet is handled.
 
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import {
   isShared,
   levelCount,
@@ -55,7 +57,7 @@ export const subscribeHandler: PacketHandler = {
     // A message that this client has just retained must reach the subscription as retained, not as live.
     if (client.publishes.hasRetained) return client.publishes.settled();
     const repeated = repeatedFilters(client, packet);
-    const preparing = refreshOffsets(client, repeated.size > 0) ?? prepare(client, packet);
+    const preparing = refreshOffsets(client, packet, repeated.size > 0) ?? prepare(client, packet);
     if (preparing !== undefined) return preparing;
     const added: AddedFilters = {
       filters: new Set(),
@@ -121,7 +123,7 @@ function sendRetained(
   repeated: ReadonlySet<string>,
 ): void {
   context.sys.sendCurrent(session, requests);
-  const { isSettled } = context.retained;
+  const isSettled = context.retained.isSettled(scopeOf(context, requests));
   // For a repeated filter, the index has every message from before this packet, and later ones come from the log.
   const due = requests.filter(
     ({ filter, isLast }) =>
@@ -208,16 +210,27 @@ function withBridgeOptions(packet: ReplayablePacket): ReplayablePacket {
   return { ...packet, requests };
 }
 
+function scopeOf({ hub, options }: Context, requests: readonly { readonly filter: string }[]): Scope {
+  return mappingOf(hub).scopes.of(
+    requests.flatMap(({ filter }) => (exceedsLimits(filter, options) ? [] : filter)),
+  );
+}
+
 const refreshedClients = new WeakSet<ConnectedClient>();
 
 /**
- * In a cluster, defers the packet until this node knows of every acknowledged message, so that none counts as new.
+ * In a cluster, defers the packet until this node knows of every acknowledged message in its scope, so that none counts as new.
  * A single node waits only for the retained index, and only if `needsIndex` is set.
  */
-function refreshOffsets(client: ConnectedClient, needsIndex: boolean): undefined | Promise<void> {
+function refreshOffsets(
+  client: ConnectedClient,
+  { requests }: SubscribePacket,
+  needsIndex: boolean,
+): undefined | Promise<void> {
   if (refreshedClients.has(client)) return undefined;
   const { retained } = client.context;
-  const refresh = retained.prepareSubscription() ?? (needsIndex ? retained.settled() : undefined);
+  const scope = scopeOf(client.context, requests);
+  const refresh = retained.prepareSubscription(scope) ?? (needsIndex ? retained.settled(scope) : undefined);
   return refresh?.then(() => void refreshedClients.add(client));
 }
 
@@ -231,7 +244,7 @@ interface PreparationResult {
 }
 const preparationByClient = new WeakMap<ConnectedClient, PreparationResult>();
 
-/** Distinct replay starts in one portion of a packet. Each is looked up in every partition. */
+/** Distinct replay starts in one portion of a packet. Each is looked up in every partition of its scope. */
 const REPLAY_STARTS_MAX = 64;
 
 /** Defers the packet to look up replay offsets and to store shared groups, which must be on disk before SUBACK. */
@@ -264,7 +277,11 @@ function prepare(client: ConnectedClient, { requests }: ReplayablePacket): undef
   }
   if (starts.size === 0 && groupWrites.length === 0 && queueJoins.size === 0) return undefined;
   const offsetLookups = [...starts].map(async ([from, start]) => {
-    const offsets = await replayOffsets(hub, start).catch((error: unknown) => {
+    const scope = scopeOf(
+      client.context,
+      requests.filter((request) => request.from === from),
+    );
+    const offsets = await replayOffsets(hub, start, scope).catch((error: unknown) => {
       hub.log.error('mqtt-replay-failed', { clientId: client.session.clientId, error });
       return undefined;
     });
@@ -454,10 +471,7 @@ function lastValueStarts(
   filter: string,
 ): Map<Partition, number> | undefined {
   if (session.subscriptions.has(filter) || context.mappings.rules.length === 0) return undefined;
-  const partitions = context.hub.topics
-    .list()
-    .flatMap(({ internal, partitions }) => (internal ? [] : partitions));
-  const open = partitions.filter(
+  const open = scopeOf(context, [{ filter }]).partitions.filter(
     (partition) => partition.lastStableOffset < readableEndOf(partition, context.mappings),
   );
   return open.length === 0

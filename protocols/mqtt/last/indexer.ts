@@ -71,9 +71,9 @@ export class Indexer {
   }
 
   /** The offsets up to which records are committed now. */
-  ends(): Map<Partition, number> {
+  ends(partitions: Iterable<Partition> = this.#followers.keys()): Map<Partition, number> {
     const ends = new Map<Partition, number>();
-    for (const partition of this.#followers.keys()) ends.set(partition, partition.lastStableOffset);
+    for (const partition of partitions) ends.set(partition, partition.lastStableOffset);
     return ends;
   }
 

@@ -46,12 +46,12 @@ export class LastDelivery {
     this.#hasRetained = hasRetained;
     this.#context = context;
     this.#request = request;
-    this.#cut = context.lastValues.openCut(session.owner);
+    this.#cut = context.lastValues.openCut(session.owner, request.filter);
   }
 
   /** Continues for the session's next connection. */
   reopen({ owner }: Session): void {
-    this.#cut ??= this.#context.lastValues.openCut(owner);
+    this.#cut ??= this.#context.lastValues.openCut(owner, this.#request.filter);
     this.#giveUpAtMs = undefined;
   }
 
@@ -67,7 +67,7 @@ export class LastDelivery {
       if (!this.#isSubscribed(session)) return;
       // The new cut may have records that are also due as live messages, which `#deliver` leaves out.
       this.close();
-      this.#cut = this.#context.lastValues.openCut(session.owner);
+      this.#cut = this.#context.lastValues.openCut(session.owner, this.#request.filter);
     }
   }
 

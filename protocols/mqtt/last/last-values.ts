@@ -3,6 +3,8 @@ import { FairShare } from '../../../storage/base/fair-share.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import type {
   Hub,
   LastValue,
@@ -35,7 +37,7 @@ export interface LastValuesOptions extends Pick<IndexOptions, 'mappings' | 'user
   readonly options: MqttOptions;
   readonly topics: RecordTopics<Session>;
   /** Waits until this node knows of every acknowledged write. Resolves with the partitions for which that failed. */
-  refreshOffsets(): Promise<readonly Partition[]> | undefined;
+  refreshOffsets(scope: Scope): Promise<readonly Partition[]> | undefined;
 }
 
 /** The values at one moment. */
@@ -118,19 +120,20 @@ export class LastValues implements MqttLastValues {
       sink.add('mqtt_last_values_partial', Number(gap === reason), { reason });
   }
 
-  async refresh(): Promise<LastValuesGap | undefined> {
-    const unconfirmed = (await this.#options.refreshOffsets()) ?? [];
+  async refresh(filter = '#'): Promise<LastValuesGap | undefined> {
+    const scope = this.#scopeOf(filter);
+    const unconfirmed = (await this.#options.refreshOffsets(scope)) ?? [];
     const indexer = this.#indexer;
     if (indexer === undefined) return undefined;
     const isRead = await withDeadline(
       this.#options.hub.clock,
       REFRESH_WAIT_MS,
-      indexer.reach(indexer.ends()),
+      indexer.reach(indexer.ends(scope.partitions)),
     );
     if (isRead === 'deadline' || indexer !== this.#indexer)
       return unconfirmed.length > 0 ? 'unavailable' : 'indexing';
-    const isClosed = [...indexer.index.sources.keys()].some(({ openError }) => openError !== undefined);
-    return !isRead || isClosed || unconfirmed.length > 0 ? 'unavailable' : this.#omissions();
+    const isClosed = scope.partitions.some(({ openError }) => openError !== undefined);
+    return !isRead || isClosed || unconfirmed.length > 0 ? 'unavailable' : this.#omissions(scope);
   }
 
   find({ principal, search, isCancelled, ...query }: LastValueQuery): Promise<LastValue[]> {
@@ -200,11 +203,11 @@ export class LastValues implements MqttLastValues {
     return this.#cutBytes.refusal(owner, count * this.#bytesPerCut()) === undefined;
   }
 
-  /** Opens a view of the values that are committed now. Undefined while the index is off. */
-  openCut(owner: Owner): OpenCut | undefined {
+  /** Opens a view of the filter's values that are committed now. Undefined while the index is off. */
+  openCut(owner: Owner, filter: string): OpenCut | undefined {
     const indexer = this.#indexer;
     if (indexer === undefined) return undefined;
-    const cut = indexer.index.cuts.open(indexer.ends());
+    const cut = indexer.index.cuts.open(indexer.ends(this.#scopeOf(filter).partitions));
     const bytes = this.#bytesPerCut();
     this.#cutBytes.take(owner, bytes);
     const leaderless = [...cut.ends.keys()].filter(({ hasKnownEnd }) => !hasKnownEnd);
@@ -224,9 +227,13 @@ export class LastValues implements MqttLastValues {
     return CUT_BYTES + CUT_PARTITION_BYTES * (this.#indexer?.index.sources.size ?? 0);
   }
 
-  #omissions(): 'memory-limit' | undefined {
+  #scopeOf(filter: string): Scope {
+    return mappingOf(this.#options.hub).scopes.of([filter]);
+  }
+
+  #omissions(scope?: Scope): 'memory-limit' | undefined {
     for (const source of this.#indexer?.index.sources.values() ?? [])
-      if (source.hasOmissions) return 'memory-limit';
+      if (source.hasOmissions && scope?.has(source.partition) !== false) return 'memory-limit';
     return undefined;
   }
 }

@@ -348,7 +348,7 @@ export class SessionStore {
       cursors,
       lostToRetention,
       hasUnknownLoss: stored.delivery.hasUnknownLoss,
-      owner: stored.session.owner,
+      owner: this.index.get(clientId)?.owner,
       inflight: inFlight.length,
       inFlight,
       replayEnds,

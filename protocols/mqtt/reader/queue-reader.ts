@@ -229,7 +229,9 @@ export class QueueReader {
       : isReplay && this.#subscriber.subscriptions.has('#');
     // A window ends with the offline records, so that one selection applies to all of it.
     const to = isLive ? end : Math.min(end, liveStart);
-    const scans = isDense && !isDeleted && !search.isNarrowed(source.partition);
+    // The dispatcher's count includes the messages that only other devices may read.
+    const mayBeSparse = to - offset > NEARBY_OFFSETS && search.isNarrowed(source.partition);
+    const scans = isDense && !isDeleted && !mayBeSparse;
     const found = scans ? search.scan(offset, to) : search.find(source.partition, offset, to);
     if (found instanceof Promise) {
       cursor.lookup = found.then((window) => {

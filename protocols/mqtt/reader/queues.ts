@@ -95,10 +95,12 @@ export class Queues {
     return { subscriber: session, cursors, limits: this.limitsOf(session) };
   }
 
-  /** @param principal the user whose access rules apply; without it, every message counts as readable */
-  ofStored(clientId: string, stored: StoredQueue, principal = stored.owner): Queue {
+  /** @param owner the user whose access rules apply; without it, every message counts as readable */
+  ofStored(clientId: string, stored: StoredQueue, owner = stored.owner): Queue {
     const { hub, settings } = this.#options;
     const bridge = settings.bridges.find(({ name }) => clientId === BRIDGE_CLIENT_ID_PREFIX + name);
+    // A stored owner does not say that it was in this process, where no rule applies.
+    const principal = bridge === undefined ? owner : undefined;
     const subscriptions = new Map<string, StartedSubscription>();
     for (const subscription of stored.subscriptions) {
       const offsets = this.#byPartition(subscription.starts);

@@ -1,4 +1,6 @@
 // The interface and checkpoints of retained indexing, which standalone/ and cluster/retained/ implement.
+
+import type { Scope } from '../../mapping/scopes.ts';
 import type { AppendRejected, Hub, Partition, Published } from '../../port/index.ts';
 import { encodePosition, positionKey } from './retained-record.ts';
 import type { RetainedChange, RetainedTable } from './retained-table.ts';
@@ -21,12 +23,12 @@ export interface IndexingOptions {
 /** Brings the logs' retained records into the index. No promise rejects. */
 export interface RetainedIndexing {
   start(): Promise<void>;
-  /** Whether the index is known to have caught up with the logs. */
-  readonly isSettled: boolean;
-  settled(): Promise<unknown> | undefined;
+  /** Whether the index is known to have caught up with the scope's logs. */
+  isSettled(scope: Scope): boolean;
+  settled(scope: Scope): Promise<unknown> | undefined;
   /** See {@link RetainedMessages.prepareSubscription}. */
-  prepare?(): Promise<void>;
-  backlog(): IndexBacklog | undefined;
+  prepare?(scope: Scope): Promise<void>;
+  backlog(scope: Scope): IndexBacklog | undefined;
   /** Whether the source's log cannot be read and may hold newer messages than the index. */
   isOutdated?(source: SourcePartition): boolean;
   /** Resolves when the index reflects a committed record, and will after a crash. */

@@ -1,6 +1,7 @@
 // Finds in-flight messages in the retained table, which keeps a message after its source record has been deleted.
 
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub } from '../../port/index.ts';
 import type { InFlightCopies } from '../persistence/resumption.ts';
@@ -54,7 +55,7 @@ export class RetainedCopies implements InFlightCopies {
     const session = this.#session;
     const wanted = new Set(this.#inFlight.map(keyOf));
     const topics = new Map<string, RetainedTopic>();
-    await retained.prepareSubscription();
+    await retained.prepareSubscription(mappingOf(this.#options.hub).scopes.of(session.subscriptions.keys()));
     for (const filter of session.subscriptions.keys()) {
       if (isShared(filter)) continue;
       for (const walk = retained.walk(filter); !walk.ended && wanted.size > 0 && !session.closed; ) {

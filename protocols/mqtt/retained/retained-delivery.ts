@@ -66,7 +66,7 @@ export class RetainedDelivery implements RetainedSender {
   add(requests: readonly RetainedRequest[]): void {
     for (const request of requests) {
       if (!request.isLast && !this.#mayMatch(request)) continue;
-      const snapshot = this.#options.retained.snapshot();
+      const snapshot = this.#options.retained.snapshot(request.filter);
       const last = this.#openLastValues(request);
       this.#filterQueue.push({ request, cursor: undefined, snapshot, unsent: [], last });
     }
@@ -100,7 +100,8 @@ export class RetainedDelivery implements RetainedSender {
     this.#options.session.retained = this;
     this.#sendLoop = savedProgress.then((progress) => {
       for (const filterProgress of progress) {
-        if (filterProgress.cursor === undefined) filterProgress.snapshot = this.#options.retained.snapshot();
+        if (filterProgress.cursor === undefined)
+          filterProgress.snapshot = this.#options.retained.snapshot(filterProgress.request.filter);
         filterProgress.last?.reopen(this.#options.session);
       }
       this.#filterQueue = [...progress, ...this.#filterQueue];
@@ -132,7 +133,7 @@ export class RetainedDelivery implements RetainedSender {
   /** Returns false only if the filter certainly matches nothing. */
   #mayMatch({ filter }: RetainedRequest): boolean {
     const { retained } = this.#options;
-    return !retained.isSettled || mayHaveMatch(filter, retained);
+    return !retained.isSettled(retained.scopeOf(filter)) || mayHaveMatch(filter, retained);
   }
 
   #start(): void {

@@ -5,6 +5,8 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { ShortageReserve } from '../../../storage/base/shortage-reserve.ts';
 import { correctedMs } from '../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../access/owners.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import type {
   AppendRejected,
   Hub,
@@ -258,22 +260,26 @@ export class RetainedMessages {
   }
 
   /** Resolves when the index has caught up with the logs. Returns undefined if it already has. */
-  settled(): Promise<unknown> | undefined {
-    return this.#indexing.settled();
+  settled(scope = this.scopeOf('#')): Promise<unknown> | undefined {
+    return this.#indexing.settled(scope);
   }
 
-  get isSettled(): boolean {
-    return this.#indexing.isSettled;
+  isSettled(scope: Scope): boolean {
+    return this.#indexing.isSettled(scope);
   }
 
-  /** In a cluster, waits until this node's offsets and index include every message acknowledged on any node. */
-  prepareSubscription(): Promise<void> | undefined {
-    return this.#indexing.prepare?.();
+  scopeOf(filter: string): Scope {
+    return mappingOf(this.#hub).scopes.of([filter]);
   }
 
-  /** Opens a view of the messages that are readable in the log now. The caller must close it. */
-  snapshot(): RetainedSnapshot {
-    return this.#table.snapshots.open(this.#indexing.backlog());
+  /** In a cluster, waits until this node's offsets and index include every acknowledged message of the scope. */
+  prepareSubscription(scope: Scope): Promise<void> | undefined {
+    return this.#indexing.prepare?.(scope);
+  }
+
+  /** Opens a view of the filter's messages that are readable in the log now. The caller must close it. */
+  snapshot(filter: string): RetainedSnapshot {
+    return this.#table.snapshots.open(this.#indexing.backlog(this.scopeOf(filter)));
   }
 
   /** Topics that match a filter, exact or with wildcards. */

@@ -2,6 +2,7 @@
 // shutdown, which bounds the log that crash recovery reads again. A message that replaces another is written to the
 // table only by the next checkpoint. Until then its source record is the durable copy, and must not be removed.
 import { CoalescedWork } from '../../../storage/base/coalesced-work.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import type { AppendRejected, Hub, Partition, Published, Timer, TopicView } from '../../port/index.ts';
 import {
   CHECKPOINT_BYTES,
@@ -90,24 +91,28 @@ export class RetainedTailers implements RetainedIndexing {
     return this.#tailers.get(partition)?.waitForOffset(offset) ?? Promise.resolve({});
   }
 
-  get isSettled(): boolean {
-    return this.settled() === undefined;
+  isSettled(scope: Scope): boolean {
+    return this.settled(scope) === undefined;
   }
 
-  /** Resolves when all tailers have caught up. Returns undefined if they already have. */
-  settled(): Promise<unknown> | undefined {
-    return this.#awaitLagging((tailer) => tailer.settled());
+  /** Resolves when the scope's tailers, or all, have caught up. Returns undefined if they already have. */
+  settled(scope?: Scope): Promise<unknown> | undefined {
+    return this.#awaitLagging(scope, (tailer) => tailer.settled());
   }
 
-  #awaitLagging(wait: (tailer: RetainedTailer) => Promise<unknown>): Promise<unknown> | undefined {
+  #awaitLagging(
+    scope: Scope | undefined,
+    wait: (tailer: RetainedTailer) => Promise<unknown>,
+  ): Promise<unknown> | undefined {
     const catchUps: Promise<unknown>[] = [];
-    for (const tailer of this.#laggingTailers) if (tailer.isBehind) catchUps.push(wait(tailer));
+    for (const tailer of this.#laggingTailers)
+      if (tailer.isBehind && scope?.has(tailer.partition) !== false) catchUps.push(wait(tailer));
     return catchUps.length === 0 ? undefined : Promise.all(catchUps);
   }
 
   /** Returns undefined if the index is current. */
-  backlog(): IndexBacklog | undefined {
-    const settled = this.#awaitLagging((tailer) => tailer.settledAfterRetry());
+  backlog(scope: Scope): IndexBacklog | undefined {
+    const settled = this.#awaitLagging(scope, (tailer) => tailer.settledAfterRetry());
     if (settled === undefined && this.#stalePartitions.size + this.#unrecoveredSources.size === 0)
       return undefined;
     const endOffsets = new Map<SourcePartition, number>();

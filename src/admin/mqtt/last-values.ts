@@ -96,7 +96,7 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
       const quota = admitRead(target.hub, principal);
       const release = requests.acquire(principal);
       try {
-        const gap = await lastValues.refresh();
+        const gap = await lastValues.refresh(filter);
         const isCancelled = () => reply.raw.destroyed;
         const found = await lastValues.find({ ...names, filter, principal, limit: limit + 1, isCancelled });
         let page = withinPageSize(found.slice(0, limit));

@@ -101,7 +101,7 @@ export async function readTopicLevel(
   }
 
   const { lastValues } = messaging;
-  const gap = lastValues.isEnabled ? await lastValues.refresh() : undefined;
+  const gap = lastValues.isEnabled ? await lastValues.refresh(`${prefix}#`) : undefined;
   const isIndexed = lastValues.isEnabled && (await addLastValues()) && gap === undefined;
 
   let retainedTopics = 0;

@@ -91,7 +91,12 @@ export class PrometheusCall {
     const lastValues = messaging?.lastValues;
     const [selector] = selectors;
     const isSimple = selectors.length === 1 && selector?.filters.length === 1 && !selector.restrictsFields;
-    if (!isSimple || selector.isEmpty || !lastValues?.isEnabled || (await lastValues.refresh()) !== undefined)
+    if (
+      !isSimple ||
+      selector.isEmpty ||
+      !lastValues?.isEnabled ||
+      (await lastValues.refresh(selector.filters[0])) !== undefined
+    )
       return undefined;
     const values = await lastValues.find({
       filter: selector.filters[0]!,

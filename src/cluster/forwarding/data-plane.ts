@@ -138,6 +138,10 @@ export class ClusterDataPlane implements DataPlane {
     return this.#refresh.run(topic);
   }
 
+  refreshScope(scope: { readonly partitions: readonly Partition[] }): Promise<readonly Partition[]> {
+    return this.#refresh.runFor(scope);
+  }
+
   orderNextAfter(partition: Partition): void {
     const forwarder = proxyOf(partition)?.forwarder;
     this.#services.rounds.predecessor = forwarder?.hasPendingWrites ? forwarder : undefined;

@@ -17,13 +17,15 @@ interface RefreshParts {
   proxyOf(partition: Partition): PartitionProxy | undefined;
 }
 
+/** A topic or a scope. */
+type PartitionGroup = Pick<TopicView, 'partitions'>;
 type Refresh = CoalescedWork<readonly Partition[]>;
 
 export class OffsetRefresh {
   readonly #context: ForwardingContext;
   readonly #parts: RefreshParts;
   readonly #ofAllTopics: Refresh;
-  readonly #byTopic = new WeakMap<TopicView, Refresh>();
+  readonly #byGroup = new WeakMap<PartitionGroup, Refresh>();
   /** The leader epoch in which a partition last timed out. Until it answers again, it delays a refresh only briefly. */
   readonly #timedOutEpochs = new WeakMap<PartitionProxy, number>();
   #isEtcdReachable = true;
@@ -42,8 +44,7 @@ export class OffsetRefresh {
     if (name === undefined) return this.#ofAllTopics.run();
     const topic = this.#parts.topics.get(name);
     if (topic === undefined) return [];
-    const refresh = this.#byTopic.get(topic) ?? new CoalescedWork(() => this.#refresh(topic.partitions));
-    this.#byTopic.set(topic, refresh);
+    const refresh = this.#refreshOf(topic);
     if (isSynced || !topic.internal) return refresh.run();
     const confirmedEnds = await Promise.all(
       topic.partitions.map((partition) => this.#parts.proxyOf(partition)?.commitTail(0)),
@@ -52,6 +53,18 @@ export class OffsetRefresh {
     return topic.partitions.filter(
       (partition, index) => confirmedEnds[index] === undefined || stale.includes(partition),
     );
+  }
+
+  /** See {@link DataPlane.refreshScope}. */
+  async runFor(scope: PartitionGroup): Promise<readonly Partition[]> {
+    await this.#syncMetadata();
+    return this.#refreshOf(scope).run();
+  }
+
+  #refreshOf(group: PartitionGroup): Refresh {
+    const refresh = this.#byGroup.get(group) ?? new CoalescedWork(() => this.#refresh(group.partitions));
+    this.#byGroup.set(group, refresh);
+    return refresh;
   }
 
   /** Returns whether the metadata is current. While etcd is down, readers should not each wait for its timeout. */

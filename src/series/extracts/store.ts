@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import type { Hub, Partition, Timer } from '../../../protocols/port/index.ts';
 import type { SegmentView } from '../../../storage/base/log-types.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
@@ -68,13 +69,18 @@ export class ExtractStore {
    * Compaction changes a segment's size, and truncation the leader epoch of the records that follow it.
    */
   validate(log: Partition, segments: readonly SegmentView[]): Map<string, SegmentView> {
-    const routing = createHash('sha256').update(`${FORMAT_VERSION} ${this.#hub.mapping.routing}`);
+    const { routing, legacyRouting } = mappingOf(this.#hub);
+    const hashes = [...new Set([routing, legacyRouting])].map((text) =>
+      createHash('sha256').update(`${FORMAT_VERSION} ${text}`),
+    );
+    const usedKeys = new Set(Array.from(this.of(log), ({ segmentKey }) => segmentKey));
     const closed = new Map<string, SegmentView>();
     // The segments are the leader's, but each replica is compacted at its own time.
     for (const segment of this.isCompacted(log) && !log.isLeader ? [] : segments) {
       const { active, baseOffset, endOffset, leaderEpoch, byteSize } = segment;
-      const hash = routing.copy().update(`${baseOffset} ${endOffset} ${leaderEpoch} ${byteSize}`);
-      if (!active) closed.set(hash.digest('hex').slice(0, 24), segment);
+      const identity = `${baseOffset} ${endOffset} ${leaderEpoch} ${byteSize}`;
+      const keys = hashes.map((hash) => hash.copy().update(identity).digest('hex').slice(0, 24));
+      if (!active) closed.set(keys.find((key) => usedKeys.has(key)) ?? keys[0]!, segment);
     }
     for (const extract of [...this.of(log)])
       if (!closed.has(extract.segmentKey) || extract.start < log.logStartOffset) this.delete(extract);

@@ -106,6 +106,7 @@ const RULE_SETS: Parameters<typeof mappingRule>[0][][] = [
   [],
   [{ match: '#', preset: 'dotted' }],
   [{ match: '#', topic: 'b' }],
+  [{ match: 'a/#', topic: 'x.{mqttTopic}.y' }],
   [{ match: 'a/#', preset: 'dotted', escape: 'minimal' }],
   [{ match: 'a/{id}/b', topic: 'c', key: '{id}' }],
   [{ match: '{id}/b', topic: 'c', key: '{id}' }],

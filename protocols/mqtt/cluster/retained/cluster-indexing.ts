@@ -3,6 +3,7 @@
 import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import type { Scope } from '../../../mapping/scopes.ts';
 import type { AppendRejected, Hub, MultiNode, Partition, Published, TopicView } from '../../../port/index.ts';
 import { checkpointRecord, type IndexingOptions, type RetainedIndexing } from '../../retained/indexing.ts';
 import { RETAINED_TABLE, type RetainedChange, type RetainedTable } from '../../retained/retained-table.ts';
@@ -40,7 +41,8 @@ export class ClusterIndexing implements RetainedIndexing {
   readonly #table: RetainedTable;
   readonly #writes: ForwardedWrites;
   readonly #tailers: LeaderTailers;
-  readonly #catchUps = new CoalescedWork(() => this.#catchUp());
+  readonly #catchUps = new WeakMap<Scope, CoalescedWork<void>>();
+  readonly #tableRefreshes = new CoalescedWork(() => this.#refreshTable());
   /** The function that stops listening to each partition. */
   readonly #watched = new Map<Partition, () => void>();
   /** The partitions that have advanced since the index last included them. */
@@ -75,8 +77,8 @@ export class ClusterIndexing implements RetainedIndexing {
     await this.#multiNode.dataPlane.refreshOffsets();
   }
 
-  get isSettled(): boolean {
-    return this.#prepared !== undefined && this.#advanced.size === 0;
+  isSettled(scope: Scope): boolean {
+    return this.#prepared !== undefined && this.#advancedIn(scope).length === 0;
   }
 
   /** The record is committed, so it will be retained even if this fails. */
@@ -91,20 +93,23 @@ export class ClusterIndexing implements RetainedIndexing {
     return endOffset === undefined ? NOT_RETAINED : this.waitForOffset(partition, endOffset - 1);
   }
 
-  async settled(): Promise<void> {
-    this.#unavailable = new Set(await this.#multiNode.dataPlane.refreshOffsets());
-    await this.#catchUps.run();
+  async settled(scope: Scope): Promise<void> {
+    const unavailable = await this.#multiNode.dataPlane.refreshScope(scope);
+    const others = [...this.#unavailable].filter((partition) => !partition.deleted && !scope.has(partition));
+    this.#unavailable = new Set([...others, ...unavailable]);
+    await this.#catchUp(scope);
   }
 
   /**
    * The index can get ahead of the offsets at which the subscription will start. An open snapshot keeps the values that
    * are replaced meanwhile, so that the subscriber does not receive a newer value before older ones.
    */
-  async prepare(): Promise<void> {
-    const prepared = { version: this.#table.index.version };
-    const indexed = this.settled();
+  async prepare(scope: Scope): Promise<void> {
+    const { version } = this.#table.index;
+    const indexed = this.settled(scope);
     const snapshot = this.#table.snapshots.open({ endOffsets: new Map(), indexed });
     await indexed;
+    const prepared = { version: Math.min(version, this.#prepared?.version ?? version) };
     this.#prepared = prepared;
     void nextTurn().then(() => {
       snapshot.close();
@@ -112,7 +117,7 @@ export class ClusterIndexing implements RetainedIndexing {
     });
   }
 
-  backlog(): IndexBacklog {
+  backlog(scope: Scope): IndexBacklog {
     const { topics } = this.#hub;
     const unavailable = this.#unavailable;
     const unconfirmedAtStart = this.#unconfirmed;
@@ -128,7 +133,7 @@ export class ClusterIndexing implements RetainedIndexing {
     };
     return {
       endOffsets: { get },
-      indexed: this.isSettled ? undefined : this.#catchUps.run(),
+      indexed: this.isSettled(scope) ? undefined : this.#catchUp(scope),
       version: this.#prepared?.version,
       isWithheld: (statePartition) => this.#unconfirmed.includes(statePartition),
       mayBeStale: ({ statePartition }) => unconfirmedAtStart.includes(statePartition),
@@ -173,16 +178,34 @@ export class ClusterIndexing implements RetainedIndexing {
     void this.#table.writeInternal(sources.map((source) => checkpointRecord(source, null)));
   }
 
+  #advancedIn(scope: Scope): Partition[] {
+    if (scope.isEverything) return [...this.#advanced];
+    return scope.partitions.filter((partition) => this.#advanced.has(partition));
+  }
+
+  #catchUp(scope: Scope): Promise<void> {
+    const work = this.#catchUps.get(scope) ?? new CoalescedWork(() => this.#indexChanges(scope));
+    this.#catchUps.set(scope, work);
+    return work.run();
+  }
+
   /** Indexes the changes below the high watermarks that this node knows. Those of an unavailable partition stay pending. */
-  async #catchUp(): Promise<void> {
-    const { clock, topics, log } = this.#hub;
+  async #indexChanges(scope: Scope): Promise<void> {
+    const { clock } = this.#hub;
     const deadlineMs = clock.monotonic() + READER_TIMEOUT_MS;
     const copiedEnds = new Map<Partition, number>();
-    await mapConcurrently([...this.#advanced], CONCURRENT_WAITS_MAX, async (partition) => {
+    await mapConcurrently(this.#advancedIn(scope), CONCURRENT_WAITS_MAX, async (partition) => {
       const { highWatermark } = partition;
       const result = await this.#askLeader(partition, undefined, deadlineMs - clock.monotonic());
       if (result !== undefined && result.refused === undefined) copiedEnds.set(partition, highWatermark);
     });
+    await this.#tableRefreshes.run();
+    for (const [partition, end] of copiedEnds)
+      if (partition.highWatermark === end) this.#advanced.delete(partition);
+  }
+
+  async #refreshTable(): Promise<void> {
+    const { topics, log } = this.#hub;
     const stale = await this.#multiNode.dataPlane.refreshOffsets(RETAINED_TABLE);
     const unconfirmed: number[] = [];
     for (const handle of topics.get(RETAINED_TABLE)!.partitions) {
@@ -192,8 +215,6 @@ export class ClusterIndexing implements RetainedIndexing {
     if (unconfirmed.length > this.#unconfirmed.length)
       log.warn('mqtt-retained-withheld', { partitions: unconfirmed });
     this.#unconfirmed = unconfirmed;
-    for (const [partition, end] of copiedEnds)
-      if (partition.highWatermark === end) this.#advanced.delete(partition);
   }
 
   #askLeader(handle: Partition, offset: number | undefined, timeoutMs: number): Promise<Result | undefined> {

@@ -4,6 +4,7 @@ import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { ownerOf } from '../../../access/owners.ts';
 import { isDeleted } from '../../../access/principals.ts';
+import { mappingOf } from '../../../mapping/hub-mapping.ts';
 import type { PeerIdentity, Principal, Timer } from '../../../port/index.ts';
 import { SharedGroups, type SharedGroupsOptions } from '../../share/share-groups.ts';
 import type { ClusterSessions } from '../sessions/cluster-sessions.ts';
@@ -44,7 +45,8 @@ export class ShareCoordinator {
     const { hub, sessions } = this.#options;
     // A group whose last session has just ended must not pass its backlog to a new member.
     await withDeadline(hub.clock, VERIFY_WAIT_MS, this.#verifying);
-    if (!this.groups.has(filter)) await sessions.multiNode.dataPlane.refreshOffsets();
+    if (!this.groups.has(filter))
+      await sessions.multiNode.dataPlane.refreshScope(mappingOf(hub).scopes.of([filter]));
     if (this.#isClosed) return undefined;
     const owner = ownerOf(hub.access, body.principal);
     if (this.groups.isFull(filter, owner)) return 'full';

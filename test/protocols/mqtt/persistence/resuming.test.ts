@@ -1,5 +1,6 @@
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
+import { INDEX_DELAY_MS } from '../../../../src/topic-index/follower.ts';
 import type { Connected } from '../../../helpers/mqtt-operations.ts';
 import { publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
@@ -259,6 +260,8 @@ describe('a session backlog', () => {
     await broker.hub.produce('t', { value: 'before' });
     await createOfflineSession(broker, '#');
     for (const value of ['1', '2', '3']) await broker.hub.produce('t', { value });
+    broker.hub.clock.advance(INDEX_DELAY_MS);
+    await broker.hub.topicIndex.caughtUp();
     await broker.hub.topics.partition('t', 0)?.deleteRecords(3);
     const client = await connectPersistent(broker);
     const first = await client.expect('publish');

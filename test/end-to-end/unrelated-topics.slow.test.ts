@@ -1,0 +1,285 @@
+// A pump subscribes only to its own commands. Nothing else in the hub may cost it work, or show in its counts.
+import { mkdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
+import { RetainedTailer } from '../../protocols/mqtt/retained/tailer.ts';
+import { IndexQuery } from '../../src/topic-index/query.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { type Connected, connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
+import { type SecureHub, startSecureHub } from '../helpers/secure-hub.ts';
+import { withShippedSettings } from '../helpers/shipped-config.ts';
+import { unmount } from '../helpers/volume-pool.ts';
+import { listeners, produceTo, rule } from '../protocols/mapping/hub-fixture.ts';
+import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { acknowledge, commandSite, PATIENT } from './commands-fixture.ts';
+
+vi.setConfig({ testTimeout: 120_000 });
+
+const PASSWORD = 'correct horse battery';
+const allow = (user: string, operation: string, resource: string) =>
+  `[[access]]\nuser = "${user}"\nallow = ["${operation}"]\n${resource}\n`;
+const SETTINGS = withShippedSettings(`
+[mqtt]
+last_values = true
+[topics]
+state_partitions = 1
+[[volume]]
+name = "cold"
+path = "cold"
+[[topic]]
+name = "commands"
+partitions = 2
+`);
+const OPEN = `${SETTINGS}\n${listeners('kafka', 'http', 'mqtt')}`;
+const SECURED = `${OPEN.replaceAll('anonymous = true', 'anonymous = true\nauth = ["plain"]')}
+[[user]]
+name = "operator"
+password = "${PASSWORD}"
+role = "admin"
+[[user]]
+name = "pump"
+password = "${PASSWORD}"
+${allow('ANONYMOUS', 'all', 'topic = "*"')}${allow('pump', 'read', 'mqtt = "commands/{client_id}/#"')}`;
+
+let directory: ReturnType<typeof temporaryDirectory>;
+let node: SecureHub;
+let isSecured: boolean;
+
+beforeEach(() => {
+  directory = temporaryDirectory();
+  mkdirSync(join(directory.path, 'cold'));
+});
+
+afterEach(async () => {
+  vi.restoreAllMocks();
+  await node.stop();
+  directory.remove();
+});
+
+async function start(toml = OPEN): Promise<void> {
+  isSecured = toml.includes('[[user]]');
+  node = await startSecureHub(toml, { directory: directory.path });
+  const config = { 'polylog.volumes': 'cold' };
+  await node.hub.topics.create({ name: 'orders', partitions: 1, replicationFactor: 1, config });
+}
+
+async function restart(toml = OPEN, whileStopped = () => {}): Promise<void> {
+  await node.stop();
+  whileStopped();
+  node = await startSecureHub(toml, { directory: directory.path });
+}
+
+const site = () =>
+  commandSite(
+    {
+      kafkaPort: node.port('kafka'),
+      mqttPort: node.port('mqtt'),
+      adminUrl: `http://127.0.0.1:${node.port('http')}`,
+    },
+    isSecured ? PASSWORD : undefined,
+  );
+const pump = () =>
+  site().device('pump', {
+    ...PERSISTENT,
+    ...(isSecured && { username: 'pump', password: Buffer.from(PASSWORD) }),
+  });
+const session = () => site().api('mqtt/sessions/pump');
+const logOf = (topic: string) => node.hub.topics.partition(topic, 0)!;
+const overtakings = () => node.logged.filter((line) => line.includes('-overtaken'));
+const removeIndex = () =>
+  rmSync(join(directory.path, 'data', 'topic-index'), { recursive: true, force: true });
+const skippedOf = async (client: Connected) =>
+  (await message(client)).properties?.userProperties?.['polylog.skipped'];
+const others = (count: number) => Array.from({ length: count }, (_, id) => `commands/d${id}/set`);
+
+async function sleep(...filters: string[]): Promise<void> {
+  const client = await pump();
+  await subscribe(client, ...filters);
+  await leave(client);
+}
+
+/** Appends one batch, as a Kafka producer does. */
+async function append(topic: string, keys: string[], payload = 'x'): Promise<void> {
+  const value = Buffer.from(payload);
+  await logOf(topic).append({ acks: 'flushed' }, (writer) => {
+    for (const key of keys) {
+      writer.startRecord(Date.now(), Buffer.from(key), 0, key.length, 0);
+      writer.endRecord(value, 0, value.length, null);
+    }
+  }).acknowledged;
+}
+
+function indexMetric(wanted: string): number {
+  const add = vi.fn();
+  node.hub.topicIndex.collectMetrics({ add } as never);
+  return add.mock.calls.find(([name]) => name === wanted)![1];
+}
+
+const indexed = () => expect.poll(() => indexMetric('topic_index_lag_records'), PATIENT).toBe(0);
+
+async function expire(topic: string): Promise<void> {
+  await indexed();
+  await logOf(topic).deleteRecords(logOf(topic).highWatermark);
+}
+
+it('neither searches nor counts the deleted records of another topic', async () => {
+  await start();
+  await sleep('commands/pump/#');
+  await append('orders', others(100));
+  await expire('orders');
+  await append('commands', ['commands/pump/set']);
+  await restart(OPEN, removeIndex);
+  const find = vi.spyOn(IndexQuery.prototype, 'find');
+  expect(await session()).toMatchObject({ lostToRetention: 0, hasUnknownLoss: false });
+  expect(await skippedOf(await pump())).toBeUndefined();
+  expect(overtakings()).toEqual([]);
+  expect(new Set(find.mock.calls.map(([{ topic }]) => topic))).toEqual(new Set(['commands']));
+});
+
+it("counts its own deleted commands among the fleet's, across a restart", async () => {
+  await start();
+  await sleep('commands/pump/#');
+  await append('commands', [...others(100), 'commands/pump/set']);
+  await expire('commands');
+  await append('commands', ['commands/pump/set']);
+  await restart();
+  expect(await session()).toMatchObject({ lostToRetention: 1, hasUnknownLoss: false });
+  expect(await skippedOf(await pump())).toBe('1');
+});
+
+it('says "unknown", warns and remembers it if nothing describes the deleted commands', async () => {
+  await start();
+  await sleep('commands/pump/#');
+  await append('commands', others(100));
+  await expire('commands');
+  await append('commands', ['commands/pump/set']);
+  await restart(OPEN, removeIndex);
+  expect(await session()).toMatchObject({ lostToRetention: 0, hasUnknownLoss: true });
+  const client = await pump();
+  expect(await skippedOf(client)).toBe('unknown');
+  expect(overtakings()).toEqual([expect.stringMatching(/commands.*unknown/)]);
+  const metrics = await (await fetch(`http://127.0.0.1:${node.port('http')}/metrics`)).text();
+  expect(metrics).toMatch(/mqtt_unknown_losses_total 1$/m);
+  expect(metrics).toMatch(/dropped_total\{.*reason="retention".*\} 0$/m);
+  await leave(client);
+  expect((await site().run('sessions show pump')).out).toContain('unknown');
+});
+
+it('finds the first redirected record of a topic, and none from before its subscription', async () => {
+  await start();
+  const redirect = (topic: string, payload: string) =>
+    produceTo(node.port('kafka'), { topic, headers: { 'mqtt.topic': 'commands/pump/set' } }, payload);
+  await produceTo(node.port('kafka'), { topic: 'plans', key: 'pump' }, 'too early');
+  await sleep('commands/pump/#');
+  await redirect('orders', 'redirected');
+  await redirect('created', 'new topic');
+  await restart(OPEN + rule('commands/{id}/plan', { topic: 'plans', key: '{id}' }));
+  await produceTo(node.port('kafka'), { topic: 'plans', key: 'pump' }, 'new rule');
+  const client = await pump();
+  for (const payload of ['redirected', 'new topic', 'new rule'])
+    expect(await acknowledge(client)).toBe(payload);
+});
+
+it.each(['while it runs', 'at its start'])(
+  "replays and sends last values if a hub loses another topic's volume %s",
+  async (when) => {
+    await start();
+    await append('orders', others(10));
+    await append('commands', ['commands/pump/set'], 'open');
+    const lose = () => void unmount(join(directory.path, 'cold'));
+    if (when === 'at its start') await restart(OPEN, lose);
+    else lose();
+    await node.broker.reconfigure(node.broker.config);
+    const lookUp = vi.spyOn(logOf('orders'), 'offsetForTime');
+    for (const filter of ['$replay/-1h/commands/#', '$last/commands/#']) {
+      const client = await connect(node.port('mqtt'));
+      expect(await subscribe(client, filter)).toEqual([1]);
+      expect(await acknowledge(client)).toBe('open');
+    }
+    expect(lookUp).not.toHaveBeenCalled();
+    expect(node.logged.filter((line) => line.includes('mqtt-last-values-not-sent'))).toEqual([]);
+    expect(await site().api('mqtt/last-values?filter=commands/%23')).toMatchObject({ isPartial: false });
+    expect(await site().api('mqtt/last-values?filter=orders/%23')).toMatchObject({ isPartial: true });
+  },
+);
+
+it("gets its retained message while another topic's are still being indexed", async () => {
+  await start();
+  const sender = await connect(node.port('mqtt'));
+  await publish(sender, 'commands/pump/set', { retain: true, payload: 'open' });
+  // Only a read that never ends is left to the tailer.
+  vi.spyOn(logOf('orders') as never, 'readCached').mockReturnValue(undefined as never);
+  const held = new Promise<never>((resolve) =>
+    onTestFinished(() => resolve({ refused: 'storage', message: '' } as never)),
+  );
+  const read = vi.spyOn(logOf('orders'), 'read').mockReturnValue(held);
+  await publish(sender, 'orders/1', { retain: true, qos: 0 });
+  await expect.poll(() => read.mock.calls.length, PATIENT).toBeGreaterThan(0);
+  const waits = vi.spyOn(RetainedTailer.prototype, 'settledAfterRetry');
+  const client = await pump();
+  await subscribe(client, 'commands/pump/#');
+  expect(await acknowledge(client)).toBe('open');
+  expect(waits).not.toHaveBeenCalled();
+  await subscribe(client, 'orders/#');
+  expect(waits).toHaveBeenCalledOnce();
+});
+
+it('keeps its index at the upgrade, and when a comment moves a mapping rule', async () => {
+  const mapping = rule('valve/{id}', { topic: 'commands', key: '{id}' });
+  const older = vi.spyOn(HubMapping.prototype, 'routing', 'get').mockImplementation(function (
+    this: HubMapping,
+  ) {
+    return this.legacyRouting;
+  });
+  await start(OPEN + mapping);
+  expect(node.hub.mapping.routing).toContain('declaredAt');
+  await sleep('valve/pump');
+  for (const topic of ['orders', 'commands']) await append(topic, [...others(2000), 'pump'], 'x'.repeat(100));
+  await indexed();
+  for (const comment of ['', '# The valves\n']) {
+    await restart(OPEN + comment + mapping, () => older.mockRestore());
+    await expect.poll(session, PATIENT).toMatchObject({ queued: 1, queuedIsEstimate: false });
+    await indexed();
+    expect(indexMetric('topic_index_read_bytes_total')).toBe(0);
+  }
+});
+
+it('counts, lists and reads only its own branch of a wide filter', async () => {
+  await start(SECURED);
+  await sleep('commands/+/set');
+  await append('commands', others(50));
+  await expire('commands');
+  await append('commands', ['commands/pump/set'], 'open');
+  for (let batch = 0; batch < 20; batch++) await append('commands', others(100));
+  await expect
+    .poll(session, PATIENT)
+    .toMatchObject({ queued: 1, queuedIsEstimate: false, lostToRetention: 0, hasUnknownLoss: false });
+  const listed = () => site().lines('devices messages pump -o json');
+  await expect.poll(listed, PATIENT).toMatchObject([{ mqttTopic: 'commands/pump/set', state: 'queued' }]);
+
+  const checks = vi.spyOn(node.hub.access, 'allowsMqtt');
+  const client = await pump();
+  expect(await acknowledge(client)).toBe('open');
+  await append('commands', ['commands/pump/set'], 'close');
+  expect(await acknowledge(client)).toBe('close');
+  expect(checks.mock.calls.length).toBeLessThan(10);
+
+  await append('commands', [...others(100), 'commands/pump/set']);
+  await acknowledge(client);
+  await expect.poll(listed, PATIENT).toMatchObject(Array(3).fill({ state: 'acknowledged' }));
+});
+
+it('keeps the queue of a wide filter while its only rule is missing, and lists the denied command', async () => {
+  await start(SECURED);
+  await sleep('commands/+/set');
+  await node.reload(SECURED.replace('commands/{client_id}/#', 'other/#'));
+  await append('commands', ['commands/pump/set'], 'open');
+  await expect
+    .poll(() => site().lines('devices messages pump -o json'), PATIENT)
+    .toMatchObject([{ reason: 'not-authorized' }]);
+  const client = await pump();
+  await expect.poll(() => node.logged.join(), PATIENT).toContain('mqtt-delivery-held');
+  await node.reload(SECURED);
+  expect(await acknowledge(client)).toBe('open');
+});

@@ -1,0 +1,90 @@
+// Node 1 leads the commands and the redirecting topics, the device is on node 2, and node 3 leads an unrelated topic.
+import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
+import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
+import { acknowledge, PATIENT } from '../../end-to-end/commands-fixture.ts';
+import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
+import { connect, subscribe } from '../../helpers/mqtt-operations.ts';
+import { listeners, produceTo } from '../../protocols/mapping/hub-fixture.ts';
+import { leave, PERSISTENT } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
+
+vi.setConfig({ testTimeout: 60_000, hookTimeout: 120_000 });
+
+let cluster: TestCluster;
+const hubOf = (nodeId: number) => cluster.node(nodeId).broker.hub;
+const scope = () => mappingOf(hubOf(2)).scopes.of(['commands/pump']);
+const redirect = (topic: string) =>
+  produceTo(cluster.node(1).kafkaPort, { topic, headers: { 'mqtt.topic': 'commands/pump' } }, topic);
+
+beforeAll(async () => {
+  cluster = await startCluster({ toml: listeners('mqtt') });
+  for (const [name, leader] of Object.entries({ commands: 1, first: 1, second: 1, orders: 3 }))
+    await hubOf(1).topics.create({
+      name,
+      partitions: 1,
+      replicationFactor: 1,
+      assignments: [[leader]],
+      config: {},
+    });
+  await cluster.settled();
+});
+afterEach(() => {
+  vi.restoreAllMocks();
+  for (const { etcd } of cluster.nodes) etcd.heal();
+});
+afterAll(() => cluster.stop());
+
+it('subscribes without asking about a topic outside the scope', async () => {
+  for (const topic of ['commands', 'orders'])
+    await produceTo(cluster.leaderOf(topic).kafkaPort, { topic }, 'x');
+  const { dataPlane } = hubOf(2).cluster.multiNode!;
+  await dataPlane.refreshOffsets();
+  const asked = vi.spyOn(dataPlane, 'askLeader');
+  const refreshed = vi.spyOn(dataPlane, 'refreshScope');
+  await subscribe(await connect(cluster.node(2).mqttPort), 'commands/valve');
+  const topics = asked.mock.calls.map(([{ topic }]) => topic);
+  expect(topics.filter((topic) => !topic.startsWith('__'))).toEqual(['commands']);
+  expect(refreshed.mock.calls.map(([{ partitions }]) => partitions.map(({ topic }) => topic))).toEqual([
+    ['commands'],
+  ]);
+});
+
+it('widens the scopes of other nodes before it acknowledges a redirect, although their watch lags', async () => {
+  const device = await connect(cluster.node(2).mqttPort, { clientId: 'pump', ...PERSISTENT });
+  await subscribe(device, 'commands/pump');
+  await leave(device);
+  vi.spyOn(mappingOf(hubOf(2)).scopes, 'observe').mockReturnValue();
+  Object.assign(cluster.node(2).etcd, { areWatchesStalled: true, areReadsLost: true });
+  expect(scope().has({ topic: 'first' })).toBe(false);
+  expect(await redirect('first')).toBe(0);
+  expect(scope().partitions.map(({ topic }) => topic)).toEqual(['commands', 'first']);
+  cluster.node(2).etcd.heal();
+  expect(
+    await acknowledge(await connect(cluster.node(2).mqttPort, { clientId: 'pump', ...PERSISTENT })),
+  ).toBe('first');
+});
+
+it('stores the redirect of a node that cannot write to etcd', async () => {
+  cluster.node(1).etcd.faultOf = () => 'lost-request';
+  expect(await redirect('second')).toBe(0);
+  const key = `${hubOf(1).topics.get('second')!.topicId}/record:commands`;
+  await expect.poll(() => [...cluster.etcd.entries.keys()].join(), PATIENT).toContain(key);
+});
+
+it('has every topic in scope while a node of an older release runs', async () => {
+  const key = [...cluster.etcd.entries.keys()].find((name) => /\/nodes?\/3$/.test(name))!;
+  const current = cluster.etcd.entries.get(key)!.value!;
+  for (const value of [JSON.stringify({ ...JSON.parse(current), featureLevel: 6 }), current]) {
+    cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [] });
+    await hubOf(2).cluster.sync();
+    expect(scope().isEverything).toBe(value !== current);
+  }
+});
+
+it('has every topic in scope once its lease has run out', () => {
+  expect(scope().isEverything).toBe(false);
+  const { leaseTtlMs } = hubOf(2).cluster.multiNode!;
+  const clock = vi.spyOn(cluster.clock, 'monotonic').mockReturnValue(cluster.clock.monotonic() + leaseTtlMs);
+  const { isEverything } = scope();
+  clock.mockRestore();
+  expect(isEverything).toBe(true);
+});
