@@ -1,6 +1,7 @@
 // Store options and their defaults.
 
 import type { Clock, Logger, Random } from './base/environment.ts';
+import { FULL_COMPACTION_MAP_BYTES, FULL_TAIL_CACHE_BYTES } from './base/memory-budget.ts';
 import type { FileSystem } from './files/file-system.ts';
 import type { FormatFeature } from './files/format-features.ts';
 import type { IndexDatabase } from './indexes/database.ts';
@@ -79,7 +80,7 @@ export interface LogStoreOptions {
 
 export const STORE_DEFAULTS = {
   indexIntervalBytes: 4 * 1024,
-  tailCacheBytes: 40 * 1024 * 1024,
+  tailCacheBytes: FULL_TAIL_CACHE_BYTES,
   checkpointBytes: 64 * 1024 * 1024,
   flushTimeoutMs: 30_000,
   flushLingerMs: 0,
@@ -91,7 +92,7 @@ export const STORE_DEFAULTS = {
   producersMax: 100_000,
   producerExpirationMs: 24 * 3_600_000,
   checkIntervalMs: 300_000,
-  compactionMapBytes: 32 * 1024 * 1024,
+  compactionMapBytes: FULL_COMPACTION_MAP_BYTES,
   compactionBytesPerSecond: 64 * 1024 * 1024,
   compression: 'none',
   compressionBlockBytes: 64 * 1024,

@@ -1,7 +1,10 @@
 // The `[storage]` section: its schema and resolved form.
 import * as z from 'zod';
-import { scaleToMemory } from '../../storage/base/memory-budget.ts';
-import { STORE_DEFAULTS } from '../../storage/store-options.ts';
+import {
+  FULL_COMPACTION_MAP_BYTES,
+  FULL_TAIL_CACHE_BYTES,
+  scaleToMemory,
+} from '../../storage/base/memory-budget.ts';
 import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 
@@ -100,7 +103,7 @@ export const storageSchema = z
 
 /** In whole MiB. */
 export function defaultTailCacheBytes({ totalBytes }: AvailableMemory): number {
-  return Math.ceil(scaleToMemory(STORE_DEFAULTS.tailCacheBytes, totalBytes) / MIB) * MIB;
+  return Math.ceil(scaleToMemory(FULL_TAIL_CACHE_BYTES, totalBytes) / MIB) * MIB;
 }
 
 /** The log store's options. `flush_messages` and `flush_interval` become topic defaults instead. */
@@ -120,6 +123,6 @@ export function resolveStorage(storage: z.output<typeof storageSchema>, memory: 
     checkpointBytes: storage.checkpoint_size,
     indexIntervalBytes: storage.index_interval_size,
     tailCacheBytes: storage.tail_cache_size ?? defaultTailCacheBytes(memory),
-    compactionMapBytes: scaleToMemory(STORE_DEFAULTS.compactionMapBytes, memory.totalBytes),
+    compactionMapBytes: scaleToMemory(FULL_COMPACTION_MAP_BYTES, memory.totalBytes),
   };
 }

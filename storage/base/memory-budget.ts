@@ -10,6 +10,8 @@ const BUDGET_BYTES_MIN = 64 * MEBIBYTE;
 const BUDGET_BYTES_MAX = 2048 * MEBIBYTE;
 /** With less memory, caches and the buffers of background work shrink in proportion. */
 const FULL_SIZE_MEMORY_BYTES = 640 * MEBIBYTE;
+export const FULL_TAIL_CACHE_BYTES = 40 * MEBIBYTE;
+export const FULL_COMPACTION_MAP_BYTES = 32 * MEBIBYTE;
 
 /** The state of the whole process, whose separate limits add up to more than its memory. */
 export interface MemoryPressure {

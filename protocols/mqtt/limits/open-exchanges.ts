@@ -7,9 +7,6 @@ import type { ConnectedClient } from '../client.ts';
 
 /** A session remembers this many of the exchanges that a later one has overtaken. */
 export const OVERTAKEN_EXCHANGES_MAX = 1024;
-const UNPACED_EXCHANGES_MAX = 4096;
-/** About 700 KB a second. */
-const WRITTEN_EXCHANGES_PER_MS = 30;
 
 /** The newest publish of each client that has had more open exchanges than the limit. */
 const newestPacketIds = new WeakMap<ConnectedClient, number>();
@@ -34,9 +31,4 @@ export function forgetOvertaken(client: ConnectedClient, releasedId: number): vo
     durable?.recordPubrel(packetId);
   }
   client.context.hub.log.warn('mqtt-exchanges-forgotten', { clientId, count: forgotten.length });
-}
-
-/** The pause after a write of this many open exchanges, in which a backlog's further releases gather. */
-export function writePauseMs(openCount: number): number {
-  return Math.max(0, openCount - UNPACED_EXCHANGES_MAX) / WRITTEN_EXCHANGES_PER_MS;
 }

@@ -5,7 +5,6 @@ import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import { writePauseMs } from '../limits/open-exchanges.ts';
 import type { SentPosition, Session, SessionPersistence } from '../session/session.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-record.ts';
@@ -13,7 +12,7 @@ import { byTopicPartition, type LogPosition, mergePositions } from '../state-rec
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
-import type { ReceivedState } from './received-state.ts';
+import { type ReceivedState, writePauseMs } from './received-state.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 

@@ -15,6 +15,15 @@ export interface ReceivedState extends ReceivedTracker {
   snapshot(): StoredReceived;
 }
 
+const UNPACED_EXCHANGES_MAX = 4096;
+/** About 700 KB a second. */
+const WRITTEN_EXCHANGES_PER_MS = 30;
+
+/** The pause after a write of this many open exchanges, in which a backlog's further releases gather. */
+export function writePauseMs(openCount: number): number {
+  return Math.max(0, openCount - UNPACED_EXCHANGES_MAX) / WRITTEN_EXCHANGES_PER_MS;
+}
+
 interface LoggedPublish {
   readonly clientId: string;
   readonly sessionNumber: number;

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { availableMemory } from '../../../src/config/memory.ts';
+import { resolveStorage, storageSchema } from '../../../src/config/storage-schema.ts';
 
 const GIB = 1024 ** 3;
 const host = { physicalBytes: 16 * GIB, constrainedBytes: undefined, heapLimitBytes: 4 * GIB };
@@ -23,4 +24,13 @@ it('lets the configuration replace the total, but not exceed the heap limit', ()
     totalBytes: 32 * GIB,
     heapBytes: 4 * GIB,
   });
+});
+
+it.each([
+  [320, {}, [20, 16]],
+  [320, { tail_cache_size: '40MiB' }, [40, 16]],
+  [8192, {}, [40, 32]],
+])('sizes the tail cache and compaction for %i MiB and %j', (totalMiB, settings, expectedMiB) => {
+  const storage = resolveStorage(storageSchema.parse(settings), availableMemory(totalMiB * 2 ** 20));
+  expect([storage.tailCacheBytes / 2 ** 20, storage.compactionMapBytes / 2 ** 20]).toEqual(expectedMiB);
 });
