@@ -20,6 +20,7 @@ import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
 import type { Outcomes } from './outcomes/outcomes.ts';
 import type { Output } from './output/output.ts';
+import type { EndedSessions } from './persistence/ended-sessions.ts';
 import type { Attachment, SessionClient, Sessions } from './persistence/sessions.ts';
 import type { SubscriptionLimits } from './persistence/subscription-limits.ts';
 import type { DeviceClocks } from './publish/device-clocks.ts';
@@ -50,6 +51,7 @@ export interface Context {
   readonly devices: Devices;
   readonly deviceClocks: DeviceClocks;
   readonly outcomes: Outcomes;
+  readonly ended: EndedSessions;
   readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;
   readonly lastValues: LastValues;

@@ -48,6 +48,7 @@ export function newCounters() {
     /** Messages that were queued or unacknowledged when their session ended. */
     droppedSessionEnded: 0,
     droppedCancelled: 0,
+    droppedUnsubscribed: 0,
     sessionsExpired: 0,
     /** Transport connections, whether or not CONNECT succeeded. */
     socketsOpened: 0,
@@ -112,6 +113,7 @@ export function droppedByReason(counters: MqttCounters): Readonly<Record<string,
     fault: counters.droppedFault,
     session_ended: counters.droppedSessionEnded,
     cancelled: counters.droppedCancelled,
+    unsubscribed: counters.droppedUnsubscribed,
   };
 }
 

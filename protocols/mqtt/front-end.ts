@@ -352,6 +352,13 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const willContext = { hub, routes, retained, counters, deviceClocks, hooks: this.#hooks };
     const devices = new Devices(hub, options);
     const outcomes = new Outcomes(hub, counters, options);
+    const ended = new EndedSessions({
+      hub,
+      queues: dispatchers.queues,
+      outcomes,
+      devices,
+      settings: options,
+    });
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -359,7 +366,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         retained.pending.take(clientId);
       },
       onProgress: () => this.#onStopProgress?.(),
-      ended: new EndedSessions({ hub, queues: dispatchers.queues, outcomes, devices, settings: options }),
+      ended,
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,
@@ -431,6 +438,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       devices,
       directory,
       outcomes,
+      ended,
       order,
       budgets: {
         input: new InputBudget(options.inputBytesTotalMax),

@@ -113,7 +113,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-proxy-not-trusted': 'A connection was closed because it did not come from a trusted proxy.',
     'mqtt-receipt-id-invalid': 'A message gets no receipt, because its `polylog.receipt` header is invalid.',
     'mqtt-receipts-delayed': 'Receipts could not be written. They are retried.',
-    'mqtt-receipts-lost': 'A session ended while its queue could not be read, so receipts may be missing.',
+    'mqtt-receipts-lost': 'A session gave up its queue during a fault, so receipts may be missing.',
     'mqtt-publish-failed': 'A publish through the admin API failed with an internal error.',
     'mqtt-publish-refused': 'A publish was rejected.',
     'mqtt-exchanges-forgotten':

@@ -1,7 +1,9 @@
 // No stale command, and no misleading receipt.
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
 import { type Connected, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
+import { write } from '../src/topic-index/index-fixture.ts';
 import { type CommandHubs, PASSWORD, startCommandHubs } from './command-hubs.ts';
 import { acknowledge, PATIENT } from './commands-fixture.ts';
 
@@ -250,5 +252,57 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
     await site.send('fan', ['a']);
     expect((await site.run('users delete tenant')).err).toBe('');
     await site.expectReceipts('fan', ['a session-deleted']);
+  });
+
+  it.each([[[]], [['kept']]])(
+    'records each queued command that UNSUBSCRIBE drops, apart from %j',
+    async (kept) => {
+      const id = `heater${kept.length}`;
+      const filter = `commands/${id}/#`;
+      const first = await site.device(id);
+      for (const topic of [filter, ...kept.map((name) => `commands/${id}/${name}`)])
+        await subscribe(first, topic);
+      await leave(first);
+      await site.send(id, numbered(48));
+      for (const name of kept) await site.send(id, [name], {}, `commands/${id}/${name}`);
+      const heater = await site.device(id, withWindow(10));
+      const sent = await receive(heater, 10);
+      heater.send({ cmd: 'unsubscribe', messageId: 5, unsubscriptions: [filter] });
+      await heater.expect('unsuback');
+      await subscribe(heater, filter);
+      for (const { messageId } of sent) heater.send({ cmd: 'puback', messageId });
+      await site.send(id, ['new']);
+      for (const name of [...kept, 'new']) expect(await acknowledge(heater)).toBe(name);
+      await site.expectReceipts(id, [
+        ...numbered(48).map((name, index) => `${name} ${index < 10 ? 'acknowledged' : 'unsubscribed'}`),
+        ...[...kept, 'new'].map((name) => `${name} acknowledged`),
+      ]);
+      expect((await site.api(`mqtt/devices/${id}`)).counters.dropped).toBe(38);
+    },
+  );
+
+  it.each([
+    ['return', PERSISTENT, 200],
+    ['clean-start', {}, 1300],
+  ])('finds a request among 10,000 QoS 0 messages without reading them: %s', async (id, fields, readsMax) => {
+    await site.offline(id);
+    const log = running.hubs
+      .map(({ topics }) => topics.partition('commands', 0)!)
+      .find(({ isLeader }) => isLeader)!;
+    const messages = Array.from({ length: 10_000 }, (_, at) => ({
+      topic: `commands/${id}`,
+      qos: 0,
+      asks: at === 7000,
+    }));
+    await write(log, messages);
+    await site.send(id, ['last']);
+    for (const { topics } of running.hubs)
+      await expect.poll(() => topics.partition('commands', 0)!.highWatermark, PATIENT).toBe(log.logEndOffset);
+    const reads = vi.spyOn(RecordReader.prototype, 'read');
+    onTestFinished(() => reads.mockRestore());
+    const device = await site.device(id, fields);
+    if (id === 'return') expect(await acknowledge(device)).toBe('last');
+    await site.expectReceipts(id, ['ID offline', `last ${id === 'return' ? 'acknowledged' : id}`]);
+    expect(reads.mock.calls.length).toBeLessThan(readsMax);
   });
 });

@@ -36,7 +36,7 @@ export class BacklogSender {
   }
 
   selectionAt(cursor: QueueCursor): CandidateSelection {
-    return this.#session.writesReceipts ? 'all' : selectSendable(cursor);
+    return selectSendable(cursor);
   }
 
   /** Returns false if the client is blocked. */

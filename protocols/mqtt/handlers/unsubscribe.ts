@@ -8,6 +8,7 @@ import { awaitTurn } from '../limits/packet-turns.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { encodeUnsuback } from '../packets/responses.ts';
 import { readUnsubscribe } from '../packets/unsubscribe.ts';
+import { unsubscribedBacklog } from '../persistence/unsubscribed-backlog.ts';
 import { REASON } from '../reason-codes.ts';
 import { splitReplayFilter } from '../replay.ts';
 
@@ -15,7 +16,7 @@ export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,
   name: 'UNSUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
-    const turn = awaitTurn(client);
+    const turn = pendingDrops.get(client) ?? awaitTurn(client);
     if (turn !== undefined) return turn;
     const { session, context } = client;
     const preparing = preparedClients.delete(client)
@@ -31,6 +32,7 @@ export const unsubscribeHandler: PacketHandler = {
       return lastFilter ?? splitReplayFilter(filter).filter;
     });
     for (const filter of filters) checkTopicFilter(filter);
+    dropBacklog(client, filters);
     const codes = context.dispatchers
       .unsubscribe(session, filters)
       .map((existed) => (existed ? REASON.SUCCESS : REASON.NO_SUBSCRIPTION_EXISTED));
@@ -45,3 +47,17 @@ export const unsubscribeHandler: PacketHandler = {
 
 /** The clients whose deferred UNSUBSCRIBE can now be handled. */
 const preparedClients = new WeakSet<ConnectedClient>();
+/** A client has one scan at a time. */
+const pendingDrops = new WeakMap<ConnectedClient, Promise<void>>();
+
+function dropBacklog(client: ConnectedClient, filters: readonly string[]): void {
+  const { session, context } = client;
+  const backlog = unsubscribedBacklog(context.dispatchers, session, filters);
+  if (backlog === undefined) return;
+  const drops = context.ended.dropUnsubscribed(session.clientId, session.principal, backlog).then((count) => {
+    session.dropped += count;
+    pendingDrops.delete(client);
+  });
+  pendingDrops.set(client, drops);
+  if (session.writesReceipts) session.durable?.writeAfter(drops);
+}

@@ -32,6 +32,7 @@ const LOSS_TABLE = {
   'session-expired': { counter: 'droppedSessionEnded', warning: 'the session expired' },
   'session-deleted': { counter: 'droppedSessionEnded', warning: 'the session was deleted' },
   cancelled: { counter: 'droppedCancelled', warning: 'an operator cancelled it' },
+  unsubscribed: { counter: 'droppedUnsubscribed', warning: 'the client unsubscribed before it was sent' },
 } as const satisfies Record<string, Loss>;
 
 export type LossReason = keyof typeof LOSS_TABLE;

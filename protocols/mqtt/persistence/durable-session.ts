@@ -61,6 +61,7 @@ export class DurableSession implements SessionPersistence {
   #isWritingBase = false;
   /** Subscription changes that have been taken but not stored. The final write includes them, to match its cursors. */
   #unstoredChunks: SessionChanges['subscriptions'];
+  #drops: Promise<void> | undefined;
   #closed = false;
 
   constructor(
@@ -171,6 +172,11 @@ export class DurableSession implements SessionPersistence {
     this.#deliveryChanged = true;
   }
 
+  /** Stores no further progress until these drops have their receipts. */
+  writeAfter(drops: Promise<void>): void {
+    this.#drops = drops;
+  }
+
   /** Writes all cursors if they are older than `ageMs` and have moved. Returns whether it started a write. */
   refresh(ageMs: number): boolean {
     if (this.#isWriting || this.#session.subscriptions.size === 0) return false;
@@ -203,8 +209,9 @@ export class DurableSession implements SessionPersistence {
     this.#isWritingBase = changes.base !== undefined;
     this.#unstoredChunks = changes.subscriptions;
     const receipts = this.#session.receipts?.written();
+    if (this.#drops !== undefined) await this.#drops;
     // Receipts are given up only when the connection has ended.
-    if (receipts !== undefined && (!(await receipts) || this.#closed)) return;
+    if ((receipts !== undefined && !(await receipts)) || this.#closed) return;
     // Taken last, because `writeReceived` does not wait for receipts.
     if (this.#receivedChanged) Object.assign(changes, { received: this.received.snapshot() });
     this.#receivedChanged = false;
@@ -262,6 +269,7 @@ export class DurableSession implements SessionPersistence {
    * after a crash, so the next connection repeats their messages.
    */
   async afterReceipts(changes: SessionChanges): Promise<SessionChanges> {
+    if (this.#drops !== undefined) await this.#drops;
     if ((await this.#session.receipts?.settle()) === false)
       return changes.session ? { session: changes.session } : {};
     const unstored = this.#unstoredChunks;

@@ -1,11 +1,13 @@
-// Drops the messages that a stored session still has when it ends, or that an operator cancels. Their receipts precede the
+// Drops the messages that a session still has when it ends, is cancelled or unsubscribes. Their receipts precede the
 // change of the stored session.
 
+import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ownerOf } from '../../access/owners.ts';
 import { anonymousPrincipal, isDeleted } from '../../access/principals.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { Devices } from '../devices/devices.ts';
@@ -23,7 +25,7 @@ export type EndReason = Extract<
   'clean-start' | 'session-expired' | 'session-deleted' | 'disconnected'
 >;
 
-// Without receipts, the scan only serves diagnosis, and must not keep a client waiting.
+// The scan of the messages without receipts only serves diagnosis, and must not keep a client waiting.
 const MESSAGES_MAX = 1000;
 const SCAN_MS = 1000;
 /** Further sessions wait if they may owe receipts, and otherwise end without a scan. */
@@ -33,21 +35,27 @@ const UNREADABLE_WAIT_MS = 30_000;
 
 /** The messages that a session gives up. */
 export interface Backlog {
+  /** A result of `Queues.ofStored`. */
   readonly queue: Queue;
   readonly unacknowledged: readonly StoredInFlight[];
   readonly replayEnds: Recipient['replayEnds'];
   /** False if the leader of a subscribed partition did not report its end. */
   readonly isCurrent: boolean;
+  /** Whether the session keeps this message of the queue. */
+  keeps?(item: QueuedMessage): boolean;
 }
 
 interface Scan {
   readonly client: Recipient;
   readonly reason: DropReason;
+  readonly writesReceipts: boolean;
   read(): Backlog | Promise<Backlog | undefined>;
   /** The queued messages so far that would otherwise have been sent or held. */
   waitingCount: number;
 }
 
+/** `requests` are the unacknowledged messages, and the queued ones that ask for receipts. */
+type ScanPart = 'all' | 'requests' | 'others';
 type ScanFailure = 'unwritten' | 'unreadable';
 
 interface EndedSessionsOptions {
@@ -74,18 +82,19 @@ export class EndedSessions {
 
   /** Returns why the session cannot be deleted yet, if so. Never rejects. */
   async dropMessages(store: SessionStore, clientId: string, reason: EndReason): Promise<string | undefined> {
-    const { hub, outcomes, devices, settings } = this.#options;
+    const { hub, devices, settings } = this.#options;
     const entry = store.index.get(clientId);
     if (entry === undefined || isBridgeSession(settings.bridges, clientId)) return undefined;
     const { subscriptionCount, inFlightCount } = store.index.summaryOf(clientId) ?? {};
     if (!subscriptionCount && !inFlightCount) return undefined;
     const ownCause = entry.expirySeconds === 0 ? 'disconnected' : reason;
     const cause = isDeleted(hub.users, entry.owner) ? 'session-deleted' : ownCause;
-    const scan = this.#createScan(clientId, entry.owner, cause, () => this.readBacklog(store, clientId));
-    if (outcomes.writesReceipts(scan.client)) {
-      const problem = this.#obstacleOf(await this.#dropAll(scan), entry, clientId);
-      if (problem !== undefined) return problem;
-    } else await this.#dropFirst(scan);
+    let backlog: Promise<Backlog | undefined> | undefined;
+    const read = () => (backlog ??= this.readBacklog(store, clientId));
+    const scan = this.#createScan(clientId, entry.owner, cause, read);
+    const problem = this.#obstacleOf(await this.#dropRequests(scan), entry, clientId);
+    if (problem !== undefined) return problem;
+    await this.#dropFirst(scan);
     devices.noteDropped(clientId, scan.client.dropped);
     return undefined;
   }
@@ -93,9 +102,18 @@ export class EndedSessions {
   /** Returns the number of messages that were waiting, or else why they must stay queued. Never rejects. */
   async dropCancelled(entry: IndexEntry, clientId: string, backlog: Backlog): Promise<number | string> {
     const scan = this.#createScan(clientId, entry.owner, 'cancelled', () => backlog);
-    const problem = this.#obstacleOf(await this.#dropAll(scan), entry, clientId);
+    const problem = this.#obstacleOf(await this.#dropAll(scan, 'all'), entry, clientId);
     if (problem === undefined) this.#options.devices.noteDropped(clientId, scan.client.dropped);
     return problem ?? scan.waitingCount;
+  }
+
+  /** Returns the number of messages that were counted as dropped. Never rejects. */
+  async dropUnsubscribed(clientId: string, principal: Principal, backlog: Backlog): Promise<number> {
+    const scan = this.#createScan(clientId, principal, 'unsubscribed', () => backlog);
+    if ((await this.#dropRequests(scan)) !== undefined)
+      this.#options.hub.log.error('mqtt-receipts-lost', { clientId });
+    await this.#dropFirst(scan);
+    return scan.client.dropped;
   }
 
   /** Undefined if there is no session. Rejects if it cannot be read. */
@@ -103,16 +121,14 @@ export class EndedSessions {
     const { hub, queues } = this.#options;
     const stored = await store.peek(clientId);
     if (stored === undefined) return undefined;
-    const stale = (await hub.cluster.multiNode?.dataPlane.refreshOffsets()) ?? [];
-    const isSubscribed = (onlyTopic: string) =>
-      stored.subscriptions.some(
-        ({ filter }) => !isShared(filter) && hub.mapping.topicsFor(filter, { onlyTopic }).length > 0,
-      );
+    const filters = stored.subscriptions.flatMap(({ filter }) => (isShared(filter) ? [] : filter));
+    const stale =
+      (await hub.cluster.multiNode?.dataPlane.refreshScope(mappingOf(hub).scopes.of(filters))) ?? [];
     return {
       queue: queues.ofStored(clientId, stored, store.index.get(clientId)?.owner),
       unacknowledged: stored.inFlight?.filter(({ awaited }) => awaited !== 'pubcomp') ?? [],
       replayEnds: stored.replayEnds && byTopicPartition(stored.replayEnds),
-      isCurrent: ![...new Set(stale.map(({ topic }) => topic))].some(isSubscribed),
+      isCurrent: stale.length === 0,
     };
   }
 
@@ -133,25 +149,37 @@ export class EndedSessions {
       receipts: undefined,
       onUnblocked() {},
     };
-    return { client, reason, read, waitingCount: 0 };
+    return {
+      client,
+      reason,
+      read,
+      writesReceipts: this.#options.outcomes.writesReceipts(client),
+      waitingCount: 0,
+    };
+  }
+
+  async #dropRequests(scan: Scan): Promise<ScanFailure | undefined> {
+    return scan.writesReceipts ? this.#dropAll(scan, 'requests') : undefined;
   }
 
   async #dropFirst(scan: Scan): Promise<void> {
     if (this.#scanCount >= SCANS_MAX) return;
     let remaining = MESSAGES_MAX;
     this.#scanCount++;
-    const run = this.#run(scan, () => remaining-- > 0).finally(() => this.#scanCount--);
+    const run = this.#run(scan, scan.writesReceipts ? 'others' : 'all', () => remaining-- > 0).finally(
+      () => this.#scanCount--,
+    );
     await withDeadline(this.#options.hub.clock, SCAN_MS, run);
     // Later records may belong to the client's next session.
     remaining = 0;
   }
 
-  async #dropAll(scan: Scan): Promise<ScanFailure | undefined> {
+  async #dropAll(scan: Scan, part: ScanPart): Promise<ScanFailure | undefined> {
     const { client } = scan;
     let isWritten = true;
     const settle = async () => (isWritten &&= (await client.receipts?.settle()) !== false);
     const isComplete = await this.#receiptScans.run(() =>
-      this.#run(scan, () => client.receipts?.hasRoom !== false || settle()),
+      this.#run(scan, part, () => client.receipts?.hasRoom !== false || settle()),
     );
     await settle();
     client.receipts?.close(0);
@@ -178,7 +206,7 @@ export class EndedSessions {
   }
 
   /** Returns whether every message was dropped. @param proceeds is asked before each message */
-  async #run(scan: Scan, proceeds: () => boolean | Promise<boolean>): Promise<boolean> {
+  async #run(scan: Scan, part: ScanPart, proceeds: () => boolean | Promise<boolean>): Promise<boolean> {
     const { hub, queues, outcomes } = this.#options;
     const { client, reason } = scan;
     const drop = async (
@@ -194,16 +222,22 @@ export class EndedSessions {
       const backlog = await scan.read();
       if (backlog === undefined) return true;
       let isComplete = backlog.isCurrent;
-      for (const wantsReceipt of [undefined, true]) {
+      for (const wantsReceipt of part === 'others' ? [] : [undefined, true]) {
         const sent = backlog.unacknowledged.filter((entry) => entry.wantsReceipt === wantsReceipt);
         if (!(await queues.visitPositions(sent, (item) => drop(item, !wantsReceipt)))) isComplete = false;
       }
       client.replayEnds = backlog.replayEnds;
-      const dropQueued = (item: QueuedMessage) => {
+      const dropQueued = async (item: QueuedMessage) => {
+        // `keeps` tests every remaining filter.
+        if (backlog.keeps !== undefined) await yieldIfDue('backlog', client.owner);
+        const isInPart = part === 'all' || (item.message.receiptId !== undefined) === (part === 'requests');
+        if (!isInPart || backlog.keeps?.(item)) return proceeds();
         if (item.verdict === 'send' || item.verdict === 'not-authorized') scan.waitingCount++;
         return drop(item);
       };
-      return (await queues.visit(backlog.queue, dropQueued)) && isComplete;
+      const { queue } = backlog;
+      const subscriber = { ...queue.subscriber, queryOptions: { onlyRequests: part === 'requests' } };
+      return (await queues.visit({ ...queue, subscriber }, dropQueued)) && isComplete;
     } catch (error) {
       hub.log.warn('mqtt-queue-not-read', { clientId: client.clientId, error });
       return false;

@@ -2,6 +2,7 @@
 
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Owner } from '../../access/owners.ts';
+import type { TopicQueryOptions } from '../../port/index.ts';
 import { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { findDelivery, hasFewFilters, scanSteps, scanSubscriptions } from '../subscriptions/deliveries.ts';
@@ -22,6 +23,9 @@ export interface QueueOwner extends Subscriber, RestrictedSubscriber {
   readonly subscriptions: ReadonlyMap<string, StartedSubscription>;
   /** See `CheckpointReference.passedStamp`. */
   readonly passedStamp?: number | undefined;
+  readonly writesReceipts?: boolean;
+  /** Narrows the records that must be read. Their neighbours can still be offered. */
+  readonly queryOptions?: TopicQueryOptions;
   mayRead(mqttTopic: string, kafkaTopic: string): boolean;
 }
 

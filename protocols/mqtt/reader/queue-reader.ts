@@ -275,7 +275,7 @@ export class QueueReader {
     const { hub, mappings, followBytesMax } = this.#options;
     const { source, offset, window } = cursor;
     const { partition } = source;
-    const nearby = window!.count(offset, offset + NEARBY_OFFSETS, this.#selectionIn(window!, cursor));
+    const nearby = window!.countStops(offset, offset + NEARBY_OFFSETS, this.#selectionIn(window!, cursor));
     const share = Math.max(READ_BYTES_MIN, Math.floor(PASS_BYTES / 2 / this.#merged.size));
     const maxBytes = Math.min(followBytesMax, share, Math.max(1, nearby) * READ_BYTES_MIN);
     const excerpt =

@@ -15,13 +15,15 @@ type Offsets = Pick<Candidates, 'to' | 'isExact' | 'next' | 'count'>;
 /** The offsets of `[from, to)` that may hold messages. `queued` selects those that the subscriber gets at QoS 1 or 2. */
 export class SearchWindow {
   readonly from: number;
-  readonly to: number;
+  to: number;
   readonly isExact: boolean;
   /** The index was not asked. */
   readonly isScan: boolean;
   readonly #all: Offsets;
   readonly #queued: Offsets;
   readonly #queuedSelection: CandidateSelection;
+  /** Requests for receipts, which must be read even if they are not sent. */
+  #requests: Offsets | undefined;
 
   constructor(from: number, all: Offsets, queued: Offsets, qosMin: number, isScan = false) {
     this.isScan = isScan;
@@ -33,6 +35,18 @@ export class SearchWindow {
     this.#queuedSelection = qosMin > 0 ? 'all' : 'queued';
   }
 
+  /** Makes {@link next} stop at these offsets too. Call before the window is used. */
+  withRequests(requests: Offsets): this {
+    this.#requests = requests;
+    this.to = Math.min(this.to, requests.to);
+    return this;
+  }
+
+  /** About how many offsets {@link next} stops at. */
+  countStops(from: number, to: number, selection: CandidateSelection): number {
+    return Math.max(this.count(from, to, selection), this.#requests?.count(from, to) ?? 0);
+  }
+
   covers(offset: number): boolean {
     return offset >= this.from && offset < this.to;
   }
@@ -41,7 +55,7 @@ export class SearchWindow {
   next(offset: number, selection: CandidateSelection): number {
     const next =
       selection === 'all' ? this.#all.next(offset, 'all') : this.#queued.next(offset, this.#queuedSelection);
-    return Math.min(next, this.to);
+    return Math.min(next, this.#requests?.next(offset) ?? next, this.to);
   }
 
   count(from: number, to: number, selection: CandidateSelection): number {
@@ -61,6 +75,7 @@ interface TopicFilters {
   readonly mayMatchDenied: boolean;
   allQuery?: TopicQuery;
   queuedQuery?: TopicQuery;
+  requestQuery?: TopicQuery;
 }
 
 /** Valid until the subscriptions change, and while {@link isCurrent}. */
@@ -98,8 +113,23 @@ export class QueueSearch {
     const all = this.queryOf(partition).find(partition, from, to);
     const queued = filters.queued.length === filters.all.length ? all : this.#findQueued(partition, from, to);
     if (all instanceof Promise || queued instanceof Promise)
-      return Promise.all([all, queued]).then((found) => new SearchWindow(from, ...found, qosMin));
-    return new SearchWindow(from, all, queued, qosMin);
+      return Promise.all([all, queued]).then((found) =>
+        this.#addRequests(partition, new SearchWindow(from, ...found, qosMin)),
+      );
+    return this.#addRequests(partition, new SearchWindow(from, all, queued, qosMin));
+  }
+
+  /** Only an exact window lets delivery skip QoS 0 messages without reading them. */
+  #addRequests(partition: Partition, window: SearchWindow): SearchWindow | Promise<SearchWindow> {
+    const { from, to, isExact } = window;
+    if (!this.#subscriber.writesReceipts || !isExact) return window;
+    if (window.count(from, to, 'all') === window.count(from, to, 'queued')) return window;
+    const filters = this.#filtersOf(partition);
+    filters.requestQuery ??= this.#hub.topicIndex.query(filters.all, { onlyRequests: true });
+    const found = filters.requestQuery.find(partition, from, to);
+    return found instanceof Promise
+      ? found.then((requests) => window.withRequests(requests))
+      : window.withRequests(found);
   }
 
   /** Returns a window in which every offset is a candidate, without asking the index. */
@@ -117,7 +147,7 @@ export class QueueSearch {
   /** The query for the partition's messages of every QoS. */
   queryOf(partition: Partition): TopicQuery {
     const filters = this.#filtersOf(partition);
-    filters.allQuery ??= this.#hub.topicIndex.query(filters.all);
+    filters.allQuery ??= this.#hub.topicIndex.query(filters.all, this.#subscriber.queryOptions);
     return filters.allQuery;
   }
 
@@ -153,7 +183,7 @@ export class QueueSearch {
   #findQueued(partition: Partition, from: number, to: number): Offsets | Promise<Offsets> {
     const filters = this.#filtersOf(partition);
     if (filters.queued.length === 0) return noOffset(to);
-    filters.queuedQuery ??= this.#hub.topicIndex.query(filters.queued);
+    filters.queuedQuery ??= this.#hub.topicIndex.query(filters.queued, this.#subscriber.queryOptions);
     return filters.queuedQuery.find(partition, from, to);
   }
 

@@ -167,6 +167,7 @@ export interface SessionPersistence {
   recordSubscribed(filters: readonly string[]): void;
   recordRetainedProgress(filter: string): void;
   recordUnsubscribed(filters: readonly string[]): void;
+  writeAfter(drops: Promise<void>): void;
   recordQos2Append(packetId: number, partition: Partition, offset: number): void;
   recordPubrel(packetId: number): void;
 }
@@ -624,7 +625,7 @@ export class Session implements Recipient {
     this.#freePacketId(packetId);
   }
 
-  /** If set, a record that can be read must not be passed to {@link dropRange}, because it may ask for a receipt. */
+  /** If set, a readable record that may ask for a receipt must not be passed to {@link dropRange}. */
   get writesReceipts(): boolean {
     return this.#outcomes.writesReceipts(this);
   }

@@ -28,7 +28,7 @@ export const PACKETS: Record<string, { from: 'client' | 'hub' | 'both'; notes: s
     notes: 'Wildcards, shared subscriptions and replay. For limits, see reason codes 0x8F and 0x97',
   },
   SUBACK: { from: 'hub', notes: 'Sent after a persistent session has stored the subscriptions' },
-  UNSUBSCRIBE: { from: 'client', notes: 'Messages published earlier are still delivered' },
+  UNSUBSCRIBE: { from: 'client', notes: 'Queued messages are dropped, with the reason `unsubscribed`' },
   UNSUBACK: { from: 'hub', notes: 'Has reason codes in MQTT 5' },
   PINGREQ: { from: 'client', notes: 'Resets the keep alive timer' },
   PINGRESP: { from: 'hub', notes: 'Response to PINGREQ' },

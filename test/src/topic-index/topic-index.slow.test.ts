@@ -13,6 +13,8 @@ import { ClassicLevel } from 'classic-level';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { IndexFilter } from '../../../src/topic-index/filter.ts';
+import { manifestName } from '../../../src/topic-index/partition-index.ts';
+import { databaseOf, RowStore } from '../../../src/topic-index/row-store.ts';
 import { QUIET_BUDGET_MS } from '../../../storage/base/work-scheduler.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
@@ -99,6 +101,30 @@ it('finds the requests for receipts in open and stored spans', async () => {
       for (const search of [{}, { onlyRequests: true }])
         expect(await site.find(filters, search)).toEqual(matches(messages, filters, search));
   }
+});
+
+it('keeps the spans of release 0.6.0, and takes their records for requests', async () => {
+  const messages = [...'abbaab'].map((name, at) => ({ topic: `site/${name}`, qos: at === 0 ? 0 : 1 }));
+  const first = await open((await indexed(messages)).directory);
+  await first.hub.topicIndex.close();
+  const rows = new RowStore(databaseOf(first.store), () => {});
+  const name = manifestName(first.partition);
+  const manifest = JSON.parse((await rows.find(name))!);
+  const [{ marksRequests, ...span }] = manifest.spans;
+  await rows.write([
+    [name, JSON.stringify({ ...manifest, version: 1, spans: [span] })],
+    [`${span.name}0`, '\x06site/a\x06\x00\x05\x03\x02\x21\x02\x06site/b\x06\x01\x05\x03\x01\x02\x20'],
+  ]);
+  await rows.close();
+  await first.close();
+  const site = await open(first.directory);
+  for (const filters of [['site/a'], ['site/b']]) {
+    expect(await site.find(filters, { onlyRequests: true })).toEqual(matches(messages, filters));
+    expect(await site.find(filters, { selection: 'queued' })).toEqual(
+      matches(messages, filters, { selection: 'queued' }),
+    );
+  }
+  expect(site.metric('read_bytes_total')).toBe(0);
 });
 
 it('agrees with a scan through restarts, crashes and merges', async () => {

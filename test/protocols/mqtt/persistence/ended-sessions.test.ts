@@ -2,16 +2,20 @@ import { expect, it, vi } from 'vitest';
 import { EndedSessions } from '../../../../protocols/mqtt/persistence/ended-sessions.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
 
-/** Sessions on a hub with receipts, numbered from 0. @param visit reads a queue, and returns whether it could */
+/** Sessions on a hub with receipts, numbered from 0. @param visit reads a queue's requests, and returns whether it could */
 function fleet(size: number, visit: () => Promise<boolean>) {
   const entries = Array.from({ length: size }, () => ({ disconnectedAtMs: 0, subscriptionCount: 1 }));
   const entryOf = (clientId: string) => entries[Number(clientId)];
   const store = { index: { get: entryOf, summaryOf: entryOf }, peek: async () => ({ subscriptions: [] }) };
-  const clock = { nowMs: 0, monotonic: () => clock.nowMs };
+  const clock = { nowMs: 0, monotonic: () => clock.nowMs, setTimer: () => ({ cancel() {} }) };
   const log = { error: vi.fn() };
   const ended = new EndedSessions({
     hub: { clock, log, access: {}, cluster: {} },
-    queues: { visit, visitPositions: async () => true, ofStored() {} },
+    queues: {
+      visit: async ({ subscriber }) => !subscriber.queryOptions.onlyRequests || visit(),
+      visitPositions: async () => true,
+      ofStored: () => ({}),
+    },
     outcomes: { writesReceipts: () => true },
     devices: { noteDropped() {} },
     settings: { bridges: [] },
