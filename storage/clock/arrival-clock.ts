@@ -1,6 +1,8 @@
 // A hybrid logical clock for arrival stamps: the hub's time, but above every stamp that the node has issued or seen.
 import type { Clock } from '../base/environment.ts';
+import { messageTimeMs } from '../base/wall-time.ts';
 import { TOLERANCE_MS, UNSAVED_MS } from './corrections.ts';
+import { type LeadPoint, StampLeads } from './stamp-leads.ts';
 
 export const STAMPS_PER_MS = 2048;
 /** A later time is ignored, which leaves nine years of safe integers. */
@@ -29,6 +31,9 @@ export class ArrivalClock {
   /** The time that stamps follow, as of `#monotonicMs`. */
   #timeMs = 0;
   #monotonicMs: number;
+  /** The hub's time as of `#monotonicMs`. */
+  #nowMs = Number.POSITIVE_INFINITY;
+  #leads = new StampLeads();
   #isShared = false;
   #lagging: LaggingStamps | undefined;
 
@@ -50,6 +55,25 @@ export class ArrivalClock {
 
   set lagging(stored: LaggingStamps | undefined) {
     this.#lagging = stored;
+  }
+
+  /** For `clock.json`. */
+  get leads(): Pick<StampLeads, 'points' | 'version'> {
+    return this.#leads;
+  }
+
+  /** Call it before any other method. A lead shrinks during the downtime as it does on the nodes that keep running. */
+  resumeLeads(stored: readonly LeadPoint[] | undefined): void {
+    const last = stored?.at(-1);
+    if (last === undefined) return;
+    const [stamp, leadMs] = last;
+    this.#leads = new StampLeads(stored);
+    this.#timeMs = stamp / STAMPS_PER_MS;
+    const downtimeMs = Math.max(0, this.#clock.now() - (this.#timeMs - leadMs));
+    const rate = rateAt(leadMs);
+    const elapsedMs = Math.min(downtimeMs, leadMs / (1 - rate));
+    this.#timeMs += elapsedMs * rate;
+    this.#leads.sample(Math.floor(this.#timeMs * STAMPS_PER_MS), leadMs - elapsedMs * (1 - rate), stamp);
   }
 
   /** Issues `count` consecutive stamps above all earlier ones, and returns the first. */
@@ -75,25 +99,42 @@ export class ArrivalClock {
   /** Makes later stamps higher than one from a peer or from storage. Ignores any other value, such as an absent field. */
   observe(stamp: unknown): void {
     if (typeof stamp !== 'number' || !Number.isSafeInteger(stamp) || stamp <= this.#latest) return;
+    if (stamp / STAMPS_PER_MS > this.#readTimeMs()) {
+      this.#timeMs = stamp / STAMPS_PER_MS;
+      this.#sampleLead();
+    }
     this.#latest = stamp;
     this.#isShared = false;
-    this.#timeMs = Math.max(this.#readTimeMs(), stamp / STAMPS_PER_MS);
   }
 
-  /** The hub's time when a stamp was issued. If the stamps did not follow that time, the result is too late. */
+  /** The hub's time when a stamp was issued. In doubt, the result is too late. */
   timeOf(stamp: number): number {
     const { lagging } = this;
     const earliestMs = lagging !== undefined && stamp > lagging.afterStamp ? lagging.untilMs : 0;
-    return Math.min(this.#clock.now(), Math.max(earliestMs, Math.floor(stamp / STAMPS_PER_MS)));
+    const timeMs = Math.max(earliestMs, Math.floor(stamp / STAMPS_PER_MS - this.#leads.leadMsAt(stamp)));
+    const nowMs = this.#clock.now();
+    // A time in the future is from before the clock was set back.
+    return timeMs > nowMs ? Math.min(nowMs, messageTimeMs(this.#clock, timeMs)) : timeMs;
+  }
+
+  /** A clock that is in doubt measures no lead. */
+  #sampleLead(): void {
+    const leadMs = this.#timeMs - this.#nowMs;
+    const stamp = Math.max(this.#latest + 1, Math.floor(this.#timeMs * STAMPS_PER_MS));
+    this.#leads.sample(
+      stamp,
+      leadMs > 0 && this.#clock.guard?.isCertain !== false ? leadMs : 0,
+      this.#latest,
+    );
   }
 
   #readTimeMs(): number {
     const nowMs = this.#clock.now();
-    if (nowMs === this.#timeMs) return nowMs;
+    if (nowMs === this.#timeMs && nowMs === this.#nowMs) return nowMs;
     const monotonicMs = this.#clock.monotonic();
     const leadMs = this.#timeMs - nowMs;
     const elapsedMs = monotonicMs - this.#monotonicMs;
-    const rate = leadMs + elapsedMs > FAR_AHEAD_MS ? RATE_WHILE_FAR_AHEAD : RATE_WHILE_AHEAD;
+    const rate = rateAt(leadMs + elapsedMs);
     const { guard } = this.#clock;
     const isLongJump =
       -leadMs > UNCONFIRMED_JUMP_MAX_MS && (guard?.status().unconfirmedMs ?? 0) > UNCONFIRMED_JUMP_MAX_MS;
@@ -105,6 +146,13 @@ export class ArrivalClock {
     else if (isUndone) this.#lagging = undefined;
     this.#timeMs = Math.max(this.#timeMs + elapsedMs * rate, isWrong ? 0 : nowMs);
     this.#monotonicMs = monotonicMs;
+    this.#leads.onTimeStep(nowMs - this.#nowMs - elapsedMs);
+    this.#nowMs = nowMs;
+    this.#sampleLead();
     return this.#timeMs;
   }
+}
+
+function rateAt(leadMs: number): number {
+  return leadMs > FAR_AHEAD_MS ? RATE_WHILE_FAR_AHEAD : RATE_WHILE_AHEAD;
 }

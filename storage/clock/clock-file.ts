@@ -8,6 +8,7 @@ import { type FileSystem, nodeFileSystem } from '../files/file-system.ts';
 import { asFields, readJsonFile, UNREADABLE, writeJsonFile } from '../files/metadata-file.ts';
 import { CORRECTIONS_MAX, type Correction } from './corrections.ts';
 import { type ClockRecord, GuardedClock, LATEST_FIRST_MS } from './guarded-clock.ts';
+import { LEAD_POINTS_MAX, type LeadPoint } from './stamp-leads.ts';
 
 /** The range of a Date. */
 const TIME_MAX_MS = 8.64e15;
@@ -46,8 +47,16 @@ export function writeClockRecord(
 
 /** Undefined if `content` is not a valid record. */
 export function parseClockRecord(content: unknown): ClockRecord | undefined {
-  const { timeMs, provisionalFromMs, lastBehind, corrections, messages, arrivalStamp, laggingStamps } =
-    asFields(content) ?? {};
+  const {
+    timeMs,
+    provisionalFromMs,
+    lastBehind,
+    corrections,
+    messages,
+    arrivalStamp,
+    laggingStamps,
+    stampLeads,
+  } = asFields(content) ?? {};
   const { afterStamp, untilMs } = asFields(laggingStamps) ?? {};
   const { systemMs, stampMs } = asFields(lastBehind) ?? {};
   if (!isTime(timeMs) || !areCorrections(corrections)) return undefined;
@@ -59,6 +68,7 @@ export function parseClockRecord(content: unknown): ClockRecord | undefined {
     messages: parseTimeline(messages),
     ...(typeof arrivalStamp === 'number' && { arrivalStamp }),
     ...(typeof afterStamp === 'number' && isTime(untilMs) && { laggingStamps: { afterStamp, untilMs } }),
+    ...(areLeadPoints(stampLeads) && { stampLeads }),
   };
 }
 
@@ -102,6 +112,12 @@ async function lastWriteMs(fileSystem: FileSystem, directory: string): Promise<n
 
 function isTime(value: unknown): value is number {
   return typeof value === 'number' && Math.abs(value) <= TIME_MAX_MS;
+}
+
+function areLeadPoints(value: unknown): value is LeadPoint[] {
+  const isPoint = (point: unknown): boolean =>
+    Array.isArray(point) && Number.isSafeInteger(point[0]) && isTime(point[1]) && point[1] >= 0;
+  return Array.isArray(value) && value.length <= LEAD_POINTS_MAX && value.every(isPoint);
 }
 
 function areCorrections(value: unknown): value is Correction[] {

@@ -26,6 +26,7 @@ export class ClockKeeper {
   #loggedState: ClockState = 'trusted';
   #appendedBytes = 0;
   #savedAtMonotonicMs = 0;
+  #savedLeadsVersion = 0;
   #hasFailed = false;
   /** Tail of the queue of writes, of which at most one is waiting. Never rejects. */
   #writing: Promise<void> = Promise.resolve();
@@ -35,6 +36,7 @@ export class ClockKeeper {
     this.#clock = clock;
     this.#context = context;
     this.#directory = directory;
+    context.arrivals.resumeLeads(clock.storedStampLeads);
     context.arrivals.observe(clock.storedArrivalStamp);
     context.arrivals.lagging = clock.storedLaggingStamps;
   }
@@ -68,7 +70,9 @@ export class ClockKeeper {
       this.#logState();
       const { appendedBytes } = this.#context.counters;
       const isDue = this.#clock.monotonic() - this.#savedAtMonotonicMs >= SAVE_INTERVAL_MS;
-      if (this.#hasFailed || (isDue && appendedBytes !== this.#appendedBytes)) void this.#save();
+      const hasNewLead = this.#context.arrivals.leads.version !== this.#savedLeadsVersion;
+      if (this.#hasFailed || hasNewLead || (isDue && appendedBytes !== this.#appendedBytes))
+        void this.#save();
       this.#appendedBytes = appendedBytes;
     });
   }
@@ -92,11 +96,13 @@ export class ClockKeeper {
     this.#isWriteWaiting = false;
     this.#savedAtMonotonicMs = this.#clock.monotonic();
     try {
-      const { latest, lagging } = this.#context.arrivals;
+      const { latest, lagging, leads } = this.#context.arrivals;
+      this.#savedLeadsVersion = leads.version;
       await writeClockRecord(fileSystem, this.#directory, {
         ...this.#clock.record,
         arrivalStamp: latest || undefined,
         laggingStamps: lagging,
+        stampLeads: leads.points,
       });
       this.#hasFailed = false;
     } catch (error) {

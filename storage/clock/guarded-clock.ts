@@ -15,6 +15,7 @@ import {
 } from './corrections.ts';
 import { MessageTimeline, type TimelineRecord } from './message-timeline.ts';
 import { PeerClocks } from './peer-clocks.ts';
+import type { LeadPoint } from './stamp-leads.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -44,6 +45,8 @@ export interface ClockRecord {
   readonly arrivalStamp?: number | undefined;
   /** @internal */
   readonly laggingStamps?: LaggingStamps | undefined;
+  /** @internal */
+  readonly stampLeads?: readonly LeadPoint[] | undefined;
 }
 
 export class GuardedClock implements Clock, ClockGuard {
@@ -52,6 +55,8 @@ export class GuardedClock implements Clock, ClockGuard {
   readonly storedArrivalStamp: number | undefined;
   /** @internal */
   readonly storedLaggingStamps: LaggingStamps | undefined;
+  /** @internal */
+  readonly storedStampLeads: readonly LeadPoint[] | undefined;
   readonly #system: Clock;
   readonly #peers = new PeerClocks();
   readonly #listeners = new Set<() => void>();
@@ -78,6 +83,7 @@ export class GuardedClock implements Clock, ClockGuard {
     this.#system = system;
     this.storedArrivalStamp = stored.arrivalStamp;
     this.storedLaggingStamps = stored.laggingStamps;
+    this.storedStampLeads = stored.stampLeads;
     this.#corrections = stored.corrections;
     this.#storedTimeMs = stored.timeMs;
     this.#messages = new MessageTimeline(

@@ -80,6 +80,59 @@ it.each(['accepted', 'undone'])('does not age the stamps of a long jump that is 
   expect(restarted.timeOf(during)).toBeLessThan(nowMs - DAY_MS);
 });
 
+/** Issues a stamp after each step, and returns the stamps with their true times. */
+function issue(clock: TestClock, arrivals: ArrivalClock, count: number, stepMs: number, before = () => {}) {
+  return Array.from({ length: count }, () => {
+    clock.advance(stepMs);
+    before();
+    return { stamp: arrivals.next(), timeMs: clock.now() };
+  });
+}
+
+function expectTimes(arrivals: ArrivalClock, issued: ReturnType<typeof issue>): void {
+  const errors = issued.map(({ stamp, timeMs }) => arrivals.timeOf(stamp) - timeMs);
+  expect(Math.min(...errors)).toBeGreaterThanOrEqual(-1);
+  expect(Math.max(...errors)).toBeLessThanOrEqual(500);
+}
+
+it.each([0, 30_000, 7_200_000])(
+  'knows the time of each stamp while a peer is %i ms ahead, and afterwards',
+  (leadMs) => {
+    const clock = new TestClock();
+    const arrivals = new ArrivalClock(clock);
+    const issued = [
+      ...issue(clock, arrivals, 10, 1000),
+      ...issue(clock, arrivals, 1000, 250, () => arrivals.observe((clock.now() + leadMs) * STAMPS_PER_MS)),
+      ...issue(clock, arrivals, 3000, 10_000),
+    ];
+    expectTimes(arrivals, issued);
+    expect(arrivals.leads.points?.length ?? 0).toBeLessThanOrEqual(leadMs === 0 ? 0 : 10);
+  },
+);
+
+it('knows the time of the stamps that were issued since it saved their lead', () => {
+  const clock = new TestClock();
+  const arrivals = new ArrivalClock(clock);
+  arrivals.observe((clock.now() + 7_200_000) * STAMPS_PER_MS);
+  const saved = JSON.stringify({ timeMs: 0, corrections: [], stampLeads: arrivals.leads.points });
+  const issued = issue(clock, arrivals, 100, 5000);
+  const restarted = new ArrivalClock(clock);
+  restarted.resumeLeads(parseClockRecord(JSON.parse(saved))!.stampLeads);
+  restarted.observe(arrivals.latest);
+  expectTimes(restarted, [...issued, ...issue(clock, restarted, 10, 1000)]);
+});
+
+it("does not age its peers' stamps when its own clock was behind", () => {
+  const time = new TestClock();
+  let errorMs = -7_200_000;
+  const arrivals = new ArrivalClock(
+    Object.assign(new TestClock(), { now: () => time.now() + errorMs, monotonic: () => time.monotonic() }),
+  );
+  const issued = issue(time, arrivals, 10, 250, () => arrivals.observe(time.now() * STAMPS_PER_MS));
+  errorMs = 0;
+  expectTimes(arrivals, [...issued, ...issue(time, arrivals, 10, 250)]);
+});
+
 it.each([undefined, null, '9', Number.NaN, 2 ** 60])('ignores %s from a peer', (value) => {
   const arrivals = new ArrivalClock(new TestClock());
   arrivals.observe(value);
