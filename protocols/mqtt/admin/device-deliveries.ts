@@ -64,6 +64,8 @@ class DeliverySearch {
   readonly #caller: Principal;
   /** By {@link keyOf}. Undefined if the caller may not see the message. */
   readonly #remembered = new Map<string, DeviceDelivery | undefined>();
+  /** The remembered messages whose latest outcome is a send on a connection that has ended. */
+  readonly #interrupted: LogPosition[] = [];
   /** In arrival order. */
   readonly #matches: (readonly [key: string, DeviceDelivery])[] = [];
   #isFinished = false;
@@ -86,6 +88,8 @@ class DeliverySearch {
     const connected = replies.find((reply) => reply?.connected)?.connected;
     const stored = connected ? undefined : await sessions.peek(clientId);
     const session = connected ?? (stored && { owner: sessions.entryOf(clientId)?.owner, ...stored });
+    if (hub.cluster.multiNode !== undefined)
+      this.#doubtInterrupted(session, replies.filter((reply) => reply?.recent.length !== 0).length > 1);
     const isSearched = session === undefined || (await this.#readMatches(session, connected !== undefined));
     return isRead && isSearched && !replies.includes(undefined);
   }
@@ -131,9 +135,25 @@ class DeliverySearch {
         return true;
       });
       this.#remembered.set(key, item);
+      if (entry.isInterrupted) this.#interrupted.push(positionIn(log, offset));
       isComplete &&= isRead;
     }
     return isComplete;
+  }
+
+  /** Unless such a message is still pending, another node may have seen its end, and forgotten it. */
+  #doubtInterrupted(session: SessionPositions | undefined, hasRoamed: boolean): void {
+    if (session === undefined && !hasRoamed) return;
+    const inFlight = new Set(session?.inFlight?.map(keyOf));
+    const cursors = new Map(session?.cursors.map((cursor) => [topicPartitionKey(cursor), cursor.offset]));
+    for (const position of this.#interrupted) {
+      const key = keyOf(position);
+      const item = this.#remembered.get(key);
+      const isQueued =
+        position.offset >= (cursors.get(topicPartitionKey(position)) ?? Number.POSITIVE_INFINITY);
+      if (item !== undefined && !isQueued && !inFlight.has(key))
+        this.#remembered.set(key, { ...item, ...statusOf('unknown') });
+    }
   }
 
   /** Reads the session's queue as if its cursors stood before the newest matches. */

@@ -37,6 +37,8 @@ export interface RecentOutcome {
   readonly offset: number;
   readonly outcome: Outcome;
   readonly atMs: number;
+  /** Set if the connection ended before the acknowledgement, which another node may have received since. */
+  readonly isInterrupted?: true;
 }
 
 /** A client, with a cache of its block's location. The serial number is 0 until it has one. */
@@ -135,7 +137,12 @@ export class RecentOutcomes {
       const at = entryAt(block * BLOCK_BYTES, index);
       const state = table.getInt32(at + STATE, true);
       if (state === 0) continue;
+      const isInterrupted =
+        (state & 0xff) === codeOf('sent') &&
+        index >= MINOR_ENTRIES &&
+        table.getUint16(block * BLOCK_BYTES + PACKET_IDS + 2 * (index - MINOR_ENTRIES), true) === 0;
       entries.push({
+        ...(isInterrupted && { isInterrupted }),
         topicTag: table.getInt32(at + TOPIC, true),
         partition: state >> 8,
         offset: table.getFloat64(at + OFFSET, true),
