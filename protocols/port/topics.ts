@@ -112,8 +112,14 @@ export interface Topics {
    * Returns a writable (not internal) topic, auto-creating it if allowed. Concurrent calls share one creation.
    * @param actor is audited as the creator
    * @param creator as in {@link CreateTopicRequest}
+   * @param sharesLeader in a cluster, gives a new topic the same preferred leader as all others that are created so
    */
-  ensure(name: string, actor?: Principal, creator?: string): Promise<TopicView | TopicError>;
+  ensure(
+    name: string,
+    actor?: Principal,
+    creator?: string,
+    sharesLeader?: boolean,
+  ): Promise<TopicView | TopicError>;
   /**
    * Returns how the existing topics prevent the auto-creation of this one: a topic or partition limit, or a colliding
    * name. Undefined if they do not, if the topic exists, or if auto-creation is off.

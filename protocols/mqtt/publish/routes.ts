@@ -123,9 +123,11 @@ export class Route {
     const { topics } = this.#hub;
     const owner = ownerOf(this.#hub.access, actor);
     const name = this.storageTopic(owner);
-    const result = await topics.ensure(name, actor, owner);
+    const result = await topics.ensure(name, actor, owner, true);
     // A colliding topic may have been created in the meantime.
-    return name === this.storageTopic(owner) ? result : topics.ensure(this.storageTopic(owner), actor, owner);
+    return name === this.storageTopic(owner)
+      ? result
+      : topics.ensure(this.storageTopic(owner), actor, owner, true);
   }
 
   /** Returns undefined if the Kafka topic does not exist. Stable as long as the partition count is unchanged. */

@@ -37,6 +37,15 @@ export function placeReplicas(
   return replicas;
 }
 
+/**
+ * The replicas of every topic that MQTT creates. One leader orders a connection's publishes without a further round trip.
+ * Undefined for a single copy, because all those topics would then fail together.
+ */
+export function sharedReplicas(membership: Membership, count: number): number[] | undefined {
+  // Sorted, so that the absence of a replica does not change the preferred leader.
+  return count > 1 ? placeReplicas(membership, 0, count).sort((a, b) => a - b) : undefined;
+}
+
 /** `min.insync.replicas` for a partition with this many replicas, capped at that number. */
 export function minIsrOf(topic: TopicRecord, defaultConfig: ConfigValues, replicas: number): number {
   return Math.min(configuredMinIsr(topic, defaultConfig, replicas), replicas);

@@ -19,7 +19,7 @@ import { volumesOf } from '../../hub/topics/configs.ts';
 import { type TopicRecord, topicKeyOf } from '../../hub/topics/meta-records.ts';
 import type { TopicRegistry } from '../../hub/topics/registry.ts';
 import type { HubTopic } from '../../hub/topics/topic.ts';
-import { minIsrOf, newPartition, placeReplicas } from '../controller/placement.ts';
+import { minIsrOf, newPartition, placeReplicas, sharedReplicas } from '../controller/placement.ts';
 import { newVolumePartition } from '../controller/volume-election.ts';
 import {
   CATALOG_KEY,
@@ -97,8 +97,13 @@ export class Catalog implements TopicBackend {
     fields: Omit<TopicRecord, 'logIds'>,
     count: number,
     assignments: Assignments,
+    sharesLeader = false,
   ): Promise<HubTopic | TopicError> {
-    const error = await this.#extend(name, undefined, { ...fields, logIds: [] }, count, assignments);
+    const shared = sharesLeader
+      ? sharedReplicas(this.#context.view, fields.replication?.factor ?? 1)
+      : undefined;
+    const placement = shared === undefined ? assignments : Array.from({ length: count }, () => shared);
+    const error = await this.#extend(name, undefined, { ...fields, logIds: [] }, count, placement);
     return (
       error ??
       this.registry.getById(fields.topicId) ?? {

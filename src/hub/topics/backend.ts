@@ -25,6 +25,7 @@ export interface TopicBackend {
     record: Omit<TopicRecord, 'logIds'>,
     partitions: number,
     assignments: Assignments,
+    sharesLeader?: boolean,
   ): Promise<HubTopic | TopicError>;
   /** Absent in a cluster, where replication reopens failed logs. */
   reopen?(topicId: string, partitions: readonly HubPartition[]): Promise<void>;

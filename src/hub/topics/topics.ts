@@ -158,7 +158,12 @@ export class HubTopics implements Topics {
     });
   }
 
-  ensure(name: string, actor?: Principal, creator?: string): Promise<TopicView | TopicError> {
+  ensure(
+    name: string,
+    actor?: Principal,
+    creator?: string,
+    sharesLeader = false,
+  ): Promise<TopicView | TopicError> {
     const existing = this.#registry.get(name);
     if (existing?.internal === false) return Promise.resolve(existing);
     const pendingCreation = this.#pendingAutoCreations.get(name);
@@ -166,7 +171,7 @@ export class HubTopics implements Topics {
     const rejection = this.#checkAutoCreate(name, creator);
     if (rejection !== undefined) return Promise.resolve(rejection);
     const undoCharge = this.#creators.charge(name, creator, 'topics', 1);
-    const creation = this.#autoCreate(name, creator).finally(() => {
+    const creation = this.#autoCreate(name, creator, sharesLeader).finally(() => {
       this.#pendingAutoCreations.delete(name);
       if (this.#registry.get(name) === undefined) undoCharge();
       else if (actor !== undefined)
@@ -307,7 +312,11 @@ export class HubTopics implements Topics {
     return this.#registry.onChange(listener);
   }
 
-  async #create(request: CreateTopicRequest, internal: boolean): Promise<HubTopic | TopicError> {
+  async #create(
+    request: CreateTopicRequest,
+    internal: boolean,
+    sharesLeader = false,
+  ): Promise<HubTopic | TopicError> {
     const plan = this.#planCreation(request, internal);
     if ('error' in plan) return plan;
     return this.#options.backend.exclusive(plan.name, async () => {
@@ -316,7 +325,7 @@ export class HubTopics implements Topics {
       if (plan.validateOnly) return this.#plannedTopic(plan);
       const { name, partitions, assignments } = plan;
       const created = await this.#withPlanned(plan, () =>
-        this.#options.backend.create(name, this.#newRecord(plan), partitions, assignments),
+        this.#options.backend.create(name, this.#newRecord(plan), partitions, assignments, sharesLeader),
       );
       if ('error' in created) return created;
       // The defaults may have been reloaded while the logs were opening.
@@ -500,11 +509,16 @@ export class HubTopics implements Topics {
     this.#options.log.warn('topic-limit-near', { topic, count, limit, hint });
   }
 
-  async #autoCreate(name: string, creator: string | undefined): Promise<TopicView | TopicError> {
+  async #autoCreate(
+    name: string,
+    creator: string | undefined,
+    sharesLeader: boolean,
+  ): Promise<TopicView | TopicError> {
     this.#warnNearAutoCreateLimit(name);
     const created = await this.#create(
       { name, partitions: -1, replicationFactor: -1, config: {}, creator },
       false,
+      sharesLeader,
     );
     return 'error' in created && created.error === 'exists' ? (this.#registry.get(name) ?? created) : created;
   }
