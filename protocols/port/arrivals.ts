@@ -39,7 +39,7 @@ export interface ArrivalSync {
   /**
    * Raises {@link reportedStamp} to {@link Arrivals.latest}, unless the scope or its leaders change meanwhile. A leader
    * that does not answer in time, or that runs release 0.5.0, is left out. Never rejects. Calls may overlap.
-   * @returns the new `reportedStamp`
+   * @returns a stamp below which all records of the scope have been reported
    */
   run(scope?: ArrivalScope): Promise<number>;
 }

@@ -45,8 +45,11 @@ export interface DataPlane {
   /** Like {@link refreshOffsets}, for the partitions that a scope has once the metadata is current. @internal */
   refreshScope(scope: { readonly partitions: readonly Partition[] }): Promise<readonly Partition[]>;
 
-  /** @internal Orders the next write, which must follow synchronously, after this node's pending writes to a partition. */
-  orderNextAfter(partition: Partition): void;
+  /**
+   * @internal Orders a publish to `target`, which must follow synchronously, after the connection's earlier ones.
+   * @param previous the partition of the last one, unless all of them have completed
+   */
+  orderNext(connection: object, target: Partition, previous: Partition | undefined): void;
   /** @internal */
   createArrivalSync(listener: ArrivalListener): ArrivalSync;
 

@@ -23,6 +23,7 @@ export class DetachedBatch {
   clientPauseMs = Number.POSITIVE_INFINITY;
   readonly #writer: BatchWriter;
   #encoded: EncodedBatch | undefined;
+  #copyCursor: BatchCursor | undefined;
 
   constructor(byteLengthHint = 0) {
     const chunk = allocate(Math.max(byteLengthHint, INITIAL_BYTES));
@@ -64,6 +65,19 @@ export class DetachedBatch {
     }
   }
 
+  /** @internal Finishes this batch, and adds its records in `[start, end)` to another. The ranges of successive calls must ascend. */
+  copyTo(target: DetachedBatch, start: number, end: number): void {
+    const encoded = this.finish();
+    this.#copyCursor ??= openBatch(encoded);
+    const cursor = this.#copyCursor;
+    target.add((writer) => {
+      writer.isMarked ||= encoded.isMarked;
+      writer.needsFlush ||= encoded.needsFlush === true;
+      while (cursor.offset < end - 1 && cursor.nextRecord())
+        if (cursor.offset >= start) copyRecord(cursor, writer);
+    });
+  }
+
   /** Idempotent. */
   finish(): EncodedBatch {
     if (this.#encoded !== undefined) return this.#encoded;
@@ -84,14 +98,9 @@ type RecordSink = Pick<BatchWriter, 'startRecord' | 'header' | 'endRecord' | 'is
  * @param stamps pairs of a record's index and the arrival stamp from that record on
  * @throws StorageError corrupt
  */
-export function copyBatch(
-  { bytes, recordCount, isMarked, needsFlush }: EncodedBatch,
-  writer: RecordSink,
-  stamps: readonly number[] = [],
-): void {
-  const cursor = new BatchCursor();
-  cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: recordCount });
-  cursor.nextBatch();
+export function copyBatch(batch: EncodedBatch, writer: RecordSink, stamps: readonly number[] = []): void {
+  const { bytes, isMarked, needsFlush } = batch;
+  const cursor = openBatch(batch);
   writer.isMarked = isMarked;
   if (needsFlush) writer.needsFlush = true;
   writer.lastingSource = bytes;
@@ -100,10 +109,22 @@ export function copyBatch(
       writer.stamp = stamps[at + 1]!;
       at += 2;
     }
-    writer.startRecord(cursor.timestampMs, bytes, cursor.keyStart, cursor.keyEnd, cursor.headerCount);
-    while (cursor.nextHeader())
-      writer.header(bytes, cursor.nameStart, cursor.nameEnd, cursor.itemStart, cursor.itemEnd);
-    const attributes = bytes.subarray(cursor.attributesStart, cursor.attributesEnd);
-    writer.endRecord(bytes, cursor.valueStart, cursor.valueEnd, attributes);
+    copyRecord(cursor, writer);
   }
+}
+
+function copyRecord(cursor: BatchCursor, writer: RecordSink): void {
+  const { bytes } = cursor;
+  writer.startRecord(cursor.timestampMs, bytes, cursor.keyStart, cursor.keyEnd, cursor.headerCount);
+  while (cursor.nextHeader())
+    writer.header(bytes, cursor.nameStart, cursor.nameEnd, cursor.itemStart, cursor.itemEnd);
+  const attributes = bytes.subarray(cursor.attributesStart, cursor.attributesEnd);
+  writer.endRecord(bytes, cursor.valueStart, cursor.valueEnd, attributes);
+}
+
+function openBatch({ bytes, recordCount }: EncodedBatch): BatchCursor {
+  const cursor = new BatchCursor();
+  cursor.reset({ bytes, start: 0, end: bytes.length, nextOffset: recordCount });
+  cursor.nextBatch();
+  return cursor;
 }

@@ -17,7 +17,6 @@ import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../limits/client-caches.ts';
 import { noteNewExchange } from '../limits/open-exchanges.ts';
-import { orderNextPublish } from '../order/next-publish.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
@@ -434,8 +433,13 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
       : cachedAttributes(client, route);
   record.offset = -1;
   const { lastPublishedTo } = client.session;
-  if (partition !== lastPublishedTo)
-    orderNextPublish(client.context.hub, client.publishes.isEmpty ? undefined : lastPublishedTo);
+  const { arrivals, cluster } = client.context.hub;
+  if (partition !== lastPublishedTo) arrivals.advance();
+  cluster.multiNode?.dataPlane.orderNext(
+    client,
+    partition,
+    client.publishes.isEmpty ? undefined : lastPublishedTo,
+  );
 }
 
 function publishAttributes(

@@ -15,7 +15,6 @@ import type {
 } from '../../port/index.ts';
 import { chargeAddedFields } from '../../writes/quota.ts';
 import type { MqttCounters } from '../counters.ts';
-import { orderNextPublish } from '../order/next-publish.ts';
 import type { WillPacket } from '../packets/connect.ts';
 import type { DeviceClocks } from '../publish/device-clocks.ts';
 import type { PublishRejection, Route, Routes } from '../publish/routes.ts';
@@ -183,7 +182,10 @@ function publishTo(
   if (verdict !== undefined) hub.validation.count(route.validatedTopic!, 'valid', 1);
   if (partition.topic === OVERFLOW_TOPIC) routes.reportOverflow(route, owner);
   const record = buildRecord(hub, author, message, route, chosenMs, { delayId, schemaId: verdict?.schemaId });
-  orderNextPublish(hub, author.lastPublishedTo === partition ? undefined : author.lastPublishedTo);
+  hub.arrivals.advance();
+  // The delay queue orders its own messages.
+  if (delayId === undefined)
+    hub.cluster.multiNode?.dataPlane.orderNext(author, partition, author.lastPublishedTo);
   // The caller has charged the topic, the properties and the payload.
   const sentBytes = route.key.length + bytes.length - message.properties.userPropertyBytes;
   chargeAddedFields(hub.quotas, author.principal, record.key.length + record.attributes.length - sentBytes);

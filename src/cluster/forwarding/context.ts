@@ -13,6 +13,8 @@ export interface ForwardingContext extends NodeContext {
   brokerEpoch: number | undefined;
   isClosed: boolean;
   lastRequestNumber: number;
+  /** The latest change to the topics that this node has seen, or heard of from a writer or leader. */
+  catalogRevision: number;
   readonly counters: {
     queuedBytes: number;
     retries: number;

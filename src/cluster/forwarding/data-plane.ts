@@ -27,7 +27,7 @@ import { OffsetRefresh } from './offset-refresh.ts';
 import { OffsetSource } from './offset-source.ts';
 import { ArrivalFeed } from './ordering/arrival-feed.ts';
 import { LeaderReports } from './ordering/arrival-sync.ts';
-import { Rounds } from './ordering/rounds.ts';
+import { Senders } from './ordering/senders.ts';
 import { PartitionProxy, type ProxyServices } from './partition-proxy.ts';
 import { RangeCache } from './range-cache.ts';
 import { SendQueue } from './send-queue.ts';
@@ -77,11 +77,13 @@ export class ClusterDataPlane implements DataPlane {
       brokerEpoch: undefined,
       isClosed: false,
       lastRequestNumber: 0,
+      catalogRevision: node.view.catalogRevision ?? 0,
     };
     this.#context = context;
     this.#services = {
       producerIds,
-      rounds: new Rounds(context),
+      senders: new Senders(context),
+      syncs: [],
       ranges: new RangeCache(node.clock),
       readPermitsOf: (nodeId) => this.#readPermitsOf(nodeId),
     };
@@ -99,6 +101,8 @@ export class ClusterDataPlane implements DataPlane {
           if (kind === 'deleted') this.#remove(handle);
           else if (handle.proxy === undefined) this.#add(handle);
         }
+        for (const sync of this.#services.syncs)
+          sync.onRoutesChanged(kind === 'deleted' ? topic.topicId : undefined);
       }),
       node.metadata.onChange((changes) => this.#onMetadataChanged(changes)),
       peers.handle(METHOD.OFFSETS, (request: OffsetsRequest, { nodeId }) =>
@@ -142,13 +146,14 @@ export class ClusterDataPlane implements DataPlane {
     return this.#refresh.runFor(scope);
   }
 
-  orderNextAfter(partition: Partition): void {
-    const forwarder = proxyOf(partition)?.forwarder;
-    this.#services.rounds.predecessor = forwarder?.hasPendingWrites ? forwarder : undefined;
+  orderNext(connection: object, target: Partition, previous: Partition | undefined): void {
+    this.#services.senders.expect(previous && { connection, target, previous: proxyOf(previous)?.forwarder });
   }
 
   createArrivalSync(listener: ArrivalListener): ArrivalSync {
-    return new LeaderReports(this.#context, this.#leaderService, this.#handleOf, listener);
+    const sync = new LeaderReports(this.#context, this.#leaderService, this.#proxies, listener);
+    this.#services.syncs.push(sync);
+    return sync;
   }
 
   serveReadFilters(): void {}
@@ -195,7 +200,10 @@ export class ClusterDataPlane implements DataPlane {
     this.#proxies.set(proxy.route.key, proxy);
     handle.proxy = proxy;
     handle.onAdvance(() => this.#feed.note(proxy.route));
-    handle.onArrival((mark) => this.#arrivalFeed.note(proxy.route, mark));
+    handle.onArrival((mark) => {
+      this.#arrivalFeed.note(proxy.route, mark);
+      if (handle.leadership !== undefined) proxy.onAppended(handle.leaderEpoch, mark);
+    });
     this.#arrivalFeed.note(proxy.route, undefined);
   }
 
@@ -211,10 +219,12 @@ export class ClusterDataPlane implements DataPlane {
 
   #onMetadataChanged(changes: readonly MetaChange[]): void {
     this.#lastChangeRevision = changes.at(-1)?.revision ?? this.#lastChangeRevision;
+    const context = this.#context;
+    context.catalogRevision = Math.max(context.catalogRevision, context.view.catalogRevision ?? 0);
     for (const { key } of changes) {
       const proxy = this.#proxies.get(key);
       if (proxy === undefined) continue;
-      updateRoute(proxy);
+      this.#updateRoute(proxy);
       // A node that has left the ISR needs the offsets that it has missed.
       this.#feed.note(proxy.route);
     }
@@ -225,8 +235,13 @@ export class ClusterDataPlane implements DataPlane {
         this.#earlyReports.delete(key);
     }
     if (!changes.some(({ key }) => key.startsWith('live/'))) return;
-    for (const proxy of this.#proxies.values()) updateRoute(proxy);
+    for (const proxy of this.#proxies.values()) this.#updateRoute(proxy);
     this.#onBrokerEpochsChanged();
+  }
+
+  #updateRoute({ route, forwarder }: PartitionProxy): void {
+    if (route.update()) forwarder?.onLeaderChanged();
+    for (const sync of this.#services.syncs) sync.onRoutesChanged();
   }
 
   #onBrokerEpochsChanged(): void {
@@ -269,10 +284,6 @@ export class ClusterDataPlane implements DataPlane {
 /** Undefined once the topic is deleted. */
 function proxyOf(partition: Partition): PartitionProxy | undefined {
   return (partition as HubPartition).proxy as PartitionProxy | undefined;
-}
-
-function updateRoute({ route, forwarder }: PartitionProxy): void {
-  if (route.update()) forwarder?.onLeaderChanged();
 }
 
 function deletedRejection({ topic }: Partition): AppendRejected {

@@ -20,16 +20,16 @@ import {
   BATCH_OVERHEAD_BYTES,
   BATCHES_IN_FLIGHT_MAX,
   FORWARD_TIMEOUT_MS,
+  HELD_OVERHEAD_BYTES,
   PAUSE_COMMITS_MIN,
   PRODUCER_EPOCH_MAX,
   QUEUED_BYTES_MAX,
   retryDelayMs,
 } from './limits.ts';
 import { type AppendReply, type AppendRequest, METHOD } from './messages.ts';
-import type { Round, RoundMember, Rounds } from './ordering/rounds.ts';
 
 type Result = Published | AppendRejected;
-type Fill = (writer: RecordWriter) => void;
+export type Fill = (writer: RecordWriter) => void;
 
 export interface AtomicBatchOptions {
   readonly logAppendTime: boolean;
@@ -42,16 +42,35 @@ export interface ProducerIdSource {
   allocate(): Promise<number>;
 }
 
-interface QueuedBatch {
+/** The owner of the held writes. */
+export interface HeldWrites {
+  notify(): void;
+  drop(forwarder: Forwarder): void;
+}
+
+interface PendingRecords {
   readonly records: DetachedBatch;
-  readonly logAppendTime: boolean;
-  /** The batch is held until this is released. */
-  readonly round: Round | undefined;
-  /** Pairs of a record's index and the round's rank from that record on. */
-  readonly ranks: number[];
-  readonly deadlineMs: number;
+  /** The share of the node's `queuedBytes`. */
+  countedBytes: number;
   readonly result: Promise<Result>;
   resolve(result: Result): void;
+}
+
+/** One connection's consecutive records for a partition. They wait outside the queue, where they delay nobody else. */
+export interface HeldWrite extends PendingRecords {
+  readonly forwarder: Forwarder;
+  /** The write's range in `records`, which also holds the connection's other writes. */
+  readonly start: number;
+  end: number;
+}
+
+export interface QueuedBatch extends PendingRecords {
+  readonly logAppendTime: boolean;
+  readonly deadlineMs: number;
+  /** In the current attempt. A batch that has failed also counts as `appended`, because nothing need wait for it. */
+  progress: 'queued' | 'sent' | 'confirming' | 'appended';
+  /** See {@link AppendRequest.isDependent}. */
+  isDependent: boolean;
   /** Assigned when the batch is first sent. */
   baseSequence: number | undefined;
   sentAtMs: number;
@@ -63,9 +82,13 @@ interface QueuedBatch {
 
 const RETRIABLE: readonly AppendRejection[] = ['not-leader', 'timeout', 'gap'];
 
-export class Forwarder implements RoundMember {
+export class Forwarder {
+  /** Set when a sender has stopped waiting for the partition, until it commits a batch or gets another leader. */
   isStalled = false;
-  readonly #rounds: Rounds;
+  /** Set while a round reserves the partition's next append. Nothing else is sent meanwhile. */
+  isLocking = false;
+  readonly #senders: HeldWrites;
+  readonly #held = new Set<HeldWrite>();
   readonly #context: ForwardingContext;
   readonly #route: LeaderRoute;
   readonly #producerIds: ProducerIdSource;
@@ -75,6 +98,7 @@ export class Forwarder implements RoundMember {
   #sentCount = 0;
   /** The round trip of the latest committed batch. */
   #commitMs = 0;
+  #hasCommittedInAttempt = false;
   #attempt = 0;
   #failures = 0;
   #producerId: number;
@@ -87,13 +111,13 @@ export class Forwarder implements RoundMember {
     context: ForwardingContext,
     route: LeaderRoute,
     producerIds: ProducerIdSource,
-    rounds: Rounds,
+    senders: HeldWrites,
     onCommitted: (endOffset: number) => void,
   ) {
     this.#onCommitted = onCommitted;
     this.#context = context;
     this.#route = route;
-    this.#rounds = rounds;
+    this.#senders = senders;
     this.#producerIds = producerIds;
     this.#producerId = FORWARDING_ID_MIN + producerIds.initial;
   }
@@ -102,53 +126,111 @@ export class Forwarder implements RoundMember {
     return this.#route;
   }
 
-  get hasPendingWrites(): boolean {
-    return this.#queue.length > 0;
+  get commitMs(): number {
+    return this.#commitMs;
+  }
+
+  get lastBatch(): QueuedBatch | undefined {
+    return this.#queue.at(-1);
+  }
+
+  /** Whether the present leader has accepted a batch, and refused none since. */
+  get isEstablished(): boolean {
+    return this.#hasCommittedInAttempt && this.#isHealthy;
+  }
+
+  /** A retry may reach the leader after a later request, so only its commit counts. */
+  get #isHealthy(): boolean {
+    for (let index = 0; index < this.#sentCount; index++)
+      if (this.#queue[index]!.reply?.refused !== undefined) return false;
+    return this.#failures === 0;
   }
 
   /** Queues records. Without `atomic`, they join the batch of other recent writes. */
-  write(fill: Fill, atomic?: AtomicBatchOptions): Promise<Result> | AppendRejected {
-    const { counters } = this.#context;
-    const { predecessor, open } = this.#rounds;
-    this.#rounds.predecessor = undefined;
-    const rejection = this.#checkWrite();
-    if (rejection !== undefined) {
-      counters.refusals++;
-      return rejection;
-    }
-    const last = this.#queue.at(-1);
-    const needsRound = predecessor !== undefined || isHeld(last);
-    try {
-      if (atomic !== undefined || !last?.records.hasRoom || (needsRound && (!open || last.round !== open))) {
-        const batch = this.#enqueue(fill, atomic, needsRound);
-        rankRecord(batch, 0, predecessor);
-        return batch.result;
-      }
-      assert(last.baseSequence === undefined, 'no record joins a batch that has a baseSequence');
-      const { byteLength, recordCount } = last.records;
-      last.records.add(fill);
-      rankRecord(last, recordCount, predecessor);
-      counters.queuedBytes += last.records.byteLength - byteLength;
-      this.#sendSoon();
-      return last.result;
-    } catch (error) {
-      if (error instanceof StorageError) return toAppendRejection(error);
-      throw error;
-    }
+  write(fill: Fill, atomic?: AtomicBatchOptions, isDependent = false): Promise<Result> | AppendRejected {
+    const last = atomic === undefined ? this.#queue.at(-1) : undefined;
+    const records = this.#addRecords(fill, last?.records, atomic);
+    if ('refused' in records) return records;
+    const batch = records === last?.records ? last : this.#enqueue(records, atomic);
+    assert(batch.baseSequence === undefined, 'no record joins a batch that has a baseSequence');
+    this.#countBatch(batch);
+    batch.isDependent ||= isDependent;
+    this.#sendSoon();
+    return batch.result;
   }
 
-  isReadyFor(round: Round): boolean {
+  /** Adds records to a connection's held writes, until {@link release}. */
+  hold(fill: Fill, held: HeldWrite[]): Promise<Result> | AppendRejected {
+    const last = held.at(-1);
+    const open = last?.records.hasRoom ? last.records : undefined;
+    const start = open?.recordCount ?? 0;
+    const earlierBytes = open?.byteLength ?? -BATCH_OVERHEAD_BYTES;
+    const records = this.#addRecords(fill, open);
+    if ('refused' in records) return records;
+    let write = last;
+    if (write?.forwarder !== this || write.records !== records || write.end !== start) {
+      const { result, resolve } = pendingResult();
+      write = { forwarder: this, records, countedBytes: 0, start, end: start, result, resolve };
+      this.#count(write, HELD_OVERHEAD_BYTES);
+      this.#held.add(write);
+      held.push(write);
+    }
+    write.end = records.recordCount;
+    this.#count(write, write.countedBytes + records.byteLength - earlierBytes);
+    return write.result;
+  }
+
+  /** Moves a held write to the end of the queue, and returns its batch. */
+  release(write: HeldWrite): QueuedBatch {
+    const wasHeld = this.#held.delete(write);
+    assert(wasHeld, 'a write is released once, and not after it has failed');
+    const batch = this.openBatch();
+    relayResult(batch.result, batch.records.recordCount - write.start, write.resolve);
+    write.records.copyTo(batch.records, write.start, write.end);
+    batch.isDependent = true;
+    this.#count(write, 0);
+    this.#countBatch(batch);
+    this.#sendSoon();
+    return batch;
+  }
+
+  /** Whether {@link openBatch} could be sent at once. */
+  get canJoinRound(): boolean {
     const next = this.#queue[this.#sentCount];
-    if (next !== undefined && !isHeld(next)) return false;
-    if (this.#queue.slice(0, this.#sentCount).some(({ reply }) => reply?.refused !== undefined)) return false;
-    // A retry may reach the leader after the lock request, so only its commit counts.
-    if (this.#failures > 0 && this.#sentCount > 0) return false;
-    if (next?.round !== round) return true;
     return (
       this.#sentCount < BATCHES_IN_FLIGHT_MAX &&
       this.#route.leader !== NO_LEADER &&
-      this.#retryTimer === undefined
+      this.#producerEpoch <= PRODUCER_EPOCH_MAX &&
+      (next === undefined || (next === this.lastBatch && next.records.hasRoom)) &&
+      this.#isHealthy
     );
+  }
+
+  /** Returns the batch at the end of the queue that takes the next released write, which must follow synchronously. */
+  openBatch(): QueuedBatch {
+    const last = this.lastBatch;
+    return last?.records.hasRoom ? last : this.#enqueue(new DetachedBatch());
+  }
+
+  sendInRound(batch: QueuedBatch, fields: Pick<AppendRequest, 'round' | 'group'>): void {
+    assert(batch === this.#queue[this.#sentCount], 'batches are sent in the order of #queue');
+    this.#sentCount++;
+    this.#send(batch, fields);
+  }
+
+  /**
+   * Call it before a lock request, and the returned function after the reply. That marks the batches sent so far as
+   * appended and returns true, unless one of them was refused or the leader has changed.
+   */
+  prepareConfirmation(): () => boolean {
+    const attempt = this.#attempt;
+    const sent = this.#queue.slice(0, this.#sentCount);
+    return () => {
+      if (attempt !== this.#attempt || !this.#isHealthy) return false;
+      for (const batch of sent) batch.progress = 'appended';
+      this.#senders.notify();
+      return true;
+    };
   }
 
   onLeaderChanged(): void {
@@ -158,7 +240,7 @@ export class Forwarder implements RoundMember {
     this.#sendSoon();
   }
 
-  /** Fails every queued batch, so that none overtakes a failed one. */
+  /** Fails every queued batch and held write, so that none overtakes a failed one. */
   fail(rejection: AppendRejected): void {
     this.#endAttempt();
     this.#failures = 0;
@@ -167,10 +249,14 @@ export class Forwarder implements RoundMember {
       this.#producerEpoch++;
       this.#nextSequence = 0;
     }
-    this.#context.counters.refusals += this.#queue.length;
+    this.#context.counters.refusals += this.#queue.length + this.#held.size;
     const uncertain: AppendRejected = { ...rejection, isUncertain: true };
     for (const batch of this.#queue.splice(0))
       this.#complete(batch, batch.possibleAppends > 0 ? uncertain : rejection);
+    if (this.#held.size === 0) return;
+    for (const write of this.#held) this.#settle(write, rejection);
+    this.#held.clear();
+    this.#senders.drop(this);
   }
 
   #checkWrite(): AppendRejected | undefined {
@@ -185,19 +271,37 @@ export class Forwarder implements RoundMember {
     };
   }
 
-  #enqueue(fill: Fill, atomic: AtomicBatchOptions | undefined, needsRound: boolean): QueuedBatch {
-    const { clock, counters } = this.#context;
-    const records = new DetachedBatch(atomic?.byteLengthHint);
-    records.add(fill);
-    if (atomic !== undefined) records.finish();
-    let resolve!: QueuedBatch['resolve'];
-    const result = new Promise<Result>((settle) => {
-      resolve = settle;
-    });
+  /** Adds the records to `open` if it has room, or else to a new batch. */
+  #addRecords(
+    fill: Fill,
+    open: DetachedBatch | undefined,
+    atomic?: AtomicBatchOptions,
+  ): DetachedBatch | AppendRejected {
+    const { counters } = this.#context;
+    const rejection = this.#checkWrite();
+    if (rejection !== undefined) {
+      counters.refusals++;
+      return rejection;
+    }
+    try {
+      const records = open?.hasRoom ? open : new DetachedBatch(atomic?.byteLengthHint);
+      records.add(fill);
+      if (atomic !== undefined) records.finish();
+      return records;
+    } catch (error) {
+      if (error instanceof StorageError) return toAppendRejection(error);
+      throw error;
+    }
+  }
+
+  #enqueue(records: DetachedBatch, atomic?: AtomicBatchOptions): QueuedBatch {
+    const { clock } = this.#context;
+    const { result, resolve } = pendingResult();
     const batch: QueuedBatch = {
       records,
-      round: needsRound ? this.#rounds.join(this) : undefined,
-      ranks: [],
+      countedBytes: 0,
+      progress: 'queued',
+      isDependent: false,
       logAppendTime: atomic?.logAppendTime ?? false,
       deadlineMs: clock.monotonic() + FORWARD_TIMEOUT_MS,
       result,
@@ -208,8 +312,6 @@ export class Forwarder implements RoundMember {
       reply: undefined,
     };
     this.#queue.push(batch);
-    counters.queuedBytes += records.byteLength + BATCH_OVERHEAD_BYTES;
-    this.#sendSoon();
     return batch;
   }
 
@@ -229,8 +331,7 @@ export class Forwarder implements RoundMember {
   }
 
   sendQueued(): void {
-    this.#rounds.notify();
-    if (this.#retryTimer !== undefined || this.#queue.length === 0) return;
+    if (this.isLocking || this.#retryTimer !== undefined || this.#queue.length === 0) return;
     if (this.#route.leader === NO_LEADER) this.#onRefused(this.#noLeader());
     else if (this.#producerEpoch > PRODUCER_EPOCH_MAX) {
       void this.#replaceProducerId();
@@ -239,15 +340,14 @@ export class Forwarder implements RoundMember {
         message: 'no producer ID is available; check that etcd is healthy',
       });
     } else {
-      while (
-        this.#sentCount < Math.min(this.#queue.length, BATCHES_IN_FLIGHT_MAX) &&
-        !isHeld(this.#queue[this.#sentCount])
-      )
+      // A round needs a free place in all its partitions at once.
+      const sentMax = BATCHES_IN_FLIGHT_MAX - (this.#held.size > 0 ? 1 : 0);
+      while (this.#sentCount < Math.min(this.#queue.length, sentMax))
         this.#send(this.#queue[this.#sentCount++]!);
     }
   }
 
-  #send(batch: QueuedBatch): void {
+  #send(batch: QueuedBatch, roundFields?: Pick<AppendRequest, 'round' | 'group'>): void {
     const context = this.#context;
     assert(context.brokerEpoch !== undefined, '#queue is empty while the node has no brokerEpoch');
     const { key, leader, leaderEpoch } = this.#route;
@@ -256,7 +356,6 @@ export class Forwarder implements RoundMember {
       batch.baseSequence = this.#nextSequence;
       this.#nextSequence = sequenceAfter(this.#nextSequence, recordCount);
     }
-    const grant = batch.round?.grant;
     const request: AppendRequest = {
       key,
       leaderEpoch,
@@ -268,18 +367,17 @@ export class Forwarder implements RoundMember {
       logAppendTime: batch.logAppendTime,
       isPipelined: batch !== this.#queue[0],
       // A lingering leader would append the batch after the lock has ended.
-      clientPauseMs: grant === undefined ? batch.records.clientPauseMs : 0,
+      clientPauseMs: roundFields === undefined ? batch.records.clientPauseMs : 0,
       bytes,
       recordCount,
       isMarked,
       needsFlush,
-      ...(grant && {
-        round: {
-          lockId: grant.lockId,
-          stamps: batch.ranks.map((value, at) => (at % 2 === 0 ? value : grant.firstStamp + value)),
-        },
-      }),
+      isDependent: batch.isDependent,
+      catalogRevision: context.catalogRevision,
+      ...roundFields,
     };
+    batch.progress = 'sent';
+    this.#senders.notify();
     const attempt = this.#attempt;
     batch.sentAtMs = context.clock.monotonic();
     const timeoutMs = Math.max(1, Math.ceil(batch.deadlineMs - batch.sentAtMs));
@@ -315,6 +413,7 @@ export class Forwarder implements RoundMember {
       this.#sentCount--;
       this.#commitMs = this.#context.clock.monotonic() - batch.sentAtMs;
       this.#failures = 0;
+      this.#hasCommittedInAttempt = true;
       this.isStalled = false;
       this.#onCommitted(reply.baseOffset + batch.records.finish().recordCount);
       this.#complete(batch, reply);
@@ -345,16 +444,34 @@ export class Forwarder implements RoundMember {
 
   #endAttempt(): void {
     this.#attempt++;
-    for (const batch of this.#queue.slice(0, this.#sentCount)) batch.reply = undefined;
+    for (const batch of this.#queue.slice(0, this.#sentCount)) {
+      batch.reply = undefined;
+      batch.progress = 'queued';
+    }
+    this.#hasCommittedInAttempt = false;
     this.#sentCount = 0;
     this.#retryTimer?.cancel();
     this.#retryTimer = undefined;
   }
 
   #complete(batch: QueuedBatch, result: Result): void {
-    this.#context.counters.queuedBytes -= batch.records.byteLength + BATCH_OVERHEAD_BYTES;
-    batch.resolve(result);
-    this.#rounds.notify();
+    batch.progress = 'appended';
+    this.#settle(batch, result);
+    this.#senders.notify();
+  }
+
+  #settle(pending: PendingRecords, result: Result): void {
+    this.#count(pending, 0);
+    pending.resolve(result);
+  }
+
+  #countBatch(batch: QueuedBatch): void {
+    this.#count(batch, batch.records.byteLength + BATCH_OVERHEAD_BYTES);
+  }
+
+  #count(pending: PendingRecords, bytes: number): void {
+    this.#context.counters.queuedBytes += bytes - pending.countedBytes;
+    pending.countedBytes = bytes;
   }
 
   /** The next attempt repeats a failed allocation. */
@@ -374,19 +491,17 @@ export class Forwarder implements RoundMember {
   }
 }
 
-function isHeld(batch: QueuedBatch | undefined): boolean {
-  return batch?.round?.isReleased === false;
+function pendingResult(): Pick<PendingRecords, 'result' | 'resolve'> {
+  let resolve!: PendingRecords['resolve'];
+  const result = new Promise<Result>((settle) => {
+    resolve = settle;
+  });
+  return { result, resolve };
 }
 
-function rankRecord(
-  { round, ranks }: QueuedBatch,
-  index: number,
-  predecessor: RoundMember | undefined,
-): void {
-  if (round === undefined) return;
-  if (predecessor !== undefined) {
-    round.predecessors.add(predecessor);
-    round.rank++;
-  }
-  if (ranks.at(-1) !== round.rank) ranks.push(index, round.rank);
+/** Passes a batch's result to a write whose records have moved by `shift` places. */
+function relayResult(from: Promise<Result>, shift: number, resolve: (result: Result) => void): void {
+  void from.then((result) =>
+    resolve(result.refused === undefined ? { baseOffset: result.baseOffset! + shift } : result),
+  );
 }

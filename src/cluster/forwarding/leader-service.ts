@@ -29,6 +29,12 @@ import {
   type ReportRequest,
   type UnlockRequest,
 } from './ordering/messages.ts';
+import { stampsOf } from './ordering/round.ts';
+
+interface PendingAppend {
+  readonly request: AppendRequest;
+  answer(reply: Promise<AppendReply | undefined> | undefined): void;
+}
 
 const QUERIES: readonly LeaderQuery[] = [
   'offsetForTime',
@@ -44,6 +50,8 @@ export class LeaderService {
   readonly #feed: ArrivalFeed;
   readonly #fence = new RequestFence();
   readonly #lock: AppendLock;
+  /** The first requests of an incomplete group, by node. */
+  readonly #groups = new Map<number, PendingAppend[]>();
 
   constructor(
     context: ForwardingContext,
@@ -62,15 +70,32 @@ export class LeaderService {
     const lock = this.#lock;
     return [
       () => lock.close(),
-      peers.handle(ORDER_METHOD.LOCK, (request: LockRequest, { nodeId }) => lock.acquire(nodeId, request)),
+      peers.handle(ORDER_METHOD.LOCK, (request: LockRequest, { nodeId }) => {
+        linger.end();
+        this.#abandonGroup(nodeId);
+        return lock.acquire(nodeId, request);
+      }),
       peers.handle(ORDER_METHOD.UNLOCK, ({ lockId }: UnlockRequest, { nodeId }) =>
         lock.release(nodeId, lockId),
       ),
       peers.handle(ORDER_METHOD.REPORT, (request: ReportRequest) => this.report(request)),
-      peers.handle(METHOD.APPEND, (request: AppendRequest, from) => this.#appendAfterLinger(request, from)),
+      peers.handle(
+        METHOD.APPEND,
+        (request: AppendRequest, from) =>
+          new Promise<AppendReply | undefined>((answer) => this.#onAppend({ request, answer }, from)),
+      ),
       peers.handle(METHOD.COMMIT_TAIL, (request: CommitTailRequest, from) => {
+        const { nodeId } = from;
         linger.end();
-        return lock.whenFree(from.nodeId, request, () => this.#commitTail(request, from));
+        this.#abandonGroup(nodeId);
+        const isAdmitted = this.#admit(request, from);
+        return new Promise((answer) =>
+          lock.whenFree({
+            nodeId,
+            keys: [request.key],
+            run: () => answer(this.#commitTail(request, isAdmitted)),
+          }),
+        );
       }),
       peers.handle(METHOD.READ, (request: ReadRequest) => this.#read(request)),
       peers.handle(METHOD.QUERY, (request: QueryRequest) => this.#query(request)),
@@ -78,9 +103,9 @@ export class LeaderService {
   }
 
   /** The lock's lease bounds the wait. */
-  async report({ after }: ReportRequest): Promise<ReportReply> {
-    await this.#lock.released;
-    return this.#feed.reportAfter(after);
+  async report({ after, topicIds }: ReportRequest): Promise<ReportReply> {
+    await this.#lock.whenReleased(topicIds);
+    return { ...this.#feed.reportAfter(after), catalogRevision: this.#context.catalogRevision };
   }
 
   #ledPartition({ key, leaderEpoch }: Addressed): HubPartition | undefined {
@@ -98,29 +123,81 @@ export class LeaderService {
    * Appends the sporadic messages of all nodes in one turn, so that they share replication frames and flushes. Requests keep
    * their order, as the fence requires: one that cannot wait ends the linger first.
    */
-  #appendAfterLinger(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {
+  #onAppend(append: PendingAppend, from: PeerIdentity): void {
     const { linger } = this.#context;
-    const append = () => this.#lock.whenFree(from.nodeId, request, () => this.#append(request, from));
-    if (!linger.admits(request.clientPauseMs ?? 0, request.recordCount)) return append();
-    return new Promise((resolve) => {
-      linger.add({ onLingerEnded: () => resolve(append()) });
+    const { key, clientPauseMs = 0, recordCount } = append.request;
+    const lingers = linger.admits(clientPauseMs, recordCount);
+    const proxy = this.#find(key)?.proxy;
+    if (proxy !== undefined) proxy.hasLingered = lingers;
+    if (lingers) {
+      linger.add({ onLingerEnded: () => this.#collect(append, from) });
       linger.wait();
+    } else this.#collect(append, from);
+  }
+
+  /** Appends a batch once its group is complete and their partitions are free. */
+  #collect(append: PendingAppend, from: PeerIdentity): void {
+    const { nodeId } = from;
+    const { group, brokerEpoch } = append.request;
+    const first = this.#groups.get(nodeId)?.[0]?.request;
+    if (first?.group?.id !== group?.id || first?.brokerEpoch !== brokerEpoch) this.#abandonGroup(nodeId);
+    if (!this.#admit(append.request, from)) {
+      this.#abandonGroup(nodeId);
+      append.answer(undefined);
+      return;
+    }
+    const appends = this.#groups.get(nodeId) ?? [];
+    if (appends.push(append) < (group?.size ?? 1)) {
+      this.#groups.set(nodeId, appends);
+      return;
+    }
+    this.#groups.delete(nodeId);
+    this.#lock.whenFree({
+      nodeId,
+      keys: appends.map(({ request }) => request.key),
+      after: appends[0]!.request.group?.after ?? [],
+      run: () => {
+        const firstStamp = group === undefined ? 0 : this.#context.arrivals.next(group.stampCount);
+        for (const { request, answer } of appends) {
+          const { key, round, group: part } = request;
+          const isReserved = round !== undefined && this.#lock.isReserved(key, nodeId, round.lockId);
+          answer(
+            this.#append(
+              request,
+              nodeId,
+              isReserved ? round.stamps : part && stampsOf(part.ranks, firstStamp),
+            ),
+          );
+        }
+      },
     });
   }
 
-  async #append(request: AppendRequest, from: PeerIdentity): Promise<AppendReply | undefined> {
+  /** A group's requests are consecutive, so any other request means that the rest were lost. */
+  #abandonGroup(nodeId: number): void {
+    for (const { answer } of this.#groups.get(nodeId) ?? []) answer(undefined);
+    this.#groups.delete(nodeId);
+  }
+
+  async #append(
+    request: AppendRequest,
+    nodeId: number,
+    stamps: readonly number[] | undefined,
+  ): Promise<AppendReply | undefined> {
+    const context = this.#context;
     const handle = this.#ledPartition(request);
-    if (handle === undefined || !this.#admit(request, from)) return undefined;
+    // The sender's broker epoch may have ended while the request waited.
+    if (handle === undefined || context.view.live.get(nodeId) !== request.brokerEpoch) return undefined;
     const { producerId, producerEpoch, baseSequence, recordCount, logAppendTime } = request;
     // A log accepts any sequence number from an unknown producer or after a loss, so the batch could overtake a lost one.
     const { log } = handle;
     if (request.isPipelined && !log?.producers?.checksOrderOf(producerId, log.losses.stored.lossOffset))
       return undefined;
-    const { round } = request;
-    const stamps =
-      round && this.#lock.isReserved(handle, from.nodeId, round.lockId) ? round.stamps : undefined;
+    context.catalogRevision = Math.max(context.catalogRevision, request.catalogRevision ?? 0);
+    const firstStamp = stamps?.[1] ?? context.arrivals.next();
+    if (request.isDependent !== false) handle.proxy!.dependentStamp = stamps?.at(-1) ?? firstStamp;
     const appended = handle.appendAt(
-      stamps?.[1],
+      firstStamp,
       {
         acks: 'flushed',
         timeoutMs: FORWARD_TIMEOUT_MS,
@@ -141,9 +218,8 @@ export class LeaderService {
       : { ...result, isUncertain: true };
   }
 
-  async #commitTail(request: CommitTailRequest, from: PeerIdentity): Promise<Reported<number> | undefined> {
+  async #commitTail(request: CommitTailRequest, isAdmitted: boolean): Promise<Reported<number> | undefined> {
     const { metadata } = this.#context;
-    const isAdmitted = this.#admit(request, from);
     if (metadata.cachedRevision < request.revision && !(await metadata.sync())) return undefined;
     const handle = this.#ledPartition(request);
     if (handle?.leadership === undefined || !isAdmitted) return undefined;

@@ -8,6 +8,8 @@ export const PAUSE_COMMITS_MIN = 4;
 export const QUEUED_BYTES_MAX = 256 * 1024 * 1024;
 /** Memory that a queued batch or cached range uses in addition to its records. */
 export const BATCH_OVERHEAD_BYTES = 1024;
+/** The same for a held write, which shares its connection's batch. */
+export const HELD_OVERHEAD_BYTES = 256;
 /** Outlasts a failover, and the removal of a lagging follower from the ISR. */
 export const FORWARD_TIMEOUT_MS = 15_000;
 export const PRODUCER_EPOCH_MAX = 32_767;

@@ -39,8 +39,24 @@ export interface AppendRequest extends Numbered, EncodedBatch {
   readonly isPipelined: boolean;
   /** Decides whether the leader may linger. Absent in older releases. */
   readonly clientPauseMs?: number;
-  /** Set for a batch of a round. `stamps` has pairs of a record's index and the arrival stamp from that record on. */
+  /** Set for a batch of a locked round. `stamps` has pairs of a record's index and the arrival stamp from that record on. */
   readonly round?: { readonly lockId: number; readonly stamps: readonly number[] };
+  readonly group?: GroupPart;
+  /** Whether a record may follow an uncommitted one in another partition. Assumed up to release 0.6.0, which omits it. */
+  readonly isDependent?: boolean;
+  /** See `ForwardingContext`. Absent up to release 0.6.0. */
+  readonly catalogRevision?: number;
+}
+
+/** Marks one of `size` consecutive requests that the leader appends together, with `stampCount` new stamps. */
+export interface GroupPart {
+  readonly id: number;
+  readonly size: number;
+  readonly stampCount: number;
+  /** The keys of further partitions in which the sender's earlier batches go first. */
+  readonly after: readonly string[];
+  /** Pairs of a record's index and the number of its stamp, from that record on. */
+  readonly ranks: readonly number[];
 }
 
 export type AppendReply = (Published & { readonly baseOffset: number }) | AppendRejected;

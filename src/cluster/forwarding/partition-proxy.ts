@@ -1,5 +1,6 @@
 // One partition as reached through its leader: its reported offsets, reads, queries and writes.
 
+import type { ArrivalMark } from '../../../protocols/port/arrivals.ts';
 import type {
   AppendRejected,
   Partition,
@@ -11,7 +12,8 @@ import type {
   Visibility,
 } from '../../../protocols/port/index.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { LeaderProxy, LeaderQuery } from '../../hub/leader-proxy.ts';
+import { BatchCursor } from '../../../storage/index.ts';
+import type { LeaderProxy, LeaderQuery, OrderHints } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { ForwardingContext } from './context.ts';
 import { type AtomicBatchOptions, Forwarder, type ProducerIdSource } from './forwarder.ts';
@@ -26,12 +28,14 @@ import {
   type ReadRequest,
   type Reported,
 } from './messages.ts';
-import type { Rounds } from './ordering/rounds.ts';
+import type { LeaderReports } from './ordering/arrival-sync.ts';
+import type { Senders } from './ordering/senders.ts';
 import type { RangeCache } from './range-cache.ts';
 
 export interface ProxyServices {
   readonly ranges: RangeCache;
-  readonly rounds: Rounds;
+  readonly senders: Senders;
+  readonly syncs: LeaderReports[];
   readonly producerIds: ProducerIdSource;
   readPermitsOf(nodeId: number): Semaphore;
 }
@@ -43,6 +47,8 @@ const OFFSET_NAMES = ['logStartOffset', 'lastStableOffset', 'highWatermark', 'lo
 export class PartitionProxy implements LeaderProxy {
   readonly route: LeaderRoute;
   readonly reported = { logStartOffset: 0, lastStableOffset: 0, highWatermark: 0, logEndOffset: 0 };
+  dependentStamp = 0;
+  hasLingered = false;
   /** Created by the first write. */
   forwarder: Forwarder | undefined;
   readonly #context: ForwardingContext;
@@ -82,16 +88,50 @@ export class PartitionProxy implements LeaderProxy {
     this.route.handle.notifyAdvance();
   }
 
-  publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
-    return Promise.resolve(this.write(fill));
+  get isDelivered(): boolean {
+    return this.#services.syncs.some((sync) => sync.covers(this.route));
   }
 
-  write(fill: (writer: RecordWriter) => void, atomic?: AtomicBatchOptions): ReturnType<Forwarder['write']> {
-    const { producerIds, rounds } = this.#services;
-    this.forwarder ??= new Forwarder(this.#context, this.route, producerIds, rounds, (endOffset) => {
+  get catalogRevision(): number {
+    return this.#context.catalogRevision;
+  }
+
+  onReplicated(leaderEpoch: number, offset: number, batches: Buffer, hints: OrderHints): void {
+    this.#context.catalogRevision = Math.max(this.catalogRevision, hints.catalogRevision);
+    this.dependentStamp = Math.max(this.dependentStamp, hints.dependentStamp);
+    if (!this.isDelivered) return;
+    const cursor = new BatchCursor();
+    cursor.reset({ bytes: batches, start: 0, end: batches.length, nextOffset: offset });
+    const hasRecord = cursor.nextBatch() && !cursor.batchIsControl && cursor.nextRecord();
+    this.onAppended(leaderEpoch, hasRecord ? { offset, stamp: cursor.arrivalStamp } : undefined);
+  }
+
+  /** Reports the local log end to delivery. */
+  onAppended(leaderEpoch: number, mark: ArrivalMark | undefined): void {
+    const { route, dependentStamp } = this;
+    for (const sync of this.#services.syncs)
+      if (sync.covers(route))
+        sync.onAppended(
+          route,
+          { leaderEpoch, endOffset: route.handle.pendingEnd, marks: mark ? [mark] : [] },
+          dependentStamp,
+        );
+  }
+
+  publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected> {
+    return Promise.resolve(this.#services.senders.publish(this.#openForwarder(), fill));
+  }
+
+  write(fill: (writer: RecordWriter) => void, atomic: AtomicBatchOptions): ReturnType<Forwarder['write']> {
+    return this.#openForwarder().write(fill, atomic);
+  }
+
+  #openForwarder(): Forwarder {
+    const { producerIds, senders } = this.#services;
+    this.forwarder ??= new Forwarder(this.#context, this.route, producerIds, senders, (endOffset) => {
       this.reported.logEndOffset = Math.max(this.reported.logEndOffset, endOffset);
     });
-    return this.forwarder.write(fill, atomic);
+    return this.forwarder;
   }
 
   async commitTail(revision: number): Promise<number | undefined> {

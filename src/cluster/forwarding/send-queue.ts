@@ -6,16 +6,30 @@ interface Sender {
 }
 
 export class SendQueue {
+  #first: Sender | undefined;
   #senders = new Set<Sender>();
 
   add(sender: Sender): void {
-    if (this.#senders.size === 0) timers.setImmediate(() => this.#run());
+    this.#schedule();
     this.#senders.add(sender);
   }
 
+  /** Runs one sender before all others. */
+  addFirst(sender: Sender): void {
+    this.#schedule();
+    this.#first = sender;
+  }
+
+  #schedule(): void {
+    if (this.#senders.size === 0 && this.#first === undefined) timers.setImmediate(() => this.#run());
+  }
+
   #run(): void {
+    const first = this.#first;
     const senders = this.#senders;
+    this.#first = undefined;
     this.#senders = new Set();
+    first?.sendQueued();
     for (const sender of senders) sender.sendQueued();
   }
 }

@@ -1,8 +1,10 @@
 // Follows one partition in one leader epoch: appends the leader's batches, acknowledges them and copies its offsets.
+
 import type { Timer } from '../../../protocols/port/index.ts';
 import { assert, levelOf } from '../../../storage/base/assert.ts';
 import type { PartitionLog } from '../../../storage/index.ts';
 import { parseLosses } from '../../../storage/replica/index.ts';
+import type { LeaderProxy, OrderHints } from '../../hub/leader-proxy.ts';
 import type { ReplicationContext } from './context.ts';
 import type { FollowerLink, StreamReceiver } from './follower-link.ts';
 import { CATCH_UP_EXCESS_BYTES_MIN, CATCH_UP_EXCESS_SHARE, RETRY_DELAY_MS } from './limits.ts';
@@ -12,6 +14,7 @@ import type { StoredRecord } from './record-writer.ts';
 
 /** `truncate` and `reset` stop the follower. A new one continues on the reopened log. */
 export interface FollowerOwner {
+  readonly handle: { readonly proxy: LeaderProxy | undefined };
   notifyReaders(): void;
   truncate(offset: number): void;
   reset(start: Reset): void;
@@ -29,6 +32,7 @@ export class Follower implements StreamReceiver {
   #isRequested = false;
   /** The latest message of the stream. Until there is one, the log may have diverged from the leader's. */
   #latest: Data | undefined;
+  #hints: OrderHints | undefined;
   #epochStartOffset = 0;
   #isMovingStart = false;
   /** Set while the log is compressed to make room. Acknowledgements stay at this offset, which closes the leader's window. */
@@ -103,6 +107,7 @@ export class Follower implements StreamReceiver {
       offset: Math.min(offset, this.#heldOffset ?? offset),
       logStartOffset: log.persistedStartOffset,
       barrier: this.#latest.barrier,
+      isPatient: this.#owner.handle.proxy?.isDelivered === false,
     };
   }
 
@@ -132,6 +137,12 @@ export class Follower implements StreamReceiver {
       this.#context.host.log[levelOf(error)]('replication-failed', { partition: log.name, error });
       this.#retryLater();
       return;
+    }
+    this.#hints = data.order ?? this.#hints;
+    if (batches.length > 0 || this.#latest === undefined) {
+      // Any record from a leader of an older release may depend on another partition.
+      const hints = this.#hints ?? { dependentStamp: data.stamp ?? 0, catalogRevision: 0 };
+      this.#owner.handle.proxy?.onReplicated(this.leaderEpoch, data.offset, batches, hints);
     }
     if (data.losses !== undefined) log.losses.merge(parseLosses(data.losses));
     this.#context.counters.receivedBytes += batches.length;

@@ -1,19 +1,20 @@
 // The leader's end of the connection from one follower node. It serves the streams in turn, within a shared window.
 import { timers } from '../../../storage/base/timers.ts';
-import type { Logger, RecordRange } from '../../../storage/index.ts';
+import type { Clock, Logger, RecordRange } from '../../../storage/index.ts';
 import type { PeerChannel } from '../peers/peer-network.ts';
 import type { CatchUpRate } from './catch-up-rate.ts';
 import type { ReplicationContext } from './context.ts';
 import { FollowerProgress } from './follower-progress.ts';
 import type { Leader } from './leader.ts';
 import { LeaderStream, type StreamCarrier } from './leader-stream.ts';
-import { MESSAGES_PER_FRAME_MAX, READ_BYTES, STREAMS_PER_LINK_MAX } from './limits.ts';
+import { MESSAGES_PER_FRAME_MAX, NOTICE_DELAY_MAX_MS, READ_BYTES, STREAMS_PER_LINK_MAX } from './limits.ts';
 import { type Frame, followerMessagesOf, type LeaderMessage, type Open } from './messages.ts';
 
 export class LeaderLink implements StreamCarrier {
   readonly brokerEpoch: number;
   readonly catchUpRate: CatchUpRate;
   readonly log: Logger;
+  readonly clock: Clock;
   windowBytes = 0;
   readonly #context: ReplicationContext;
   readonly #channel: PeerChannel<Frame>;
@@ -24,6 +25,7 @@ export class LeaderLink implements StreamCarrier {
   readonly #waitingByStream = new Map<number, Open>();
   /** Streams with something to send, longest waiting first. */
   #ready = new Set<LeaderStream>();
+  #deferred = new Set<LeaderStream>();
   #messages: LeaderMessage[] = [];
   #ranges: RecordRange[] = [];
   #frameBytes = 0;
@@ -39,6 +41,7 @@ export class LeaderLink implements StreamCarrier {
     this.brokerEpoch = channel.peer.brokerEpoch;
     this.catchUpRate = catchUpRate;
     this.log = context.host.log;
+    this.clock = context.host.clock;
     this.#context = context;
     this.#channel = channel;
     this.#leaderOf = leaderOf;
@@ -83,6 +86,15 @@ export class LeaderLink implements StreamCarrier {
   schedule(stream: LeaderStream): void {
     this.#ready.add(stream);
     this.#schedulePump();
+  }
+
+  deferNotice(stream: LeaderStream): void {
+    if (this.#deferred.size === 0)
+      this.clock.setTimer(NOTICE_DELAY_MAX_MS, () => {
+        for (const deferred of this.#deferred) deferred.sendNotice();
+        this.#deferred = new Set();
+      });
+    this.#deferred.add(stream);
   }
 
   send(message: LeaderMessage, range?: RecordRange): void {

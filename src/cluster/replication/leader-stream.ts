@@ -1,11 +1,12 @@
 // Sends one partition's batches and offsets to one follower.
 import { assert, levelOf } from '../../../storage/base/assert.ts';
-import type { Logger, RecordRange } from '../../../storage/index.ts';
+import type { Clock, Logger, RecordRange } from '../../../storage/index.ts';
 import type { Losses } from '../../../storage/replica/index.ts';
+import type { OrderHints } from '../../hub/leader-proxy.ts';
 import type { CatchUpRate } from './catch-up-rate.ts';
 import type { FollowerProgress, FollowerStream } from './follower-progress.ts';
 import type { Leader } from './leader.ts';
-import { CATCH_UP_WINDOW_BYTES, READ_BYTES, WINDOW_BYTES } from './limits.ts';
+import { CATCH_UP_WINDOW_BYTES, NOTICE_BATCH_GAP_MAX_MS, READ_BYTES, WINDOW_BYTES } from './limits.ts';
 import { canContinueAt } from './log-matching.ts';
 import type { Ack, Data, LeaderMessage, Open } from './messages.ts';
 
@@ -14,10 +15,13 @@ export interface StreamCarrier {
   readonly brokerEpoch: number;
   readonly catchUpRate: CatchUpRate;
   readonly log: Logger;
+  readonly clock: Clock;
   /** Bytes that are being read or are unacknowledged. */
   windowBytes: number;
   /** Calls `stream.pump` in the next turn of the event loop. */
   schedule(stream: LeaderStream): void;
+  /** Calls `stream.sendNotice` after a short time. */
+  deferNotice(stream: LeaderStream): void;
   /** Releases `range` once it has been sent. */
   send(message: LeaderMessage, range?: RecordRange): void;
   onStreamClosed(stream: LeaderStream): void;
@@ -35,6 +39,10 @@ export class LeaderStream implements FollowerStream {
   readonly #unacknowledged: { readonly endOffset: number; readonly byteLength: number }[] = [];
   #lastSent: Data | undefined;
   #sentLosses: Losses | undefined;
+  #sentHints: OrderHints | undefined;
+  #isFollowerPatient = false;
+  #sentAtMs = Number.NEGATIVE_INFINITY;
+  #expectsBatches = false;
   #isReading = false;
   #isClosed = false;
 
@@ -52,6 +60,11 @@ export class LeaderStream implements FollowerStream {
     this.#link.schedule(this);
   }
 
+  sendNotice(): void {
+    this.#expectsBatches = false;
+    this.wake();
+  }
+
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -63,6 +76,7 @@ export class LeaderStream implements FollowerStream {
   onAck(ack: Ack): void {
     if (ack.offset > this.sentOffset)
       throw new Error(`a follower acknowledged unsent records of ${this.#leader.log.name}`);
+    this.#isFollowerPatient = ack.isPatient === true;
     this.#releaseWindow(ack.offset);
     this.#leader.onAck(this.#follower, this, ack);
   }
@@ -76,7 +90,7 @@ export class LeaderStream implements FollowerStream {
     const isBehind = this.sentOffset < endOffset && !this.#isReading;
     const maxBytes = isBehind ? this.#allowedBytes() : 0;
     if (maxBytes <= 0) {
-      if (this.#hasNewOffsets()) this.#send(undefined);
+      this.#sendOffsets();
       return isBehind ? 'blocked' : 'idle';
     }
     const range = log.readCached(this.sentOffset, maxBytes, endOffset);
@@ -109,14 +123,13 @@ export class LeaderStream implements FollowerStream {
       : 0;
   }
 
-  #hasNewOffsets(): boolean {
+  #sendOffsets(): void {
     const { log, barrier } = this.#leader;
     const last = this.#lastSent;
-    return (
-      last?.highWatermark !== log.highWatermark ||
-      last.logStartOffset !== log.logStartOffset ||
-      last.barrier !== barrier
-    );
+    const isUrgent = last?.logStartOffset !== log.logStartOffset || last.barrier !== barrier;
+    if (!isUrgent && last.highWatermark === log.highWatermark) return;
+    if (!isUrgent && this.#isFollowerPatient && this.#expectsBatches) this.#link.deferNotice(this);
+    else this.#send(undefined);
   }
 
   async #readFile(maxBytes: number, endOffset: number): Promise<void> {
@@ -160,6 +173,12 @@ export class LeaderStream implements FollowerStream {
       if (offset < highWatermark) this.#lastSent = { ...this.#lastSent, diskBytes: log.diskBytes };
       if (log.config.flushMessages > 1 && offset < log.replica!.flushRequiredOffset)
         this.#lastSent = { ...this.#lastSent, needsFlush: true };
+      const order = this.#changedHints();
+      if (order !== undefined) this.#lastSent = { ...this.#lastSent, order };
+      const nowMs = this.#link.clock.monotonic();
+      this.#expectsBatches =
+        this.#leader.proxy?.hasLingered === true && nowMs - this.#sentAtMs <= NOTICE_BATCH_GAP_MAX_MS;
+      this.#sentAtMs = nowMs;
       this.sentOffset = range.nextOffset;
       this.#unacknowledged.push({ endOffset: range.nextOffset, byteLength });
       this.#link.windowBytes += byteLength;
@@ -171,6 +190,14 @@ export class LeaderStream implements FollowerStream {
     }
     const { epochStartOffset } = this.#leader;
     this.#link.send(isFirst ? { ...this.#lastSent, epochStartOffset } : this.#lastSent, range);
+  }
+
+  #changedHints(): OrderHints | undefined {
+    const { dependentStamp = 0, catalogRevision = 0 } = this.#leader.proxy ?? {};
+    const sent = this.#sentHints;
+    if (sent?.dependentStamp === dependentStamp && sent.catalogRevision === catalogRevision) return undefined;
+    this.#sentHints = { dependentStamp, catalogRevision };
+    return this.#sentHints;
   }
 
   #releaseWindow(offset: number): void {

@@ -1,8 +1,10 @@
 // Leads one partition for one leader epoch: advances the high watermark and maintains the ISR.
+
 import type { AppendRejected, Published } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/index.ts';
+import type { LeaderProxy } from '../../hub/leader-proxy.ts';
 import type { AppendPause, Leadership } from '../../hub/leadership.ts';
 import { toAppendRejection } from '../../hub/storage-errors.ts';
 import { liveKey, type PartitionRecord, unverifiedLogOf } from '../metadata/records.ts';
@@ -17,6 +19,7 @@ import type { Ack, Diverged, Open, Reset } from './messages.ts';
 import type { StoredRecord } from './record-writer.ts';
 
 export interface LeaderOwner {
+  readonly handle: { readonly proxy: LeaderProxy | undefined };
   notifyReaders(): void;
   /** Applies the cached record, by calling {@link Leader.update} or {@link Leader.stop}. */
   reconcile(): void;
@@ -59,6 +62,10 @@ export class Leader implements Leadership {
 
   get record(): PartitionRecord {
     return this.#stored.value;
+  }
+
+  get proxy(): LeaderProxy | undefined {
+    return this.#owner.handle.proxy;
   }
 
   get hasMinIsr(): boolean {

@@ -38,3 +38,8 @@ export const REPAIR_RETRY_DELAY_MIN_MS = 100;
 
 /** Logs that are opened, truncated or deleted at once. */
 export const LOG_CHANGES_MAX = 32;
+
+/** A commit notice that no delivery waits for may ride on the next batches, if the last two were at most this far apart. */
+export const NOTICE_BATCH_GAP_MAX_MS = 10;
+/** The longest that such a notice waits. */
+export const NOTICE_DELAY_MAX_MS = 25;

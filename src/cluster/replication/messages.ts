@@ -1,6 +1,8 @@
 // The replication protocol. A follower node opens one connection per leader node, and on it one stream per partition and
 // leader epoch. A frame holds a list of messages, followed by the batches of its `data` messages.
+
 import type { Losses } from '../../../storage/replica/index.ts';
+import type { OrderHints } from '../../hub/leader-proxy.ts';
 
 export const REPLICATION_SERVICE = 'replication';
 
@@ -29,6 +31,8 @@ export interface Ack {
   readonly logStartOffset: number;
   /** The last barrier that the follower received while it followed this epoch. */
   readonly barrier: number;
+  /** Set if no MQTT delivery on the follower waits for the partition's high watermark. */
+  readonly isPatient?: boolean;
 }
 
 export interface Close {
@@ -55,6 +59,8 @@ export interface Data {
   readonly needsFlush?: true;
   /** The leader's arrival clock. Sent with batches, and absent up to release 0.5.0. */
   readonly stamp?: number | undefined;
+  /** Sent with a stream's first batches and after each change. Absent up to release 0.6.0. */
+  readonly order?: OrderHints;
   /** Those of the leader's log, if there are any. Sent at the start of a stream and after each change. */
   readonly losses?: Losses;
 }

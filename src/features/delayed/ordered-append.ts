@@ -80,10 +80,8 @@ export class OrderedAppend {
       }),
     );
     for (const { partition, append } of steps.sort(compareIds)) {
-      const previous = term.lastAppendedTo;
       arrivals.advance();
-      if (previous !== undefined && previous !== partition)
-        cluster.multiNode?.dataPlane.orderNextAfter(previous);
+      cluster.multiNode?.dataPlane.orderNext(term, partition, term.lastAppendedTo);
       append();
       term.lastAppendedTo = partition;
     }

@@ -180,33 +180,34 @@ it('delivers the other partitions in order while a leader is silent, and waits f
 
 it('orders the first publishes after a silent link has failed and returned', async () => {
   const [take, publish] = await Promise.all([subscriber(2), publisher(1)]);
-  let fail!: (result: object) => void;
+  const failures: ((result: object) => void)[] = [];
   intercept(
     1,
     (to, method) =>
       to === 3 &&
       method === ORDER_METHOD.LOCK &&
       new Promise((resolve) => {
-        fail = resolve;
+        failures.push(resolve);
       }),
   );
-  await Promise.all([publish(2, 'a'), publish(3, 'b')]);
-  await take(2);
+  // The round gets no lock, so each publish waits for the one before it.
+  await Promise.all(numbers(12).map((index) => publish(2 + (index % 2), `${index}`)));
+  expect(await take(12)).toEqual(numbers(12).map(String));
   vi.restoreAllMocks();
-  fail({ failed: 'timeout', message: '' });
+  for (const fail of failures) fail({ failed: 'timeout', message: '' });
   await publish(3, 'returned');
   await take(1);
   await Promise.all([publish(1, 'a'), publish(3, 'b'), publish(2, 'c'), publish(3, 'd'), publish(1, 'e')]);
   expect(await take(5)).toEqual([...'abcde']);
 });
 
-it('asks a node of an earlier release only once', async () => {
+it('asks a node of an earlier release for a report only once', async () => {
   const [take, publish] = await Promise.all([subscriber(2), publisher(2)]);
   const refuse = vi.fn(async () => ({ failed: 'unknown-method', message: '' }));
-  intercept(2, (to, method) => to === 3 && method.startsWith('order.') && refuse());
+  intercept(2, (to, method) => to === 3 && method === ORDER_METHOD.REPORT && refuse());
   for (const _ of numbers(3)) {
     await Promise.all([publish(1, 'a'), publish(3, 'b'), publish(2, 'c')]);
     expect((await take(3)).sort()).toEqual([...'abc']);
   }
-  expect(refuse).toHaveBeenCalledTimes(2);
+  expect(refuse).toHaveBeenCalledTimes(1);
 });

@@ -1,6 +1,5 @@
-// A leader's side of a round: one node at a time reserves the next append to some of the partitions.
+// A leader's side of a locked round: a node reserves the next append to some partitions. Other partitions are unaffected.
 import type { Timer } from '../../../../protocols/port/index.ts';
-import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { timers } from '../../../../storage/base/timers.ts';
 import type { HubPartition } from '../../../hub/partition.ts';
 import type { ForwardingContext } from '../context.ts';
@@ -11,35 +10,139 @@ import type { LockReply, LockRequest } from './messages.ts';
 interface Holder {
   readonly nodeId: number;
   readonly lockId: number;
-  readonly partitions: HubPartition[];
+  readonly partitions: ReadonlyMap<string, HubPartition>;
   readonly lease: Timer;
   readonly released: Promise<void>;
   resolve(): void;
-  /** Other nodes' requests, by node. The request server bounds their number. */
-  readonly deferred: Map<number, (() => void)[]>;
 }
+
+export interface Write {
+  readonly nodeId: number;
+  readonly keys: readonly string[];
+  /** Further partitions in which the node's earlier writes go first. */
+  readonly after?: readonly string[];
+  run(): void;
+}
+
+interface Claim extends LockRequest {
+  readonly nodeId: number;
+  answer(reply: LockReply): void;
+}
+
+const BUSY: LockReply = { unled: [], isBusy: true };
 
 export class AppendLock {
   readonly #context: ForwardingContext;
   readonly #findLed: (address: Addressed) => HubPartition | undefined;
-  readonly #turns = new Semaphore(1);
-  #holder: Holder | undefined;
+  /** By partition key. */
+  readonly #holders = new Map<string, Holder>();
+  /** In order of arrival. The request server bounds both. */
+  readonly #claims: Claim[] = [];
+  readonly #deferred: Write[] = [];
+  /** The partition keys in `#deferred`, by node. */
+  readonly #deferredKeys = new Map<number, Set<string>>();
+  #isGrantScheduled = false;
 
   constructor(context: ForwardingContext, findLed: (address: Addressed) => HubPartition | undefined) {
     this.#context = context;
     this.#findLed = findLed;
   }
 
-  /** Defined while a round may still append with stamps below this node's clock. */
-  get released(): Promise<void> | undefined {
-    return this.#holder?.released;
+  /** Resolves once no round can append to these topics, or to any, with stamps below this node's present clock. */
+  whenReleased(topicIds: readonly string[] | undefined): Promise<unknown> {
+    const releases = new Set<Promise<void>>();
+    for (const [key, { partitions, released }] of this.#holders)
+      if (topicIds?.includes(partitions.get(key)!.topicId) ?? true) releases.add(released);
+    return Promise.all(releases);
   }
 
-  /** The node's earlier batches have been appended or refused when this resolves. */
-  async acquire(nodeId: number, { lockId, partitions }: LockRequest): Promise<LockReply> {
-    const { clock, linger, counters } = this.#context;
-    await this.#turns.acquire();
-    linger.end();
+  /** Unless it is busy, the reply follows the node's earlier appends to the named partitions, and their refusals. */
+  acquire(nodeId: number, request: LockRequest): Promise<LockReply> {
+    this.#grantSoon();
+    return new Promise((answer) => this.#claims.push({ ...request, nodeId, answer }));
+  }
+
+  /** Also withdraws a request that is still waiting. */
+  release(nodeId: number, lockId: number): void {
+    const isMeant = (lock: Holder | Claim) => lock.nodeId === nodeId && lock.lockId === lockId;
+    const index = this.#claims.findIndex(isMeant);
+    if (index >= 0) this.#claims.splice(index, 1)[0]!.answer(BUSY);
+    if (this.#claims.length > 0) this.#grantSoon();
+    const holder = [...this.#holders.values()].find(isMeant);
+    if (holder === undefined) return;
+    holder.lease.cancel();
+    for (const [key, handle] of holder.partitions) {
+      this.#holders.delete(key);
+      handle.reservation = undefined;
+    }
+    holder.resolve();
+    this.#deferredKeys.clear();
+    for (const write of this.#deferred.splice(0)) this.whenFree(write);
+  }
+
+  /** Whether the partition has had no append since it was reserved under this lock. */
+  isReserved(key: string, nodeId: number, lockId: number): boolean {
+    const holder = this.#holders.get(key);
+    if (holder?.nodeId !== nodeId || holder.lockId !== lockId) return false;
+    return holder.partitions.get(key)!.reservation !== undefined;
+  }
+
+  /** Runs a write once no other node has locked its partitions. A node's writes to one partition keep their order. */
+  whenFree(write: Write): void {
+    const { nodeId, keys, after } = write;
+    const deferredKeys = this.#deferredKeys.get(nodeId);
+    const mustWait =
+      keys.some((key) => (this.#holders.get(key)?.nodeId ?? nodeId) !== nodeId || deferredKeys?.has(key)) ||
+      after?.some((key) => deferredKeys?.has(key));
+    if (mustWait) {
+      this.#deferred.push(write);
+      if (deferredKeys === undefined) this.#deferredKeys.set(nodeId, new Set(keys));
+      else for (const key of keys) deferredKeys.add(key);
+    } else write.run();
+  }
+
+  close(): void {
+    for (const claim of this.#claims.splice(0)) claim.answer(BUSY);
+    for (const { nodeId, lockId } of this.#holders.values()) this.release(nodeId, lockId);
+  }
+
+  /** Deferred, so that the writers that await a `reservation` go before the next holder. */
+  #grantSoon(): void {
+    if (this.#isGrantScheduled) return;
+    this.#isGrantScheduled = true;
+    timers.setImmediate(() => {
+      this.#isGrantScheduled = false;
+      const wanted = new Set([...this.#deferredKeys.values()].flatMap((keys) => [...keys]));
+      for (const claim of this.#claims.splice(0)) {
+        if (this.#isGrantable(claim, wanted)) this.#grant(claim);
+        else if (claim.isTry) claim.answer(BUSY);
+        else {
+          this.#claims.push(claim);
+          for (const { key } of claim.partitions) wanted.add(key);
+        }
+      }
+    });
+  }
+
+  /** @param wanted the partitions that writes and earlier claims are waiting for */
+  #isGrantable({ nodeId, partitions, after }: Claim, wanted: ReadonlySet<string>): boolean {
+    const deferredKeys = this.#deferredKeys.get(nodeId);
+    if (deferredKeys !== undefined && (after?.some((key) => deferredKeys.has(key)) ?? true)) return false;
+    return !partitions.some(({ key }) => this.#holders.has(key) || wanted.has(key));
+  }
+
+  #grant(claim: Claim): void {
+    const { clock, counters } = this.#context;
+    const { nodeId, lockId } = claim;
+    const partitions = new Map<string, HubPartition>();
+    const unled: string[] = [];
+    for (const address of claim.partitions) {
+      const handle = this.#findLed(address);
+      if (handle === undefined) unled.push(address.key);
+      else partitions.set(address.key, handle);
+    }
+    claim.answer({ unled });
+    if (partitions.size === 0) return;
     let resolve!: () => void;
     const released = new Promise<void>((settle) => {
       resolve = settle;
@@ -48,49 +151,10 @@ export class AppendLock {
       counters.orderTimeouts++;
       this.release(nodeId, lockId);
     });
-    this.#holder = { nodeId, lockId, partitions: [], lease, released, resolve, deferred: new Map() };
-    const unled: string[] = [];
-    for (const address of partitions) {
-      const handle = this.#findLed(address);
-      if (handle === undefined) unled.push(address.key);
-      else {
-        handle.reservation = released;
-        this.#holder.partitions.push(handle);
-      }
+    const holder: Holder = { nodeId, lockId, partitions, lease, released, resolve };
+    for (const [key, handle] of partitions) {
+      this.#holders.set(key, holder);
+      handle.reservation = released;
     }
-    return { unled };
-  }
-
-  release(nodeId: number, lockId: number): void {
-    const holder = this.#holder;
-    if (holder?.nodeId !== nodeId || holder.lockId !== lockId) return;
-    this.#holder = undefined;
-    holder.lease.cancel();
-    for (const handle of holder.partitions) handle.reservation = undefined;
-    holder.resolve();
-    // The writers that await `released` go before the next holder.
-    timers.setImmediate(() => this.#turns.release());
-    for (const requests of holder.deferred.values()) for (const run of requests) run();
-  }
-
-  /** Whether the partition has had no append since it was reserved under this lock. */
-  isReserved(handle: HubPartition, nodeId: number, lockId: number): boolean {
-    return (
-      handle.reservation !== undefined && this.#holder?.nodeId === nodeId && this.#holder.lockId === lockId
-    );
-  }
-
-  /** Runs a request once no other node has reserved its partition. A node's requests keep their order. */
-  whenFree<Reply>(nodeId: number, address: Addressed, run: () => Promise<Reply>): Promise<Reply> {
-    const holder = this.#holder;
-    if (holder === undefined || holder.nodeId === nodeId) return run();
-    const requests = holder.deferred.get(nodeId) ?? [];
-    if (requests.length === 0 && this.#findLed(address)?.reservation === undefined) return run();
-    holder.deferred.set(nodeId, requests);
-    return new Promise((resolve) => requests.push(() => resolve(run())));
-  }
-
-  close(): void {
-    if (this.#holder !== undefined) this.release(this.#holder.nodeId, this.#holder.lockId);
   }
 }

@@ -1,4 +1,5 @@
 // The requests that keep the order of arrival. Release 0.5.0 answers them with `unknown-method`.
+import type { Membership } from '../../metadata/view.ts';
 import type { Addressed } from '../messages.ts';
 
 export const ORDER_METHOD = {
@@ -7,6 +8,12 @@ export const ORDER_METHOD = {
   REPORT: 'order.report',
 } as const;
 
+/** Release 0.5.0 keeps no order. Release 0.6.0 has one lock for all its partitions, and knows no groups. */
+export function orderProtocolOf({ nodes }: Membership, nodeId: number): 'none' | 'node-lock' | 'current' {
+  const level = nodes.get(nodeId)?.value.featureLevel ?? Number.POSITIVE_INFINITY;
+  return level < 6 ? 'none' : level === 6 ? 'node-lock' : 'current';
+}
+
 export interface UnlockRequest {
   /** Increases with each attempt of the sender. */
   readonly lockId: number;
@@ -14,20 +21,30 @@ export interface UnlockRequest {
 
 export interface LockRequest extends UnlockRequest {
   readonly partitions: readonly Addressed[];
+  /** The keys of further partitions in which the sender's earlier batches go first. Defaults to all. */
+  readonly after?: readonly string[];
+  /** Asks for `isBusy` instead of a wait. */
+  readonly isTry?: boolean;
 }
 
 export interface LockReply {
   /** The keys of the partitions that the node does not lead in the requested epoch. */
   readonly unled: readonly string[];
+  /** Set if nothing was locked. */
+  readonly isBusy?: true;
 }
 
 export interface ReportRequest {
   /** The `version` of the previous reply in this broker epoch, or 0. */
   readonly after: number;
+  /** The topics whose locks the reply waits for. Defaults to all. */
+  readonly topicIds?: readonly string[];
 }
 
 export interface ReportReply {
   readonly version: number;
+  /** See `ForwardingContext`. Absent in release 0.6.0. */
+  readonly catalogRevision?: number;
   /** `marks` alternates offsets and stamps. */
   readonly reports: readonly (readonly [
     key: string,

@@ -8,17 +8,14 @@ import { ORDER_METHOD, type UnlockRequest } from './messages.ts';
 /** No lock has this ID. */
 const PROBE: UnlockRequest = { lockId: 0 };
 
-interface PeerState {
-  readonly brokerEpoch: number | undefined;
-  isOlderRelease: boolean;
-  isLate: boolean;
-}
-
 export class PromptPeers<Request, Reply> {
   readonly #context: ForwardingContext;
   readonly #method: string;
   readonly #waitMs: number;
-  readonly #states = new Map<number, PeerState>();
+  /** A node stays here across registrations, because one that has lost its peers registers again and again. */
+  readonly #lateNodes = new Set<number>();
+  /** By node, the broker epoch in which it did not know the method. */
+  readonly #olderEpochs = new Map<number, number | undefined>();
 
   constructor(context: ForwardingContext, method: string, waitMs: number) {
     this.#context = context;
@@ -26,54 +23,45 @@ export class PromptPeers<Request, Reply> {
     this.#waitMs = waitMs;
   }
 
-  /**
-   * Resolves with undefined if the node does not reply in time. Calls for one node must not overlap.
-   * @param onRecovered called after a missed deadline, before the node is asked again
-   */
-  ask(nodeId: number, request: Request, onRecovered?: () => void): Promise<Reply | undefined> {
-    const { clock, peers, counters } = this.#context;
-    const state = this.#stateOf(nodeId);
-    if (state.isOlderRelease || state.isLate) return Promise.resolve(undefined);
+  /** Resolves with undefined if the node is not live, or does not reply in time. */
+  ask(nodeId: number, request: Request): Promise<Reply | undefined> {
+    const { clock, peers, counters, view } = this.#context;
+    const brokerEpoch = view.live.get(nodeId);
+    if (
+      brokerEpoch === undefined ||
+      this.#olderEpochs.get(nodeId) === brokerEpoch ||
+      this.#lateNodes.has(nodeId)
+    )
+      return Promise.resolve(undefined);
     return new Promise((resolve) => {
+      let isFirstLate = false;
       const timer = clock.setTimer(this.#waitMs, () => {
         counters.orderTimeouts++;
-        state.isLate = true;
+        isFirstLate = !this.#lateNodes.has(nodeId);
+        this.#lateNodes.add(nodeId);
         resolve(undefined);
       });
       void peers
         .request<Request, Reply>(nodeId, this.#method, request, REQUEST_TIMEOUT_MS)
         .then(async (result) => {
           timer.cancel();
-          state.isOlderRelease = result.failed === 'unknown-method';
-          if (!state.isLate) return resolve(result.failed === undefined ? result.reply : undefined);
-          if (result.failed !== undefined) await this.#untilReachable(nodeId, state);
-          onRecovered?.();
-          state.isLate = false;
+          if (result.failed === 'unknown-method') this.#olderEpochs.set(nodeId, brokerEpoch);
+          if (!isFirstLate) return resolve(result.failed === undefined ? result.reply : undefined);
+          if (result.failed !== undefined) await this.#untilReachable(nodeId);
+          this.#lateNodes.delete(nodeId);
         });
     });
   }
 
-  /** Probes in the background, so that the first messages after an outage are ordered. Ends with either registration. */
-  async #untilReachable(nodeId: number, { brokerEpoch }: PeerState): Promise<void> {
+  /** Probes in the background, so that the first messages after an outage are ordered. */
+  async #untilReachable(nodeId: number): Promise<void> {
     const { clock, peers, view } = this.#context;
-    const areRegistered = () =>
-      this.#context.brokerEpoch !== undefined &&
-      brokerEpoch !== undefined &&
-      view.live.get(nodeId) === brokerEpoch;
-    for (let failures = 0; areRegistered(); failures++) {
-      const { failed } = await peers.request(nodeId, ORDER_METHOD.UNLOCK, PROBE, REQUEST_TIMEOUT_MS);
-      if (failed === undefined || failed === 'unknown-method') return;
+    for (let failures = 0; !this.#context.isClosed && view.nodes.has(nodeId); failures++) {
+      if (view.live.has(nodeId)) {
+        const { failed } = await peers.request(nodeId, ORDER_METHOD.UNLOCK, PROBE, REQUEST_TIMEOUT_MS);
+        if (failed === undefined || failed === 'unknown-method') return;
+      }
       await delay(clock, retryDelayMs(failures));
     }
-  }
-
-  #stateOf(nodeId: number): PeerState {
-    const brokerEpoch = this.#context.view.live.get(nodeId);
-    let state = this.#states.get(nodeId);
-    if (state === undefined || state.brokerEpoch !== brokerEpoch) {
-      state = { brokerEpoch, isOlderRelease: false, isLate: false };
-      this.#states.set(nodeId, state);
-    }
-    return state;
   }
 }
