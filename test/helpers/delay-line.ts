@@ -25,8 +25,8 @@ export class DelayLine {
     this.#isBlocked = isBlocked;
   }
 
-  push(deliver: () => void): void {
-    this.#queue.push({ dueMs: this.#options.clock.monotonic() + randomDelayMs(this.#options), deliver });
+  push(deliver: () => void, delayMs = randomDelayMs(this.#options)): void {
+    this.#queue.push({ dueMs: this.#options.clock.monotonic() + delayMs, deliver });
     this.resume();
   }
 

@@ -17,6 +17,9 @@ interface Host {
 }
 
 export class MemoryNetwork {
+  /** Replaces the seeded one-way delay of bytes. */
+  delayMsOf: ((from: number, to: number) => number) | undefined;
+  onFrame: ((bytes: Buffer, to: number) => void) | undefined;
   readonly #options: SimulationOptions;
   readonly #hosts = new Map<number, Host>();
   readonly #sockets = new Set<MemorySocket>();
@@ -118,7 +121,7 @@ export class MemoryNetwork {
     const incoming = new DelayLine({ ...this.#options, clock: host.clock }, () =>
       this.#isBlocked(remote.nodeId, host.nodeId),
     );
-    return new MemorySocket(host, incoming, this.#sockets);
+    return new MemorySocket(this, host, incoming, this.#sockets);
   }
 }
 
@@ -126,13 +129,15 @@ class MemorySocket implements PeerSocket {
   readonly host: Host;
   readonly incoming: DelayLine;
   remote!: MemorySocket;
+  readonly #network: MemoryNetwork;
   readonly #openSockets: Set<MemorySocket>;
   readonly #unsent: { readonly chunks: readonly Buffer[]; onWritten(): void }[] = [];
   #onData = (_chunk: Buffer): void => {};
   #onClose = (): void => {};
   #isReset = false;
 
-  constructor(host: Host, incoming: DelayLine, openSockets: Set<MemorySocket>) {
+  constructor(network: MemoryNetwork, host: Host, incoming: DelayLine, openSockets: Set<MemorySocket>) {
+    this.#network = network;
     this.host = host;
     this.incoming = incoming;
     this.#openSockets = openSockets.add(this);
@@ -153,6 +158,7 @@ class MemorySocket implements PeerSocket {
 
   /** Reads the chunks later, which exposes a sender that reuses them at once. */
   write(chunks: readonly Buffer[], onWritten: () => void): void {
+    this.#network.onFrame?.(Buffer.concat(chunks), this.remote.host.nodeId);
     if (this.#openSockets.has(this) && this.#unsent.push({ chunks, onWritten }) === 1)
       void Promise.resolve().then(() => this.#flush());
   }
@@ -181,7 +187,8 @@ class MemorySocket implements PeerSocket {
   }
 
   #receive(deliver: () => void): void {
-    if (this.#openSockets.has(this) && !this.#isReset) this.incoming.push(deliver);
+    if (this.#openSockets.has(this) && !this.#isReset)
+      this.incoming.push(deliver, this.#network.delayMsOf?.(this.remote.host.nodeId, this.host.nodeId));
   }
 
   #end(): void {

@@ -32,6 +32,8 @@ interface Nodes {
   configure(toml: string): Promise<void>;
   /** Holds the bytes from one node to another, until the returned function is called. */
   block?(from: number, to: number): () => void;
+  /** Delays the bytes between the nodes. */
+  delay?(delayMsOf: (from: number, to: number) => number): void;
   close(): Promise<void>;
 }
 
@@ -160,6 +162,9 @@ export async function threeProcesses(toml = '', program = PROGRAM): Promise<Site
     dataDirectories: () => hubs.map(({ dataDirectory }) => dataDirectory),
     async configure(added) {
       for (const hub of hubs) await appendAndReload(hub.configFile, hub.port('http'), added);
+    },
+    delay(delayMsOf) {
+      links.delayMsOf = (from, to) => delayMsOf(from - 1, to - 1);
     },
     block(from, to) {
       links.block(from + 1, to + 1);

@@ -1,6 +1,7 @@
 // TCP proxies that partition the network. As on a real network, a blocked direction delays bytes and never drops them.
 import { once } from 'node:events';
 import net from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { FrameCodec, HANDSHAKE_LIMITS } from '../../../src/cluster/peers/frames.ts';
 import type { Hello } from '../../../src/cluster/peers/hello.ts';
 import { LOOPBACK } from '../../helpers/ports.ts';
@@ -11,6 +12,8 @@ export type Site = number | 'etcd';
 export class Links {
   /** Bytes carried between hubs. */
   peerBytes = 0;
+  /** The one-way delay between hubs. */
+  delayMsOf: (from: number, to: number) => number = () => 0;
   readonly #blocked = new Set<string>();
   readonly #held: (() => void)[] = [];
 
@@ -93,12 +96,21 @@ export class TcpProxy {
   }
 
   #forward(source: net.Socket, sink: net.Socket, from: Site, to: Site): void {
+    const links = this.#links;
+    /** Set from the first delayed chunk on. The delays overlap, so such a connection has no backpressure. */
+    let arrival: Promise<void> | undefined;
+    const carry = (deliver: () => void): void => {
+      const delayMs = from === 'etcd' || to === 'etcd' ? 0 : links.delayMsOf(from, to);
+      if (delayMs === 0 && arrival === undefined) {
+        source.pause();
+        links.carry(from, to, deliver);
+      } else arrival = Promise.all([arrival, sleep(delayMs)]).then(() => links.carry(from, to, deliver));
+    };
     source.on('data', (chunk) => {
-      source.pause();
-      if (this.route.to !== 'etcd') this.#links.peerBytes += chunk.length;
-      this.#links.carry(from, to, () => sink.write(chunk, () => source.resume()));
+      if (this.route.to !== 'etcd') links.peerBytes += chunk.length;
+      carry(() => sink.write(chunk, () => source.resume()));
     });
-    source.once('close', () => this.#links.carry(from, to, () => sink.destroySoon()));
+    source.once('close', () => carry(() => sink.destroySoon()));
   }
 
   #track(socket: net.Socket): net.Socket {

@@ -1,9 +1,11 @@
 // Targeted schedules, for interleavings that random histories rarely reach.
 
 import { CATALOG_SCHEDULES } from './catalog.ts';
+import { COLD_START_SCHEDULES } from './cold-start.ts';
 import { CONTROLLER_SCHEDULES } from './controller.ts';
 import { COORDINATOR_SCHEDULES } from './coordinators.ts';
 import { DATA_LOSS_SCHEDULES } from './data-loss.ts';
+import { ISOLATION_SCHEDULES } from './isolation.ts';
 import { MQTT_SCHEDULES } from './mqtt.ts';
 import { REPAIR_SCHEDULES } from './repair.ts';
 import { REPLICATION_SCHEDULES } from './replication.ts';
@@ -25,4 +27,6 @@ export const SCHEDULES: Readonly<Record<string, Schedule>> = {
   ...RESPONSE_SCHEDULES,
   ...COORDINATOR_SCHEDULES,
   ...MQTT_SCHEDULES,
+  ...COLD_START_SCHEDULES,
+  ...ISOLATION_SCHEDULES,
 };

@@ -10,7 +10,7 @@ it('does not turn an acknowledged message back into a sent one', async () => {
   const { id, topic, first, second } = nodes.newClient();
   const oldestState = async () => {
     const response = await fetch(`${nodes.cluster.node(1).adminUrl}/api/v1/mqtt/devices/${id}/messages`);
-    return (await response.json()).deliveries.items.at(-1).state;
+    return (await response.json()).deliveries.at(-1).state;
   };
   let device = await nodes.connect(first, id);
   const acknowledge = async () => {
