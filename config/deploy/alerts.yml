@@ -91,6 +91,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is dropping {{ $value }} MQTT messages per second: {{ $labels.reason }}"
+      - alert: PolylogRetentionOvertakesSessions
+        expr: increase(polylog_mqtt_unknown_losses_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention on {{ $labels.instance }} may have deleted queued MQTT messages; see mqtt-client-overtaken in the log"
       - alert: PolylogTransactionHangs
         expr: polylog_transaction_oldest_open_seconds > 900
         labels: { severity: warning }

@@ -78,12 +78,9 @@ class DeliverySearch {
 
   /** Returns whether the result is complete. */
   async run(): Promise<boolean> {
-    const { hub, directory, sessions } = this.#context;
+    const { directory, sessions } = this.#context;
     const clientId = this.#clientId;
-    const [replies] = await Promise.all([
-      directory.deliveries(clientId),
-      hub.cluster.multiNode?.dataPlane.refreshOffsets(),
-    ]);
+    const replies = await directory.deliveries(clientId);
     const isRead = await this.#readRemembered(replies.flatMap((reply) => reply?.recent ?? []));
     const connected = replies.find((reply) => reply?.connected)?.connected;
     const stored = connected ? undefined : await sessions.peek(clientId);
@@ -113,6 +110,8 @@ class DeliverySearch {
       const log = topics.get(entry.topicTag)?.partitions[entry.partition];
       if (log !== undefined) latest.set(keyOf(positionIn(log, entry.offset)), [log, entry]);
     }
+    const partitions = [...new Set(Array.from(latest.values(), ([log]) => log))];
+    if (partitions.length > 0) await hub.cluster.multiNode?.dataPlane.refreshScope({ partitions });
     let isComplete = true;
     for (const [key, [log, entry]] of latest) {
       if (this.#isFinished) return false;
@@ -171,6 +170,7 @@ class DeliverySearch {
     const awaited = new Map(session.inFlight?.map((sent) => [keyOf(sent), sent.awaited]));
     const { subscriber } = queues.ofStored(this.#clientId, { subscriptions, cursors: [] }, session.owner);
     const search = new QueueSearch(hub, subscriber);
+    await hub.cluster.multiNode?.dataPlane.refreshScope(search.scope);
     const logs = search.scope.partitions.filter((log) => log.highWatermark > log.logStartOffset);
     const starts = new Map<Partition, number>();
     for (const log of logs.slice(0, PARTITIONS_MAX))

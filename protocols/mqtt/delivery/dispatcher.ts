@@ -23,6 +23,7 @@ import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { Audiences } from './audiences.ts';
 import { BURST_RECIPIENTS_MIN, Bursts } from './bursts.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
+import { reportOvertaken } from './overtaken.ts';
 
 /** Records, deliveries and matching steps between two questions to the scheduler. Less work than this runs at once. */
 const STEPS_PER_CHECK = 256;
@@ -533,12 +534,14 @@ export class Dispatcher implements LogSource {
   }
 
   #onRetentionSkip(fromOffset: number, toOffset: number): void {
-    this.#counters.droppedRetention += toOffset - fromOffset;
     this.#position = toOffset;
     this.firstLevel = ANY_LEVEL;
     this.#options.onMoved(this);
     this.#order.update(this.#ordered);
-    this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });
+    if (this.#options.audiences.sizeOf(this.#topic) === 0) return;
+    const started = this.#tree.list().filter(({ starts }) => !this.#leaderlessStarts.has(starts));
+    if (reportOvertaken(this, fromOffset, started))
+      this.#hub.log.warn('mqtt-dispatcher-overtaken', { ...this.#logFields(), fromOffset, toOffset });
   }
 
   #onRewind(offset: number): void {

@@ -99,6 +99,18 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     return this.#steps;
   }
 
+  /** Every subscription, in no particular order. */
+  list(): Item[] {
+    const items: Item[] = [];
+    const nodes = [this.#root];
+    for (const { child, children, subscriptions, deferred } of nodes) {
+      for (const next of children?.values() ?? (child ? [child] : [])) nodes.push(next);
+      for (const item of subscriptions?.values() ?? []) items.push(item);
+      for (const byFilter of deferred?.values() ?? []) for (const item of byFilter.values()) items.push(item);
+    }
+    return items;
+  }
+
   /** Adds a subscription. Returns the one it replaces, if any. */
   set(subscription: Item): Item | undefined {
     const { filter, subscriber } = subscription;

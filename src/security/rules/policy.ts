@@ -209,7 +209,9 @@ export class Policy {
     const query: Query = { principal, operation: 'read' };
     // There, the rules of other Kafka topics apply, or none.
     if (kafkaTopic === OVERFLOW_TOPIC || isSystemTopic(filter)) {
-      const mayReadTopics = this.anyResource(query, 'topic') !== undefined;
+      const mayReadTopics =
+        this.roleOf(principal) !== undefined ||
+        this.#rules.scan(query, 'allow', 'topic', () => true) !== undefined;
       const parts = findReadableParts(this.#rules, query, filter, mayReadTopics);
       return { filters: parts?.filters ?? [filter], isExact: false };
     }

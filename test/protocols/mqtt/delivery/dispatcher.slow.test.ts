@@ -141,6 +141,21 @@ describe('a dispatcher', () => {
     expect(client.payloads).toEqual(['y']);
   });
 
+  it.each([
+    ['other/#', 0],
+    ['t/own', 1],
+  ])('counts no message of %s among deleted records that it has not read', async (filter, unknownLosses) => {
+    const fixture = new DeliveryFixture();
+    fixture.hub.flushMode = 'manual';
+    fixture.subscribe(fixture.client('c'), filter);
+    for (const payload of ['1', '2', '3']) fixture.publish('t', 't/foreign', payload);
+    fixture.partition('t').logStartOffset = 2;
+    fixture.partition('t').flush();
+    await settle();
+    expect(fixture.counters).toMatchObject({ droppedRetention: 0, unknownLosses });
+    expect(fixture.hub.log.events('warn').includes('mqtt-dispatcher-overtaken')).toBe(unknownLosses > 0);
+  });
+
   it('skips and counts records deleted by retention', async () => {
     const fixture = new DeliveryFixture();
     fixture.hub.flushMode = 'manual';

@@ -75,6 +75,17 @@ it('finds a record whose MQTT topic changed with the settings', async () => {
   expect(await receive(await connect(broker), 1)).toEqual(['remapped']);
 });
 
+it('finds a redirected record that only the dispatcher has noticed', async () => {
+  const broker = await serve();
+  await subscribe(await broker.client(5), 'unrelated');
+  const device = await connect(broker);
+  await subscribe(device, 'valve/set');
+  await leave(device);
+  await broker.hub.produce('t', { value: 'open', headers: [['mqtt.topic', 'valve/set']] });
+  await settle();
+  expect(await receive(await connect(broker), 1)).toEqual(['open']);
+});
+
 it('keeps the order of publishes made before and after a restart', async () => {
   const broker = await serveOfflineSession();
   const publishAlternating = async (publisher: Connected, payloads: readonly string[]) => {

@@ -2,6 +2,7 @@
 import { fc, test } from '@fast-check/vitest';
 import { expect } from 'vitest';
 import { Mappings } from '../../../../protocols/mapping/mappings.ts';
+import { OVERFLOW_TOPIC } from '../../../../protocols/mapping/overflow-topic.ts';
 import { RecordTopic } from '../../../../protocols/mapping/record-topic.ts';
 import type { AccessRule, Operation, Principal } from '../../../../protocols/port/index.ts';
 import { mappingRule } from '../../../protocols/mapping/rule-fixture.ts';
@@ -110,7 +111,7 @@ test.prop([ruleLists, principals, fc.constantFrom(...OPERATIONS)], RUNS)(
 );
 
 test.prop([ruleLists, principals, mappingLists, fc.array(filterOf(), { minLength: 5 })], RUNS)(
-  'MQTT topics match as in a scan, and a filter with a readable topic is accepted',
+  'MQTT topics match as in a scan, and a filter with a readable topic is accepted and keeps it when narrowed',
   (rules, principal, mappingRules, filters) => {
     const access = accessOf(rules, mappingRules);
     const mappings = new Mappings({ rules: mappingRules, topicLevelsMax: 4 });
@@ -124,6 +125,21 @@ test.prop([ruleLists, principals, mappingLists, fc.array(filterOf(), { minLength
     );
     const refused = filters.filter((filter) => !access.allowsSubscription(principal, filter));
     expect(refused.filter((filter) => readable.some(({ mqtt }) => naiveMatches(filter, mqtt)))).toEqual([]);
+
+    const misjudged = filters.flatMap((filter) =>
+      messages.filter(({ mqtt, topic }) =>
+        [topic ?? OVERFLOW_TOPIC, OVERFLOW_TOPIC].some((storedIn) => {
+          if (!naiveMatches(filter, mqtt)) return false;
+          const parts = access.readableParts(principal, filter, storedIn) ?? {
+            filters: [filter],
+            isExact: true,
+          };
+          const isKept = parts.filters.some((part) => naiveMatches(part, mqtt));
+          return access.allowsMqtt(principal, 'read', mqtt, storedIn) ? !isKept : isKept && parts.isExact;
+        }),
+      ),
+    );
+    expect(misjudged).toEqual([]);
   },
 );
 
