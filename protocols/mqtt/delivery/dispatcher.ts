@@ -55,7 +55,7 @@ interface EndedSubscription {
   readonly subscription: SessionSubscription;
   readonly end: number;
   /** The session's scope before the UNSUBSCRIBE. */
-  readonly scope: OrderScope | undefined;
+  readonly scope: OrderScope;
 }
 
 /** The recipients of a match, up to the next start or end of one of its subscriptions. */
@@ -268,6 +268,7 @@ export class Dispatcher implements LogSource {
   /**
    * Ends subscriptions at the log end offset. They still receive earlier records, so a PUBLISH followed by an
    * UNSUBSCRIBE takes effect in that order.
+   * @param scope the session's scope so far; undefined ends them at once
    */
   end(subscriptions: readonly SessionSubscription[], scope: OrderScope | undefined): void {
     for (const { starts } of subscriptions) this.#leaderlessStarts.delete(starts);
@@ -275,6 +276,7 @@ export class Dispatcher implements LogSource {
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
       this.#pendingStarts.delete(subscription.starts);
+      if (scope === undefined) continue;
       // Nothing has been published since the subscription started.
       if ((subscription.starts.get(this) ?? 0) >= end) continue;
       this.#options.withBoundaries.add(this);
@@ -435,9 +437,7 @@ export class Dispatcher implements LogSource {
       this.#clearScope = this.#clearWiderScope = undefined;
       this.#order.reach(this.#ordered, this.#position, stamp);
     }
-    // A reader no longer matches an ended subscription, so its records are always sent live.
-    const isBurst =
-      deliveries.length >= BURST_RECIPIENTS_MIN && !bounded?.ended.length && this.#isBurst(match, offset);
+    const isBurst = deliveries.length >= BURST_RECIPIENTS_MIN && this.#isBurst(match, offset);
     const wait = isBurst || stamp === 0 ? undefined : this.#waitForEarlier(bounded);
     if (wait !== undefined) return wait;
     if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
@@ -459,8 +459,9 @@ export class Dispatcher implements LogSource {
       if (this.#order.hasPendingBefore(commonScope, this.#stamp)) return this.#waitFor(commonScope);
       this.#clearScope = commonScope;
     }
+    // A reader no longer matches an ended subscription, so a hand-over would drop the record.
     const ended = bounded?.ended.find(({ scope }) => this.#isPreceded(scope));
-    return ended && this.#waitFor(ended.scope!);
+    return ended && this.#waitFor(ended.scope);
   }
 
   #waitFor(scope: OrderScope): Promise<void> {

@@ -190,7 +190,8 @@ export class Dispatchers {
       this.#options.tree.delete(filter, session);
       return true;
     });
-    const scope = session.lag?.scope;
+    // The undispatched records of a lagging session follow its backlog, and end with it.
+    const scope = this.lagging.has(session) ? undefined : session.lag?.scope;
     if (existed.includes(true)) session.lag?.subscriptionsChanged();
     if (endedSubscriptions.length > 0)
       for (const dispatcher of this.#dispatchers.values()) dispatcher.end(endedSubscriptions, scope);

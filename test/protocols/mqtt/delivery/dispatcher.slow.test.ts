@@ -197,6 +197,7 @@ describe('a dispatcher', () => {
   it('yields to the event loop during a large fan-out', async () => {
     const fixture = new DeliveryFixture(1 << 20);
     fixture.hub.flushMode = 'manual';
+    useWorkClock(() => fixture.counters.messagesDelivered / 1000);
     const clients = Array.from({ length: 300 }, (_, index) => fixture.client(`c${index}`));
     for (const client of clients) fixture.subscribe(client, '#', { qos: 1 });
     for (let index = 0; index < 100; index++) fixture.publish('t', 't', String(index));

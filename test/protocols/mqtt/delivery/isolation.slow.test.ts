@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
 import { SLOW_CLIENT_MS } from '../../../../protocols/mqtt/delivery/client-pace.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
 import { type ClientOptions, DeliveryFixture, type FakeClient, settle } from './delivery-fixture.ts';
 
 afterEach(() => vi.restoreAllMocks());
@@ -63,6 +64,7 @@ describe('a burst for other devices', () => {
     const visits = vi.spyOn(CatchUp.prototype, 'defers');
     for (const payload of numbers(2000))
       plant.send(topic, payload, { partition: partitionOf(Number(payload)) });
+    plant.unsubscribe(others[0]!, topic);
     expect(await plant.deliveriesBeforeCommand(pump)).toBeLessThan(40_000);
     expect(visits.mock.calls.length).toBeLessThan(40_000);
     close(others);
@@ -80,6 +82,7 @@ describe('a burst for other devices', () => {
   it("does not make another device's backlog queue behind its recipients", async () => {
     const plant = new Plant();
     const pump = plant.subscriber(['commands/pump']);
+    useWorkClock(() => plant.counters.messagesDelivered / 1000);
     const others = plant.fleet(1000, 'firmware/all');
     for (const payload of numbers(200)) plant.send('firmware/all', payload);
     pump.session.lag!.pause();
@@ -212,6 +215,18 @@ describe("while another topic's flush is held", () => {
     await sendCommands(plant, 'stop');
     plant.partition('alarms').flush();
     await expectAll([logger], ['alarm']);
+  });
+
+  it('a waiting subscriber that unsubscribes delays nobody', async () => {
+    const plant = held();
+    const logger = plant.subscriber(['#']);
+    const pump = plant.subscriber(['commands/pump']);
+    plant.send('orders/1', 'order');
+    await sendCommands(plant, 'start');
+    plant.send('commands/pump', 'stop');
+    plant.unsubscribe(logger, '#');
+    await sendCommands(plant);
+    expect(pump.payloads).toEqual(['start', 'stop']);
   });
 
   it('a subscriber that unsubscribes gets its earlier messages in order', async () => {
