@@ -78,7 +78,7 @@ class DeliverySearch {
 
   /** Returns whether the result is complete. */
   async run(): Promise<boolean> {
-    const { directory, sessions } = this.#context;
+    const { hub, directory, sessions } = this.#context;
     const clientId = this.#clientId;
     const replies = await directory.deliveries(clientId);
     const isRead = await this.#readRemembered(replies.flatMap((reply) => reply?.recent ?? []));
