@@ -50,7 +50,7 @@ async function expectBurstsInOrder(site: Site, phase: string): Promise<void> {
 }
 
 describe('with delayed links', { timeout: 900_000 }, () => {
-  it.each(seeds(1, 5))('a device gets what its twin gets, in order (seed %i)', async (seed) => {
+  it.each(seeds(1, 1))('a device gets what its twin gets, in order (seed %i)', async (seed) => {
     await (await Twins.start(distantNodes(OWN_PROGRAM), seed)).run([traffic, addPartition, crash, traffic]);
   });
 

@@ -138,6 +138,16 @@ export const MQTT_RULES = {
     schedule: 'deposed-retained-leader',
     edits: [['src/cluster/forwarding/offset-refresh.ts', 'isSynced || !topic.internal', 'true']],
   },
+  'dependent-record-needs-reports': {
+    schedule: 'contended-order',
+    edits: [['src/cluster/forwarding/leader-service.ts', 'request.isDependent !== false', 'false']],
+  },
+  'delivery-learns-new-topics': {
+    schedule: 'order-after-unknown-topic',
+    edits: [
+      ['src/cluster/forwarding/ordering/arrival-sync.ts', 'catalogRevision > this.#soughtRevision', 'false'],
+    ],
+  },
   'retained-read-waits-for-leaders': {
     schedule: 'pending-retained-change',
     edits: [

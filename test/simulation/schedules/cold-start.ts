@@ -69,7 +69,29 @@ const starvedNodes: Schedule = async (world) => {
   assert(repeats >= 0 && repeats <= resent, `${repeats} repeats, but ${resent} messages were sent again`);
 };
 
+/**
+ * PUBACKs keep their order, so an "online" that waits for the retained table holds back those of the stored readings.
+ * After 15 s its outcome counts as unknown, and the device has to send them all again.
+ */
+const lateRetainedTable: Schedule = async (world) => {
+  const { clock } = world;
+  let servesAtMs = 0;
+  world.processHooks.push(({ member }) => {
+    const { peers } = member.hub.cluster.multiNode!;
+    const request = peers.request.bind(peers);
+    peers.request = async (...call) =>
+      call[1] === 'mqtt.retained.write' && clock.monotonic() < servesAtMs
+        ? { failed: 'unreachable', message: 'still loading' }
+        : request(...call);
+  });
+  const { repeats, resent } = await coldStart(world, () => {
+    servesAtMs = clock.monotonic() + 20_000;
+  });
+  assert(repeats >= 0 && repeats <= resent, `${repeats} repeats, but ${resent} messages were sent again`);
+};
+
 export const COLD_START_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'cold-start': promptNodes,
   'starved-cold-start': starvedNodes,
+  'cold-start-with-late-retained-table': lateRetainedTable,
 };
