@@ -39,7 +39,7 @@ export interface TakerEnvironment {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
-  readonly memory?: Pick<MemoryBudget, 'scale'> | undefined;
+  readonly memory?: MemoryBudget | undefined;
   /** The data directory and the pool's volumes. */
   localDirectories(): readonly string[];
   outputNames(): readonly string[];

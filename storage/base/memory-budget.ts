@@ -15,7 +15,7 @@ export const FULL_COMPACTION_MAP_BYTES = 32 * MEBIBYTE;
 
 /** The state of the whole process, whose separate limits add up to more than its memory. */
 export interface MemoryPressure {
-  /** While this is set, optional work gives way: it starts no thread that it can do without. Precedes `isShort`. */
+  /** @internal While this is set, optional work starts no thread that it can do without. Precedes `isShort`. */
   isTight: boolean;
   /** While this is set, work that would keep more memory is refused. Work on existing state continues. */
   isShort: boolean;
@@ -27,7 +27,7 @@ export interface MemoryBudget {
   readonly pressure: MemoryPressure;
   readonly buffers: ClientBuffers;
   readonly work: WorkMemory;
-  /** See {@link scaleToMemory}. */
+  /** @internal See {@link scaleToMemory}. */
   scale(fullBytes: number): number;
 }
 

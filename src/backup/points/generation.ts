@@ -57,7 +57,7 @@ export interface GenerationContext {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Logger;
-  readonly memory?: Pick<MemoryBudget, 'scale'> | undefined;
+  readonly memory?: MemoryBudget | undefined;
   readonly limits?: GenerationLimits | undefined;
   onUploaded(bytes: number): void;
   onChecked(bytes: number): void;

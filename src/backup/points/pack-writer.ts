@@ -48,7 +48,7 @@ export class PackWriter {
     readonly writer: string;
     readonly catalog: Catalog;
     readonly sequence: number;
-    readonly memory?: Pick<MemoryBudget, 'scale'> | undefined;
+    readonly memory?: MemoryBudget | undefined;
     onUploaded(key: string, bytes: number): void;
   }) {
     this.#packBytesMax = options.memory?.scale(PACK_BYTES_MAX) ?? PACK_BYTES_MAX;
