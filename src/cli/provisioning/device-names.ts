@@ -6,6 +6,7 @@ import { type CsvRow, csvRows } from './csv-rows.ts';
 
 const NAME_HEADING =
   /^(?:(?:device|client|user)?(?:id|name)|device|user|serial(?:no|number)?|mac(?:address)?|imei)s?$/;
+const TOTAL_LABEL = /^(?:(?:grand )?totals?|sum):?$/i;
 /** Titles can precede the header. */
 const HEADER_ROWS_MAX = 10;
 
@@ -20,6 +21,7 @@ export function deviceNameProblem(name: string): string | undefined {
 /** @throws CommandError if a name is invalid, or the column is ambiguous */
 export function namesIn(file: string, text: string, column: string | undefined): string[] {
   const entries = nameCells(file, csvRows(text), column);
+  if (TOTAL_LABEL.test(entries.at(-1)?.name ?? '')) entries.pop();
   rejectInvalidLines(
     file,
     entries.flatMap(({ line, name }) => {
