@@ -10,6 +10,8 @@ export interface KafkaTopicName {
   readonly bytes: Buffer;
   /** Whether a record key (bounds −1 for null) names an MQTT topic of this Kafka topic. The caller validates it. */
   isTopicKey(bytes: Buffer, start: number, end: number): boolean;
+  /** Whether the first level of the record's MQTT topic is certainly this name. Much cheaper than finding that topic. */
+  isFirstLevelOf(record: RecordCursor): boolean;
   /** Undefined if no rule applies to the topic. Changes when the rules are replaced. */
   readonly reverseMapping: ReverseMapping | undefined;
   /** The replaced rules that still apply to some of the partition's records, newest first. */

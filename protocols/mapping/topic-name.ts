@@ -77,6 +77,12 @@ export class MappedTopicName implements KafkaTopicName {
     return this.#mappings.belongsTo(bytes.toString('utf8', start, end), this.text);
   }
 
+  isFirstLevelOf({ attributeCount, headerCount, bytes, keyStart, keyEnd }: RecordCursor): boolean {
+    if (attributeCount > 0 || headerCount > 0 || this.#isDerivedName) return false;
+    if (this.reverseMapping !== undefined || this.#earlierMappings.length > 0) return false;
+    return keyEnd <= keyStart || bytes[keyStart] !== SLASH;
+  }
+
   #startsWithName(bytes: Buffer, start: number, end: number): boolean {
     const name = this.bytes;
     if (end - start <= name.length || bytes[start + name.length] !== SLASH) return false;
@@ -113,6 +119,7 @@ export class MappedTopicName implements KafkaTopicName {
       text: this.text,
       bytes: this.bytes,
       isTopicKey: this.isTopicKey.bind(this),
+      isFirstLevelOf: () => false,
       reverseMapping: this.#createReverse(rules),
       earlierMappings: [],
       legacy: undefined,

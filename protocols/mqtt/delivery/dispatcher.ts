@@ -110,6 +110,8 @@ export class Dispatcher implements LogSource {
   // The rest is valid for one synchronous run.
   #boundedMatch: BoundedMatch | undefined;
   #runEnd = 0;
+  /** No subscription reaches the MQTT topics that begin with the Kafka topic's name. */
+  #isNameUnwatched = false;
   /** The stamp of the last record that had a recipient. */
   #stamp = 0;
   /** The audience's common scope, and the last wider one, if they have nothing pending before `#stamp`. */
@@ -338,6 +340,7 @@ export class Dispatcher implements LogSource {
     this.endWait();
     this.#stamp = 0;
     this.#runEnd = this.readableEnd;
+    this.#isNameUnwatched = !this.hasDrainingSubscriptions && !this.#tree.mayMatchUnder(this.#kafkaTopic);
     let passedStamp = 0;
     try {
       while (!this.#closed && reader.next(this.#position)) {
@@ -420,10 +423,13 @@ export class Dispatcher implements LogSource {
   }
 
   #send(reader: RecordReader): undefined | Promise<void> {
+    if (this.#isNameUnwatched && reader.isUnderNameOf(this)) {
+      this.#noteTopic(this.#kafkaTopic);
+      return undefined;
+    }
     const initialSteps = this.#tree.steps;
     const match = reader.match(this);
-    if (match.topic !== this.#lastTopic) this.firstLevel = commonFirstLevel(this.firstLevel, match.topic);
-    this.#lastTopic = match.topic;
+    this.#noteTopic(match.topic);
     const offset = reader.offset;
     const bounded =
       offset < this.#lastBoundaryOffset && match.delivers ? this.#boundedMatchAt(match, offset) : undefined;
@@ -444,6 +450,11 @@ export class Dispatcher implements LogSource {
     if (isBurst) this.#steps += this.#bursts!.handOver(deliveries, offset, stamp);
     else if (deliveries.length > 0) this.#sendLive(reader, match, deliveries);
     return undefined;
+  }
+
+  #noteTopic(topic: string): void {
+    if (topic !== this.#lastTopic) this.firstLevel = commonFirstLevel(this.firstLevel, topic);
+    this.#lastTopic = topic;
   }
 
   #isBurst({ deliveries }: Match<Session>, offset: number): boolean {

@@ -96,6 +96,11 @@ export class RecordReader implements Origin {
     if (!this.message.isReferenced) range.release?.();
   }
 
+  /** See `KafkaTopicName.isFirstLevelOf`. */
+  isUnderNameOf({ name }: LogSource): boolean {
+    return name.isFirstLevelOf(this.#cursor);
+  }
+
   /** Advances to the next record at or after `fromOffset`, skipping control batches. */
   next(fromOffset: number): boolean {
     const cursor = this.#cursor;

@@ -169,6 +169,14 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     return subscriptions;
   }
 
+  /** False if no subscription matches a topic with this first level. */
+  mayMatchUnder(firstLevel: string): boolean {
+    const root = this.#root;
+    return (
+      (root.deferred ?? childOf(root, firstLevel) ?? childOf(root, '+') ?? childOf(root, '#')) !== undefined
+    );
+  }
+
   find(topic: string): TreeMatch<Item> {
     const subscriptions: Item[] = [];
     const deferred: TreeMatch<Item>['deferred'] = [];
