@@ -1,7 +1,7 @@
 // Gives all bulk work one time budget per turn of the event loop, and divides it by kind and then by owner.
 //
-// While nothing waits, work runs at once until the budget is spent. Deferred work resumes at the end of a turn, one piece at
-// a time. A piece lasts until its microtasks have run, so callers need not report its end.
+// Work runs at once while the budget lasts, unless deferred work has a better claim. That resumes at the end of a turn, one
+// slice at a time. A slice lasts until its microtasks have run, so callers need not report its end.
 import { OwnerLanes } from './owner-lanes.ts';
 
 /** Competing kinds get time in these proportions. Work that follows the log outweighs the writers, so that it keeps up. */
@@ -115,15 +115,18 @@ export class WorkScheduler {
     const running = this.#group;
     const hasTime =
       this.#spentMs + (running === undefined ? 0 : nowMs - this.#pieceStartMs) < budgetMs &&
-      (this.#waitingCount === 0 || (this.#slice !== undefined && nowMs - this.#slice.startMs < budgetMs / 2));
+      (this.#waitingCount === 0 || this.#slice === undefined || nowMs - this.#slice.startMs < budgetMs / 2);
     if (running?.kind === kind && this.#owner === owner) {
       const mustProgress = this.#isJustResumed;
       this.#isJustResumed = false;
       return mustProgress || hasTime;
     }
     if (!hasTime || this.hasWaiting(kind, owner)) return false;
-    const group = this.#byKind.get(kind)!;
+    const group = this.#groupOf(kind);
     if (running === undefined) {
+      // A kind that is behind need not queue. A socket would otherwise be read only once per turn.
+      const isBehind = group.lanes.waitingCount === 0 && group.virtualMs <= this.#virtualMs;
+      if (this.#waitingCount > 0 && !isBehind) return false;
       this.#openTurn(nowMs);
       this.#slice = { group, owner, startMs: nowMs };
       this.#loop.afterTask(this.#onInlineSliceEnd);
@@ -133,9 +136,7 @@ export class WorkScheduler {
   }
 
   defer(kind: WorkKind, owner: string | undefined, resume: () => void): void {
-    const group = this.#byKind.get(kind)!;
-    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - BALANCE_MS_MAX);
-    group.lanes.add(owner, resume);
+    this.#groupOf(kind).lanes.add(owner, resume);
     this.#waitingCount++;
     if (!this.#isTurnOpen) this.#openTurn(this.#loop.now());
   }
@@ -155,6 +156,13 @@ export class WorkScheduler {
    */
   noteAccepted(): void {
     this.#isPostponed = this.#waitingCount > 0;
+  }
+
+  /** Also limits the credit that the kind has gained while it was idle. */
+  #groupOf(kind: WorkKind): Group {
+    const group = this.#byKind.get(kind)!;
+    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - BALANCE_MS_MAX);
+    return group;
   }
 
   /** Bulk work gets at least as much time as all other work, so that a flood of small requests cannot starve it. */

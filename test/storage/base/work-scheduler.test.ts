@@ -76,7 +76,7 @@ test('occasional work resumes in order and in its own turn beside bulk work', ()
   for (let user = 0; user < 100; user++) loop.load('produce', `user-${user}`);
   loop.turn(20);
   const order: number[] = [];
-  expect(loop.scheduler.mayRun('requests', 'a')).toBe(false);
+  expect(loop.scheduler.mayRun('produce', 'a')).toBe(false);
   for (const item of [1, 2, 3]) loop.scheduler.defer('requests', 'a', () => order.push(item));
   expect(['a', 'b'].map((owner) => loop.scheduler.hasWaiting('requests', owner))).toEqual([true, false]);
   loop.turn();
@@ -90,6 +90,27 @@ test('work runs at once while nothing waits, and leaves the loop idle', () => {
   });
   expect(durations).toEqual([QUIET_BUDGET_MS, QUIET_BUDGET_MS]);
   expect(loop.isIdle).toBe(true);
+});
+
+test('input that arrives in small chunks gets its share beside deferred work', () => {
+  const loop = new Loop();
+  const maintenance = loop.load('maintenance');
+  loop.turn(1000, () => {
+    while (loop.scheduler.mayRun('produce', undefined)) loop.nowMs += ITEM_MS;
+  });
+  expect(maintenance.ms / loop.nowMs).toBeCloseTo(2 / 3, 1);
+});
+
+test('work that passes its slice on is still charged for it', () => {
+  const loop = new Loop();
+  const relay = (): void => {
+    while (loop.scheduler.mayRun('schemas', undefined)) loop.nowMs += ITEM_MS;
+    loop.scheduler.defer('produce', 'greedy', relay);
+  };
+  loop.scheduler.defer('produce', 'greedy', relay);
+  const ordinary = loop.load('produce', 'ordinary');
+  loop.turn(100);
+  expect(ordinary.ms / loop.nowMs).toBeCloseTo(0.5, 1);
 });
 
 test('the budget grows while only streams send, and shrinks with the next small request', () => {
