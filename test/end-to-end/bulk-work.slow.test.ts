@@ -116,7 +116,8 @@ it('matches only the records of an unwatched Kafka topic that can leave its name
   onTestFinished(() => matches.mockRestore());
   await write(partition!, [...keyed('meters', 1000), { topic: '/meters/7' }]);
   expect((await device.expect('publish')).topic).toBe('/meters/7');
-  expect(matches.mock.calls.length).toBeLessThan(5);
+  // The first record of each of the 21 batches has an attribute, its arrival stamp.
+  expect(matches.mock.calls.length).toBeLessThanOrEqual(21);
   await subscribe(device, '+/0');
   await write(partition!, keyed('meters', 1));
   expect((await device.expect('publish')).topic).toBe('meters/0');

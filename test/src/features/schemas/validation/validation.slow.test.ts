@@ -482,9 +482,9 @@ describe('an open hub', async () => {
     const spy = vi.spyOn(reader, 'validate').mockImplementation((...call) => {
       if (isSameTurn) stalls++;
       isSameTurn = true;
-      clock.skip(20);
       return validate.apply(reader, call);
     });
+    useWorkClock(() => 20 * spy.mock.calls.length);
     // One immediate runs in each iteration of the event loop.
     let ticker = setImmediate(function tick() {
       isSameTurn = false;
