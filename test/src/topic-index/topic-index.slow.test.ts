@@ -94,18 +94,22 @@ const keysOf = (path: string) => withLevel(path, (level) => level.keys().all());
 it('finds the requests for receipts in open and stored spans', async () => {
   const messages = fleet(600, 10).map((message, at) => ({ ...message, asks: at % 7 === 0 }));
   let site = await open();
-  await write(site.partition, messages);
+  await write(site.partition, messages, {}, 500);
   for (const isStored of [false, true]) {
     if (isStored) site = await site.close().then(() => open(site.directory));
     for (const filters of [DEVICE, ['site/#']])
       for (const search of [{}, { onlyRequests: true }])
         expect(await site.find(filters, search)).toEqual(matches(messages, filters, search));
   }
+  expect(site.metric('read_bytes_total')).toBe(0);
 });
 
 it('keeps the spans of release 0.6.0, and takes their records for requests', async () => {
   const messages = [...'abbaab'].map((name, at) => ({ topic: `site/${name}`, qos: at === 0 ? 0 : 1 }));
-  const first = await open((await indexed(messages)).directory);
+  const first = await open();
+  // The span of a small log is not stored.
+  await write(first.partition, messages, {}, 50_000);
+  await first.find();
   await first.hub.topicIndex.close();
   const rows = new RowStore(databaseOf(first.store), () => {});
   const name = manifestName(first.partition);

@@ -82,6 +82,10 @@ export const mqttArea: Area = {
         rejected(`${PATH}/devices/c/messages?direction=up`, 400, 'invalid_request', 'direction'),
       ],
     },
+    [`POST ${PATH}/devices/{client}/messages:cancel`]: {
+      valid: [`${PATH}/devices/goes/messages:cancel`],
+      invalid: [rejected(`${PATH}/devices/none/messages:cancel`, 404, 'not_found', 'client')],
+    },
     [`GET ${PATH}/sessions`]: {
       valid: [`${PATH}/sessions`, `${PATH}/sessions?limit=1`, `${PATH}/sessions?search=C`],
       invalid: invalidPaging(`${PATH}/sessions`),
