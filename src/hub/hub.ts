@@ -367,7 +367,7 @@ export class LocalHub implements Hub {
     );
   }
 
-  /** Reopens a failed partition and returns whether it accepts appends. This is automatic after a full disk. */
+  /** Reopens a failed partition and returns whether it accepts appends. This is automatic after a disk fault. */
   reopen(partition: Partition): Promise<boolean> {
     return this.#reopener.reopen(asHubPartition(partition));
   }

@@ -24,8 +24,10 @@ export const TAILER_RETRY_MAX_MS = 30_000;
 export const REOPENING_FREE_BYTES = 8 * 1024 * 1024;
 
 /** Exponential backoff between attempts to reopen a partition. */
-export const REOPENING_DELAY_MIN_MS = 1000;
-export const REOPENING_DELAY_MAX_MS = 60_000;
+export const REOPENING_BACK_OFF = { minMs: 1000, maxMs: 60_000 };
+
+/** Topics that reopen concurrently. One may hang, and more would take the threads that flushes need. */
+export const REOPENING_TOPICS_MAX = 2;
 
 /** Replicas of a topic whose replication factor is not configured, once the cluster has that many nodes. */
 export const DEFAULT_REPLICATION_FACTOR = 3;

@@ -32,6 +32,7 @@ import type {
 } from '../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
+import { errorCodeOf } from '../../storage/errors.ts';
 import { type Append, isOutOfDescriptors, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
@@ -193,6 +194,9 @@ export class HubPartition implements Partition {
    */
   open(log: PartitionLog, onFailed?: () => void): void {
     if (this.#log !== undefined) detach(this.#log);
+    // A failed flush loses the records that were acknowledged before it. Their offsets are not used again.
+    const endOffset = Math.min(this.#log?.highWatermark ?? 0, log.usedEndOffset);
+    if (endOffset > log.logEndOffset) log.losses.record({ offset: log.logEndOffset, endOffset });
     this.#log = log;
     this.#openFailure = undefined;
     this.#leaderEpoch = log.leaderEpoch;
@@ -242,6 +246,12 @@ export class HubPartition implements Partition {
   /** @internal Whether the log could not be opened because the process had no free descriptor, or the disk was full. */
   get isOpenErrorTransient(): boolean {
     return this.openError !== undefined && isShortage(this.#openFailure);
+  }
+
+  /** @internal Whether the log has failed, or could not be opened, for a reason that can pass. */
+  get needsReopening(): boolean {
+    const hasIoError = this.openError !== undefined && errorCodeOf(this.#openFailure?.cause) === 'EIO';
+    return hasIoError || this.isOpenErrorTransient || this.#log?.failure?.isTransient() === true;
   }
 
   /** Whether the log could not be opened because of a pool volume. */
@@ -410,7 +420,8 @@ export class HubPartition implements Partition {
       this.#lastPublishWrite = committed;
       return this.#flushResults.of(committed);
     } catch (error) {
-      return Promise.resolve(toRejectionOrThrow(error));
+      // A failed log that is closed for recovery reports its failure, not a change of leader.
+      return Promise.resolve(toRejectionOrThrow(log.failed ?? error));
     }
   }
 

@@ -19,6 +19,7 @@ import type { ProducerStates } from '../producers/producer-states.ts';
 import { emptyRange, type Isolation } from '../read/log-reader.ts';
 import type { LogFailure, RecoveredLog } from '../recovery/recovery.ts';
 import { repeatTruncation } from '../recovery/tail-recovery.ts';
+import { acceptsWrites } from '../recovery/write-probe.ts';
 import { endOfEpoch } from '../segments/leader-epochs.ts';
 import { reportMissingRecords, type Segment, SegmentList } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -286,6 +287,11 @@ export class PartitionLog implements FlusherHost {
   /** Whether the log's device completes a durable write. */
   async probeDevice(): Promise<boolean> {
     return this.#state.isWritable && this.#metadata.rewriteManifest();
+  }
+
+  /** @internal Whether the disk lets a failed log recover. Its failure must be settled. Never rejects. */
+  async mayRecover(): Promise<boolean> {
+    return !this.isOpen || acceptsWrites(this.#store.fileSystem, this.segments);
   }
 
   /** Rejects appends until the log is reopened, because its files were removed or replaced. @internal */

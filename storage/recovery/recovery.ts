@@ -66,7 +66,7 @@ export interface LogFailure {
   readonly flushedBytesOf: (baseOffset: number) => number | undefined;
   /** Whether all I/O has completed. A hung call could still write. */
   readonly isSettled: () => boolean;
-  /** Whether the disk was only full or slow, so that the log may reopen by itself. A hung call can still change this. */
+  /** Whether the log may reopen by itself, because its files are still in place. A hung call can still change this. */
   readonly isTransient: () => boolean;
   /** Called on deletion, so that late completions do not touch new files with the same names. */
   readonly abandon: () => void;

@@ -181,7 +181,11 @@ class StatePartition {
 
   async load(log: StateLog): Promise<void> {
     if (this.state === 'loading') this.unload(); // the previous log was closed during replay
-    if (this.#nextOffset > log.highWatermark) this.unload(); // a failed flush lost deferred records
+    if (this.#nextOffset > log.highWatermark) {
+      // A failed flush lost deferred records. An owner that cannot discard its state must not see old records again.
+      if (this.#options.onState === undefined) this.#nextOffset = log.highWatermark;
+      else this.unload();
+    }
     this.#log = log;
     if (this.state === 'serving') {
       this.advance();

@@ -12,7 +12,7 @@
 import type { Clock } from '../base/environment.ts';
 import type { LruList } from '../base/lru-list.ts';
 import type { DirtyRange } from '../cache/tail-cache.ts';
-import { isOutOfDescriptors, StorageError, toStorageError } from '../errors.ts';
+import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import type { DiskProgress } from '../files/disk-progress.ts';
 import type { Journal } from '../journal/journal.ts';
 import type { JournalTarget } from '../journal/journal-format.ts';
@@ -103,8 +103,8 @@ export class Flusher implements JournalClient {
   /** Whether every record of the open group may wait for the store's linger, which starts when no write is in flight. */
   #isLingering = false;
   #failure: StorageError | undefined;
-  /** Set by any failure except a timeout or a full disk, even if it follows one of those. */
-  #hasDiskError = false;
+  /** Set once a failure shows that the log's files are gone or fenced, even if it follows another failure. */
+  #hasLostFiles = false;
   /** Created on first use. */
   #watchdog: FlushWatchdog | undefined;
   /** Set while preallocated space is being truncated, which blocks writes. */
@@ -381,9 +381,9 @@ export class Flusher implements JournalClient {
     return this.#unsettledWriteCount === 0 && this.#trimStartedAtMs === undefined && !this.#file.isFilling;
   }
 
-  /** Whether the log has failed only on a timeout, a full disk or a lack of descriptors. Final once {@link isSettled} is true. */
+  /** Whether the log has failed, but still has its files. Final once {@link isSettled} is true. */
   get isFailureTransient(): boolean {
-    return this.#failure !== undefined && !this.#hasDiskError;
+    return this.#failure !== undefined && !this.#hasLostFiles;
   }
 
   /** Whether the segment may still be written to or flushed. */
@@ -595,12 +595,13 @@ export class Flusher implements JournalClient {
       // The journal has its own watchdog.
       startedAtMs: () =>
         this.#firstWrite?.isJournaled === false ? this.#firstWrite.startedAtMs : this.#trimStartedAtMs,
-      onTimeout: () => this.#fail(new StorageError('io', message), true),
+      onTimeout: () => this.#fail(new StorageError('io', message)),
     });
   }
 
-  #fail(error: StorageError, isTimeout = false): void {
-    this.#hasDiskError ||= !isTimeout && error.code !== 'disk-full' && !isOutOfDescriptors(error);
+  #fail(error: StorageError): void {
+    this.#hasLostFiles ||=
+      (error.code !== 'io' && error.code !== 'disk-full') || errorCodeOf(error.cause) === 'ENOENT';
     if (this.#failure !== undefined) return;
     this.#failure = error;
     this.#watchdog?.cancel();

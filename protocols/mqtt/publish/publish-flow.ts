@@ -67,6 +67,7 @@ export type PublishResult = Published | (AppendRejected & { readonly isInLog?: t
 interface Outcome extends Answer {
   /** Set for a temporary failure: the hub retries the publishes, or leaves them for the client to send again. */
   readonly fate?: 'waiting' | 'discarded';
+  readonly isDiskFault?: boolean;
 }
 
 const STORED: Outcome = { reasonCode: REASON.SUCCESS, message: '' };
@@ -269,15 +270,16 @@ export class PublishFlow {
 
   #decide(batch: PublishBatch, outcome: Outcome): void {
     batch.outcome = outcome;
-    if (outcome.fate !== undefined && batch.first !== undefined && !this.#closed) this.#block(outcome);
+    if (outcome.fate !== undefined && batch.first !== undefined && !this.#closed)
+      this.#block(outcome, batch.first);
     this.#acknowledgeCompleted();
   }
 
   /** Hands all unanswered publishes to {@link WaitingPublishes}. */
-  #block({ message }: Outcome): void {
+  #block({ message, isDiskFault }: Outcome, failed: InboundPublish): void {
     const wasBlocking = this.blocking !== undefined;
     this.#waiting ??= this.#startWaiting(message);
-    this.#waiting.noteFailure(message);
+    this.#waiting.noteFailure(message, isDiskFault ? failed.partition : undefined);
     if (wasBlocking) return;
     for (let batch = this.#firstBatch; batch !== undefined; batch = batch.next)
       for (let publish = batch.first; publish !== undefined; publish = publish.nextInBatch)
@@ -453,5 +455,7 @@ function outcomeOf(result: PublishResult): Outcome {
     return { reasonCode: isUncertain ? OUTCOME_UNKNOWN : REASON.SUCCESS, message, fate: 'discarded' };
   if (isUncertain) return { reasonCode: OUTCOME_UNKNOWN, message };
   const reasonCode = REASON_BY_ERROR[refused];
-  return isRetriableAppend(refused) ? { reasonCode, message, fate: 'waiting' } : { reasonCode, message };
+  return isRetriableAppend(refused)
+    ? { reasonCode, message, fate: 'waiting', isDiskFault: refused === 'storage' }
+    : { reasonCode, message };
 }

@@ -1,9 +1,11 @@
 // One connection's QoS 1 and 2 publishes during a temporary fault. MQTT has no "retry later": clients discard a message
 // after any failing PUBACK, and a disconnect would publish the will and interrupt the device's commands. So the hub keeps
 // the refused publish and all later ones, retries them in order, and meanwhile handles the connection's other packets.
+// Only a partition whose disk keeps failing is passed. The answers keep their order even then.
 
 import { assert } from '../../../storage/base/assert.ts';
 import type { FairShare } from '../../../storage/base/fair-share.ts';
+import { RetryTimer } from '../../../storage/base/retry-timer.ts';
 import type { Hub, Partition, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { busyError, closeDelayMs } from '../errors.ts';
@@ -11,6 +13,8 @@ import type { Session } from '../session/session.ts';
 
 const RETRY_DELAY_MIN_MS = 100;
 const RETRY_DELAY_MAX_MS = 5000;
+/** Attempts before a failed partition is passed. They take 3 to 6 s, in which it reopens after a single I/O error. */
+const ORDERED_DISK_FAULTS_MAX = 6;
 /** Approximate memory of a waiting publish, apart from its packet and topic. */
 const ENTRY_BYTES = 512;
 
@@ -63,16 +67,24 @@ export class WaitingPublishes {
   readonly #brokerEpoch: number | undefined;
   /** In arrival order, which is also the order of the answers [MQTT-4.6.0-2]. */
   readonly #publishes = new Set<InboundPublish>();
+  /** Counts the publishes that have no result yet. */
   readonly #countByTopic = new Map<string, number>();
   /** The partitions that have completed a write since the last failure. Only their retries are pipelined. */
   readonly #working = new Set<Partition | undefined>();
   #bytes = 0;
   #writingCount = 0;
-  #delayMs = RETRY_DELAY_MIN_MS;
-  #timer: Timer | undefined;
+  #diskFaultCount = 0;
+  /** The partitions whose disk has failed again in this round of retries. Publishes to others pass theirs. */
+  readonly #passed = new Set<Partition | undefined>();
+  readonly #retryTimer: RetryTimer;
+  #closeTimer: Timer | undefined;
   #cause = '';
   #isBlocking = true;
   #hasFailed = false;
+  /** Whether the next attempt belongs to a new round, which starts at the first publish. */
+  #isRoundOver = false;
+  /** Whether a publish has arrived that may pass, and so should not wait for the timer. */
+  #hasArrival = false;
   #hasDiscarded = false;
   #isRetrying = false;
   #isClosed = false;
@@ -80,6 +92,12 @@ export class WaitingPublishes {
   constructor(options: WaitingOptions) {
     this.#options = options;
     this.#brokerEpoch = brokerEpochOf(options.context.hub);
+    const { clock, random } = options.context.hub;
+    this.#retryTimer = new RetryTimer(clock, {
+      minMs: RETRY_DELAY_MIN_MS,
+      maxMs: RETRY_DELAY_MAX_MS,
+      random,
+    });
   }
 
   /** Whether a new publish would overtake one that is not in the log. */
@@ -111,14 +129,23 @@ export class WaitingPublishes {
     publish.start = 0;
     publish.end = publish.bytes.length;
     this.#publishes.add(publish);
-    this.#countByTopic.set(publish.topic, (this.#countByTopic.get(publish.topic) ?? 0) + 1);
     this.#bytes += bytes;
     context.counters.publishesWaiting++;
     this.#setState(publish, state);
+    if (this.#passed.size === 0 || this.#hasArrival) return;
+    this.#hasArrival = true;
+    queueMicrotask(() => this.advance());
   }
 
-  /** Call as soon as a write has failed, even if earlier writes are pending. */
-  noteFailure(cause: string): void {
+  /**
+   * Call as soon as a write has failed, even if earlier writes are pending.
+   * @param failedPartition set if the cause is this partition's disk
+   */
+  noteFailure(cause: string, failedPartition: Partition | undefined): void {
+    if (failedPartition === undefined) this.#diskFaultCount = 0;
+    else if (!this.#hasFailed) this.#diskFaultCount++;
+    if (this.#diskFaultCount > ORDERED_DISK_FAULTS_MAX) this.#passed.add(failedPartition);
+    else this.#isRoundOver = true;
     this.#cause = cause;
     this.#isBlocking = true;
     this.#hasFailed = true;
@@ -144,20 +171,16 @@ export class WaitingPublishes {
 
   /** Takes the next step, once no write is pending. */
   advance(): void {
-    if (this.#isClosed || this.#isRetrying || this.#writingCount > 0 || this.#timer !== undefined) return;
+    if (this.#isClosed || this.#isRetrying || this.#writingCount > 0 || this.#closeTimer !== undefined)
+      return;
     const { clock, random } = this.#options.context.hub;
     if (this.#publishes.size === 0) {
       const disconnect = () => this.#options.fail(busyError(this.#cause));
       if (!this.#hasDiscarded) this.#options.onDrained();
-      else this.#timer = clock.setTimer(this.#hasFailed ? closeDelayMs(random) : 0, disconnect);
-    } else if (this.#hasFailed) {
-      this.#timer = clock.setTimer(this.#delayMs - random.below(this.#delayMs / 2), () => {
-        this.#timer = undefined;
-        this.#hasFailed = false;
-        this.#working.clear();
-        this.advance();
-      });
-      this.#delayMs = Math.min(2 * this.#delayMs, RETRY_DELAY_MAX_MS);
+      else this.#closeTimer = clock.setTimer(this.#hasFailed ? closeDelayMs(random) : 0, disconnect);
+    } else if (this.#isRoundOver) {
+      if (this.#hasArrival) this.#startRound();
+      else if (!this.#retryTimer.isPending) this.#retryTimer.schedule(() => this.#startRound());
     } else {
       this.#isRetrying = true;
       this.#retry().then(() => {
@@ -169,18 +192,33 @@ export class WaitingPublishes {
 
   close(): void {
     this.#isClosed = true;
-    this.#timer?.cancel();
+    this.#retryTimer.cancel();
+    this.#closeTimer?.cancel();
     for (const publish of this.#publishes) this.#remove(publish);
   }
 
+  #startRound(): void {
+    this.#retryTimer.cancel();
+    this.#passed.clear();
+    this.#isRoundOver = false;
+    this.#hasArrival = false;
+    this.advance();
+  }
+
   async #retry(): Promise<void> {
+    if (this.#hasFailed) this.#working.clear();
+    this.#hasFailed = false;
+    const passedTopics = new Set<string>();
     for (const publish of this.#publishes) {
       if (publish.state !== 'waiting') continue;
+      if (this.#passed.has(publish.partition)) passedTopics.add(publish.topic);
+      if (passedTopics.has(publish.topic)) continue;
       this.#setState(publish, 'writing');
       for (let wait = this.#attempt(publish); wait !== undefined; wait = this.#attempt(publish)) await wait;
       if (this.#hasFailed || !this.#working.has(publish.partition) || this.#options.isFlowFull()) return;
     }
-    this.#isBlocking = this.#hasDiscarded;
+    if (passedTopics.size > 0) this.#isRoundOver = true;
+    else this.#isBlocking = this.#hasDiscarded;
   }
 
   #attempt(publish: InboundPublish): Promise<unknown> | undefined {
@@ -194,6 +232,11 @@ export class WaitingPublishes {
 
   #setState(publish: InboundPublish, state: InboundPublish['state']): void {
     this.#writingCount += Number(state === 'writing') - Number(publish.state === 'writing');
+    const { topic } = publish;
+    const count =
+      (this.#countByTopic.get(topic) ?? 0) + Number(isOpen(state)) - Number(isOpen(publish.state));
+    if (count === 0) this.#countByTopic.delete(topic);
+    else this.#countByTopic.set(topic, count);
     publish.state = state;
     // A repetition of the packet must not wait as a second message.
     if (state === 'waiting' && publish.qos === 2)
@@ -212,13 +255,14 @@ export class WaitingPublishes {
   #remove(publish: InboundPublish): void {
     const { context, session } = this.#options;
     this.#publishes.delete(publish);
-    const count = this.#countByTopic.get(publish.topic)! - 1;
-    if (count === 0) this.#countByTopic.delete(publish.topic);
-    else this.#countByTopic.set(publish.topic, count);
     this.#bytes -= sizeOf(publish);
     context.waitingMemory.release(session.owner, sizeOf(publish));
     context.counters.publishesWaiting--;
   }
+}
+
+function isOpen(state: InboundPublish['state']): boolean {
+  return state === 'waiting' || state === 'writing';
 }
 
 function sizeOf({ topic, start, end }: InboundPublish): number {

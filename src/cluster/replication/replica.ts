@@ -1,6 +1,7 @@
 // Applies one partition's record to this node. Roles change synchronously; work on the files or the record is a task.
 import type { Timer } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
+import { RetryTimer } from '../../../storage/base/retry-timer.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { REOPENING_FREE_BYTES } from '../../hub/limits.ts';
 import type { HubPartition } from '../../hub/partition.ts';
@@ -38,8 +39,8 @@ export class Replica implements LeaderOwner, FollowerOwner {
   #task: Promise<void> | undefined;
   /** Set from a failed task until the next attempt. */
   #hasTaskFailed = false;
-  #retryTimer: Timer | undefined;
-  #retryDelayMs = RETRY_DELAY_MS;
+  /** Created at the first failure. */
+  #retryTimer: RetryTimer | undefined;
   /** Set while a withdrawal is being written, and for a pause afterwards. */
   #isWithdrawing = false;
   #withdrawalTimer: Timer | undefined;
@@ -317,8 +318,10 @@ export class Replica implements LeaderOwner, FollowerOwner {
       this.#stored?.value.replicas.length === 1,
     );
     const log = this.local.log!;
+    const recoveredOffset = log.flushedOffset;
     log.onCommitted = () => {
-      this.#retryDelayMs = RETRY_DELAY_MS;
+      // A write that is acknowledged before its flush does not show that the disk works.
+      if (log.flushedOffset > recoveredOffset) this.#retryTimer?.reset();
       this.#role?.advance();
     };
     log.replica!.onSealed = () => this.leader?.wake();
@@ -365,7 +368,6 @@ export class Replica implements LeaderOwner, FollowerOwner {
     }
   }
 
-  /** As on a single node, only a full or slow disk is retried: a disk that failed a flush cannot be trusted. */
   #onLogFailed(log: PartitionLog): void {
     if (this.#role instanceof Follower) this.#endRole();
     this.reconcile();
@@ -376,22 +378,25 @@ export class Replica implements LeaderOwner, FollowerOwner {
   async #reopenIfDiskWorks(log: PartitionLog): Promise<void> {
     const { logDirs } = this.#context.host.store;
     const { failure } = log;
-    if (!failure?.isTransient()) return;
+    if (log !== this.local.log || !failure?.isTransient()) return;
     // Waiting for a hung call costs nothing, so it needs no backoff.
-    if (!failure.isSettled()) this.#retryDelayMs = RETRY_DELAY_MS;
+    if (!failure.isSettled()) this.#retryTimer?.reset();
     if (
       failure.isSettled() &&
-      (await logDirs.hasFreeSpace(logDirs.containing(log.directory), REOPENING_FREE_BYTES))
+      (await logDirs.hasFreeSpace(logDirs.containing(log.directory), REOPENING_FREE_BYTES)) &&
+      (await log.mayRecover())
     )
       await this.reopen();
-    else this.#retryLater(() => this.#reopenIfDiskWorks(log));
+    else if (log === this.local.log) this.#retryLater(() => this.#reopenIfDiskWorks(log));
   }
 
   /** @param retry must not reject */
   #retryLater(retry: () => Promise<unknown>): void {
     if (this.#isStopped) return;
-    this.#retryTimer?.cancel();
-    this.#retryTimer = this.#context.host.clock.setTimer(this.#retryDelayMs, () => void retry());
-    this.#retryDelayMs = Math.min(2 * this.#retryDelayMs, REOPEN_DELAY_MAX_MS);
+    this.#retryTimer ??= new RetryTimer(this.#context.host.clock, {
+      minMs: RETRY_DELAY_MS,
+      maxMs: REOPEN_DELAY_MAX_MS,
+    });
+    this.#retryTimer.schedule(() => void retry());
   }
 }

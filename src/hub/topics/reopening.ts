@@ -1,9 +1,10 @@
-// Reopens partitions that failed on a full disk, or on the timeout of a flush that later succeeded. Such a log has lost no
-// acknowledged records: it is closed, its unacknowledged tail is truncated, and it resumes under the next leader epoch.
-// Other failures need a restart or an explicit reopen, because a disk that failed a flush cannot be trusted.
+// Reopens partitions that failed on an I/O error, a full disk or a slow flush. The log is closed, recovery truncates
+// everything behind its last successful flush, and it resumes under the next leader epoch.
 import type { Clock, Logger, Timer } from '../../../protocols/port/index.ts';
+import { RetryTimer } from '../../../storage/base/retry-timer.ts';
+import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { LogStore } from '../../../storage/index.ts';
-import { REOPENING_DELAY_MAX_MS, REOPENING_DELAY_MIN_MS, REOPENING_FREE_BYTES } from '../limits.ts';
+import { REOPENING_BACK_OFF, REOPENING_FREE_BYTES, REOPENING_TOPICS_MAX } from '../limits.ts';
 import type { HubPartition } from '../partition.ts';
 import type { HubTopics } from './topics.ts';
 
@@ -14,104 +15,97 @@ interface ReopeningOptions {
   readonly log: Logger;
 }
 
+/** The partitions of a topic reopen together, because their leader epochs are one MetaStore entry. */
+interface FailedTopic {
+  readonly topicId: string;
+  readonly partitions: Set<HubPartition>;
+  readonly retry: RetryTimer;
+  /** Runs while no partition is failed, so that a topic that soon fails again keeps its back-off. */
+  expiry?: Timer;
+}
+
 export class PartitionReopener {
   readonly #options: ReopeningOptions;
-  /** Partitions waiting for free space, or for a hung call to return. */
-  readonly #waitingPartitions = new Set<HubPartition>();
-  #timer: Timer | undefined;
-  #delayMs = REOPENING_DELAY_MIN_MS;
-  #isRunning = false;
+  readonly #failedTopics = new Map<string, FailedTopic>();
+  readonly #attempts = new Semaphore(REOPENING_TOPICS_MAX);
   #isClosed = false;
 
   constructor(options: ReopeningOptions) {
     this.#options = options;
   }
 
-  /** Schedules a reopen if the partition failed on a full or slow disk, or for lack of descriptors. */
+  /** Schedules a reopen, unless the failure needs an operator. */
   onLogFailed(partition: HubPartition): void {
-    if (!partition.log?.failure?.isTransient() && !partition.isOpenErrorTransient) return;
-    this.#waitingPartitions.add(partition);
-    this.#schedule();
+    if (this.#isClosed || !partition.needsReopening) return;
+    const { topicId } = partition;
+    const topic: FailedTopic = this.#failedTopics.get(topicId) ?? {
+      topicId,
+      partitions: new Set(),
+      retry: new RetryTimer(this.#options.clock, REOPENING_BACK_OFF),
+    };
+    this.#failedTopics.set(topicId, topic);
+    topic.expiry?.cancel();
+    if (topic.partitions.size === 0) this.#schedule(topic);
+    topic.partitions.add(partition);
   }
 
   /** Reopens a failed partition regardless of the cause. Returns whether it accepts appends. */
   async reopen(partition: HubPartition): Promise<boolean> {
-    await this.#reopenAll([partition]);
-    this.#waitingPartitions.delete(partition);
+    await this.#reopenAll(partition.topicId, [partition]);
     return partition.log !== undefined && partition.log.failed === undefined;
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#timer?.cancel();
-    this.#waitingPartitions.clear();
+    for (const { retry, expiry } of this.#failedTopics.values()) {
+      retry.cancel();
+      expiry?.cancel();
+    }
   }
 
-  #schedule(): void {
-    if (this.#isClosed || this.#isRunning || this.#timer !== undefined || this.#waitingPartitions.size === 0)
-      return;
-    this.#timer = this.#options.clock.setTimer(this.#delayMs, () => {
-      this.#timer = undefined;
-      void this.#attemptReopen(); // never rejects
-    });
+  #schedule(topic: FailedTopic): void {
+    topic.retry.schedule(() => void this.#attempts.run(() => this.#attempt(topic)));
   }
 
-  async #attemptReopen(): Promise<void> {
-    this.#isRunning = true;
-    const partitions = await this.#readyPartitions();
-    if (partitions.length > 0) await this.#reopenWaiting(partitions);
-    this.#isRunning = false;
-    this.#schedule();
+  /** Never rejects. */
+  async #attempt(topic: FailedTopic): Promise<void> {
+    const { topicId, partitions, retry } = topic;
+    const due = await this.#duePartitions(partitions);
+    // Waiting for space or for a hung call writes nothing, so it needs no back-off.
+    if (due.length === 0) retry.reset();
+    const recoverable: HubPartition[] = [];
+    for (const partition of due)
+      if ((await partition.log?.mayRecover()) !== false) recoverable.push(partition);
+    await this.#reopenAll(topicId, recoverable);
+    if (this.#isClosed) return;
+    for (const partition of partitions) if (!partition.needsReopening) partitions.delete(partition);
+    const forget = () => this.#failedTopics.delete(topicId);
+    if (partitions.size > 0) this.#schedule(topic);
+    else topic.expiry = this.#options.clock.setTimer(REOPENING_BACK_OFF.maxMs, forget);
   }
 
-  /** Measures each volume once. */
-  async #readyPartitions(): Promise<HubPartition[]> {
+  /** Measures each volume once. A log may reopen below the reserve, because only then can retention free its space. */
+  async #duePartitions(partitions: Iterable<HubPartition>): Promise<HubPartition[]> {
     const { logDirs } = this.#options.store;
-    const hasSpaceByVolume = new Map<string, boolean>();
-    const partitions: HubPartition[] = [];
-    for (const partition of this.#waitingPartitions) {
-      const failure = partition.log?.failure;
-      if (failure?.isSettled() === false) continue;
-      if (failure?.isTransient() === false) {
-        this.#waitingPartitions.delete(partition);
-        continue;
-      }
-      const dir = partition.log === undefined ? logDirs.main : logDirs.containing(partition.log.directory);
-      const { name } = dir.config;
-      if (!hasSpaceByVolume.has(name))
-        hasSpaceByVolume.set(name, await logDirs.hasFreeSpace(dir, REOPENING_FREE_BYTES));
-      if (hasSpaceByVolume.get(name)) partitions.push(partition);
-    }
-    return partitions;
-  }
-
-  async #reopenWaiting(partitions: readonly HubPartition[]): Promise<void> {
-    await this.#reopenAll(partitions);
-    for (const partition of this.#waitingPartitions) {
-      const isFailed = partition.log?.failed !== undefined || partition.isOpenErrorTransient;
-      if (partition.deleted || !isFailed) this.#waitingPartitions.delete(partition);
-    }
-    // Back off, because every attempt increments the leader epoch and the failure may be permanent.
-    const isDone = !partitions.some((partition) => this.#waitingPartitions.has(partition));
-    this.#delayMs = isDone ? REOPENING_DELAY_MIN_MS : Math.min(2 * this.#delayMs, REOPENING_DELAY_MAX_MS);
-  }
-
-  /** Groups by topic, because a topic's leader epochs are one MetaStore entry. */
-  async #reopenAll(partitions: readonly HubPartition[]): Promise<void> {
-    const { topics, log } = this.#options;
-    const byTopic = new Map<string, HubPartition[]>();
+    const freeBytes = new Map<string, number>();
+    const due: HubPartition[] = [];
     for (const partition of partitions) {
-      const group = byTopic.get(partition.topicId);
-      if (group === undefined) byTopic.set(partition.topicId, [partition]);
-      else group.push(partition);
+      const { log } = partition;
+      if (this.#isClosed || !partition.needsReopening || log?.failure?.isSettled() === false) continue;
+      const { name } = (log === undefined ? logDirs.main : logDirs.containing(log.directory)).config;
+      if (!freeBytes.has(name)) freeBytes.set(name, (await logDirs.space(name))?.usableBytes ?? Infinity);
+      if (freeBytes.get(name)! >= REOPENING_FREE_BYTES) due.push(partition);
     }
-    for (const [topicId, failedPartitions] of byTopic) {
-      if (this.#isClosed) return;
-      try {
-        await topics.reopen(topicId, failedPartitions);
-      } catch (error) {
-        log.error('partitions-not-reopened', { partitions: failedPartitions.map(({ name }) => name), error });
-      }
+    return due;
+  }
+
+  async #reopenAll(topicId: string, partitions: readonly HubPartition[]): Promise<void> {
+    const { topics, log } = this.#options;
+    if (this.#isClosed || partitions.length === 0) return;
+    try {
+      await topics.reopen(topicId, partitions);
+    } catch (error) {
+      log.error('partitions-not-reopened', { partitions: partitions.map(({ name }) => name), error });
     }
   }
 }

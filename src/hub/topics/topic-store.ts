@@ -403,7 +403,7 @@ export class TopicStore {
       // A failed partition does not stop the others. It returns this error until it is repaired.
       log.error('partition-not-opened', { partition: partition.name, error });
       partition.failToOpen(asStorageError(error));
-      if (partition.isOpenErrorTransient) onLogFailed(partition);
+      if (partition.needsReopening) onLogFailed(partition);
     }
   }
 }

@@ -84,6 +84,29 @@ it('keeps the order when partitions recover at different times', async () => {
   await expectDelivered(3, 4);
 });
 
+it('lets other topics pass a disk that keeps failing, and still answers in order', async () => {
+  const { a, b, device, publish, retry, expectAnswers, expectDelivered } = await start();
+  a.rejection = { refused: 'storage', message: 'EIO' };
+  await publish('a', 1);
+  await publish('b', 2, { qos: 2 });
+  for (let attempt = 0; attempt < 6; attempt++) {
+    expect(b.logEndOffset).toBe(0);
+    retry();
+    await ping(device);
+  }
+  await expectDelivered(2);
+  await publish('a', 3);
+  await publish('a/other', 4);
+  await publish('b', 5);
+  await expectDelivered(5);
+  await publish('b', 6, { qos: 0 });
+  await expectDelivered(6);
+  a.rejection = undefined;
+  device.send(publishPacket('a/new', { messageId: 7, payload: '7' }));
+  await expectAnswers(1, 2, 3, 4, 5, 7);
+  await expectDelivered(1, 3, 4, 7);
+});
+
 it('answers in order, without a second copy, a publish that was stored before an earlier one failed', async () => {
   const { hub, a, b, device, publish, retry, expectAnswers } = await start();
   a.rejection = undefined;

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { NO_LEADER } from '../../../../src/cluster/metadata/records.ts';
-import { FaultyFileSystem } from '../../../helpers/faulty-file-system.ts';
+import { type Fault, FaultyFileSystem } from '../../../helpers/faulty-file-system.ts';
 import { type ReplicaSet, startReplicaSet } from './replica-set.ts';
 
 /** Leaves node 1 as the only in-sync replica with a failed log, and node 2 stopped but eligible. */
@@ -11,7 +11,7 @@ async function failSoleLeader() {
   await set.produce(1, 'b');
   await stop(set, 3, [1, 2]);
   await stop(set, 2, [1]);
-  set.disks.get(1)!.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 0 });
+  set.disks.get(1)!.arm(...Array<Fault>(100).fill({ kind: 'write-fails', code: 'EIO', afterBytes: 0 }));
   await set.produce(1, 'unreplicated', { acks: 'written' });
   await set.until(() => set.handle(1).log!.failed !== undefined);
   expect(set.record()).toMatchObject({ leader: 1, isr: [1], elr: [2] });
@@ -41,5 +41,32 @@ describe('the last in-sync replica, when its log has failed', () => {
     await set.start(2);
     await set.until(() => set.record().leader !== 1);
     expect(set.record().leader).toBe(NO_LEADER);
+  });
+});
+
+describe('a replica whose flush and rollback fail once', () => {
+  it.each([
+    ['leader', 1],
+    ['follower', 2],
+  ])('returns to the ISR with every record on its disk (%s)', async (_role, nodeId) => {
+    const set = await startReplicaSet();
+    await set.produce(1, 'a');
+    const failedLog = set.handle(nodeId).log!;
+    set.disks.get(nodeId)!.arm({ kind: 'datasync-fails' }, { kind: 'truncate-fails' });
+    await set.produce(1, 'b');
+    await set.until(() => !set.record().isr.includes(nodeId));
+    expect(failedLog.replica!.storedOffset).toBeLessThan(failedLog.logEndOffset);
+    if (set.record().leader === NO_LEADER) await set.elect(3);
+    await set.inSync();
+    const { leader } = set.record();
+    expect(await set.produce(leader, 'c')).toBe('committed');
+    const { logEndOffset } = set.handle(leader);
+    const values = await set.committedValues(leader);
+
+    set.crash(nodeId);
+    await set.open(nodeId);
+    expect(set.handle(nodeId).log).toMatchObject({ logEndOffset, damagedSegments: [] });
+    set.handle(nodeId).log!.setHighWatermark(logEndOffset);
+    expect(await set.committedValues(nodeId)).toEqual(values);
   });
 });

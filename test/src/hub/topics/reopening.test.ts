@@ -1,6 +1,6 @@
-// Behaviour on a full disk, and automatic recovery once space is free.
+// Behaviour on a full, slow or failing disk, and automatic recovery.
 
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { LocalHub } from '../../../../src/hub/hub.ts';
 import type { HubPartition } from '../../../../src/hub/partition.ts';
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
@@ -242,7 +242,7 @@ describe('without a reserve', () => {
     await append(partition, 'kept');
     files.arm({ kind: 'write-fails', code: 'ENOSPC', afterBytes: 10 });
     await append(partition, 'lost');
-    files.arm({ kind: 'open-fails', code: 'EIO', files: /\.log$/ });
+    files.arm({ kind: 'open-fails', code: 'EIO', files: /\.log$/, after: 1 });
     await until(machine, () => log.events('error').includes('partition-not-opened'));
     expect(hub.faults()).toHaveLength(1);
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'not-leader' });
@@ -335,13 +335,12 @@ describe('a flush that times out', () => {
     expect(machine.hub.faults()).toEqual([]);
   });
 
-  test.each(['datasync-fails', 'truncate-fails'] as const)('stays failed after %s', async (kind) => {
+  test.each(['datasync-fails', 'truncate-fails'] as const)('reopens after %s', async (kind) => {
     const { machine, partition } = await timeOut();
     machine.files.arm({ kind });
     machine.files.releaseHanging();
-    await passMinutes(machine);
-    expect(partition.log?.failure?.isTransient()).toBe(false);
-    expect(await append(partition, 'refused')).toMatchObject({ refused: 'storage' });
+    await until(machine, () => partition.leaderEpoch === 1);
+    expect(await readTexts(machine.hub, partition)).toEqual(['kept']);
   });
 
   test('lets a state table accept writes again', async () => {
@@ -359,27 +358,100 @@ describe('a flush that times out', () => {
   });
 });
 
-describe('any other failure', () => {
+describe('an I/O error', () => {
   test.each<[string, Fault]>([
     ['a failed write', { kind: 'write-fails', code: 'EIO', afterBytes: 10 }],
     ['a failed flush', { kind: 'datasync-fails' }],
-  ])('%s requires an explicit reopen', async (_title, fault) => {
+  ])('%s ends with a reopen', async (_title, fault) => {
     const machine = await openMachine();
-    const { hub, files, clock } = machine;
+    const { hub, files } = machine;
     const partition = await createPartition(hub, 't');
     await append(partition, 'kept');
     files.arm(fault);
     await append(partition, 'lost');
-    for (let step = 0; step < 300; step++) {
-      if (step % 100 === 0) clock.jump(10_000);
-      await nextTurn();
-    }
     expect(await append(partition, 'refused')).toMatchObject({ refused: 'storage' });
     expect(hub.faults()).toHaveLength(1);
-    expect(await hub.reopen(partition)).toBe(true);
+    await until(machine, () => hub.faults().length === 0);
     expect(await append(partition, 'taken')).toMatchObject({ baseOffset: 1 });
     expect(await readTexts(hub, partition)).toEqual(['kept', 'taken']);
     expect([hub.faults(), partition.leaderEpoch]).toEqual([[], 1]);
+  });
+
+  test('a disk that keeps failing stays failed and readable, and delays no other topic', async () => {
+    const machine = await openMachine();
+    const { hub, files, clock } = machine;
+    const [bad, good] = [await createPartition(hub, 'bad'), await createPartition(hub, 'good')];
+    await append(bad, 'kept');
+    const faults = Array<Fault>(100).fill({ kind: 'datasync-fails', files: /bad.*\.log$/ });
+    files.arm(...faults);
+    await append(bad, 'lost');
+    const probes = vi.spyOn(bad.log!, 'mayRecover');
+    const failedAtMs = clock.monotonic();
+    await until(machine, () => probes.mock.calls.length === 6);
+    expect(clock.monotonic() - failedAtMs).toBeGreaterThanOrEqual(63_000);
+    expect([bad.leaderEpoch, await readTexts(hub, bad)]).toEqual([0, ['kept']]);
+
+    files.arm(...faults, { kind: 'datasync-fails', files: /good.*\.log$/ });
+    await append(good, 'lost');
+    await untilTrue(() => good.log!.failure!.isSettled());
+    clock.jump(1000);
+    await untilTrue(() => good.leaderEpoch === 1);
+    files.arm();
+    await until(machine, () => hub.faults().length === 0);
+  });
+
+  test('backs off if every reopen succeeds and the next write fails', async () => {
+    const { hub, files, clock } = await openMachine();
+    const partition = await createPartition(hub, 't');
+    for (const [epoch, delayMs] of [1000, 2000, 4000].entries()) {
+      files.arm({ kind: 'datasync-fails' });
+      await append(partition, 'lost');
+      await untilTrue(() => partition.log!.failure!.isSettled());
+      const probes = vi.spyOn(partition.log!, 'mayRecover');
+      clock.jump(delayMs - 1);
+      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      expect(probes).not.toHaveBeenCalled();
+      clock.jump(1);
+      await untilTrue(() => partition.leaderEpoch === epoch + 1);
+    }
+  });
+
+  test('reports the records that were acknowledged before the failed flush, and skips their offsets', async () => {
+    const machine = await openMachine();
+    const { hub, files } = machine;
+    await hub.topics.create({
+      name: 't',
+      partitions: 1,
+      replicationFactor: -1,
+      config: { 'flush.messages': '100' },
+    });
+    const partition = hub.topics.get('t')!.partitions[0]!;
+    await append(partition, 'kept');
+    await partition.log!.flush();
+    await append(partition, 'lost');
+    files.arm({ kind: 'datasync-fails' });
+    await partition.log!.flush();
+    await until(machine, () => partition.leaderEpoch === 1);
+    expect(partition.log!.losses.reported).toMatchObject([{ offset: 1, endOffset: 2 }]);
+    expect(await append(partition, 'new')).not.toMatchObject({ baseOffset: 1 });
+    expect(await readTexts(hub, partition)).toEqual(['kept', 'new']);
+  });
+
+  test('a state table that cannot discard its state gets no record twice', async () => {
+    const machine = await openMachine();
+    const applied: string[] = [];
+    const table = await machine.hub.stateTable({
+      topic: '__test',
+      apply: (_, key) => applied.push(`${key}`),
+    });
+    const records = (key: string) => [{ key: Buffer.from(key), value: null }];
+    await table.write(0, records('flushed'));
+    await table.writeDeferred!(0, records('deferred'));
+    machine.files.arm({ kind: 'datasync-fails' });
+    expect(await table.write(0, records('refused'))).toBeDefined();
+    await until(machine, () => machine.hub.faults().length === 0);
+    await table.write(0, records('new'));
+    expect(applied).toEqual(['flushed', 'deferred', 'new']);
   });
 
   test('reopening a healthy partition does nothing', async () => {
