@@ -93,7 +93,9 @@ const JOURNAL_FAULT = { kind: 'open-fails', code: 'ENOSPC', files: /\.journal$/ 
 it.each<[string, Fault]>([
   ['records', { kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: RECORDS }],
   ['offsets', { kind: 'write-fails', code: 'ENOSPC', afterBytes: 10, files: OFFSETS }],
-])('retries the marker for %s after ENOSPC', async (_title, fault) => {
+  ['records that fail to flush', { kind: 'datasync-fails', files: RECORDS }],
+  ['offsets that fail to flush', { kind: 'datasync-fails', files: OFFSETS }],
+])('retries the marker for %s after a disk fault', async (_title, fault) => {
   const scenario = new Scenario();
   await scenario.begin();
   scenario.world.arm(JOURNAL_FAULT, fault);
@@ -121,8 +123,6 @@ it.each<[string, Fault]>([
   await scenario.begin();
   scenario.world.arm(JOURNAL_FAULT, fault);
   expect(await scenario.commit()).toBe('NONE');
-  await turns(200);
-  scenario.world.clock.jump(60_000);
   await turns(200);
   expect(scenario.state).toBe('prepare-commit');
   scenario.world.end('nothing');
