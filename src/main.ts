@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 // The CLI entry point: connects the commands to the process's arguments, streams and exit code.
+import { fdatasyncSync, fstatSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { runCommandLine } from './cli/program.ts';
 import { EXIT } from './cli/terminal/cli-io.ts';
@@ -55,6 +56,9 @@ void runCommandLine(argv, {
   out: (text) => output.writeWithoutWaiting(text),
   write: (text) => output.write(text),
   flush: () => output.flush(),
+  syncOutput() {
+    if (fstatSync(1).isFile()) fdatasyncSync(1);
+  },
   err: writeError,
   ...(process.stdout.isTTY ? { columns: process.stdout.columns } : {}),
   ...(process.stderr.isTTY ? { progress: showProgress } : {}),

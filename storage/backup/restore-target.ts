@@ -10,6 +10,7 @@ import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/dat
 import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { parseLosses, type RecordedGap, SKIPPED_AT_MS } from '../files/manifest.ts';
 import { asFields, encodeJsonFile, isOffset, readJsonFile, removeIfExists } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
@@ -89,7 +90,8 @@ export class RestoreTarget {
     await this.#makeDirectory(dirname(destination));
     const file = await fs.open(destination, 'wx');
     try {
-      await fs.writeFile(file, chunks);
+      const pacer = new FlushPacer();
+      for await (const chunk of chunks) await pacer.append(file, chunk);
       // Retention takes a segment's age from its modification time until it is indexed.
       if (mtimeMs !== undefined) await file.utimes(new Date(mtimeMs), new Date(mtimeMs));
       await file.sync();

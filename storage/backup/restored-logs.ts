@@ -3,6 +3,7 @@ import fs from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { NOTHING_COMPACTED } from '../compaction/checkpoint.ts';
 import * as names from '../files/file-names.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';
@@ -28,7 +29,10 @@ export class RestoredLogs {
   readonly directories = new Set<string>();
   readonly #target: RestoreTarget;
   readonly #layout = new TopicLayout(names.TOPICS_DIRECTORY);
-  readonly #unfinished = new Map<number, { path: string; missingBytes: number; appendedAtMs: number }>();
+  readonly #unfinished = new Map<
+    number,
+    { path: string; readonly pacer: FlushPacer; missingBytes: number; appendedAtMs: number }
+  >();
 
   constructor(target: RestoreTarget) {
     this.#target = target;
@@ -60,7 +64,7 @@ export class RestoredLogs {
     for (const [id, { leaderEpoch, baseOffset, byteSize, appendedAtMs }] of segments) {
       const path = `${dirname(written)}/${names.segmentFileName(leaderEpoch, baseOffset)}`;
       await fs.writeFile(path, '', { flag: 'wx' });
-      this.#unfinished.set(id, { path, missingBytes: byteSize, appendedAtMs });
+      this.#unfinished.set(id, { path, missingBytes: byteSize, appendedAtMs, pacer: new FlushPacer() });
       this.directories.add(dirname(written));
     }
   }
@@ -82,6 +86,7 @@ export class RestoredLogs {
     try {
       for (let at = 0; at < content.length; )
         at += (await file.write(content, at, content.length - at, position + at)).bytesWritten;
+      await segment.pacer.onWritten(file, content.length);
       segment.missingBytes -= content.length;
       if (segment.missingBytes !== 0) return;
       // Retention takes a segment's age from its modification time until it is indexed.

@@ -3,6 +3,7 @@ import { dirname } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { convertedFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
 import { SCAN_BYTES } from '../limits.ts';
 import { CompressedFile } from './compressed-file.ts';
@@ -42,10 +43,15 @@ export async function expandSegment(
 async function copyContent(fileSystem: FileSystem, source: CompressedFile, path: string): Promise<void> {
   const { byteSize } = source.header;
   const bytes = Buffer.allocUnsafeSlow(Math.min(byteSize, SCAN_BYTES));
+  const pacer = new FlushPacer();
   const target = await fileSystem.open(path, 'create');
   try {
     for (let position = 0; position < byteSize; position += bytes.length)
-      await target.write(bytes, 0, await source.read(bytes, 0, bytes.length, position), position);
+      await pacer.write(
+        target,
+        bytes.subarray(0, await source.read(bytes, 0, bytes.length, position)),
+        position,
+      );
     await target.datasync();
   } finally {
     await target.close();

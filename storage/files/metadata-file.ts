@@ -5,6 +5,7 @@ import { crc32c } from '../base/crc32c.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { viewOf } from '../format/frame.ts';
 import type { FileOpener, FileSystem, OpenFile } from './file-system.ts';
+import { FlushPacer } from './flush-pacer.ts';
 
 const INITIAL_READ_BYTES = 4 * 1024;
 const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;
@@ -69,7 +70,7 @@ export async function writeWholeFile(
     return fileSystem.open(temporaryPath, 'create');
   });
   try {
-    await file.write(bytes, 0, bytes.length, 0);
+    await new FlushPacer().write(file, bytes, 0);
     if (durability !== 'unsynced') await file.datasync();
   } finally {
     await file.close();

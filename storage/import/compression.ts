@@ -11,6 +11,7 @@ import {
 import { compress } from '../compressed/zstd.ts';
 import { convertedFileName } from '../files/file-names.ts';
 import { nodeFileSystem, type OpenFile } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { emptyBatches } from '../format/empty-batch.ts';
 import { COMPRESSION_SAVING_MIN } from '../limits.ts';
 import { STORE_DEFAULTS } from '../store-options.ts';
@@ -51,13 +52,14 @@ export async function compressSegment(path: string, endOffset: number): Promise<
 /** Returns the position after the last block. */
 async function writeBlocks(source: OpenFile, target: OpenFile, table: BlockTable): Promise<number> {
   const content = Buffer.allocUnsafeSlow(blockBytes);
+  const pacer = new FlushPacer();
   const count = blockCount(table.sizes);
   for (let block = 0; block < count; block++) {
     const length = await source.read(content, 0, table.contentBytes(block), block * blockBytes);
     assert(length === table.contentBytes(block), 'a finished segment keeps its size');
     const frame = await compress(content.subarray(0, length));
     table.add(block, frame);
-    await target.write(frame, 0, frame.length, table.startOf(block));
+    await pacer.write(target, frame, table.startOf(block));
   }
   return table.startOf(count);
 }

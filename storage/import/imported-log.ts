@@ -9,6 +9,7 @@ import { decompressedView } from '../compressed/either-form.ts';
 import { StorageError } from '../errors.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
@@ -74,6 +75,7 @@ export class ImportedLog {
   readonly #encoder = new ImportEncoder();
   readonly #segments: WrittenSegment[] = [];
   #endOffset: number;
+  readonly #pacer = new FlushPacer();
   #pending: Buffer[] = [];
   #pendingBytes = 0;
 
@@ -183,7 +185,8 @@ export class ImportedLog {
   }
 
   async #write(segment: WrittenSegment): Promise<void> {
-    await fs.appendFile(segment.path, Buffer.concat(this.#pending));
+    const file = await fs.open(segment.path, 'a');
+    await this.#pacer.append(file, Buffer.concat(this.#pending)).finally(() => file.close());
     this.#pending = [];
     this.#pendingBytes = 0;
   }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { DiskSpace } from '../files/disk-space.ts';
 import type { FileStatus, FileSystem, OpenFile } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { openIfExists, removeIfExists } from '../files/metadata-file.ts';
 import { MOVE_BLOCK_BYTES } from '../limits.ts';
 
@@ -92,6 +93,13 @@ export class DirectoryCopy {
     const fileSystem = this.#fileSystem;
     const path = join(directory, name);
     const target = (await openIfExists(fileSystem, path, 'write')) ?? (await fileSystem.open(path, 'create'));
+    const pacer = new FlushPacer();
+    const datasync = () =>
+      target.datasync().catch(async (error: unknown) => {
+        // After a failed flush, the cached bytes would compare equal and yet never reach the disk.
+        await removeIfExists(fileSystem, path);
+        throw error;
+      });
     let writtenBytes = 0;
     try {
       const targetSize = (await fileSystem.stat(path)).size;
@@ -105,6 +113,7 @@ export class DirectoryCopy {
         if (wanted.compare(found, 0, foundLength, 0, length) !== 0) {
           targetDisk.recordAppend(length - foundLength);
           await target.write(wanted, 0, length, position);
+          await pacer.onWritten({ datasync }, length);
           writtenBytes += length;
         }
         position += length;
@@ -115,11 +124,7 @@ export class DirectoryCopy {
       if (targetSize > position) await target.truncate(position);
       // Retention takes a segment's age from this time after the index is lost.
       await fileSystem.setModifiedAt?.(path, mtimeMs);
-      await target.datasync().catch(async (error: unknown) => {
-        // After a failed flush, the cached bytes would compare equal and yet never reach the disk.
-        await removeIfExists(fileSystem, path);
-        throw error;
-      });
+      await datasync();
     } finally {
       await target.close();
     }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import { batchBaseOffsetAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';
@@ -348,6 +349,7 @@ export async function backUpRange(
 ): Promise<void> {
   // A crash between copying and truncating leaves an earlier copy.
   await store.fileSystem.unlink(path).catch(() => {});
+  const pacer = new FlushPacer();
   const copy = await store.fileSystem.open(path, 'create');
   try {
     const bytes = Buffer.allocUnsafeSlow(Math.min(length, SCAN_BYTES));
@@ -359,7 +361,7 @@ export async function backUpRange(
         position + copiedBytes,
       );
       if (count === 0) break;
-      await copy.write(bytes, 0, count, copiedBytes);
+      await pacer.write(copy, bytes.subarray(0, count), copiedBytes);
       copiedBytes += count;
     }
     await copy.datasync();

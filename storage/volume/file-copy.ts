@@ -4,6 +4,7 @@
 import { dirname, join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { FileOpener, FileSystem, OpenFile } from '../files/file-system.ts';
+import { FlushPacer } from '../files/flush-pacer.ts';
 import { makeDirectory, openIfExists } from '../files/metadata-file.ts';
 import { MOVE_BLOCK_BYTES } from '../limits.ts';
 import type { StoredFile } from './stored-file.ts';
@@ -79,12 +80,13 @@ async function copyFile(
     const status = await fileSystem.stat(from).catch(ignoreVanished);
     output = await openOrCreate(opener, to);
     const block = Buffer.allocUnsafeSlow(Math.min(MOVE_BLOCK_BYTES, bytes));
+    const pacer = new FlushPacer();
     let position = start;
     do {
       for (const end = Math.min(bytes, position + MARK_INTERVAL_BYTES); position < end; ) {
         const length = await input.read(block, 0, Math.min(block.length, end - position), position);
         if (length === 0) throw new StorageError('io', `${from} is shorter than ${bytes} bytes`);
-        await output.write(block, 0, length, position);
+        await pacer.write(output, block.subarray(0, length), position);
         position += length;
         await advance(length);
       }

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import { dirname, join, sep } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { FlushPacer } from '../../../storage/files/flush-pacer.ts';
 import { type ByteRange, checkSize, type StoredObject, TargetError } from './target.ts';
 
 /** No key starts with a dot, so listings never show it. */
@@ -31,7 +32,13 @@ export const directoryFiles = {
     const temporary = join(root, TEMPORARY_DIRECTORY, randomUUID());
     await makeDirectories(root, [TEMPORARY_DIRECTORY]);
     try {
-      await fs.writeFile(temporary, bytes, { flag: 'wx', mode: 0o600, flush: true });
+      const file = await fs.open(temporary, 'wx', 0o600);
+      try {
+        await new FlushPacer().append(file, bytes);
+        await file.sync();
+      } finally {
+        await file.close();
+      }
       if (!hasRemovedAbandoned) await removeAbandoned(temporary);
       const parents = key.split('/').slice(0, -1);
       const place = () => makeDirectories(root, parents).then(() => publish(temporary, root, key));

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import path from 'node:path';
+import { FlushPacer } from '../../../storage/files/flush-pacer.ts';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { readArchive } from '../../backup/archive.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
@@ -41,9 +42,12 @@ export async function backup(
 async function downloadToStdout(admin: AdminClient, io: CliIo): Promise<void> {
   if (io.columns !== undefined)
     throw new CommandError('A backup is binary. Name a file or redirect standard output.', EXIT.usage);
+  const pacer = new FlushPacer();
+  const output = { datasync: async () => io.syncOutput?.() };
   await download(admin, io, async (chunk) => {
     if (!(await io.write(chunk)))
       throw new CommandError('Standard output was closed before the backup ended.');
+    await pacer.onWritten(output, chunk.length);
   });
 }
 
@@ -76,7 +80,8 @@ async function createFile<Result>(
   const partialPath = `${destination}.${randomUUID().slice(0, 8)}.partial`;
   const file = await fs.open(partialPath, 'wx', 0o600);
   try {
-    const result = await fill((chunk) => file.writeFile(chunk));
+    const pacer = new FlushPacer();
+    const result = await fill((chunk) => pacer.append(file, chunk));
     await file.sync();
     checkAbsent();
     await fs.rename(partialPath, destination);

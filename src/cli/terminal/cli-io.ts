@@ -14,6 +14,8 @@ export interface CliIo {
   promptSecret?(prompt: string): Promise<string>;
   /** Waits for buffered output. Resolves to false if it could not be written. */
   flush?(): Promise<boolean>;
+  /** Flushes standard output to its disk, if it is a file. */
+  readonly syncOutput?: () => void;
   /** Replaces the progress line. Absent without a terminal. */
   progress?(text: string): void;
   /** After the first access, Ctrl-C aborts this signal instead of terminating the process. */

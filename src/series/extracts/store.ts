@@ -1,11 +1,12 @@
 // The directory of extracts. It stays within its budget, and deletes an extract when any of its records leaves the log.
 import { createHash } from 'node:crypto';
-import { mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import type { Hub, Partition, Timer } from '../../../protocols/port/index.ts';
 import type { SegmentView } from '../../../storage/base/log-types.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { FlushPacer } from '../../../storage/files/flush-pacer.ts';
 import { EXTRACT_DIRECTORY, type ExtractId, extractName, FORMAT_VERSION, parseExtractName } from './names.ts';
 
 /** An extract is evicted only after this long without use, so that queries beyond the budget do not rebuild in a cycle. */
@@ -93,14 +94,15 @@ export class ExtractStore {
     return this.#evict(Math.max(bytes, FILE_BYTES_MIN));
   }
 
-  /** Returns false if there is no room. The file is not synced, because readers verify it. Calls must not overlap. */
+  /** Returns false if there is no room. The file need not be durable, because readers verify it. Calls must not overlap. */
   async add(log: Partition, id: ExtractId, content: Uint8Array): Promise<boolean> {
     if (!(await this.makeRoom(content.length)) || this.#isClosed) return false;
     const path = join(this.#directory, extractName(id));
     try {
       await this.#fileOperations.run(async () => {
         await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-        await writeFile(path, content, { mode: 0o600 });
+        const file = await open(path, 'w', 0o600);
+        await new FlushPacer().append(file, content).finally(() => file.close());
       });
     } catch (error) {
       this.#unlink(path);
