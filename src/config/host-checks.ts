@@ -2,12 +2,13 @@
 // they are reported as warnings.
 
 import { lookup } from 'node:dns/promises';
-import { readdir, readFile, statfs } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
+import { freeBytes, storedLogBytes } from './disk-room.ts';
 import { probeListen } from './listen-probe.ts';
 import type { LoadedConfig } from './load.ts';
 import { findUnresponsive } from './mount-probe.ts';
@@ -37,6 +38,7 @@ export async function checkMachine(
     ...(dataResponds
       ? [checkDataDirectory(config, hubPid), checkDisk(config), checkVolumes(config, unresponsive)]
       : []),
+    checkRetentionSizes(config, unresponsive),
     checkBackupDirectory(config, unresponsive),
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
@@ -178,17 +180,30 @@ async function checkDisk(config: LoadedConfig): Promise<ConfigIssue[]> {
   return [issueAt(config, ['storage', 'disk_reserve_size'], message)];
 }
 
-/** Uses the nearest existing ancestor if the directory does not exist yet. */
-async function freeBytes(directory: string): Promise<number | undefined> {
-  for (let ancestor = directory; ; ancestor = path.dirname(ancestor)) {
-    try {
-      // The same rule as the store's `blocksToBytes`; importing the store would load its native modules.
-      const status: { bavail: number; bsize: number; frsize?: number } = await statfs(ancestor);
-      return status.bavail * (status.frsize || status.bsize);
-    } catch {
-      if (path.dirname(ancestor) === ancestor) return undefined;
-    }
+async function checkRetentionSizes(
+  config: LoadedConfig,
+  unresponsive: ReadonlySet<string>,
+): Promise<ConfigIssue[]> {
+  const { dataDirectory, storage, cluster, logDirs = [] } = config.broker;
+  // A shared volume also holds the logs of other nodes.
+  if (cluster?.sharedDirectory !== undefined) return [];
+  const main = {
+    path: dataDirectory,
+    reserveBytes: storage.diskReserveBytes,
+    retentionBytes: storage.retentionBytes,
+  };
+  const issues: ConfigIssue[] = [];
+  for (const [index, { path: root, reserveBytes, retentionBytes }] of [main, ...logDirs].entries()) {
+    if (retentionBytes === undefined || unresponsive.has(root)) continue;
+    const leftBytes = ((await freeBytes(root)) ?? Infinity) - reserveBytes;
+    if (retentionBytes <= leftBytes) continue;
+    const roomBytes = Math.max(0, leftBytes + (await storedLogBytes(root)));
+    if (retentionBytes <= roomBytes) continue;
+    const table = index === 0 ? ['storage'] : ['volume', index - 1];
+    const message = `the disk has room for ${Math.floor(roomBytes / 1024 ** 2)}MiB of logs, so appends would be rejected before they reach ${formatSize(retentionBytes)}`;
+    issues.push(issueAt(config, [...table, 'retention_size'], message, 'lower the size, or free up space'));
   }
+  return issues;
 }
 
 const BIND_REASONS: Readonly<Record<string, string>> = {

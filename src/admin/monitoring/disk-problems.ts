@@ -15,7 +15,8 @@ export function lowSpaceProblem(
 ): string | undefined {
   if (space === undefined) return undefined;
   const { reserveBytes, forecast, retentionBytes = Number.POSITIVE_INFINITY, logBytes, excessBytes } = dir;
-  const leftBytes = Math.max(0, space.usableBytes - reserveBytes);
+  // Appends resume only somewhat above the reserve.
+  const leftBytes = dir.isBelowReserve ? 0 : Math.max(0, space.usableBytes - reserveBytes);
   const isBounded = excessBytes === 0 && retentionBytes - logBytes < leftBytes;
   const fillsSoon =
     forecast !== undefined &&
@@ -23,8 +24,23 @@ export function lowSpaceProblem(
     forecast.observedMs >= FORECAST_OBSERVED_MIN_MS &&
     !isBounded;
   if (leftBytes >= space.totalBytes * LOW_SPACE_RATIO && !fillsSoon) return undefined;
-  const estimate = forecast?.fullInMs ? `, about ${formatWait(forecast.fullInMs)} at the recent rate` : '';
+  const estimate =
+    forecast?.fullInMs && leftBytes > 0 ? `, about ${formatWait(forecast.fullInMs)} at the recent rate` : '';
   return `${label} has ${formatMib(leftBytes)} left for writes${estimate}; free up space or shorten the retention`;
+}
+
+export function sizeFitProblem(
+  { logBytes, reserveBytes, retentionBytes }: LogDirView,
+  space: DiskSpace | undefined,
+  label: string,
+): string | undefined {
+  if (space === undefined || retentionBytes === undefined) return undefined;
+  const roomBytes = Math.max(0, logBytes + space.usableBytes - reserveBytes);
+  if (retentionBytes <= roomBytes) return undefined;
+  return (
+    `${label} has room for ${formatMib(roomBytes)} of logs, so writes stop before they reach the retention_size of ` +
+    `${formatMib(retentionBytes)}; lower it, or free up space`
+  );
 }
 
 export function sizeLimitProblem(

@@ -16,7 +16,7 @@ import { partitionHealth } from '../node/cluster.ts';
 import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
-import { lowSpaceProblem, sizeLimitProblem } from './disk-problems.ts';
+import { lowSpaceProblem, sizeFitProblem, sizeLimitProblem } from './disk-problems.ts';
 import type { Sample } from './history.ts';
 import { groupLags } from './lag.ts';
 
@@ -175,9 +175,12 @@ async function* diskSpace({ target: { hub } }: CheckContext): AsyncGenerator<Pro
   for (const [index, dir] of hub.logDirs.list().entries()) {
     const isMain = index === 0;
     const label = isMain ? 'the disk' : `volume "${dir.name}"`;
-    const low = lowSpaceProblem(dir, isMain ? mainSpace : await hub.logDirs.space(dir.name), label);
+    const space = isMain ? mainSpace : await hub.logDirs.space(dir.name);
+    const low = lowSpaceProblem(dir, space, label);
     if (low !== undefined)
       yield isMain ? warning('disk-low', low, link) : warning('volume-low', low, pageLink('overview'));
+    const tooLarge = sizeFitProblem(dir, space, label);
+    if (tooLarge !== undefined) yield warning('retention-size-too-large', tooLarge, link);
     const exceeded = sizeLimitProblem(dir, label);
     if (exceeded !== undefined) yield warning('retention-size-exceeded', exceeded, link);
   }

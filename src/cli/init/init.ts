@@ -4,7 +4,8 @@ import { mkdir, open, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { expandHome } from '../../config/data-directory.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { EDGE_NOTICE, EDGE_OFFER, edgeSections, type Profile, packagedConfig } from './profiles.ts';
+import { edgeSizer } from './edge-size.ts';
+import { EDGE_NOTICE, EDGE_OFFER, edgeSections, packagedConfig } from './profiles.ts';
 import { type NewFile, type Setup, secureSetup } from './secure-setup.ts';
 
 export interface InitOptions {
@@ -20,15 +21,17 @@ const KEEP_CA =
 
 export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
   const directory = path.resolve(io.workingDirectory, expandHome(target));
+  const dataDirectory = (!options.secure && io.environment['POLYLOG_DATA']) || 'data';
+  const resize = options.edge ? await edgeSizer(path.resolve(directory, expandHome(dataDirectory))) : undefined;
   const { files, instructions } = options.secure
     ? await secureSetup(
         directory,
         options.host ?? [],
         options.rsa ? 'rsa' : 'ecdsa',
-        options.edge ? await edgeSections() : '',
+        resize ? resize(await edgeSections()) : '',
         options.fleet === true,
       )
-    : await localSetup(options.edge ? 'edge' : 'default');
+    : localSetup(resize ? resize(await packagedConfig('edge')) : await packagedConfig('default'));
   try {
     await writeAll(directory, files);
   } catch (error) {
@@ -42,13 +45,12 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
   }
   const list = files.map(({ name, purpose }) => `  ${name.padEnd(16)} ${purpose}\n`).join('');
   io.out(
-    `Created in ${directory}:\n${list}\n${options.edge ? EDGE_NOTICE : EDGE_OFFER}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
+    `Created in ${directory}:\n${list}\n${resize ? resize(EDGE_NOTICE) : EDGE_OFFER}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
   );
   return EXIT.done;
 }
 
-async function localSetup(profile: Profile): Promise<Setup> {
-  const content = await packagedConfig(profile);
+function localSetup(content: string): Setup {
   return {
     files: [{ name: 'polylog.toml', content, purpose: 'configuration' }],
     instructions:

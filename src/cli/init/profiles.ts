@@ -4,7 +4,7 @@ import { packageFile } from '../../package-files.ts';
 
 const FILES = { default: ['polylog.toml'], edge: ['examples', 'edge.toml'] } as const;
 
-export type Profile = keyof typeof FILES;
+type Profile = keyof typeof FILES;
 
 export const EDGE_OFFER = `The hub flushes before every acknowledgement, which writes about 8 KiB per message at low rates.
 For an SD card or eMMC, raise storage.flush_linger, or consider polylog init --edge.

@@ -1,6 +1,10 @@
 import { expect, it } from 'vitest';
 import type { LogDirView } from '../../../../protocols/port/index.ts';
-import { lowSpaceProblem, sizeLimitProblem } from '../../../../src/admin/monitoring/disk-problems.ts';
+import {
+  lowSpaceProblem,
+  sizeFitProblem,
+  sizeLimitProblem,
+} from '../../../../src/admin/monitoring/disk-problems.ts';
 import { SpaceTrend } from '../../../../storage/files/space-trend.ts';
 
 const MIB = 2 ** 20;
@@ -38,4 +42,16 @@ it('names the size of logs that stay above their limit', () => {
   expect(sizeLimitProblem({ ...dir, excessBytes: MIB }, 'the disk')).toContain(
     '11.4 MiB, above the retention_size of 6.0 MiB',
   );
+});
+
+it('forecasts nothing while appends are rejected', () => {
+  const dir = { ...DIR, isBelowReserve: true };
+  expect(problemAfter(60, (minute) => 266 - minute / 60, dir)).toContain('0.0 MiB left for writes;');
+});
+
+it('warns of a size limit that cannot fit, counting the space that the logs already have', () => {
+  const space = { totalBytes: 4096 * MIB, usableBytes: 1256 * MIB };
+  const dir = { ...DIR, retentionBytes: 2048 * MIB };
+  expect(sizeFitProblem(dir, space, 'the disk')).toContain('room for 1000.0 MiB');
+  expect(sizeFitProblem({ ...dir, logBytes: 1048 * MIB }, space, 'the disk')).toBeUndefined();
 });
