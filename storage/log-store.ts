@@ -254,7 +254,11 @@ export class LogStore {
     this.#fileWatch?.stop();
     if (fence.isActive) await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, fence.check());
     // A log that hangs in maintenance or recovery must not keep the others from flushing and closing.
-    const maintenanceStopped = Promise.all([this.mover.close(), this.#maintenance.stop()]);
+    const maintenanceStopped = Promise.all([
+      this.mover.close(),
+      this.#maintenance.stop(),
+      this.#store.reserveFile?.close(),
+    ]);
     await withDeadline(clock, MAINTENANCE_STOP_WAIT_MS, maintenanceStopped);
     const { isCleanStop, failedClose } = await this.#partitions.closeAll();
     await maintenanceStopped;

@@ -19,6 +19,7 @@ import { withFlushMeter } from './files/flush-meter.ts';
 import { FormatFeatures } from './files/format-features.ts';
 import { LogEnds } from './files/log-ends.ts';
 import { OpenFiles } from './files/open-files.ts';
+import { ReserveFile } from './files/reserve-file.ts';
 import { TopicDirectories } from './files/topic-directories.ts';
 import { openCheckedIndex } from './indexes/checksums.ts';
 import { IndexCache } from './indexes/row-cache.ts';
@@ -83,7 +84,12 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   const metadataFilesMax = Math.min(METADATA_FILES_OPEN_MAX, processDescriptors().metadataFilesMax);
   const fileSystem = withDescriptorLimit(rawFileSystem, metadataFilesMax);
   await prepareDirectory(fileSystem, directory);
-  const lock = options.index === undefined ? await lockDirectory(directory, 'hub') : undefined;
+  const { reserveBytes } = logDirs.main.disk;
+  const reserveFile =
+    options.index === undefined
+      ? new ReserveFile({ fileSystem: localFileSystem, directory, clock, log, reserveBytes })
+      : undefined;
+  const lock = options.index === undefined ? await lockDirectory(directory, 'hub', reserveFile) : undefined;
   let { index } = options;
   let openedPlacement: LocalPlacement | undefined;
   try {
@@ -162,6 +168,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     if (volume === undefined) await placement.open();
     if (journalContents !== undefined) await journal.replay(journalContents);
     await journal.replaySetAside();
+    // Only now, because a replay can take all the free space.
+    await reserveFile?.releaseIfShort('all');
     const scheduler = new FlushScheduler();
     const pendingWrites = new LruList<PendingWrite>();
     logDirs.main.overwritesInPlace = await overwriteCheck;
@@ -181,6 +189,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       logEnds: volume ? undefined : await LogEnds.load({ fileSystem, clock, log }, directory),
       logDirs,
       fence,
+      reserveFile,
       features,
       volume,
       disk,

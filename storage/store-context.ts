@@ -14,6 +14,7 @@ import type { FileSystem } from './files/file-system.ts';
 import type { FormatFeatures } from './files/format-features.ts';
 import type { LogEnds } from './files/log-ends.ts';
 import type { OpenFiles } from './files/open-files.ts';
+import type { ReserveFile } from './files/reserve-file.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { IndexCache } from './indexes/row-cache.ts';
 import type { Journal } from './journal/journal.ts';
@@ -37,6 +38,8 @@ export interface StoreContext {
   readonly volume?: SharedVolume | undefined;
   readonly logDirs: LogDirs;
   readonly fence: DirectoryFence;
+  /** Undefined on a simulated file system. */
+  readonly reserveFile?: ReserveFile | undefined;
   /** Undefined on a shared volume, where other nodes extend the logs. */
   readonly logEnds?: LogEnds | undefined;
   /** The data directory's free space. A log on a pool volume gets a context with that volume's instead. */

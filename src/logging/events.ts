@@ -219,7 +219,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'unclean-leader-elected': 'An operator elected a replica that may lack committed records.',
     'node-evicted': 'This node ended the registration of a node that no other node can reach.',
     'node-halted':
-      'The node stopped serving, because etcd was replaced, another node took its ID, or it lacks `auth` in a secured cluster.',
+      'The node stopped serving, because its data directory or etcd was replaced, another node took its ID, or it lacks `auth` in a secured cluster.',
     'node-healthy': 'The node no longer has a disk or link fault to report.',
     'node-impaired':
       'The node reported a full or stalled disk or cut links, so that healthier nodes take its leaderships.',
@@ -266,6 +266,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'peer-request-failed': 'A request from another node failed with an internal error.',
     'demo-client-failed': 'A simulated client of `--demo` failed, and will be restarted.',
     ready: 'The hub is ready. Replaces the startup banner when the log format is JSON.',
+    'log-lines-dropped': 'Standard error was blocked or failed. Gives the number of lines that were lost.',
     'repeats-left-out': 'Repeats of an event were suppressed. Gives their count and the last occurrence.',
     'isr-changed': 'The leader changed the in-sync replicas of a partition.',
     'replica-ahead-of-leader': 'A replica has a longer log than a leader that has restarted, and takes over.',
@@ -333,6 +334,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'Small segments could not be merged. Their records are unchanged, and the merge is retried.',
     'compression.done': 'A segment was compressed, or skipped for the reason in `outcome`.',
     'compression.failed': 'A segment could not be compressed. It is unchanged, and is retried.',
+    'disk-reserve-released': 'The disk was full at the start, so the hub freed space from `reserve.bin`.',
     'disk-space-back': 'Free disk space is above the reserve again. Appends are accepted.',
     'disk-space-short': 'Free disk space is below the reserve. Appends are rejected; reads continue.',
     'retention-shortened': 'A setting keeps less data than in the previous configuration.',
@@ -340,7 +342,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'disk-space-unknown': 'Free disk space could not be determined.',
     'index.damaged': 'The index database is corrupt and will be rebuilt from the logs.',
     'data-directory.changed':
-      'The data directory was removed, replaced or mounted over. The hub writes nothing until it is restarted.',
+      'The data directory was removed, replaced or mounted over. The hub writes nothing more, and `polylog start` exits.',
     'journal.damaged':
       'A journal block is corrupt. Partitions that needed it are truncated at the missing records.',
     'journal.failed':

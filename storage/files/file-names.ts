@@ -7,6 +7,7 @@ export const LOG_ENDS_FILE = 'log-ends.json';
 export const ADDED_LOG_ENDS_FILE = 'log-ends-added.json';
 export const SCRUB_FILE = 'scrub.json';
 export const DAMAGE_FILE = 'damage.json';
+export const RESERVE_FILE = 'reserve.bin';
 export const PLACEMENT_FILE = 'volumes.json';
 /** In the root of a pool volume. */
 export const LOG_DIR_IDENTITY_FILE = 'pool-volume.json';

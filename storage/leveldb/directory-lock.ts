@@ -18,6 +18,7 @@ import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { inodeOf } from '../files/pinned-directory.ts';
+import type { ReserveFile } from '../files/reserve-file.ts';
 import { lockedError } from './errors.ts';
 import { LevelHandle } from './handle.ts';
 
@@ -37,9 +38,14 @@ export interface DirectoryLock {
 /**
  * Locks an existing data directory until the lock is closed.
  * @param holder a `tool` does not create `lock/`, because it may run as a different user than the hub
+ * @param reserve supplies the space that the lock needs on a full disk
  * @throws StorageError locked, data-directory, disk-full, io
  */
-export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): Promise<DirectoryLock> {
+export async function lockDirectory(
+  directory: string,
+  holder: 'hub' | 'tool',
+  reserve?: ReserveFile,
+): Promise<DirectoryLock> {
   const resources: ({ close(): unknown } | undefined)[] = [];
   const close = async (): Promise<void> => {
     while (resources.length > 0) await resources.pop()?.close();
@@ -57,7 +63,13 @@ export async function lockDirectory(directory: string, holder: 'hub' | 'tool'): 
     resources.push(await lockInode(directory, inode));
     const lockPath = join(directory, LOCK_DIRECTORY);
     if (holder === 'hub' || existsSync(lockPath)) {
-      resources.push(await lockFile(lockPath));
+      await reserve?.releaseIfShort('half');
+      const lock = await lockFile(lockPath).catch(async (error: unknown) => {
+        // Free space does not reveal an exhausted quota.
+        if (errorCodeOf(error) === 'disk-full' && (await reserve?.release('all'))) return lockFile(lockPath);
+        throw error;
+      });
+      resources.push(lock);
       await removeDatabaseFiles(lockPath);
     }
     return { close };
