@@ -116,6 +116,7 @@ export async function startPolylog(options: PolylogOptions = {}): Promise<Polylo
   const broker = await startBroker(result.config.broker, log, {
     alwaysOpen: ['mqtt'],
     configOrigin: { kind: 'embedded' },
+    keepsReserveFile: true,
     mqttHooks,
     startAdmin: async (target, listeners) => {
       const { startAdmin } = await import('./admin/start-admin.ts');

@@ -85,6 +85,10 @@ export interface BrokerOptions {
   readonly imports?: readonly (() => Promise<unknown>)[];
   /** Called whenever the shutdown closes a connection or a log, or stores a session, which restarts the time limit. */
   readonly onStopProgress?: () => void;
+  /** Stops the broker if its data directory is replaced, so that a supervisor can start it on the new one. */
+  readonly haltsWhenFenced?: boolean;
+  /** Sets disk space aside for the next start. */
+  readonly keepsReserveFile?: boolean;
   readonly configOrigin?: ConfigOrigin;
   readonly clock?: Clock;
   readonly random?: Random;
@@ -98,10 +102,10 @@ const REDIRECT_MS = 300;
 const DRAIN_MS = 2000;
 /** Time allowed for closing the remaining connections. */
 const CLOSE_MS = 500;
-/** In a cluster, the MQTT front end waits up to 800 ms for coordinators to release its clients. */
-const CLUSTER_FRONT_END_CLOSE_MS = 1000;
 /** Time allowed for the shutdown, counted again from any progress. Must stay below 5 s. */
 const STOP_MS = 4500;
+/** The end of that time belongs to the stores, so that they close even if a service hangs. */
+const STORES_MS = 1000;
 const LAST_POLL_MS = 5;
 
 const NO_TRANSACTIONS: TransactionAdmin = {
@@ -191,6 +195,8 @@ class RunningBroker implements Broker {
     return this.#serialize(async () => {
       await this.#openNode();
       const { node } = this.#components;
+      const { fence, reserveFile } = node.store.context;
+      if (this.#options.haltsWhenFenced) void fence.fenced.then(({ message }) => this.#halt(message));
       this.#requireNotHalted();
       await this.#createIoThreads();
       await this.#services.startBeforeListeners(node, this.#config, this.#ioThreads);
@@ -201,6 +207,7 @@ class RunningBroker implements Broker {
       await this.#services.startNeeded(this.#config);
       this.#requireNotHalted();
       this.#state = 'started';
+      if (this.#options.keepsReserveFile) reserveFile?.keep();
       this.#log.info('started', { ...this.recovery, faults: node.hub.faults().length });
     });
   }
@@ -454,32 +461,40 @@ class RunningBroker implements Broker {
     this.#services.stopOpening();
     // A reload in progress may still open listeners that must be closed.
     await settledWithin(this.#reconfiguring, CLOSE_MS);
-    const close = async (step: string, limitMs: number, work: () => unknown): Promise<void> => {
+    /** A step may run for `ownMs`, and until the whole stop has made no progress for `sharedMs`. */
+    const close = async (step: string, ownMs: number, work: () => unknown, sharedMs = 0): Promise<void> => {
       const working = (async () => work())();
       const startedAtMs = performance.now();
       let outcome: Awaited<ReturnType<typeof settledWithin>>;
       let countedFromMs: number;
       do {
         countedFromMs = progressAtMs;
-        const deadlineMs = Math.min(countedFromMs + STOP_MS, Math.max(startedAtMs, countedFromMs) + limitMs);
+        const ownDeadlineMs = Math.max(startedAtMs, countedFromMs) + ownMs;
+        const deadlineMs = Math.min(
+          countedFromMs + STOP_MS,
+          Math.max(ownDeadlineMs, countedFromMs + sharedMs),
+        );
         outcome = await settledWithin(working, deadlineMs - LAST_POLL_MS - performance.now());
         // After a long turn of the event loop, the timer fires before the I/O that has completed meanwhile.
         if (outcome === 'deadline') outcome = await settledWithin(working, LAST_POLL_MS);
       } while (outcome === 'deadline' && progressAtMs > countedFromMs);
+      // The end of a slow step is progress, or it would leave the stores too little time.
+      if (outcome === 'settled' && performance.now() - startedAtMs > CLOSE_MS) onProgress();
       if (outcome === 'settled') return;
       this.#log.error(
         'stop-incomplete',
-        outcome === 'deadline' ? { what: step, limitMs } : { what: step, error: outcome.error },
+        outcome === 'deadline'
+          ? { what: step, limitMs: Math.max(ownMs, sharedMs) }
+          : { what: step, error: outcome.error },
       );
     };
-    const closeMs = this.#config.cluster === undefined ? CLOSE_MS : CLUSTER_FRONT_END_CLOSE_MS;
     const closeServicesAfter = (step: ShutdownStep) =>
       Promise.all(
         this.#services.all
           .filter(({ closesAfter }) => closesAfter === step)
           .map(async ({ name, service, extraCloseMs }) => {
             if (extraCloseMs > 0) onProgress();
-            await close(name, closeMs + extraCloseMs, () => service.close(onProgress));
+            await close(name, CLOSE_MS + extraCloseMs, () => service.close(onProgress), STOP_MS - STORES_MS);
             if (extraCloseMs > 0) onProgress();
           }),
       );

@@ -10,6 +10,11 @@ export class DirectoryFence {
   /** Final, because the hub's memory describes the directory that it opened. */
   error: StorageError | undefined;
   onFenced: ((error: StorageError) => void) | undefined;
+  #resolveFenced!: (error: StorageError) => void;
+  /** Resolves once {@link error} is set. */
+  readonly fenced = new Promise<StorageError>((resolve) => {
+    this.#resolveFenced = resolve;
+  });
   readonly #directory: string;
   readonly #log: Logger;
   /** The data directory comes first. */
@@ -81,6 +86,7 @@ export class DirectoryFence {
       );
       this.#log.error('data-directory.changed', { path, change });
       this.onFenced?.(this.error);
+      this.#resolveFenced(this.error);
     }
     if (this.error !== undefined) throw this.error;
   }

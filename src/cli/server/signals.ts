@@ -19,12 +19,20 @@ const DUPLICATE_WINDOW_MS = 1_000;
 interface Signals {
   /** Resolves with the first signal's name. */
   readonly first: Promise<string>;
+  /** Starts the deadline of a shutdown that no signal has caused. */
+  startDeadline(): void;
   /** Restarts the deadline of a shutdown that is making progress. */
   extendDeadline(): void;
 }
 
 export function listenForSignals({ source, exit, log }: SignalOptions): Signals {
   let deadline: NodeJS.Timeout | undefined;
+  const startDeadline = (): void => {
+    deadline ??= setTimeout(() => {
+      log.fatal('stop-took-too-long', { afterMs: STOP_TIMEOUT_MS });
+      exit(EXIT.failed);
+    }, STOP_TIMEOUT_MS).unref();
+  };
   const first = new Promise<string>((resolve) => {
     let firstSignal: { readonly signal: string; readonly atMs: number } | undefined;
     const onSignal = (signal: string) => {
@@ -36,14 +44,11 @@ export function listenForSignals({ source, exit, log }: SignalOptions): Signals 
         return;
       }
       firstSignal = { signal, atMs: performance.now() };
-      deadline = setTimeout(() => {
-        log.fatal('stop-took-too-long', { afterMs: STOP_TIMEOUT_MS });
-        exit(EXIT.failed);
-      }, STOP_TIMEOUT_MS).unref();
+      startDeadline();
       resolve(signal);
     };
     source.on('SIGTERM', onSignal);
     source.on('SIGINT', onSignal);
   });
-  return { first, extendDeadline: () => void deadline?.refresh() };
+  return { first, startDeadline, extendDeadline: () => void deadline?.refresh() };
 }

@@ -224,17 +224,16 @@ test('shutdown completes even if a front end hangs or fails', async () => {
   const factories = [recorded('a', [], { drain: hang, close: hang }), recorded('b', [], { drain: fail })];
   const config = configOf(temporaryDirectory(), [listener('a1', 'a'), listener('b1', 'b')]);
   const broker: Broker = await runBroker(config, log, factories);
-  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
   const stopped = broker.stop();
-  await vi.advanceTimersByTimeAsync(2000);
-  await vi.advanceTimersByTimeAsync(500);
-  vi.useRealTimers();
+  await vi.advanceTimersByTimeAsync(3500);
   await stopped;
+  vi.useRealTimers();
   const incomplete = log.entries.filter(({ event }) => event === 'stop-incomplete');
   expect(incomplete.map(({ fields }) => fields)).toEqual([
     { what: 'drain b', error: new Error('mine') },
     { what: 'drain a', limitMs: 2000 },
-    { what: 'a', limitMs: 500 },
+    { what: 'a', limitMs: 3500 },
   ]);
   await (await runBroker(configOf(config.dataDirectory, []), new TestLog(), [])).stop();
 });
@@ -256,6 +255,23 @@ test('shutdown continues past its time limits while a front end makes progress',
   await stopped;
   expect(log.entries.filter(({ event }) => event === 'stop-incomplete')).toEqual([]);
   expect(onStopProgress.mock.calls.length).toBeGreaterThanOrEqual(30);
+});
+
+test('a service can store its state for seconds, because the whole stop has one limit', async () => {
+  const log = new TestLog();
+  let stored: unknown;
+  const close = async () => {
+    await new Promise((resolve) => setTimeout(resolve, 3000));
+    stored = await append(broker.hub.topics.get('declared')!.partitions[0]!, 'last write');
+  };
+  const config = configOf(temporaryDirectory(), [listener('a1', 'a')]);
+  const broker: Broker = await runBroker(config, log, [recorded('a', [], { close })]);
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
+  const stopped = broker.stop();
+  await vi.advanceTimersByTimeAsync(3000);
+  await stopped;
+  expect(stored).toMatchObject({ baseOffset: 0 });
+  expect(log.events('error')).toEqual([]);
 });
 
 /** Stops a broker whose two partitions close only when the test allows it. */
