@@ -16,7 +16,7 @@ export interface LogOutput {
 
 export interface HubLogger extends Logger {
   readonly levels: LogLevels;
-  /** Logs synchronously, without rate limiting, before the process exits. */
+  /** Logs without rate limiting, before the process exits. */
   fatal(event: string, fields?: object): void;
   /** Logs any pending counts of suppressed events. */
   close(): void;

@@ -7,6 +7,7 @@ import type { LoadedConfig } from '../../config/load.ts';
 import { formatIssue } from '../../config/sources.ts';
 import type { Broker, BrokerOptions } from '../../lifecycle/running-broker.ts';
 import { logsToJournal, reportAt } from '../../logging/journal.ts';
+import { LogWriter, standardError } from '../../logging/log-writer.ts';
 import { createLogger, type HubLogger } from '../../logging/logger.ts';
 import { logLongTurns } from '../../metrics/main-thread.ts';
 import { packageVersion } from '../../package-files.ts';
@@ -23,6 +24,8 @@ import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
 import { limitYoungGeneration } from './young-generation.ts';
 
+type Terminal = Pick<CliIo, 'environment' | 'out' | 'err'>;
+
 /** The additions of `--demo`. */
 export interface Demo {
   /** Printed with the banner. */
@@ -31,15 +34,24 @@ export interface Demo {
   simulate(broker: Broker, log: HubLogger): Promise<() => void>;
 }
 
-export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promise<number> {
-  const options = toLoadOptions(flags, io);
-  const config = await configFromOptions(options, io);
+export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Promise<number> {
+  const options = toLoadOptions(flags, cli);
+  const config = await configFromOptions(options, cli);
   if (!config) return EXIT.failed;
+  const output = new LogWriter(standardError());
+  process.on('exit', () => output.finish());
   const log = await createLogger({
     ...config.log,
-    output: process.stderr,
+    output,
     hasPriorities: logsToJournal(io.environment),
   });
+  output.onDropped = (count) => log.error('log-lines-dropped', { count });
+  // Other output follows the log's earlier lines, and does not wait for a disk that blocks them.
+  const io: Terminal = {
+    environment: cli.environment,
+    out: (text) => void output.drained().then(() => cli.out(text)),
+    err: (text) => output.write(text),
+  };
   exitOnUncaughtError(log);
   limitYoungGeneration();
   limitOldGenerationGrowth();
@@ -66,7 +78,7 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   const systemd = createSystemdNotifier(io.environment, log);
   const broker = await openBroker(config, log, controls, io, {
     onStopProgress: signals.extendDeadline,
-    configOrigin: originOf(flags, config.file, io),
+    configOrigin: originOf(flags, config.file, cli),
   });
   if (!broker) return EXIT.failed;
   brokerRef.broker = broker;
@@ -79,6 +91,7 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
     broker.halted.then((reason) => ({ reason })),
   ]);
   stopLoggingTurns();
+  signals.startDeadline();
   log.info('stopping', cause);
   systemd.stopping();
   stopSimulation?.();
@@ -87,7 +100,7 @@ export async function start(flags: ConfigOptions, io: CliIo, demo?: Demo): Promi
   return 'signal' in cause ? EXIT.done : EXIT.failed;
 }
 
-async function openReloadSocket(configuration: Configuration, io: CliIo): Promise<boolean> {
+async function openReloadSocket(configuration: Configuration, io: Terminal): Promise<boolean> {
   const path = io.environment['POLYLOG_RELOAD_SOCKET'];
   if (!path) return true;
   const { serveReloads } = await import('./reload-socket.ts');
@@ -106,7 +119,7 @@ async function openBroker(
   config: LoadedConfig,
   log: HubLogger,
   operations: ProcessControls,
-  io: CliIo,
+  io: Terminal,
   options: Pick<BrokerOptions, 'onStopProgress' | 'configOrigin'>,
 ): Promise<Broker | undefined> {
   const version = packageVersion();
@@ -115,6 +128,8 @@ async function openBroker(
     const { startBroker } = await import('../../broker.ts');
     return await startBroker(config.broker, log, {
       hasFetchThreads: true,
+      haltsWhenFenced: true,
+      keepsReserveFile: true,
       processMemory: PROCESS_MEMORY,
       defaultIoThreads: 'auto',
       imports: config.broker.listeners.some(({ protocol }) => protocol === 'http') ? [importServer] : [],
@@ -140,7 +155,13 @@ async function openBroker(
 }
 
 /** Prints the banner, or logs a `ready` event if the log format is JSON. */
-function announceReady(config: LoadedConfig, broker: Broker, log: HubLogger, io: CliIo, demo?: Demo): void {
+function announceReady(
+  config: LoadedConfig,
+  broker: Broker,
+  log: HubLogger,
+  io: Terminal,
+  demo?: Demo,
+): void {
   const listeners = broker.listeners();
   const readyAfterMs = performance.now();
   if (config.log.format === 'json') {

@@ -1,0 +1,154 @@
+// The command on a machine that nobody visits: a full or small disk, a late mount, and a log that cannot be written.
+import { spawnSync } from 'node:child_process';
+import fs from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { Child } from '../helpers/child.ts';
+import { hubConfigText, OWN_PROGRAM, startConfiguredHub } from '../helpers/hub-process.ts';
+import { mqttJsOn } from '../helpers/mqtt-clients.ts';
+import { withShippedSettings } from '../helpers/shipped-config.ts';
+import { temporaryDirectory } from '../src/hub/hub-fixture.ts';
+
+const MIB = 2 ** 20;
+const DISK_BYTES = 96 * MIB;
+const PATIENT = { timeout: 60_000 };
+const canMount = spawnSync('unshare', ['-Urm', 'true']).status === 0;
+
+function spawn(program: string, ...args: string[]): Child {
+  const child = new Child(program, args, { timeoutMs: 300_000 });
+  onTestFinished(async () => {
+    child.kill('SIGKILL');
+    await child.finished;
+  });
+  return child;
+}
+
+async function polylog(...args: string[]): Promise<string> {
+  const child = spawn(process.execPath, OWN_PROGRAM, ...args);
+  expect((await child.finished).code, child.output).toBe(0);
+  return child.output;
+}
+
+/** A small file system in a private mount namespace, which ends with the test. */
+async function smallDisk(): Promise<string> {
+  const directory = temporaryDirectory();
+  const script = `mount -t tmpfs -o size=${DISK_BYTES} none "$0" && echo ready && exec sleep 300`;
+  const holder = spawn('unshare', '-Urm', 'sh', '-c', script, directory);
+  await holder.waitFor(/^ready/);
+  return `/proc/${holder.pid}/root${directory}`;
+}
+
+function writeConfig(text: string): string {
+  const file = join(temporaryDirectory(), 'polylog.toml');
+  fs.writeFileSync(file, text);
+  return file;
+}
+
+describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
+  it('starts, serves reads and applies retention after another program has filled it', async () => {
+    const disk = await smallDisk();
+    const start = async (retentionMs: number) => {
+      const toml = `[storage]\ndisk_reserve_size = "16MiB"\ncompression = "none"
+        [[topic]]\nname = "old"\npartitions = 3\nconfig = { "retention.ms" = ${retentionMs} }`;
+      const config = writeConfig(hubConfigText(join(disk, 'data'), withShippedSettings(toml)));
+      const hub = await startConfiguredHub(temporaryDirectory(), config);
+      onTestFinished(() => hub.kill());
+      return hub;
+    };
+    const fill = () =>
+      expect(() => fs.appendFileSync(join(disk, 'other'), Buffer.alloc(DISK_BYTES))).toThrow('ENOSPC');
+    const reserveBytes = () => fs.statSync(join(disk, 'data', 'reserve.bin')).size;
+    let hub = await start(3_600_000);
+    let client = await mqttJsOn(hub.mqttPort, 5);
+    for (let index = 0; index < 48; index++)
+      await client.publishAsync(`old/${index}`, Buffer.alloc(MIB / 2), { qos: 1 });
+    await client.publishAsync('kept/a', 'still here', { qos: 1 });
+    await client.endAsync();
+    await expect.poll(reserveBytes, PATIENT).toBe(8 * MIB);
+    await hub.kill();
+
+    fill();
+    hub = await start(3_600_000);
+    expect(hub.log()).toContain('disk-reserve-released');
+    const records = await fetch(`${hub.adminUrl}/api/v1/topics/kept/records`);
+    expect(await records.text()).toContain('still here');
+    await expect.poll(reserveBytes, PATIENT).toBe(2 * MIB);
+    await hub.kill();
+
+    fill();
+    hub = await start(1);
+    client = await mqttJsOn(hub.mqttPort, 5);
+    await client.publishAsync('kept/a', 'stored after retention', { qos: 1 });
+    await client.endAsync();
+    await expect.poll(reserveBytes, PATIENT).toBe(8 * MIB);
+  }, 180_000);
+
+  it('gets an edge profile that fits, and check warns of a size that does not', async () => {
+    const disk = await smallDisk();
+    expect(await polylog('init', '--edge', disk)).toContain('Above 50 MiB');
+    const text = fs.readFileSync(join(disk, 'polylog.toml'), 'utf8');
+    expect(text).toContain('retention_size = "50MiB"\ndisk_reserve_size = "24MiB"');
+    const local = text.replace(/^data_dir = .*/m, `data_dir = "${disk}/data"`).replace(/:\d{4}"/g, ':0"');
+    expect(await polylog('check', '--config', writeConfig(local))).not.toContain('retention_size');
+    expect(await polylog('check', '--config', writeConfig(local.replace('"50MiB"', '"2GiB"')))).toContain(
+      'room for 71MiB of logs',
+    );
+  }, 60_000);
+});
+
+it('exits with an error when another directory takes the place of its data', async () => {
+  const data = join(temporaryDirectory(), 'data');
+  const hub = spawn(
+    process.execPath,
+    OWN_PROGRAM,
+    'start',
+    '--config',
+    writeConfig(hubConfigText(data, withShippedSettings())),
+  );
+  await hub.waitFor(/"event":"ready"/);
+  fs.renameSync(data, `${data}-hidden`);
+  fs.mkdirSync(data);
+  expect((await hub.finished).code).toBe(1);
+  expect(hub.output).toContain('node-halted');
+  expect(hub.output).not.toMatch(/crashed|stop-took-too-long/);
+  expect(fs.readdirSync(data)).toEqual([]);
+}, 60_000);
+
+it('serves clients while writes to its log file hang, and still logs a crash', async () => {
+  const directory = temporaryDirectory();
+  const [preload, logFile] = [join(directory, 'preload.cjs'), join(directory, 'log')];
+  fs.writeFileSync(
+    preload,
+    `const fs = require('node:fs'), { write } = fs;
+    let isFrozen = false;
+    fs.write = (fd, bytes, ...rest) => {
+      if (fd !== 2 || !isFrozen) write(fd, bytes, ...rest);
+      if (fd === 2 && bytes.includes('"ready"')) isFrozen = true;
+    };
+    process.on('SIGUSR2', () => { throw new Error('the last words'); });`,
+  );
+  const config = writeConfig(hubConfigText(join(directory, 'data'), 'level = "debug"', ['mqtt']));
+  const hub = spawn(
+    'sh',
+    '-c',
+    'exec "$@" 2>"$0"',
+    logFile,
+    process.execPath,
+    '-r',
+    preload,
+    OWN_PROGRAM,
+    'start',
+    '--config',
+    config,
+  );
+  const logged = () => fs.readFileSync(logFile, 'utf8');
+  await expect.poll(logged, PATIENT).toContain('"ready"');
+  const before = logged();
+  const client = await mqttJsOn(Number(/"port":(\d+).*"ready"/.exec(before)![1]), 5);
+  await client.publishAsync('plant/a', 'served', { qos: 1 });
+  await client.endAsync();
+  expect(logged()).toBe(before);
+  hub.kill('SIGUSR2');
+  expect((await hub.finished).code).toBe(1);
+  expect(logged()).toMatch(/the last words.*"crashed"/);
+}, 90_000);
