@@ -226,8 +226,6 @@ export const COMPACTION_BUFFER_BYTES = 1024 * 1024;
  * disk, a flush took 7 ms with nothing pending, 14 ms with 1 MiB and 30 ms with 8 MiB.
  */
 export const COMPACTION_FLUSH_BYTES = 1024 * 1024;
-/** The same for backups, restores, moves and other copies. It is larger, because somebody waits for them. */
-export const LARGE_FILE_FLUSH_BYTES = 2 * 1024 * 1024;
 
 /** Compaction runs tracked for tombstone expiry. Beyond this, the oldest is merged into the next. */
 export const COMPACTION_ROUNDS_MAX = 64;

@@ -32,7 +32,6 @@ import type {
 } from '../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
-import { errorCodeOf } from '../../storage/errors.ts';
 import { type Append, isOutOfDescriptors, type PartitionLog, StorageError } from '../../storage/index.ts';
 import { AdvanceListeners } from './advance-listeners.ts';
 import type { LeaderProxy, PartitionOffsets } from './leader-proxy.ts';
@@ -250,7 +249,8 @@ export class HubPartition implements Partition {
 
   /** @internal Whether the log has failed, or could not be opened, for a reason that can pass. */
   get needsReopening(): boolean {
-    const hasIoError = this.openError !== undefined && errorCodeOf(this.#openFailure?.cause) === 'EIO';
+    const cause = this.#openFailure?.cause as NodeJS.ErrnoException | undefined;
+    const hasIoError = this.openError !== undefined && cause?.code === 'EIO';
     return hasIoError || this.isOpenErrorTransient || this.#log?.failure?.isTransient() === true;
   }
 

@@ -1,7 +1,6 @@
 // Writes log lines without blocking the event loop. `process.stderr` would block on a file or a terminal, and buffer
 // without a limit for a pipe.
 import { fstatSync, write, writeSync } from 'node:fs';
-import { errorCodeOf } from '../../storage/errors.ts';
 import type { LogOutput } from './logger.ts';
 
 /** Above this, the older half of the waiting lines is dropped. The newest ones explain a crash. */
@@ -84,7 +83,7 @@ export class LogWriter implements LogOutput {
         this.#onWritten(this.#device.writeNow(this.#chunk));
         waitedMs = 0;
       } catch (error) {
-        if (errorCodeOf(error) !== 'EAGAIN') return;
+        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') return;
         sleep(FULL_PIPE_RETRY_MS);
         waitedMs += FULL_PIPE_RETRY_MS;
       }
@@ -105,7 +104,7 @@ export class LogWriter implements LogOutput {
         );
       } catch (error) {
         this.#isInFlight = false;
-        if (errorCodeOf(error) !== 'EAGAIN') this.#dropChunk();
+        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') this.#dropChunk();
         else await new Promise((resolve) => setTimeout(resolve, FULL_PIPE_RETRY_MS).unref());
       }
     }

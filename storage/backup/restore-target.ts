@@ -10,7 +10,7 @@ import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/dat
 import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { parseLosses, type RecordedGap, SKIPPED_AT_MS } from '../files/manifest.ts';
 import { asFields, encodeJsonFile, isOffset, readJsonFile, removeIfExists } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';

@@ -3,7 +3,7 @@ import fs from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { NOTHING_COMPACTED } from '../compaction/checkpoint.ts';
 import * as names from '../files/file-names.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';

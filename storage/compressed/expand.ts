@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { convertedFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
 import { SCAN_BYTES } from '../limits.ts';
 import { CompressedFile } from './compressed-file.ts';

@@ -7,7 +7,7 @@ import { RetryTimer } from '../base/retry-timer.ts';
 import { ignoreMissing } from '../errors.ts';
 import { RESERVE_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
-import { FlushPacer } from './flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { openIfExists } from './metadata-file.ts';
 
 const FILE_BYTES_MAX = 8 * 1024 * 1024;

@@ -11,7 +11,7 @@ import {
 import { compress } from '../compressed/zstd.ts';
 import { convertedFileName } from '../files/file-names.ts';
 import { nodeFileSystem, type OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { emptyBatches } from '../format/empty-batch.ts';
 import { COMPRESSION_SAVING_MIN } from '../limits.ts';
 import { STORE_DEFAULTS } from '../store-options.ts';

@@ -9,7 +9,7 @@ import { decompressedView } from '../compressed/either-form.ts';
 import { StorageError } from '../errors.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { DiskSpace } from '../files/disk-space.ts';
 import type { FileStatus, FileSystem, OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { openIfExists, removeIfExists } from '../files/metadata-file.ts';
 import { MOVE_BLOCK_BYTES } from '../limits.ts';
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import { batchBaseOffsetAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';

@@ -4,7 +4,7 @@
 import { dirname, join } from 'node:path';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { FileOpener, FileSystem, OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../files/flush-pacer.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { makeDirectory, openIfExists } from '../files/metadata-file.ts';
 import { MOVE_BLOCK_BYTES } from '../limits.ts';
 import type { StoredFile } from './stored-file.ts';

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import { dirname, join, sep } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { FlushPacer } from '../../../storage/files/flush-pacer.ts';
+import { FlushPacer } from '../../../storage/base/flush-pacer.ts';
 import { type ByteRange, checkSize, type StoredObject, TargetError } from './target.ts';
 
 /** No key starts with a dot, so listings never show it. */

@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import path from 'node:path';
-import { FlushPacer } from '../../../storage/files/flush-pacer.ts';
+import { FlushPacer } from '../../../storage/base/flush-pacer.ts';
 import { nodeFileSystem } from '../../../storage/index.ts';
 import { readArchive } from '../../backup/archive.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';

@@ -43,7 +43,7 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   const log = await createLogger({
     ...config.log,
     output,
-    hasPriorities: logsToJournal(io.environment),
+    hasPriorities: logsToJournal(cli.environment),
   });
   output.onDropped = (count) => log.error('log-lines-dropped', { count });
   // Other output follows the log's earlier lines, and does not wait for a disk that blocks them.

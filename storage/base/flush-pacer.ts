@@ -1,7 +1,13 @@
 // Flushes a large file while it is written. A record's flush can wait for all earlier writes to its file system.
 import type { FileHandle } from 'node:fs/promises';
-import { LARGE_FILE_FLUSH_BYTES } from '../limits.ts';
-import type { OpenFile } from './file-system.ts';
+
+/** Twice as much as in compaction, because somebody waits for a backup, a restore or a move. */
+export const LARGE_FILE_FLUSH_BYTES = 2 * 1024 * 1024;
+
+interface OpenFile {
+  write(bytes: Buffer, at: number, length: number, position: number): Promise<void>;
+  datasync(): Promise<void>;
+}
 
 /** The caller still makes the final flush, if it needs one. */
 export class FlushPacer {
