@@ -3,6 +3,7 @@
 
 import fs from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import type { OffsetRange } from '../base/log-types.ts';
 import { parseClockRecord, writeClockRecord } from '../clock/clock-file.ts';
 import { StorageError } from '../errors.ts';
@@ -10,7 +11,6 @@ import { type NodeIdentity, prepareDirectory, writeIdentity } from '../files/dat
 import { refuseForeignDirectory } from '../files/directory-owner.ts';
 import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { parseLosses, type RecordedGap, SKIPPED_AT_MS } from '../files/manifest.ts';
 import { asFields, encodeJsonFile, isOffset, readJsonFile, removeIfExists } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';

@@ -1,9 +1,9 @@
 // Writes logs whose segments arrive in pieces and in any order, with the files that a clean stop would leave.
 import fs from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { NOTHING_COMPACTED } from '../compaction/checkpoint.ts';
 import * as names from '../files/file-names.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { encodeJsonFile } from '../files/metadata-file.ts';
 import { TopicLayout } from '../files/topic-layout.ts';
 import { FORMAT_VERSION } from '../format/frame.ts';

@@ -1,9 +1,9 @@
 // Turns a compressed segment of a closed log back into its original bytes, for truncation and `polylog log decompress`.
 import { dirname } from 'node:path';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { StorageError } from '../errors.ts';
 import { convertedFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
 import { SCAN_BYTES } from '../limits.ts';
 import { CompressedFile } from './compressed-file.ts';

@@ -2,10 +2,10 @@
 // a log's start or end offset.
 import { dirname } from 'node:path';
 import { crc32c } from '../base/crc32c.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { viewOf } from '../format/frame.ts';
 import type { FileOpener, FileSystem, OpenFile } from './file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 
 const INITIAL_READ_BYTES = 4 * 1024;
 const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;

@@ -3,11 +3,11 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import type { Clock, Logger } from '../base/environment.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { RetryTimer } from '../base/retry-timer.ts';
 import { ignoreMissing } from '../errors.ts';
 import { RESERVE_FILE } from './file-names.ts';
 import type { FileSystem } from './file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { openIfExists } from './metadata-file.ts';
 
 const FILE_BYTES_MAX = 8 * 1024 * 1024;

@@ -1,6 +1,7 @@
 // Compresses the finished segments of an import, and predicts their size. No step needs to survive a crash, because no
 // hub starts on an unfinished import.
 import { assert } from '../base/assert.ts';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import {
   BlockTable,
   blockCount,
@@ -11,7 +12,6 @@ import {
 import { compress } from '../compressed/zstd.ts';
 import { convertedFileName } from '../files/file-names.ts';
 import { nodeFileSystem, type OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { emptyBatches } from '../format/empty-batch.ts';
 import { COMPRESSION_SAVING_MIN } from '../limits.ts';
 import { STORE_DEFAULTS } from '../store-options.ts';

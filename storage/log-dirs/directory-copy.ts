@@ -2,10 +2,10 @@
 // the last. A file that may have changed is compared block by block, and only the differences are written, so an
 // interrupted copy resumes without any record of its progress.
 import { join } from 'node:path';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { DiskSpace } from '../files/disk-space.ts';
 import type { FileStatus, FileSystem, OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { openIfExists, removeIfExists } from '../files/metadata-file.ts';
 import { MOVE_BLOCK_BYTES } from '../limits.ts';
 

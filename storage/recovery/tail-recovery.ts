@@ -2,10 +2,10 @@
 // copied to a `.cut` file and truncated. The remaining tail is rewritten and flushed before the log opens, because a
 // killed process can leave data that exists only in the page cache, even after a flush.
 import { join } from 'node:path';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
 import type { FileSystem, OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import type { RecoveryCheckpoint } from '../files/manifest.ts';
 import { batchBaseOffsetAt, batchLastOffsetAt, verifyBatch, viewOf } from '../format/frame.ts';
 import { OffsetIndex } from '../indexes/offset-index.ts';

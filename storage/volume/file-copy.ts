@@ -2,9 +2,9 @@
 // reused, so every copier writes the same bytes to the same places, and a replaced leader that is still copying does no
 // harm. An empty file `<name>.<length>` in `<partition>.copied/` says that so many bytes are durable.
 import { dirname, join } from 'node:path';
+import { FlushPacer } from '../base/flush-pacer.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
 import type { FileOpener, FileSystem, OpenFile } from '../files/file-system.ts';
-import { FlushPacer } from '../base/flush-pacer.ts';
 import { makeDirectory, openIfExists } from '../files/metadata-file.ts';
 import { MOVE_BLOCK_BYTES } from '../limits.ts';
 import type { StoredFile } from './stored-file.ts';

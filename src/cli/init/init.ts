@@ -22,7 +22,9 @@ const KEEP_CA =
 export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
   const directory = path.resolve(io.workingDirectory, expandHome(target));
   const dataDirectory = (!options.secure && io.environment['POLYLOG_DATA']) || 'data';
-  const resize = options.edge ? await edgeSizer(path.resolve(directory, expandHome(dataDirectory))) : undefined;
+  const resize = options.edge
+    ? await edgeSizer(path.resolve(directory, expandHome(dataDirectory)))
+    : undefined;
   const { files, instructions } = options.secure
     ? await secureSetup(
         directory,

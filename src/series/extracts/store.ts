@@ -4,9 +4,9 @@ import { mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import type { Hub, Partition, Timer } from '../../../protocols/port/index.ts';
+import { FlushPacer } from '../../../storage/base/flush-pacer.ts';
 import type { SegmentView } from '../../../storage/base/log-types.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import { FlushPacer } from '../../../storage/base/flush-pacer.ts';
 import { EXTRACT_DIRECTORY, type ExtractId, extractName, FORMAT_VERSION, parseExtractName } from './names.ts';
 
 /** An extract is evicted only after this long without use, so that queries beyond the budget do not rebuild in a cycle. */

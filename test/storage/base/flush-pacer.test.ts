@@ -3,8 +3,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { directoryFiles } from '../../../src/backup/targets/directory-files.ts';
 import { RestoreTarget } from '../../../storage/backup/restore-target.ts';
-import { FlushPacer } from '../../../storage/base/flush-pacer.ts';
-import { LARGE_FILE_FLUSH_BYTES as STEP } from '../../../storage/base/flush-pacer.ts';
+import { FlushPacer, LARGE_FILE_FLUSH_BYTES as STEP } from '../../../storage/base/flush-pacer.ts';
 import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
 import { temporaryDirectory } from '../../src/hub/hub-fixture.ts';
 
