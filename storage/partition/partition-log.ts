@@ -291,7 +291,14 @@ export class PartitionLog implements FlusherHost {
 
   /** @internal Whether the disk lets a failed log recover. Its failure must be settled. Never rejects. */
   async mayRecover(): Promise<boolean> {
-    return !this.isOpen || acceptsWrites(this.#store.fileSystem, this.segments);
+    if (!this.isOpen) return true;
+    const probe = acceptsWrites(this.#store.fileSystem, this.segments);
+    // Closing waits for it, so that its write cannot follow a truncation.
+    this.#context.background.add(
+      'testing the disk',
+      probe.then(() => {}),
+    );
+    return probe;
   }
 
   /** Rejects appends until the log is reopened, because its files were removed or replaced. @internal */
