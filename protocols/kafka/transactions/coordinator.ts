@@ -260,7 +260,10 @@ export class TransactionCoordinator implements TransactionVerification {
     return entry === undefined ? -1 : this.#store.coordinatorEpochOf(entry);
   }
 
-  /** Resolves once the decision to commit or abort is durable. The transaction then completes even after a crash. */
+  /**
+   * Resolves once the decision to commit or abort is durable. The transaction then completes even after a crash.
+   * In a cluster, a commit also waits briefly for its markers.
+   */
   async end(transactionalId: string, request: EndRequest, newProducerId?: number): Promise<ProducerResult> {
     if (transactionalId === '') return errorResult(ERROR_CODES.INVALID_REQUEST);
     const result = await this.#whenIdle(transactionalId, async (entry) => {
