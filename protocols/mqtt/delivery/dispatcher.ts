@@ -21,7 +21,7 @@ import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../subscriptions/lo
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { Audiences } from './audiences.ts';
-import { BURST_RECIPIENTS_MIN, Bursts } from './bursts.ts';
+import { Bursts } from './bursts.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
 import { reportOvertaken } from './overtaken.ts';
 
@@ -373,7 +373,9 @@ export class Dispatcher implements LogSource {
 
   #endRun(): void {
     this.#boundedMatch = undefined;
-    this.#bursts?.report();
+    if (!this.#bursts?.hasUnreported) return;
+    this.#bursts.report();
+    this.#steps = STEPS_PER_CHECK;
   }
 
   #endRange(range: RecordRange, reader: RecordReader, passedStamp = 0): void {
@@ -443,11 +445,11 @@ export class Dispatcher implements LogSource {
       this.#clearScope = this.#clearWiderScope = undefined;
       this.#order.reach(this.#ordered, this.#position, stamp);
     }
-    const isBurst = deliveries.length >= BURST_RECIPIENTS_MIN && this.#isBurst(match, offset);
+    const isBurst = deliveries.length > 0 && this.#isBurst(match, offset);
     const wait = isBurst || stamp === 0 ? undefined : this.#waitForEarlier(bounded);
     if (wait !== undefined) return wait;
     if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
-    if (isBurst) this.#steps += this.#bursts!.handOver(deliveries, offset, stamp);
+    if (isBurst) this.#handOver(this.#bursts!, deliveries, offset);
     else if (deliveries.length > 0) this.#sendLive(reader, match, deliveries);
     return undefined;
   }
@@ -457,11 +459,18 @@ export class Dispatcher implements LogSource {
     this.#lastTopic = topic;
   }
 
-  #isBurst({ deliveries }: Match<Session>, offset: number): boolean {
+  #handOver(bursts: Bursts, deliveries: readonly Delivery<Session>[], offset: number): void {
+    const isFirstOfRun = !bursts.hasUnreported;
+    const visitCount = bursts.handOver(deliveries, offset, this.#stamp);
+    // Each run visits all recipients, which can take a whole slice. It may therefore pass as many records before it yields.
+    this.#steps = isFirstOfRun ? -visitCount : this.#steps + visitCount;
+  }
+
+  #isBurst(match: Match<Session>, offset: number): boolean {
     const recordsAhead = this.#runEnd - offset;
-    if (this.#bursts === undefined && !Bursts.isPossible(deliveries, recordsAhead)) return false;
+    if (this.#bursts === undefined && !Bursts.isPossible(match.deliveries, recordsAhead)) return false;
     this.#bursts ??= new Bursts(this, () => this.#options.audiences.sizeOf(this.#topic));
-    return this.#bursts.includes(deliveries, recordsAhead);
+    return this.#bursts.includes(match, recordsAhead);
   }
 
   #waitForEarlier(bounded: BoundedMatch | undefined): Promise<void> | undefined {
@@ -476,7 +485,8 @@ export class Dispatcher implements LogSource {
   }
 
   #waitFor(scope: OrderScope): Promise<void> {
-    assert(this.#ordered.stamp >= this.#stamp, 'a dispatcher never waits for its own partition');
+    const { heapIndex, stamp } = this.#ordered;
+    assert(heapIndex < 0 || stamp >= this.#stamp, 'a dispatcher never waits for its own partition');
     this.#wait = this.#order.wait(scope, this.#stamp);
     if (scope !== this.#topic) this.#options.waiting.add(this);
     return this.#wait.ended;
@@ -505,7 +515,7 @@ export class Dispatcher implements LogSource {
     const { offset } = reader;
     reader.read(match);
     this.#steps += deliveries.length;
-    this.#bursts?.noteLive(match.deliveries);
+    this.#bursts?.noteLive(match);
     reader.message.isShared = deliveries.length > 1;
     for (let index = 0; index < deliveries.length; index++)
       this.#sendTo(reader, deliveries[index]!, match.topic, offset);

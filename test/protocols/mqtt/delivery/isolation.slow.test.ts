@@ -1,7 +1,10 @@
 // A subscriber waits for no burst and no flush that it cannot receive.
+import fc from 'fast-check';
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { Bursts } from '../../../../protocols/mqtt/delivery/bursts.ts';
 import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
 import { SLOW_CLIENT_MS } from '../../../../protocols/mqtt/delivery/client-pace.ts';
+import { turns } from '../../../helpers/turns.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { useWorkClock } from '../../../helpers/work-turns.ts';
 import { type ClientOptions, DeliveryFixture, type FakeClient, settle } from './delivery-fixture.ts';
@@ -70,6 +73,33 @@ describe('a burst for other devices', () => {
     close(others);
   });
 
+  it.each([1, 3])('with %i recipients is left to their readers', async (size) => {
+    const plant = new Plant();
+    const pump = plant.subscriber(['commands/pump']);
+    const screens = plant.fleet(size, 'commands/all', { inflightMax: 65_535 });
+    const visits = vi.spyOn(CatchUp.prototype, 'defers');
+    for (const payload of numbers(20_000)) plant.send('commands/all', payload);
+    await plant.deliveriesBeforeCommand(pump);
+    expect(visits.mock.calls.length).toBeLessThan(size * 2500);
+    await expectAll(screens, numbers(20_000));
+  });
+
+  it('is passed in few slices, although each visit to its recipients fills one and subscriptions change', async () => {
+    const plant = new Plant();
+    const pump = plant.subscriber(['commands/pump']);
+    const others = plant.fleet(500, 'commands/all');
+    const visits = vi.spyOn(CatchUp.prototype, 'defers');
+    useWorkClock(() => visits.mock.calls.length / 50 + plant.counters.messagesDelivered / 1000);
+    for (const payload of numbers(400)) plant.send('commands/all', payload);
+    plant.send('commands/pump', 'stop');
+    await untilTrue(() => {
+      plant.subscriber(['commands/newcomer']);
+      return pump.packets.length > 0;
+    });
+    expect(visits.mock.calls.length).toBeLessThan(10_000);
+    close(others);
+  });
+
   it('of Kafka records for 20 screens lets a command pass after one slice', async () => {
     const plant = new Plant();
     const pump = plant.subscriber(['commands/pump']);
@@ -119,6 +149,78 @@ describe('the recipients of a burst', () => {
       numbers(500).filter((payload) => !own(payload)),
     );
     expect(plant.dispatchers.lagging.size).toBe(0);
+  });
+
+  it('and their neighbours get every message once and in order, for any timing', async () => {
+    const step = fc.record({
+      kind: fc.constantFrom(
+        'send',
+        'send',
+        'send',
+        'flush',
+        'flush',
+        'acknowledge',
+        'subscribe',
+        'turn',
+        'turn',
+      ),
+      topic: fc.constantFrom('commands/all', 'commands/pump', 'config/1', 'orders/1'),
+      partition: fc.nat(1),
+    });
+    const steps = fc.array(step, { minLength: 100, maxLength: 200, size: 'max' });
+    // Short bursts begin and end more often.
+    vi.spyOn(Bursts, 'isPossible').mockImplementation((_recipients, recordsAhead) => recordsAhead > 1);
+    const handOvers = vi.spyOn(CatchUp.prototype, 'handOver');
+    let nowMs = 0;
+    useWorkClock(() => nowMs++);
+    await fc.assert(
+      fc.asyncProperty(steps, fc.integer({ min: 20, max: 100 }), async (sequence, inflightMax) => {
+        const plant = new Plant();
+        plant.hub.flushMode = 'manual';
+        const clients = [
+          plant.subscriber(['commands/all', 'orders/1'], { inflightMax }),
+          plant.subscriber(['commands/all', 'config/1'], { inflightMax }),
+          plant.subscriber(['commands/pump']),
+          plant.subscriber(['commands/pump', 'config/1']),
+          plant.subscriber(['#']),
+          ...plant.fleet(5, 'commands/all'),
+        ];
+        const slow = clients[0]!;
+        slow.acknowledges = false;
+        const sent: string[] = [];
+        const flush = (topic: string, index: number) => plant.partition(topic.split('/')[0]!, index).flush();
+        for (const { kind, topic, partition } of sequence) {
+          if (kind === 'flush') flush(topic, partition);
+          else if (kind === 'acknowledge') slow.acknowledge();
+          else if (kind === 'subscribe') plant.subscriber([topic]);
+          else if (kind === 'turn') await turns(1);
+          else
+            for (let left = topic === 'commands/all' ? 40 : 1; left > 0; left--)
+              plant.send(topic, String(sent.push(topic) - 1), { partition });
+        }
+        for (const { topic, partition } of sequence) flush(topic, partition);
+        slow.resumeAcknowledging();
+        await untilTrue(
+          () => clients[4]!.packets.length >= sent.length && plant.dispatchers.lagging.size === 0,
+        );
+        for (const client of clients) {
+          const { subscriptions } = client.session;
+          const isOwn = (index: string) => subscriptions.has('#') || subscriptions.has(sent[Number(index)]!);
+          await expectAll([client], numbers(sent.length).filter(isOwn));
+        }
+      }),
+      { numRuns: 12, endOnFailure: true },
+    );
+    expect(new Set(handOvers.mock.calls.map(([, , , cause]) => cause))).toEqual(new Set(['burst', 'order']));
+  });
+
+  it('stay live if each has only a small part of the records', async () => {
+    const plant = new Plant();
+    const fleet = numbers(4).map((id) => plant.subscriber([`commands/${id}`], { inflightMax: 65_535 }));
+    const handOvers = vi.spyOn(CatchUp.prototype, 'handOver');
+    for (let index = 0; index < 28_000; index++) plant.send(`commands/${Math.floor(index / 500) % 4}`, '');
+    await untilTrue(() => fleet.every(({ packets }) => packets.length === 7000));
+    expect(handOvers.mock.calls.length).toBe(0);
   });
 
   it.each([0, 1] as const)('meet no limit at QoS %i, however long the hub takes', async (qos) => {
