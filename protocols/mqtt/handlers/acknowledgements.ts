@@ -1,6 +1,5 @@
 // PUBACK, PUBREC, PUBREL and PUBCOMP from a client (sections 3.4 to 3.7).
 import type { ConnectedClient, PacketHandler } from '../client.ts';
-import { forgetOvertaken } from '../limits/open-exchanges.ts';
 import { readAcknowledgement } from '../packets/acknowledgement.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { Session } from '../session/session.ts';
@@ -17,7 +16,7 @@ export const pubrecHandler = createAckHandler(PACKET_TYPE.PUBREC, 'PUBREC', (ses
 );
 
 export const pubrelHandler = createAckHandler(PACKET_TYPE.PUBREL, 'PUBREL', (session, client) => {
-  forgetOvertaken(client, fields.packetId);
+  client.publishes.notePubrel(fields.packetId);
   session.pubrel(fields.packetId);
 });
 

@@ -16,13 +16,11 @@ import { toHookClient } from '../client.ts';
 import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../limits/client-caches.ts';
-import { noteNewExchange } from '../limits/open-exchanges.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
-import { DUP } from '../packets/publish-writer.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
 import type { InboundPublish } from '../publish/waiting-publishes.ts';
@@ -92,7 +90,6 @@ export const publishHandler: PacketHandler = {
             nextInBatch: undefined,
           };
     if (qos === 2 && isDuplicate(client)) return undefined;
-    if (qos === 2 && (firstByte & DUP) === 0) noteNewExchange(client, packetId);
     const { blocking } = client.publishes;
     // QoS 0 never waits, so that a failed partition does not stop it on other topics.
     if (blocking === undefined || (qos === 0 && !blocking.hasTopic(topic)))

@@ -4,6 +4,7 @@ import { FairQueue } from '../../../storage/base/fair-queue.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Published } from '../../port/index.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
+import { OpenExchanges } from '../limits/open-exchanges.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
@@ -135,6 +136,7 @@ export class PublishFlow {
   #lastBatch: PublishBatch | undefined;
   /** Set from a temporary failure until its publishes are answered. */
   #waiting: WaitingPublishes | undefined;
+  #openExchanges: OpenExchanges | undefined;
   #count = 0;
   #bytes = 0;
   #isCompleting = false;
@@ -344,6 +346,12 @@ export class PublishFlow {
     if (confirmation === undefined) this.#decide(batch, STORED);
   }
 
+  /** @internal */
+  notePubrel(packetId: number): void {
+    this.#openExchanges?.notePubrel(packetId);
+    if (this.#openExchanges?.isEmpty) this.#openExchanges = undefined;
+  }
+
   /** Stops acknowledging. Pending bytes stay counted until their writes finish. */
   close(): void {
     this.#closed = true;
@@ -432,6 +440,10 @@ export class PublishFlow {
   }
 
   #answer({ qos, packetId }: InboundPublish, { reasonCode, message }: Answer): void {
+    if (qos === 2 && !isFailure(reasonCode) && this.#session.received.get(packetId) === 'stored') {
+      this.#openExchanges ??= new OpenExchanges(this.#session, this.#context.hub.log);
+      this.#openExchanges.notePubrec(packetId);
+    }
     if (!isFailure(reasonCode))
       this.#session.acknowledge(
         qos === 1 ? ACKNOWLEDGEMENT.PUBACK : ACKNOWLEDGEMENT.PUBREC,

@@ -1,6 +1,6 @@
 // Inbound and outbound QoS 2 across reconnects and crashes.
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { OVERTAKEN_EXCHANGES_MAX } from '../../../../protocols/mqtt/limits/open-exchanges.ts';
+import { SKIPPED_EXCHANGES_MAX } from '../../../../protocols/mqtt/limits/open-exchanges.ts';
 import { writePauseMs } from '../../../../protocols/mqtt/persistence/received-state.ts';
 import { ReceivedPublishes } from '../../../../protocols/mqtt/standalone/received-publishes.ts';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
@@ -14,7 +14,11 @@ const DUPLICATE = publishPacket('t', { payload: 'once', qos: 2, messageId: 5, du
 describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (version) => {
   async function leaveOpen(count: number) {
     const broker = await serve();
-    const client = await broker.client(version, { clientId: 'p', ...PERSISTENT });
+    const connect = () => broker.client(version, { clientId: 'p', ...PERSISTENT });
+    let client = await connect();
+    const reconnect = async () => {
+      client = await connect();
+    };
     const ids = Array.from({ length: count }, (_, index) => index + 1);
     const send = async (messageIds: number[], dup = false) => {
       client.send(...messageIds.map((messageId) => publishPacket('t', { qos: 2, messageId, dup })));
@@ -25,29 +29,33 @@ describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (ver
       for (const _ of messageIds) expect((await client.expect('pubcomp')).reasonCode ?? 0).toBe(0);
     };
     await send(ids);
-    return { broker, ids, send, release };
+    return { broker, ids, send, release, reconnect };
   }
 
   it('store only the newest of those that the client has skipped', async () => {
     const { broker, ids, send, release } = await leaveOpen(30_000);
     const snapshot = vi.spyOn(ReceivedPublishes.prototype, 'snapshot');
     onTestFinished(() => snapshot.mockRestore());
-    await send([40_000]);
+    await send([40_000, 40_001]);
     await release([40_000]);
-    const kept = ids.slice(-OVERTAKEN_EXCHANGES_MAX);
-    expect(snapshot.mock.results.at(-1)!.value.publishes.map(({ packetId }) => packetId)).toEqual(kept);
+    const kept = ids.slice(-SKIPPED_EXCHANGES_MAX);
+    expect(snapshot.mock.results.at(-1)!.value.publishes.map(({ packetId }) => packetId)).toEqual([
+      ...kept,
+      40_001,
+    ]);
     await send(kept, true);
-    expect(recordCount(broker, 't')).toBe(30_001);
+    expect(recordCount(broker, 't')).toBe(30_002);
   });
 
-  it("keep all of a bridge's backlog, also while it resends", async () => {
-    const { broker, ids, send, release } = await leaveOpen(3000);
+  it("keep all of a bridge's backlog, also if new publishes precede its resends", async () => {
+    const { broker, ids, send, release, reconnect } = await leaveOpen(3000);
     await release(ids.slice(0, 100));
-    await send([40_000], true);
+    await reconnect();
+    await send([40_000]);
     await release([40_000]);
     await send([40_001]);
     await send(ids.slice(100), true);
-    await release([...ids.slice(100), 40_001]);
+    await release([40_001, ...ids.slice(100)]);
     expect(recordCount(broker, 't')).toBe(3002);
   });
 
