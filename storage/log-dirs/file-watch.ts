@@ -1,7 +1,7 @@
 // Notices files that were removed or replaced under open logs. A write to a deleted file succeeds, so no flush would.
 // An unchanged partition costs one stat of its directory, which the kernel answers from memory. One that stays idle
 // on a local disk is not polled until the kernel reports a change.
-import { readdir, stat, statfs } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { mapConcurrently } from '../base/concurrently.ts';
 import { timers } from '../base/timers.ts';
@@ -15,13 +15,9 @@ import type { StoreContext } from '../store-context.ts';
 import { IdleDirectories } from './idle-directories.ts';
 import type { LogDir } from './log-dir.ts';
 
-/** The types from statfs(2) of ext4, XFS, Btrfs, F2FS, ZFS, overlayfs and tmpfs. inotify misses the changes of other machines. */
-const LOCAL_FILE_SYSTEMS = new Set([
-  0xef53, 0x58465342, 0x9123683e, 0xf2f52010, 0x2fc12fc1, 0x794c7630, 0x01021994,
-]);
-
 interface LastCheck {
   readonly logEndOffset: number;
+  readonly device: number;
   readonly changedAtMs: number;
   /** Set once two checks have seen that time. File times are coarse, so a change can share it with the previous one. */
   readonly isSettled: boolean;
@@ -33,7 +29,6 @@ export class FileWatch {
   /** The directories with a check in flight. A volume that hangs must not delay the checks of the others. */
   readonly #busy = new Set<LogDir>();
   readonly #rounds = new WeakMap<LogDir, number>();
-  readonly #localDirs = new WeakMap<LogDir, boolean>();
   readonly #lastChecks = new WeakMap<PartitionLog, LastCheck>();
   readonly #changed = new WeakSet<object>();
   readonly #idle = new IdleDirectories((log) => this.#changed.add(log));
@@ -75,25 +70,31 @@ export class FileWatch {
     await fence.check();
     // On a shared volume, other nodes move the files, and each epoch has a fence of its own.
     if (fence.error !== undefined || volume !== undefined) return;
-    const logs = this.#logs();
-    this.#idle.keepOnly(new Set(logs));
-    const rounds = Math.ceil(logs.length / FILE_WATCH_IDLE_LOGS_MAX);
-    // One watched log is polled too, because a rename further up or a mount causes no event.
-    const hasTurn = (log: PartitionLog, index: number) =>
-      this.#idle.has(log) ? index === round % logs.length : index % rounds === round % rounds;
+    await this.#idle.checkMounts();
+    const allLogs = this.#logs();
+    this.#idle.keepOnly(new Set(allLogs.filter((log) => log.isOpen && log.failed === undefined)));
+    const logs = allLogs.filter((log) => logDirs.containing(log.directory) === dir);
+    // A pool volume may be unmounted, which its own check handles.
+    if (logs.length === 0 || !(await this.#isOnline(dir.config.name))) return;
+    const watched = logs.filter((log) => this.#idle.has(log));
+    if (watched.length > 0) await this.#verifyWatch(watched[round % watched.length]!);
+    const rounds = Math.ceil(allLogs.length / FILE_WATCH_IDLE_LOGS_MAX);
     const due = logs.filter(
       (log, index) =>
-        (hasTurn(log, index) ||
-          this.#changed.has(log) ||
-          this.#lastChecks.get(log)?.logEndOffset !== log.logEndOffset) &&
-        logDirs.containing(log.directory) === dir,
+        (index % rounds === round % rounds && !this.#idle.has(log)) ||
+        this.#changed.has(log) ||
+        this.#lastChecks.get(log)?.logEndOffset !== log.logEndOffset,
     );
-    // A pool volume may be unmounted, which its own check handles.
-    if (due.length === 0 || !(await this.#isOnline(dir.config.name))) return;
     // Reads and writes report I/O errors. The next round checks the log again.
     await mapConcurrently(due, FILE_WATCH_CHECKS_MAX, (log) =>
-      this.#checkLog(log, dir).catch(() => this.#idle.delete(log)),
+      this.#checkLog(log).catch(() => this.#idle.delete(log)),
     );
+  }
+
+  /** A rename further up or a full event queue hides changes. If this log has such a change, all are polled again. */
+  async #verifyWatch(log: PartitionLog): Promise<void> {
+    const changedAtMs = (await stat(log.directory).catch(() => undefined))?.ctimeMs;
+    if (this.#idle.has(log) && changedAtMs !== this.#lastChecks.get(log)?.changedAtMs) this.#idle.clear();
   }
 
   #isOnline(name: string): Promise<boolean> {
@@ -103,33 +104,20 @@ export class FileWatch {
     );
   }
 
-  async #checkLog(log: PartitionLog, dir: LogDir): Promise<void> {
+  async #checkLog(log: PartitionLog): Promise<void> {
     this.#changed.delete(log);
     if (!log.isOpen || log.failed !== undefined) return;
     const { directory, logEndOffset } = log;
     const last = this.#lastChecks.get(log);
     // The watch begins before the stat, so that no change falls between them.
-    if (last?.isSettled && last.logEndOffset === logEndOffset && (await this.#isLocal(dir, directory)))
-      this.#idle.add(log);
-    const changedAtMs = (await stat(directory).catch(ignoreMissing))?.ctimeMs;
-    if (changedAtMs === undefined) {
-      // A directory further up may be gone, of which the other logs hear nothing.
-      this.#idle.keepOnly(new Set());
-      return this.#fail(log, `${directory} was removed`);
-    }
+    if (last?.isSettled && last.logEndOffset === logEndOffset) await this.#idle.add(log, last.device);
+    const status = await stat(directory).catch(ignoreMissing);
+    if (status === undefined) return this.#fail(log, `${directory} was removed`);
+    const { ctimeMs: changedAtMs, dev: device } = status;
     const isSettled = last?.changedAtMs === changedAtMs;
     if (!isSettled) this.#idle.delete(log);
     if ((isSettled && last.isSettled) || (await this.#checkSegments(log)))
-      this.#lastChecks.set(log, { logEndOffset, changedAtMs, isSettled });
-  }
-
-  async #isLocal(dir: LogDir, path: string): Promise<boolean> {
-    if (process.platform !== 'linux') return false;
-    if (!this.#localDirs.has(dir)) {
-      const type = (await statfs(path).catch(() => undefined))?.type;
-      if (type !== undefined) this.#localDirs.set(dir, LOCAL_FILE_SYSTEMS.has(type));
-    }
-    return this.#localDirs.get(dir) === true;
+      this.#lastChecks.set(log, { logEndOffset, device, changedAtMs, isSettled });
   }
 
   /** Returns false if the check must be repeated. */

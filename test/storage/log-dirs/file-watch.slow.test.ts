@@ -1,7 +1,8 @@
+import callbackFs from 'node:fs';
 import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { afterEach, describe, expect, it, vi } from 'vitest';
 import { PinnedDirectory } from '../../../storage/files/pinned-directory.ts';
 import { FileWatch } from '../../../storage/log-dirs/file-watch.ts';
 import { PARTITIONS, Site } from '../../end-to-end/data-directory/site.ts';
@@ -38,38 +39,89 @@ it('raises no alarm during rolls, retention, compaction and compression', async 
   expect(logs.filter((log) => log.failed || log.losses.mayHaveDamage).map(({ name }) => name)).toEqual([]);
 });
 
-it.runIf(process.platform === 'linux').each([
-  ["a partition's directory", '.'],
-  ["a topic's directory", '..'],
-])('polls one of many idle logs, and still notices that %s was moved (Linux only)', (_name, moved) =>
-  withDirectory(async (root) => {
-    const { store } = await openStore({ directory: join(root, 'data') });
-    const logs = await Promise.all(
-      Array.from({ length: 20 }, (_, at) =>
-        store.openPartition({ ...PARTITION, partition: at, logId: PARTITION.logId + at }),
-      ),
-    );
-    const watch = new FileWatch(store.context, () => logs);
-    const stat = vi.spyOn(fs, 'stat');
+describe.runIf(process.platform === 'linux')('idle logs (Linux only)', () => {
+  afterEach(() => {
+    vi.restoreAllMocks();
     syncBuiltinESMExports();
-    onTestFinished(() => {
-      watch.stop();
-      stat.mockRestore();
-      syncBuiltinESMExports();
+  });
+
+  /** `check` returns the number of logs that it polled. */
+  const withIdleLogs = (run) =>
+    withDirectory(async (root) => {
+      const { store } = await openStore({ directory: join(root, 'data') });
+      const logs = await Promise.all(
+        Array.from({ length: 20 }, (_, at) =>
+          store.openPartition({ ...PARTITION, partition: at, logId: PARTITION.logId + at }),
+        ),
+      );
+      const watch = new FileWatch(store.context, () => logs);
+      const checkNow = watch.check.bind(watch);
+      // Timers must add no checks.
+      vi.spyOn(FileWatch.prototype, 'check').mockResolvedValue();
+      const stat = vi.spyOn(fs, 'stat');
+      const check = async () => {
+        syncBuiltinESMExports();
+        stat.mockClear();
+        await checkNow();
+        return logs.filter(({ directory }) => stat.mock.calls.some(([path]) => path === directory)).length;
+      };
+      try {
+        await run({ logs, check, away: join(root, 'away') });
+      } finally {
+        watch.stop();
+        await store.close();
+      }
     });
-    const polledLogs = async () => {
-      stat.mockClear();
-      await watch.check();
-      return logs.filter(({ directory }) => stat.mock.calls.some(([path]) => path === directory)).length;
-    };
-    expect(await polledLogs()).toBe(20);
-    await expect.poll(polledLogs).toBe(1);
-    await fs.rename(join(logs[0]!.directory, moved), join(root, 'away'));
-    await watch.check();
-    expect(logs[0]!.failed?.message).toContain('was removed');
-    await store.close();
-  }),
-);
+
+  it.each([
+    ['.', 1],
+    ['..', 20],
+    ['../..', 20],
+  ])('fail at the next check when their directory "%s" is moved', (moved, failedCount) =>
+    withIdleLogs(async ({ logs, check, away }) => {
+      await expect.poll(check).toBe(1);
+      await fs.rename(join(logs[0].directory, moved), away);
+      await check();
+      expect(logs.filter(({ failed }) => failed?.message.includes('was removed'))).toHaveLength(failedCount);
+    }),
+  );
+
+  it('are all polled after changes whose events were lost', () =>
+    withIdleLogs(async ({ logs, check, away }) => {
+      const { watch } = callbackFs;
+      vi.spyOn(callbackFs, 'watch').mockImplementation((path) => watch(path));
+      await expect.poll(check).toBe(1);
+      await fs.rename(join(logs[0].directory, '..'), away);
+      expect(await check()).toBe(20);
+    }));
+
+  it('are all polled once after a mount', () =>
+    withIdleLogs(async ({ check }) => {
+      await expect.poll(check).toBe(1);
+      const { readFile } = fs;
+      vi.spyOn(fs, 'readFile').mockImplementation(async (path, options) =>
+        path === '/proc/self/mountinfo' ? 'other mounts' : readFile(path, options),
+      );
+      expect([await check(), await check()]).toEqual([20, 1]);
+    }));
+
+  const onNfs = () =>
+    vi.spyOn(fs, 'statfs').mockResolvedValue({ ...callbackFs.statfsSync('.'), type: 0x6969 });
+  const atWatchLimit = () =>
+    vi.spyOn(callbackFs, 'watch').mockImplementation(() => {
+      throw new Error('ENOSPC');
+    });
+
+  it.each([
+    ['on NFS', onNfs],
+    ["at the kernel's limit of watches", atWatchLimit],
+  ])('are always polled %s', (_name, mock) =>
+    withIdleLogs(async ({ check }) => {
+      mock();
+      for (let round = 0; round < 6; round++) expect(await check()).toBe(20);
+    }),
+  );
+});
 
 it('checks the data directory while a pool volume hangs', () =>
   withDirectory(async (root) => {
