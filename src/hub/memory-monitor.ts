@@ -8,8 +8,11 @@ import { outputBytesPerCheck, SocketShedder } from './socket-shedder.ts';
 export const MEMORY_CHECK_MS = 250;
 /** Memory is tight when the kernel counts this share of the limit, whichever thread or library holds it. */
 const TIGHT_SHARE = 0.85;
-/** Freed pages can keep memory tight for good, so only this much further growth causes another collection. */
+/** Freed pages can keep memory tight for good, so the next collection waits for this much further growth. */
 const TIGHT_LEVEL_STEP = 0.02;
+/** Without growth, it waits as long as memory has been tight, within these bounds. An idle hub may not collect by itself. */
+const TIGHT_REVIEW_MIN_MS = 30_000;
+const TIGHT_REVIEW_MAX_MS = 600_000;
 const RESIDENT_SHARE_MAX = 0.9;
 /**
  * Above 80% of the old generation, V8 ends a process whose collections free too little. A hub that is short of memory must
@@ -53,6 +56,8 @@ export class MemoryMonitor implements Service {
   #cgroup: CgroupUse | undefined;
   #timer: Timer | undefined;
   #reclaimAtTightLevel = 1;
+  #tightSinceMs = 0;
+  #reviewAtMs = Number.POSITIVE_INFINITY;
   #pauseEndMs = Number.NEGATIVE_INFINITY;
 
   /** @param process undefined in an embedded hub, whose process belongs to the application */
@@ -97,7 +102,8 @@ export class MemoryMonitor implements Service {
       this.#checkSockets();
       const use = process.measure();
       const tightLevel = this.#tightLevelOf(use);
-      if (this.#isCollectionDue(use, tightLevel)) this.#reclaim(process);
+      if (this.#hub.clock.monotonic() >= this.#reviewAtMs) this.#review(process);
+      else if (this.#isCollectionDue(use, tightLevel)) this.#reclaim(process);
       else this.#updateTightness(use, tightLevel);
       this.#schedule(process);
     });
@@ -110,7 +116,14 @@ export class MemoryMonitor implements Service {
     return this.#levelOf(use) >= (isPaused ? URGENT_LEVEL : 1);
   }
 
-  #reclaim(process: ProcessMemory): void {
+  /** Memory stays tight only if it is still above the threshold without garbage and caches. */
+  #review(process: ProcessMemory): void {
+    const nowMs = this.#hub.clock.monotonic();
+    this.#reviewAtMs = nowMs + Math.min(nowMs - this.#tightSinceMs, TIGHT_REVIEW_MAX_MS);
+    this.#reclaim(process, 1);
+  }
+
+  #reclaim(process: ProcessMemory, tightEndLevel = RECOVERY_LEVEL): void {
     const { clock, log, memory } = this.#hub;
     const { pressure } = memory;
     const wasShort = pressure.isShort;
@@ -125,7 +138,7 @@ export class MemoryMonitor implements Service {
     pressure.isShort = this.#levelOf(use) >= (wasShort ? RECOVERY_LEVEL : 1);
     const tightLevel = this.#tightLevelOf(use);
     this.#reclaimAtTightLevel = Math.max(1, tightLevel + TIGHT_LEVEL_STEP);
-    this.#updateTightness(use, tightLevel);
+    this.#updateTightness(use, tightLevel, tightEndLevel);
     this.#hub.keepElsewhere(-this.#limitBytes);
     if (pressure.isShort && !wasShort)
       log.warn('memory-short', { ...use, limitBytes: this.#limitBytes, cgroup: this.#cgroup });
@@ -134,12 +147,14 @@ export class MemoryMonitor implements Service {
     this.#pauseEndMs = endMs + Math.max(COLLECTION_PAUSE_MIN_MS, COLLECTION_PAUSE_FACTOR * (endMs - startMs));
   }
 
-  #updateTightness(use: MemoryUse, level: number): void {
-    const { log, memory } = this.#hub;
+  #updateTightness(use: MemoryUse, level: number, endLevel = RECOVERY_LEVEL): void {
+    const { clock, log, memory } = this.#hub;
     const { pressure } = memory;
-    const isTight = pressure.isShort || level >= (pressure.isTight ? RECOVERY_LEVEL : 1);
+    const isTight = pressure.isShort || level >= (pressure.isTight ? endLevel : 1);
     if (isTight === pressure.isTight) return;
     pressure.isTight = isTight;
+    this.#tightSinceMs = clock.monotonic();
+    this.#reviewAtMs = isTight ? this.#tightSinceMs + TIGHT_REVIEW_MIN_MS : Number.POSITIVE_INFINITY;
     this.#hub.keepElsewhere(isTight ? this.#limitBytes : -this.#limitBytes);
     if (!isTight) this.#reclaimAtTightLevel = 1;
     else if (!pressure.isShort)

@@ -31,10 +31,12 @@ it('refuses new state and connections, serves existing state, and recovers', asy
   };
   const problems = async () =>
     JSON.stringify(await http('GET', 'problems')).match(
-      /memory-short|publishes-waiting|connections-refused/g,
+      /memory-short|memory-tight|publishes-waiting|connections-refused/g,
     );
   const retain = (name: string) =>
     device.send(publishPacket(`status/${name}`, { qos: 1, messageId: 1, retain: true, payload: 'on' }));
+  pressure.isTight = true;
+  expect(await problems()).toEqual(['memory-tight']);
   retain('old');
   await device.expect('puback');
   await use('old');
@@ -58,6 +60,7 @@ it('refuses new state and connections, serves existing state, and recovers', asy
   expect(await problems()).toEqual(['memory-short', 'publishes-waiting', 'connections-refused']);
 
   pressure.isShort = false;
+  pressure.isTight = false;
   expect(await device.expect('puback')).toMatchObject({ reasonCode: 0 });
   expect(await use('new')).toEqual([0, 0]);
   await connect('admitted');

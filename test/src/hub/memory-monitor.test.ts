@@ -85,14 +85,24 @@ it.each([
   expect([pressure.isTight, pressure.isShort, state.collections]).toEqual([isTight, false, Number(isTight)]);
 });
 
-it('warns once of tight memory, and collects again only if the process grows', async () => {
+it('warns once of tight memory, and collects again if the process grows', async () => {
   const { clock, log, use, pressure, state } = await check({ residentBytes: 860 });
-  clock.advance(60_000);
+  clock.advance(10_000);
   expect([state.collections, state.chargedBytes]).toEqual([1, 1000]);
   use.residentBytes = 890;
-  clock.advance(60_000);
+  clock.advance(10_000);
   use.residentBytes = 800;
   clock.advance(MEMORY_CHECK_MS);
   expect([state.collections, state.chargedBytes, pressure.isTight]).toEqual([2, 0, false]);
   expect(log.events('warn')).toEqual(['memory-tight']);
+});
+
+it.each([
+  [840, false, 2],
+  [860, true, 6],
+])('reviews tight memory ever less often when it settles at %i', async (bytes, isTight, collections) => {
+  const { clock, use, pressure, state } = await check({ residentBytes: 900 });
+  use.residentBytes = bytes;
+  clock.advance(600_000);
+  expect([pressure.isTight, state.collections]).toEqual([isTight, collections]);
 });
