@@ -4,11 +4,11 @@ import { FairQueue } from '../../../storage/base/fair-queue.ts';
 import type { Owner } from '../../access/owners.ts';
 import type { AppendRejected, Published } from '../../port/index.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
-import { OpenExchanges } from '../limits/open-exchanges.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import { hasLoopMarker } from './old-bridges.ts';
+import { OpenExchanges } from './open-exchanges.ts';
 import type { PublishRejection } from './routes.ts';
 import {
   type Answer,

@@ -1,7 +1,7 @@
 // Inbound and outbound QoS 2 across reconnects and crashes.
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { SKIPPED_EXCHANGES_MAX } from '../../../../protocols/mqtt/limits/open-exchanges.ts';
 import { writePauseMs } from '../../../../protocols/mqtt/persistence/received-state.ts';
+import { SKIPPED_EXCHANGES_MAX } from '../../../../protocols/mqtt/publish/open-exchanges.ts';
 import { ReceivedPublishes } from '../../../../protocols/mqtt/standalone/received-publishes.ts';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
