@@ -499,11 +499,11 @@ function* failedLogins({ target, lastMinute }: CheckContext): Generator<Problem>
   );
 }
 
-function* deniedRequests({ target: { hub }, principal }: CheckContext): Generator<Problem> {
-  const mqtt = denialProblem(hub, principal, 'mqtt');
+async function* deniedRequests({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {
+  const mqtt = await denialProblem(hub, principal, 'mqtt');
   if (mqtt !== undefined)
     yield warning('mqtt-access-denied', mqtt.message, pageLink('devices', { id: mqtt.clientId! }));
-  const creation = denialProblem(hub, principal, 'other');
+  const creation = await denialProblem(hub, principal, 'other');
   if (creation !== undefined) yield warning('topic-creation-denied', creation.message, pageLink('topics'));
 }
 

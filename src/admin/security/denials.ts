@@ -1,9 +1,11 @@
 // Presents recent access denials.
 import type { Denial, Hub, Principal } from '../../../protocols/port/index.ts';
+import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 
 /** A subscription or a will is denied only once for each connection. A rule that allows it ends the problem at once. */
 const PROBLEM_MS = 60 * 60_000;
 const CLIENTS_COUNTED_MAX = 100;
+const DENIALS_PER_CLOCK_READING = 32;
 
 /** Hides the names that a deny rule keeps from the caller. */
 export function maySeeDenial({ rules }: Hub, caller: Principal, { kind, name }: Denial): boolean {
@@ -11,15 +13,18 @@ export function maySeeDenial({ rules }: Hub, caller: Principal, { kind, name }: 
 }
 
 /** Describes the newest denial that still applies: of MQTT clients, or of other clients that may not create a topic. */
-export function denialProblem(
+export async function denialProblem(
   hub: Hub,
   caller: Principal,
   source: 'mqtt' | 'other',
-): { readonly message: string; readonly clientId: string | undefined } | undefined {
+): Promise<{ readonly message: string; readonly clientId: string | undefined } | undefined> {
   const cutoffMs = hub.clock.now() - PROBLEM_MS;
   const clients = new Set<string>();
   let newest: Denial | undefined;
+  let examined = 0;
   for (const denial of hub.rules.denials()) {
+    // After a change of the rules, every remembered denial of the fleet is evaluated again.
+    if (++examined % DENIALS_PER_CLOCK_READING === 0 && !mayRun('queries')) await nextSlice('queries');
     const { user, clientId, operation, name, atMs, reason } = denial;
     if (reason === undefined || atMs < cutoffMs || (source === 'mqtt') !== (clientId !== undefined)) continue;
     if (operation === 'create' && hub.topics.get(name) !== undefined) continue;
