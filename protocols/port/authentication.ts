@@ -114,6 +114,8 @@ export interface UserAdmin {
     change: UserChange,
     mode: 'create' | 'update' | 'upsert',
   ): Promise<UserView | SecurityError>;
+  /** For an administrator. A mismatch does not count as a failed login. @internal */
+  matchesPassword(actor: Principal, name: string, password: string): Promise<boolean>;
   remove(actor: Principal, name: string): Promise<SecurityError | undefined>;
   /** Ends the connections, sessions and wills of a user without an entry: one of the login service, a JWT or a certificate. */
   removeExternal(actor: Principal, name: string): Promise<SecurityError | undefined>;

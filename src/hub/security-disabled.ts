@@ -53,6 +53,7 @@ export const SECURITY_DISABLED: Security = {
     isSettled: () => false,
     forgetDeletions: rejectChange,
     put: rejectChange,
+    matchesPassword: async () => false,
     remove: rejectChange,
     removeExternal: rejectChange,
     createToken: rejectChange,

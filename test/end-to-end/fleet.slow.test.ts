@@ -16,6 +16,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { TEST_IO_THREADS } from '../helpers/io-threads.ts';
 import { connectPacket, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { RawMqtt } from '../helpers/raw-mqtt.ts';
+import { TEST_ACTOR } from '../helpers/secure-hub.ts';
 
 const NOT_AUTHORIZED = 0x87;
 const TOPIC_NAME_INVALID = 0x90;
@@ -80,22 +81,30 @@ async function logIn(user: string, fields: Partial<IConnectPacket> = {}, version
   return Object.assign(client, { connack: await client.expect('connack') });
 }
 
-async function produce(username: string, topic: string, key: string, headers = {}): Promise<void> {
-  const producer = new Kafka({
+function kafka(username: string): Kafka {
+  return new Kafka({
     brokers: [`127.0.0.1:${portOf('kafka')}`],
     ssl: { ca: read('ca.pem') },
     sasl: { mechanism: 'plain', username, password: passwordOf(username) },
     logLevel: logLevel.NOTHING,
-  }).producer({ createPartitioner: Partitioners.DefaultPartitioner });
+  });
+}
+
+async function produce(username: string, topic: string, key: string, headers = {}): Promise<void> {
+  const producer = kafka(username).producer({ createPartitioner: Partitioners.DefaultPartitioner });
   await producer.connect();
   await producer
     .send({ topic, messages: [{ key, value: username, headers }] })
     .finally(() => producer.disconnect());
 }
 
-const http = (user: string, path: string) =>
+const http = (user: string, path: string, body?: object) =>
   fetch(`http://127.0.0.1:${portOf('local')}${path}`, {
-    headers: { authorization: `Basic ${btoa(`${user}:${passwordOf(user)}`)}` },
+    ...(body && { method: 'POST', body: JSON.stringify(body) }),
+    headers: {
+      'content-type': 'application/json',
+      authorization: `Basic ${btoa(`${user}:${passwordOf(user)}`)}`,
+    },
   });
 const problems = async () => (await (await http('admin', '/api/v1/problems')).json()).items;
 
@@ -140,6 +149,15 @@ describe('denials', () => {
     expect(await (await http('admin', '/metrics')).text()).toContain(
       '\npolylog_access_denied_mqtt_total 6\n',
     );
+
+    writeFileSync(pathOf('guest.password'), 'secret');
+    await broker.hub.users.put(TEST_ACTOR, 'guest', { password: 'secret', role: 'viewer' }, 'create');
+    await polylog('access deny guest read --mqtt old/#');
+    for (const path of ['problems', 'mqtt/devices/stray']) {
+      const text = await (await http('guest', `/api/v1/${path}`)).text();
+      expect(text).toContain('$share/team');
+      expect(text).not.toMatch(/old\/(?:temp|set)/);
+    }
 
     await polylog('access allow stray read,write --mqtt old/#');
     await polylog('access allow stray read --group $share/team');
@@ -229,6 +247,48 @@ describe('one device', () => {
     });
   });
 
+  test('gets nothing over Kafka, and writes only its own topics over HTTP', async () => {
+    await polylog('devices add meter');
+    const admin = kafka('meter').admin();
+    await admin.connect();
+    onTestFinished(() => admin.disconnect());
+    expect(await admin.listTopics()).toEqual([]);
+    await expect(admin.fetchTopicOffsets('commands')).rejects.toThrow(/Not authorized/);
+    const backend = await logIn('backend');
+    await subscribe(backend, 'readings/meter', 'readings/other');
+    const post = (path: string, body: object) => http('meter', `/api/v1/${path}`, body);
+    for (const [path, body] of [
+      ['mqtt/publish', { topic: 'readings/other', payload: 'x' }],
+      ['topics/readings/records', { records: [{ key: 'readings/other', value: 'x' }] }],
+      ['users', { name: 'other', password: 'x', retry: true }],
+    ] as const)
+      expect((await post(path, body)).status, path).toBe(403);
+    const userProperties = [{ name: 'mqtt.topic', value: 'readings/other' }];
+    expect((await post('mqtt/publish', { topic: 'readings/meter', payload: 'x', userProperties })).ok).toBe(
+      true,
+    );
+    expect(await backend.expect('publish')).toMatchObject({ topic: 'readings/meter' });
+  });
+
+  test.each([
+    ['a.b', 'a_b'],
+    ['AA:01', 'aa:01'],
+    ['tür@1', 'tur@1'],
+  ])('named %s is separate from %s', async (name, other) => {
+    await polylog(`devices add ${name} ${other}`);
+    const device = await logIn(name);
+    expect(await subscribe(device, `commands/${name}`, `commands/${other}`, '#')).toEqual([
+      1,
+      NOT_AUTHORIZED,
+      1,
+    ]);
+    expect(await publish(device, `readings/${name}`)).toBeLessThan(0x80);
+    expect(await publish(device, `readings/${other}`)).toBe(NOT_AUTHORIZED);
+    expect((await logIn(name, { clientId: other })).connack.reasonCode).toBe(NOT_AUTHORIZED);
+    for (const target of [other, name]) await produce('backend', 'commands', `commands/${target}`);
+    expect(await device.expect('publish')).toMatchObject({ topic: `commands/${name}` });
+  });
+
   test("cannot take another's client ID, connection or session", async () => {
     await polylog('devices add door door-1');
     const expectRefusals = async () => {
@@ -291,11 +351,51 @@ describe('devices add', () => {
     expect(existsSync(pathOf('devices.csv.pending'))).toBe(false);
   });
 
+  /** Fails a run before it creates its user. Returns a function that stores that request after all. */
+  async function interrupt(name: string): Promise<() => Promise<unknown>> {
+    const { users } = broker.hub;
+    const spy = vi.spyOn(users, 'put').mockResolvedValue({ error: 'storage', message: 'Timed out.' });
+    const { code } = await polylog(`devices add ${name}`);
+    const request = spy.mock.calls[0]!;
+    spy.mockRestore();
+    expect(code).toBe(1);
+    return () => users.put(...request);
+  }
+
+  test('lists no password of an interrupted run if another station has added the device', async () => {
+    await interrupt('moved');
+    await polylog('devices add moved --out station-2.csv');
+    expect(await polylog('devices add moved')).toEqual({
+      code: 1,
+      output: expect.stringContaining('skipped moved'),
+    });
+    expect(read('devices.csv')).not.toContain('moved');
+    expect(existsSync(pathOf('devices.csv.pending'))).toBe(false);
+  });
+
+  test("loses no password if the hub stores an interrupted run's request late", async () => {
+    const store = await interrupt('00:1a:2b');
+    expect(statSync(pathOf('devices.csv.pending')).mode & 0o777).toBe(0o600);
+    await polylog('devices add meanwhile');
+    const { users } = broker.hub;
+    expect(users.get('00:1a:2b')).toBeUndefined();
+    // The next run's listing does not have the user yet.
+    const listing = users.list();
+    const spy = vi.spyOn(users, 'list').mockReturnValueOnce(listing);
+    onTestFinished(() => spy.mockRestore());
+    await store();
+    expect((await polylog('devices add 00:1a:2b')).code).toBe(0);
+    expect((await logIn('00:1a:2b')).connack.reasonCode).toBe(0);
+  });
+
   test('leaves other users alone, and restores a deleted one only on request', async () => {
     await polylog('devices add stolen');
     await polylog('users delete stolen');
     const written = read('devices.csv');
-    expect((await polylog('devices add stolen backend')).output).toContain('Skipped: 2.');
+    expect(await polylog('devices add stolen admin')).toEqual({
+      code: 1,
+      output: expect.stringContaining('Skipped: 2.'),
+    });
     expect(broker.hub.users.get('stolen')).toBeUndefined();
     await polylog('devices add stolen --restore');
     expect((await logIn('stolen')).connack.reasonCode).toBe(0);
@@ -307,6 +407,11 @@ describe('devices add', () => {
     writeFileSync(pathOf('busy.csv.lock'), `${process.pid}`);
     for (const rest of [
       'a/b',
+      '+',
+      '#',
+      'a*',
+      '{user}',
+      '$SYS',
       'order.csv',
       '--out order.csv',
       '--out busy.csv',

@@ -55,7 +55,13 @@ const changeSchema = z
   .meta({ id: 'UserChange', description: 'Absent fields keep their value.' });
 
 const newUserSchema = z
-  .strictObject({ name, ...changeSchema.shape })
+  .strictObject({
+    name,
+    ...changeSchema.shape,
+    retry: z.boolean().exactOptional().meta({
+      description: 'With true, a user that already has this `password` and role counts as created.',
+    }),
+  })
   .meta({ id: 'NewUser', description: 'A user to create.' });
 
 const userPage = pageSchema(userSchema, 'UserPage', 'A page of users, by name.');
@@ -98,9 +104,16 @@ export function userRoutes(server: HttpServer, { hub }: AdminTarget): void {
       body: newUserSchema,
       response: { 201: userSchema, ...errorResponses },
     },
-    handler: async ({ principal, body: { name: userName, ...change } }, reply) => {
-      const user = requireSuccess(await hub.users.put(principal, userName, change, 'create'));
-      return reply.code(201).send(userItem(user));
+    handler: async ({ principal, body: { name: userName, retry, ...change } }, reply) => {
+      const result = await hub.users.put(principal, userName, change, 'create');
+      const isRepeat =
+        retry === true &&
+        'error' in result &&
+        result.error === 'exists' &&
+        change.password !== undefined &&
+        requireUser(userName).role === (change.role ?? null) &&
+        (await hub.users.matchesPassword(principal, userName, change.password));
+      return reply.code(201).send(isRepeat ? requireUser(userName) : userItem(requireSuccess(result)));
     },
   });
 

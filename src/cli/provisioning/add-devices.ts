@@ -47,34 +47,44 @@ export async function addDevices(
     const earlierRows = await file.read();
     const earlier = byName(earlierRows);
     const pending = byName((await file.readPending()).filter(({ username }) => !earlier.has(username)));
-    // A device that an interrupted run did not reach is added only if it is named again.
-    for (const name of pending.keys()) if (!users.has(name) && !names.has(name)) pending.delete(name);
+    const interrupted = new Set(pending.keys());
 
     const missing = [...names].filter((name) => !users.has(name));
     for (const name of missing)
       if (!earlier.has(name) && !pending.has(name)) pending.set(name, newRow(name, endpoint, file.path));
     // A user may have been deleted because its device was stolen.
-    const deleted = new Set(options.restore ? [] : missing.filter((name) => earlier.has(name)));
-    const rowOf = (name: string): DeviceRow | [] =>
-      deleted.has(name) ? [] : (earlier.get(name) ?? pending.get(name) ?? []);
-    const additions = missing.flatMap(rowOf);
+    const deleted = missing.flatMap((name) => earlier.get(name) ?? []);
+    // A device that an interrupted run did not reach is added only if it is named again. Its row stays pending, because
+    // the hub may still store that run's request.
+    const isDue = ({ username }: DeviceRow): boolean => names.has(username) || users.has(username);
+    const pendingRows = [...pending.values()];
+    const due = pendingRows.filter(isDue);
 
-    if (pending.size > 0) await file.writePending([...pending.values()]);
-    const taken = await createUsers(admin, additions, io);
-    for (const name of taken) pending.delete(name);
-    if (pending.size > 0) await file.write([...earlierRows, ...pending.values()]);
-    await file.clearPending();
+    await file.writePending(pendingRows);
+    const created = await createUsers(admin, options.restore ? [...due, ...deleted] : due, interrupted, io);
+    const allRows = [...earlierRows, ...due.filter(({ username }) => created.has(username))];
+    if (allRows.length > earlierRows.length) await file.write(allRows);
+    await file.writePending(pendingRows.filter((row) => !isDue(row)));
 
-    const foreign = [...names].filter((name) => !earlier.has(name) && !pending.has(name));
+    const stored = byName(allRows);
+    const foreign = [...names].filter((name) => !stored.has(name));
     warnOfSkipped(io, foreign, `The user exists, and its password is not in ${options.out}`);
     warnOfSkipped(
       io,
-      [...deleted],
+      deleted.map(({ username }) => username).filter((name) => !created.has(name)),
       `The user is in ${options.out}, but not in the hub. For a new password, remove its row; for the same one, use --restore`,
     );
-    const rows = [...names].flatMap(rowOf);
-    await printResult(rows, { requested: names.size, added: additions.length - taken.length }, options, io);
+    const rows = [...names]
+      .filter((name) => users.has(name) || created.has(name))
+      .flatMap((name) => stored.get(name) ?? []);
+    const added = rows.filter(({ username }) => created.has(username)).length;
+    await printResult(rows, { requested: names.size, added }, options, io);
     if (rows[0] !== undefined) await warnOfMissingRules(admin, rows[0].username, io);
+    // A production line must not flash a device that has no settings.
+    if (rows.length < names.size)
+      throw new CommandError(
+        `Skipped ${names.size - rows.length} of ${names.size} devices; see the warnings.`,
+      );
   } finally {
     await file.close();
   }
@@ -121,10 +131,18 @@ function newRow(name: string, { host, port, caFile }: Endpoint, outputFile: stri
   };
 }
 
-/** Returns the names that another caller has created in the meantime. */
-async function createUsers(admin: AdminClient, rows: readonly DeviceRow[], io: CliIo): Promise<string[]> {
+/**
+ * Returns the names whose users now have the row's password. Another caller has created the others.
+ * @param interrupted the names that an earlier run may have created
+ */
+async function createUsers(
+  admin: AdminClient,
+  rows: readonly DeviceRow[],
+  interrupted: ReadonlySet<string>,
+  io: CliIo,
+): Promise<Set<string>> {
   const progress = new Progress(io);
-  const taken: string[] = [];
+  const created = new Set<string>();
   let done = 0;
   let failure: CommandError | undefined;
   const status = (): string => `${done} of ${rows.length} devices`;
@@ -132,18 +150,22 @@ async function createUsers(admin: AdminClient, rows: readonly DeviceRow[], io: C
   await mapConcurrently(rows, CONCURRENCY, async ({ username: name, password }) => {
     if (failure !== undefined) return;
     try {
-      await admin.request('POST', USERS_PATH, { body: { name, password } });
+      await admin.request('POST', USERS_PATH, {
+        body: { name, password, ...(interrupted.has(name) && { retry: true }) },
+      });
+      created.add(name);
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
-      if (error.code === 'exists') taken.push(name);
-      else failure ??= error;
-      return;
+      if (error.code !== 'exists' && error.code !== 'declared') {
+        failure ??= error;
+        return;
+      }
     }
     done++;
     progress.update(status);
     if (io.progress === undefined && done % DEVICES_PER_PROGRESS_LINE === 0) io.err(`${status()}\n`);
   }).finally(() => progress.end());
-  if (failure === undefined) return taken;
+  if (failure === undefined) return created;
   throw new CommandError(
     `${failure.message}\nStopped after ${status()}. Run the same command again to continue.`,
     failure.exitCode,

@@ -58,15 +58,12 @@ export class DeviceFile {
   }
 
   writePending(rows: readonly DeviceRow[]): Promise<void> {
-    return this.#write(`${this.path}.pending`, rows);
+    const file = `${this.path}.pending`;
+    return rows.length === 0 ? rm(file, { force: true }) : this.#write(file, rows);
   }
 
   write(rows: readonly DeviceRow[]): Promise<void> {
     return this.#write(this.path, rows);
-  }
-
-  clearPending(): Promise<void> {
-    return rm(`${this.path}.pending`, { force: true });
   }
 
   close(): Promise<void> {

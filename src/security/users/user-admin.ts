@@ -14,7 +14,7 @@ import type { StoredMap } from '../stored-map.ts';
 import { isScram } from './credentials.ts';
 import type { User, UserDirectory } from './directory.ts';
 import type { UserGenerations } from './generations.ts';
-import { hashPassword, hashToken } from './hashing.ts';
+import { hashPassword, hashToken, verifyPassword } from './hashing.ts';
 import type { LoginQueue } from './login-queue.ts';
 import type { StoredToken, StoredUser } from './stored-user.ts';
 import { changeProblem, mergeScram } from './user-change.ts';
@@ -108,6 +108,15 @@ export class HubUserAdmin implements UserAdmin {
       passwordChanged: (newHash ?? scram) !== undefined,
     });
     return this.get(name) ?? notFound(name);
+  }
+
+  async matchesPassword(actor: Principal, name: string, password: string): Promise<boolean> {
+    const { directory, queue } = this.#parts;
+    const credential = directory.users.get(name)?.credentials[0];
+    if (credential === undefined) return false;
+    return queue.hash(actor.remoteAddress, async () =>
+      verifyPassword(Buffer.from(password), await credential.hash()),
+    );
   }
 
   async remove(actor: Principal, name: string): Promise<SecurityError | undefined> {

@@ -18,6 +18,7 @@ test.each([
   ['serial\na\n3.5E+14\n', 'f:3:'],
   ['site,id\n"a\nb",c\nd,\n', 'f:4:'],
   ['a\n"b\nc\n', 'f:2:'],
+  ['backend-1\n', 'client IDs'],
   ['ANONYMOUS\n', 'reserved'],
   ['serial\n', 'no device names'],
 ])('refuses %j', (text, message) => {
