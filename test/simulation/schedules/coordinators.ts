@@ -49,8 +49,13 @@ const delayMarker =
     const { client, target, producer } = await beginTransaction(world);
     await producer.send(target, { value: 'committed' });
     const release = holdNextCall(world, 2, 'request');
-    await producer.end(true);
+    const { peers } = world.node(2).process!.member.hub.cluster.multiNode!;
+    const intercept = peers.request;
+    // The commit waits for the marker's retry, which must follow the election.
+    const commit = producer.end(true);
+    while (peers.request === intercept) await world.clock.sleep(1);
     if (retryLeader !== 1) elect(world, target, retryLeader);
+    await commit;
     await producer.add([target]);
     if (retryLeader !== 1) elect(world, target, 1);
     await producer.send(target, { value: 'aborted' });
