@@ -13,6 +13,11 @@ export class FairIndex {
     return this.#size;
   }
 
+  hasOwner(accepts: (ownerHash: number) => boolean): boolean {
+    for (const owner of this.#byOwner.keys()) if (accepts(owner)) return true;
+    return false;
+  }
+
   /** An entry that is already present moves to `dueMs`. */
   add(entry: Entry, dueMs = entry.dueMs): void {
     let index = this.#byOwner.get(entry.ownerHash);
@@ -29,11 +34,12 @@ export class FairIndex {
   }
 
   /** Removes entries up to the limits, in equal shares, and returns them in order. The first may exceed `bytesMax`. */
-  take(countMax: number, bytesMax: number): Entry[] {
+  take(countMax: number, bytesMax: number, accepts?: (ownerHash: number) => boolean): Entry[] {
     const entries: Entry[] = [];
     let bytes = 0;
     // An owner that has more goes to the end, where this loop reaches it again.
     for (const [owner, index] of this.#byOwner) {
+      if (accepts?.(owner) === false) continue;
       const bytesLeft = bytesMax - bytes;
       if (entries.length === countMax || (entries.length > 0 && index.first!.bytes > bytesLeft)) break;
       const ownerCount = this.#byOwner.size;

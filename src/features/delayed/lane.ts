@@ -8,6 +8,7 @@ import type {
   DelayTarget,
   Partition,
   Published,
+  Timer,
   ValueVerdict,
 } from '../../../protocols/port/index.ts';
 import { delay } from '../../../storage/base/timeout.ts';
@@ -29,7 +30,7 @@ const TOPIC_DELETED: DelayRefusal = {
   message: 'The topic was deleted during the append.',
 };
 
-type Address = Pick<Intent, 'topicId' | 'partition'>;
+export type Address = Pick<Intent, 'topicId' | 'partition'>;
 type Drop = readonly [LoadedMessage, DelayRefusal];
 type Verdicts = ReadonlyMap<LoadedMessage, ValueVerdict>;
 
@@ -45,6 +46,8 @@ const NO_OUTCOME: Outcome = { delivered: [], drops: [], atMs: 0 };
 interface LaneEvents {
   /** The message no longer belongs to this partition. */
   onMoved(entry: Entry): void;
+  /** `isBusy` has become false. */
+  onFree(): void;
   onIdle(): void;
 }
 
@@ -63,6 +66,8 @@ export class Lane implements Participant {
   #nextOrder: OrderedAppend | undefined;
   #order: OrderedAppend | undefined;
   #isLate = false;
+  /** Set while an append is pending and not yet late. */
+  #appendTimer: Timer | undefined;
   #isRunning = false;
   #isDraining = false;
 
@@ -75,6 +80,11 @@ export class Lane implements Participant {
   /** Whether other lanes may wait for this one's next messages. */
   get isPrompt(): boolean {
     return this.error === undefined && !this.#isLate && this.#queue.size === 0;
+  }
+
+  /** Whether an ordered append would have to wait for this lane's partition. */
+  get isBusy(): boolean {
+    return this.#appendTimer !== undefined && this.isPrompt;
   }
 
   onLate(): void {
@@ -251,25 +261,32 @@ export class Lane implements Participant {
         failure = error;
       }
     };
-    let startedAtMs = 0;
     const results = await new Promise<(Published | AppendRejected)[]>((resolve) => {
-      const finish = (): void => {
+      const finish = (): Promise<unknown> => {
         const written = Promise.all(writes);
         barrier.track(partition, written);
-        startedAtMs = hub.clock.monotonic();
+        this.#appendTimer = hub.clock.setTimer(LANE_WAIT_MS, () => this.#endAppendWait(true));
         resolve(written);
+        return written.catch(() => {});
       };
       const steps = messages.map((loaded) => ({ entry: loaded.entry, append: () => append(loaded) }));
       if (this.#order?.offer(this, { partition, steps, finish })) return;
       for (const loaded of messages) append(loaded);
-      finish();
-    });
-    if (hub.clock.monotonic() - startedAtMs < LANE_WAIT_MS) this.#isLate = false;
+      void finish();
+    }).finally(() => this.#endAppendWait(false));
     if (failure !== undefined) throw failure;
     for (const result of results) if (result.refused !== undefined) throw new Error(result.message);
     const atMs = hub.clock.now();
     if (drops.length > 0) await Promise.all(drops.map(([, { kept }]) => kept));
     return { delivered: appended, drops, atMs };
+  }
+
+  #endAppendWait(isLate: boolean): void {
+    if (this.#appendTimer === undefined) return;
+    this.#appendTimer.cancel();
+    this.#appendTimer = undefined;
+    this.#isLate = isLate;
+    this.#events.onFree();
   }
 
   async #settle(): Promise<void> {

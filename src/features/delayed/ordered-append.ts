@@ -17,8 +17,8 @@ export interface Participant {
 export interface PreparedAppends {
   readonly partition: Partition;
   readonly steps: readonly { readonly entry: Entry; append(): void }[];
-  /** Called in the tick of the appends, after the last. */
-  finish(): void;
+  /** Called in the tick of the appends, after the last. Resolves when they have ended. */
+  finish(): Promise<unknown>;
 }
 
 export class OrderedAppend {
@@ -38,6 +38,10 @@ export class OrderedAppend {
     });
     if (this.#awaited.size === 0) this.#onDone();
     else this.#startTimer();
+  }
+
+  get isDone(): boolean {
+    return this.#awaited.size === 0;
   }
 
   awaits(lane: Participant): boolean {
@@ -75,17 +79,25 @@ export class OrderedAppend {
     const prepared = this.#prepared.splice(0);
     const steps = prepared.flatMap(({ partition, steps }) =>
       steps.map(({ entry, append }) => {
-        const { sequence, instance } = entry;
-        return { dueMs: term.times.dueMsOf(entry), sequence, instance, partition, append };
+        const { sequence, instance, ownerHash } = entry;
+        return { dueMs: term.times.dueMsOf(entry), sequence, instance, ownerHash, partition, append };
       }),
     );
-    for (const { partition, append } of steps.sort(compareIds)) {
+    const { senders } = term;
+    for (const { ownerHash, partition, append } of steps.sort(compareIds)) {
+      const sender = senders.get(ownerHash) ?? { pendingCount: 0, lastPartition: undefined };
+      senders.set(ownerHash, sender);
       arrivals.advance();
-      cluster.multiNode?.dataPlane.orderNext(term, partition, term.lastAppendedTo);
+      cluster.multiNode?.dataPlane.orderNext(sender, partition, sender.lastPartition);
       append();
-      term.lastAppendedTo = partition;
+      sender.lastPartition = partition;
+      sender.pendingCount++;
     }
-    for (const { finish } of prepared) finish();
+    for (const { steps, finish } of prepared)
+      void finish().then(() => {
+        for (const { entry } of steps)
+          if (--senders.get(entry.ownerHash)!.pendingCount === 0) senders.delete(entry.ownerHash);
+      });
     this.#onDone();
   }
 }

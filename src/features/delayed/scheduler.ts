@@ -1,15 +1,14 @@
-// Waits for messages to become due, and hands each to the lane of its target partition or drops it. Prompt lanes
-// append together, in order; see ordered-append.ts. The others continue alone.
+// Waits for messages to become due, and routes each to its target partition or drops it. rounds.ts appends them.
 
 import type { AppendRejected, DelayRefusal, DelayResolution, Timer } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { compareIds, DueIndex, type Entry } from './due-index.ts';
 import { CorrectedTimes, correctedDueMs } from './due-times.ts';
 import { FairIndex } from './fair-index.ts';
-import { Lane, ROUND_BYTES_MAX, ROUND_COUNT_MAX } from './lane.ts';
+import { ROUND_BYTES_MAX, ROUND_COUNT_MAX } from './lane.ts';
 import { CACHE_BYTES_MAX, type LoadedMessage } from './message-reader.ts';
-import { OrderedAppend } from './ordered-append.ts';
-import { type Intent, laneName, type MessageId } from './records.ts';
+import type { MessageId } from './records.ts';
+import { Rounds, type Routed } from './rounds.ts';
 import { type Term, tombstoneOf } from './term.ts';
 
 /** The cursor runs this far ahead of each round, so that it soon reaches the messages behind another owner's burst. */
@@ -28,7 +27,7 @@ const CREATING: DelayRefusal = { refused: 'unavailable', message: 'A target topi
 
 export class Scheduler {
   readonly term: Term;
-  readonly #lanes = new Map<string, Lane>();
+  readonly #rounds: Rounds;
   /** The last entry that was taken from the index. */
   #cursor: MessageId | undefined;
   /** Entries at or before the cursor that must be routed, or routed again. */
@@ -42,8 +41,6 @@ export class Scheduler {
   /** Entries from this due time on may have been accepted by a clock that was ahead. They do not wait for the cursor. */
   #futureFromMs = UNLIMITED;
   readonly #stopListening: (() => void) | undefined;
-  /** The next round waits for this one. */
-  #order: OrderedAppend;
   #retryAtMs = 0;
   #routingError: string | undefined;
   #timer: Timer | undefined;
@@ -59,19 +56,19 @@ export class Scheduler {
       term.reader.forget(entry.offset);
       term.times.delete(entry);
     };
-    const resumed = new Map(
-      [...term.pending.intents.values()].map((intent) => [this.#laneOf(intent), intent]),
-    );
-    this.#order = new OrderedAppend(term, resumed.keys());
-    for (const [lane, intent] of resumed) lane.resume(intent, this.#order);
+    this.#rounds = new Rounds(term, {
+      onMoved: (entry) => this.#schedule(entry),
+      onStarted: () => {
+        if (this.#behind.size > 0) this.#wakeBy(0);
+      },
+    });
     this.#stopListening = term.services.hub.clock.guard?.onChange(() => this.#restart());
     this.#restart();
   }
 
   /** Why some due messages cannot be appended now. */
   get error(): string | undefined {
-    for (const { error } of this.#lanes.values()) if (error !== undefined) return error;
-    return this.#parked.size > 0 ? this.#routingError : undefined;
+    return this.#rounds.error ?? (this.#parked.size > 0 ? this.#routingError : undefined);
   }
 
   get nextDueMs(): number | undefined {
@@ -95,7 +92,7 @@ export class Scheduler {
   async drain(): Promise<void> {
     this.#isDraining = true;
     this.#timer?.cancel();
-    await Promise.all([...this.#lanes.values()].map((lane) => lane.drain()));
+    await this.#rounds.drain();
   }
 
   stop(): void {
@@ -160,7 +157,7 @@ export class Scheduler {
   async #routeDue(): Promise<void> {
     this.#wakeAtMs = UNLIMITED;
     this.#isRouting = true;
-    await this.#order.done;
+    await this.#rounds.appended;
     if (!this.#isActive) return;
     const isExamining = this.#unexamined.size > 0;
     const entries = isExamining ? this.#unexamined.take(ROUND_COUNT_MAX, ROUND_BYTES_MAX) : this.#takeDue();
@@ -172,7 +169,7 @@ export class Scheduler {
     this.#isRouting = false;
     const [next] = this.term.pending.index.range(this.#cursor, UNLIMITED, 1, UNLIMITED);
     const nextDueMs = Math.min(next?.dueMs ?? UNLIMITED, this.term.times.nextDueMs);
-    if (this.#behind.size > 0 || this.#unexamined.size > 0) this.#wakeBy(0);
+    if (this.#behind.hasOwner(this.#rounds.accepts) || this.#unexamined.size > 0) this.#wakeBy(0);
     else if (nextDueMs !== UNLIMITED || this.#parked.size > 0) this.#wakeBy(nextDueMs);
     if (next !== undefined) void this.#prefetch();
   }
@@ -197,7 +194,7 @@ export class Scheduler {
     for (const entry of due) if (!times.has(entry)) this.#enqueue(entry);
     const reachedMs = due[CURSOR_STEP_COUNT - 1]?.dueMs ?? horizonMs;
     for (const entry of times.takeDue(reachedMs, CURSOR_STEP_COUNT)) this.#enqueue(entry);
-    return this.#behind.take(ROUND_COUNT_MAX, ROUND_BYTES_MAX);
+    return this.#behind.take(ROUND_COUNT_MAX, ROUND_BYTES_MAX, this.#rounds.accepts);
   }
 
   async #route(entries: readonly Entry[], isExamining: boolean): Promise<void> {
@@ -212,27 +209,20 @@ export class Scheduler {
       resolutions = await this.#afterCreations(messages, resolutions);
     if (!this.#isActive) return;
     const drops = new Map<LoadedMessage, DelayRefusal>();
-    const byLane = new Map<Lane, Entry[]>();
+    const routed: Routed[] = [];
     for (const [index, loaded] of messages.entries()) {
       const resolution = resolutions[index]!;
       const target = resolution instanceof Promise ? CREATING : resolution;
       if (!term.isAvailable(loaded.entry)) continue;
       const { topic } = loaded.message;
       if (this.#parkedTopics.has(topic)) this.#parked.add(loaded.entry);
-      else if (target.refused === undefined) {
-        const lane = this.#laneOf(target.partition);
-        if (!byLane.has(lane)) byLane.set(lane, []);
-        byLane.get(lane)!.push(loaded.entry);
-      } else if (target.refused === 'unavailable') {
+      else if (target.refused === undefined) routed.push([loaded.entry, target.partition]);
+      else if (target.refused === 'unavailable') {
         this.#park(loaded.entry, target.message);
         this.#parkedTopics.add(topic);
       } else drops.set(loaded, target);
     }
-    this.#order = new OrderedAppend(
-      term,
-      [...byLane.keys()].filter(({ isPrompt }) => isPrompt),
-    );
-    for (const [lane, added] of byLane) lane.add(added, this.#order);
+    this.#rounds.add(routed);
     if (drops.size > 0) void this.#drop(drops);
   }
 
@@ -280,18 +270,6 @@ export class Scheduler {
   async #drop(drops: ReadonlyMap<LoadedMessage, DelayRefusal>): Promise<void> {
     if ((await this.remove([...drops.keys()])) !== undefined) return;
     for (const drop of drops) this.term.services.statistics.onDropped(...drop);
-  }
-
-  #laneOf(address: Pick<Intent, 'topicId' | 'partition'>): Lane {
-    const name = laneName(address);
-    const lane =
-      this.#lanes.get(name) ??
-      new Lane(this.term, address, {
-        onMoved: (entry) => this.#schedule(entry),
-        onIdle: () => this.#lanes.delete(name),
-      });
-    this.#lanes.set(name, lane);
-    return lane;
   }
 
   async #prefetch(): Promise<void> {

@@ -40,8 +40,8 @@ export class Term {
   /** Replaced after each jump of the clock. */
   times = new CorrectedTimes();
   isStopped = false;
-  /** The partition of the last ordered append. */
-  lastAppendedTo: Partition | undefined;
+  /** By `Entry.ownerHash`, the owners with pending appends. A cluster orders each like one connection. */
+  readonly senders = new Map<number, { pendingCount: number; lastPartition: Partition | undefined }>();
   /** Unresolved appends and deletions per message offset. No new one may start while a message is held. */
   readonly #holds = new Map<number, number>();
 

@@ -9,6 +9,7 @@ import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import type { DelayedView } from '../../../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../../../protocols/records/delay-topic.ts';
 import { restoreBackup } from '../../../../src/backup/restore.ts';
+import { LANE_WAIT_MS } from '../../../../src/features/delayed/ordered-append.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
@@ -325,6 +326,47 @@ it("delivers a user's message amid another user's burst", async () => {
   const values = await valuesOf(hub, 'jobs');
   expect(values.indexOf('bob')).toBeLessThan(2000);
   expect(values.filter((value) => value !== 'bob')).toEqual(burst);
+});
+
+it("delivers a user's messages while another user's wait for a slow partition", async () => {
+  const clock = new SkippingClock();
+  const topics = ['slow', 'jobs'].map(
+    (name) => `[[topic]]\nname = "${name}"\n[[access]]\nuser = "*"\nallow = ["write"]\ntopic = "${name}"\n`,
+  );
+  const running = await startSecureHub(configOf('auth = ["plain"]', topics.join('') + USERS_AND_RULES), {
+    clock,
+  });
+  onTestFinished(() => running.stop());
+  const { hub } = running;
+  // The slow lane never becomes late, which would release everyone.
+  const setTimer = hub.clock.setTimer.bind(hub.clock);
+  vi.spyOn(hub.clock, 'setTimer').mockImplementation((delayMs, callback) =>
+    setTimer(delayMs === LANE_WAIT_MS ? HOUR_MS : delayMs, callback),
+  );
+  let release!: () => void;
+  const held = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  const append = hub.publish.bind(hub);
+  vi.spyOn(hub, 'publish').mockImplementation((partition, fill) => {
+    const write = append(partition, fill);
+    return partition.topic === 'slow' ? held.then(() => write) : write;
+  });
+  const send = (name: string, topic: string, value: string) =>
+    delayRecords(hub, topic, clock.now(), [value], { ...anonymousPrincipal('mqtt', '127.0.0.1'), name });
+  const until = (topic: string, values: string[]) =>
+    eventually(async () => expect(await valuesOf(hub, topic)).toEqual(values));
+  await send('alice', 'slow', 'a1');
+  await until('slow', ['a1']);
+  await send('alice', 'slow', 'a2');
+  await send('alice', 'jobs', 'a3');
+  await send('bob', 'jobs', 'b1');
+  await until('jobs', ['b1']);
+  await send('bob', 'jobs', 'b2');
+  await until('jobs', ['b1', 'b2']);
+  release();
+  await until('jobs', ['b1', 'b2', 'a3']);
+  await until('slow', ['a1', 'a2']);
 });
 
 it('refuses a due date that the calendar does not have', async () => {
