@@ -17,7 +17,7 @@ const POSTPONED_RETRY_MS = 1000;
 export interface RestoreOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
-  readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'turns'>;
+  readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'queues'>;
 }
 
 export function restoreSession(
@@ -63,7 +63,7 @@ async function catchUp(
   const { resumption, dispatchers } = options;
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
-    const resendOptions = { sourceOf, ...resumption };
+    const resendOptions = { sourceOf, queues: dispatchers.queues, ...resumption };
     let postponed = await resendInFlight(session, inFlight, resendOptions);
     while (postponed.entries.length > 0 && !session.closed) {
       session.lag?.start(postponed.partitions);

@@ -3,9 +3,12 @@
 
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { delay } from '../../../storage/base/timeout.ts';
+import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import { isStateClosed } from '../errors.ts';
+import type { Queues } from '../reader/queues.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
+import { arrivalMs } from '../records/arrival-time.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
@@ -22,6 +25,7 @@ export interface InFlightCopies {
 export interface ResumptionOptions {
   readonly hub: Hub;
   readonly reader: RecordReader;
+  readonly queues: Queues;
   copiesOf(session: Session, inFlight: readonly LogPosition[]): InFlightCopies;
   sourceOf(position: LogPosition): LogSource | undefined;
 }
@@ -84,7 +88,7 @@ async function resendPublish(
   session: Session,
   entry: StoredInFlight,
   copies: InFlightCopies,
-  { hub, reader, sourceOf }: ResumptionOptions,
+  { hub, reader, queues, sourceOf }: ResumptionOptions,
 ): Promise<'blocked' | 'failed' | undefined> {
   const { offset } = entry;
   const source = sourceOf(entry);
@@ -96,7 +100,10 @@ async function resendPublish(
       if (reader.next(offset) && reader.offset === offset) {
         const match = reader.matchName(source, reader.queuedName(source));
         const message = reader.readForResend(match, session.version === 5);
-        return resend(hub, session, entry, message, source.partition.topic);
+        // A retained message is the topic's current state, whatever its age.
+        const ageMaxMs = entry.retain ? 0 : queues.limitsOf(session).queueAgeMaxMs;
+        const isTooOld = ageMaxMs > 0 && arrivalMs(hub, reader) < recordCutoffMs(hub.clock, ageMaxMs);
+        return resend(hub, session, entry, message, source.partition.topic, isTooOld);
       }
     } finally {
       range.release?.();
@@ -119,16 +126,20 @@ function resend(
   { packetId, awaited, retain }: StoredInFlight,
   message: MessageView,
   kafkaTopic: string,
+  isTooOld = false,
 ): 'blocked' | undefined {
   const { topicName, propertiesLength, payloadStart, payloadEnd } = message;
   const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;
   if (!session.reserveForResend(bytes) || (access.enforced && session.holdsDenied())) return 'blocked';
   if (!reactivatePublish(session, packetId)) return undefined;
   // A QoS 2 exchange is completed, because the client may hold its packet ID [MQTT-4.3.3-7].
-  const hasExpired = awaited === 'puback' && message.remainingMs <= 0;
+  const mayDrop = awaited === 'puback';
   if (!session.mayRead(topicName, kafkaTopic)) session.abandon(packetId, 'not-authorized', message);
-  else if (hasExpired) session.abandon(packetId, 'expired', message);
-  else {
+  else if (mayDrop && message.remainingMs <= 0) session.abandon(packetId, 'expired', message);
+  else if (mayDrop && isTooOld) {
+    session.perClient.skippedOffsets++;
+    session.abandon(packetId, 'queue-limit', message);
+  } else {
     const delivery = scanSubscriptions(session, topicName) ?? {
       ...WITHOUT_SUBSCRIPTION,
       subscriber: session,

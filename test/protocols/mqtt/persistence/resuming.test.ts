@@ -343,6 +343,33 @@ describe('a session backlog', () => {
     expect((await client.expect('publish')).payload.toString()).toBe('4');
   });
 
+  it('resends no QoS 1 message above the age limit, unless it is retained', async () => {
+    const broker = await serve({ queueAgeMaxMs: 10_000 });
+    const [backend, silent] = [await broker.client(5), await connectPersistent(broker)];
+    await publish(backend, 't', { payload: 'state', retain: true });
+    await subscribe(silent, { topic: 't', qos: 2 });
+    await silent.expect('publish');
+    for (const [payload, qos] of [
+      ['exact', 2],
+      ['stale', 1],
+      ['fresh', 1],
+    ] as const) {
+      await publish(backend, 't', { payload, qos });
+      await silent.expect('publish');
+      broker.hub.clock.advance(6000);
+    }
+    const client = await connectPersistent(broker);
+    for (const expected of [
+      ['state', undefined],
+      ['exact', undefined],
+      ['fresh', '1'],
+    ]) {
+      const packet = await client.expect('publish');
+      expect([packet.payload.toString(), skippedOf(packet)]).toEqual(expected);
+    }
+    expect(broker.frontEnd.counters.droppedQueueLimit).toBe(1);
+  });
+
   it('is not limited during replay', async () => {
     const broker = await serve({ queueCountMax: 2, queueAgeMaxMs: 10_000 });
     for (const value of ['1', '2', '3', '4']) await broker.hub.produce('t', { value });
