@@ -48,6 +48,11 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
       .flatMap((problem) => (problem.kind === kind ? problem.message : []))
       .join('\n');
 
+  const alreadySentTo = async (clientId: string) =>
+    (await site.receiptsOf(clientId))
+      .flatMap((receipt) => ('alreadySent' in receipt ? receipt.id : []))
+      .sort();
+
   async function post(path: string, body: object): Promise<void> {
     const response = await fetch(`${running.adminUrl}/api/v1/${path}`, {
       method: 'POST',
@@ -102,6 +107,7 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
       ...['lasting', 'exact', 'answered', 'new'].map((id) => `${id} acknowledged`),
       ...numbered(30).map((id) => `${id} expired`),
     ]);
+    expect(await alreadySentTo('door')).toEqual(numbered(30).sort());
   });
 
   it('reads an expiry as a number or a duration, and names any other header value', async () => {
@@ -193,6 +199,17 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
       ...['exact', ...numbered(7)].map((id) => `${id} cancelled`),
       'corrected acknowledged',
     ]);
+    expect(await alreadySentTo('lift')).toEqual(['c0', 'c1', 'exact']);
+  });
+
+  it('keeps the connection of a device that has nothing to cancel', async () => {
+    const siren = await site.subscribed('siren');
+    await site.send('siren', ['on']);
+    await acknowledge(siren);
+    await site.expectReceipts('siren', ['on acknowledged']);
+    expect((await site.run('devices cancel siren')).out).toMatch(/cancelled: 0\nAlready sent.*: 0\n/);
+    await site.send('siren', ['off']);
+    expect(await acknowledge(siren)).toBe('off');
   });
 
   it("tells a logger's receipt from that of the addressed device", async () => {

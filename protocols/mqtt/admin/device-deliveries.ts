@@ -13,7 +13,7 @@ import { type LogPosition, topicPartitionKey } from '../state-records/log-positi
 const MATCHES_MAX = 20;
 /** How far the search goes back in a partition, unless the session's cursor is older. */
 const LOOKBACK_OFFSETS = 100_000;
-const FILTERS_MAX = 256;
+export const FILTERS_MAX = 256;
 const PARTITIONS_MAX = 256;
 const SEARCH_MS = 5000;
 

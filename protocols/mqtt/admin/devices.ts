@@ -11,6 +11,7 @@ import type {
   MqttDeviceAdmin,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
 import { liveDevices } from './live-devices.ts';
@@ -121,7 +122,9 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
     list,
     read: (clientId) => directory.read(clientId),
     cancel: async (clientId) =>
-      isBridgeSession(options.bridges, clientId) ? { refused: 'no-session' } : sessions.cancel(clientId),
+      isBridgeSession(options.bridges, clientId)
+        ? { refused: 'no-session' }
+        : cancelForDevice(context, clientId),
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,

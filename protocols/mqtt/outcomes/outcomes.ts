@@ -37,6 +37,8 @@ interface Details {
   /** The number of messages, of which the origin is the first. */
   readonly count?: number;
   readonly detail?: string;
+  /** Marks an unacknowledged message of a stored session. */
+  readonly alreadySent?: boolean;
 }
 
 export class Outcomes {
@@ -111,7 +113,7 @@ export class Outcomes {
     if (completes && client.receipts?.expects(packetId))
       client.receipts.complete(packetId, outcome, details?.detail);
     else if (message?.hasHeaders && origin !== undefined && (completes || outcome !== 'not-authorized'))
-      this.#requestReceipt(client, outcome, message, origin, packetId, details?.detail);
+      this.#requestReceipt(client, outcome, message, origin, packetId, details);
   }
 
   /** A bridge also acknowledges the messages that it drops, so clients in this process cause no receipts. */
@@ -169,17 +171,17 @@ export class Outcomes {
     message: MessageView,
     origin: Origin,
     packetId: number,
-    detail: string | undefined,
+    details: Details | undefined,
   ): void {
     const id = this.#receiptId(client, message, origin);
     if (id === undefined) return;
     const address = { mqttTopic: message.topicName, ...this.#positionOf(origin) };
+    const request = { id, ...address, alreadySent: packetId !== 0 || details?.alreadySent === true };
     if (id === INVALID_RECEIPT_ID) {
       const reason = `polylog.receipt must be ${RECEIPT_ID_FORM}`;
       this.#hub.log.warn('mqtt-receipt-id-invalid', { ...address, reason });
-    } else if (outcome === 'sent' && packetId !== 0)
-      this.#writerOf(client).expect(packetId, { id, ...address });
-    else this.#writerOf(client).add({ id, ...address }, outcome, detail);
+    } else if (outcome === 'sent' && packetId !== 0) this.#writerOf(client).expect(packetId, request);
+    else this.#writerOf(client).add(request, outcome, details?.detail);
   }
 
   #countLoss(

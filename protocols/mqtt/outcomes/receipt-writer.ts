@@ -22,6 +22,8 @@ export interface ReceiptRequest {
   readonly topic: string | undefined;
   readonly partition: number;
   readonly offset: number;
+  /** Whether the message has been in flight, so that the client may have it despite a drop. */
+  readonly alreadySent: boolean;
 }
 
 interface Receipt {
@@ -200,7 +202,10 @@ export class ReceiptWriter {
   }
 }
 
-function toJson(clientId: string, { request: { id, ...address }, outcome, detail, atMs }: Receipt): string {
-  const result = isDrop(outcome) ? { outcome: 'dropped', reason: outcome } : { outcome, reason: detail };
+function toJson(clientId: string, { request, outcome, detail, atMs }: Receipt): string {
+  const { id, alreadySent, ...address } = request;
+  const result = isDrop(outcome)
+    ? { outcome: 'dropped', reason: outcome, ...(alreadySent && { alreadySent }) }
+    : { outcome, reason: detail };
   return JSON.stringify({ id, clientId, ...result, ...address, time: new Date(atMs).toISOString() });
 }

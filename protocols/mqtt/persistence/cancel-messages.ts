@@ -39,7 +39,10 @@ export async function cancelMessages(
   return { cancelled, alreadySent: backlog.unacknowledged.length };
 }
 
-/** The client may hold the packet ID of a QoS 2 message. PUBREL frees it without sending the message again. */
+/**
+ * The client may hold the packet ID of a QoS 2 message. PUBREL frees it without sending the message again, although some
+ * clients then deliver their copy. Without PUBREL, that copy would use up their Receive Maximum, or replace a later message.
+ */
 function withoutMessage(entry: StoredInFlight): StoredInFlight[] {
   if (entry.awaited === 'pubrec') return [{ ...entry, awaited: 'pubcomp', offset: NO_OFFSET }];
   return entry.awaited === 'pubcomp' ? [entry] : [];

@@ -211,11 +211,19 @@ export class EndedSessions {
     const { client, reason } = scan;
     const drop = async (
       { message, partition, offset, verdict, origin: { logSource } }: QueuedMessage,
-      isReplay = false,
+      sent?: Pick<StoredInFlight, 'wantsReceipt'>,
     ) => {
       if (!(await proceeds())) return false;
+      const isReplay = sent !== undefined && !sent.wantsReceipt;
       const origin = { source: partition, sourceOffset: offset, isReplay, logSource };
-      outcomes.record(client, verdict === 'send' ? reason : verdict, message, origin, 0);
+      outcomes.record(
+        client,
+        verdict === 'send' ? reason : verdict,
+        message,
+        origin,
+        0,
+        sent && { alreadySent: true },
+      );
       return true;
     };
     try {
@@ -224,7 +232,7 @@ export class EndedSessions {
       let isComplete = backlog.isCurrent;
       for (const wantsReceipt of part === 'others' ? [] : [undefined, true]) {
         const sent = backlog.unacknowledged.filter((entry) => entry.wantsReceipt === wantsReceipt);
-        if (!(await queues.visitPositions(sent, (item) => drop(item, !wantsReceipt)))) isComplete = false;
+        if (!(await queues.visitPositions(sent, (item) => drop(item, { wantsReceipt })))) isComplete = false;
       }
       client.replayEnds = backlog.replayEnds;
       const dropQueued = async (item: QueuedMessage) => {

@@ -179,7 +179,7 @@ export function addDeviceCommands(cli: CommandLine): Command {
 }
 
 function formatCancellation({ cancelled, alreadySent }: Cancellation): string {
-  const note = alreadySent > 0 ? ' (the device may have them; they are not sent again)' : '';
+  const note = alreadySent > 0 ? ' (the device may still act on them; they are not sent again)' : '';
   return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n`;
 }
 

@@ -21,8 +21,8 @@ function CancelForm({ clientId, onClose }: { clientId: string; onClose(): void }
   return result === undefined ? (
     <Form submit="Drop messages" kind="danger" onCancel={onClose} onSubmit={cancel}>
       <p>
-        Drop all messages that wait for <b>{clientId}</b>? Its subscriptions are kept. A connected device is
-        disconnected first.
+        Drop all messages that wait for <b>{clientId}</b>? Its subscriptions are kept. A connected device that
+        has any is disconnected first, which publishes its will.
       </p>
     </Form>
   ) : (
@@ -30,7 +30,7 @@ function CancelForm({ clientId, onClose }: { clientId: string; onClose(): void }
       <p role="status">
         Queued messages cancelled: {result.cancelled}. Already sent, and not acknowledged:{' '}
         {result.alreadySent}.
-        {result.alreadySent > 0 && ' The device may have those. They are not sent again.'}
+        {result.alreadySent > 0 && ' The device may still act on those. They are not sent again.'}
       </p>
     </Form>
   );
