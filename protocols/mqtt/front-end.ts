@@ -452,7 +452,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       loginRuleLimits: new LoginRuleLimits(options.loginRuleBytesTotalMax),
       arrivals: new Arrivals(
         hub.clock,
-        hub.cluster.multiNode && new AdmissionProbe(hub.clock, async () => retained.settled()),
+        hub.cluster.multiNode && new AdmissionProbe(hub.clock, async () => retained.settled(scopes.of([]))),
       ),
       willLimits: new WillLimits(hub, options),
       refusalPacer: new RefusalPacer(hub),

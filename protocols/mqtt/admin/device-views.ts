@@ -63,6 +63,7 @@ export async function readDeviceDetail(
 ): Promise<DeviceDetail> {
   const { clientId, record, entry } = device;
   const stored = live === undefined && entry !== undefined ? await sessions.peek(clientId) : undefined;
+  if (stored !== undefined) await sizes.refresh(stored.subscriptions);
   const queue =
     live ??
     (stored && (await sizes.ofStored(clientId, stored))) ??

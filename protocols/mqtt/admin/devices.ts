@@ -84,7 +84,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   }
 
   async function list(query: DeviceQuery): Promise<DevicePage> {
-    await sizes.refresh();
+    await sizes.refreshAll();
     devices.history.expire();
     const { selected, totals } = await select(query);
     const { ranked, isPartial } = await rank(selected, query);
@@ -104,7 +104,6 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   }
 
   async function readCoordinated(clientId: string): Promise<DeviceDetail | undefined> {
-    await sizes.refresh();
     devices.history.expireDevice(clientId);
     const isConnected = records.get(clientId)?.isConnected;
     const [live] = isConnected ? await directory.live({ clientIds: [clientId], withDetail: true }) : [];

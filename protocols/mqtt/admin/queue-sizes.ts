@@ -1,5 +1,6 @@
 // The number of messages that a session has yet to receive or acknowledge, as the admin API reports it.
 import { withDeadline } from '../../../storage/base/timeout.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { Partition, QueueSize } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
@@ -24,11 +25,26 @@ export class QueueSizes {
     this.#context = context;
   }
 
-  /** In a cluster, waits briefly for the ends of the partitions that other nodes lead. */
-  async refresh(): Promise<void> {
-    const { clock, cluster } = this.#context.hub;
-    const refreshed = cluster.multiNode?.dataPlane.refreshOffsets();
+  /** In a cluster, waits briefly for the ends of the partitions that the subscriptions can reach. */
+  async refresh(subscriptions: Iterable<{ readonly filter: string }>): Promise<void> {
+    const { hub } = this.#context;
+    const { clock, cluster } = hub;
+    const refreshed = cluster.multiNode?.dataPlane.refreshScope(
+      mappingOf(hub).scopes.of(Array.from(subscriptions, ({ filter }) => filter)),
+    );
     if (refreshed !== undefined) await withDeadline(clock, REFRESH_WAIT_MS, refreshed);
+  }
+
+  /** Refreshes for those of the clients that are connected to this node. */
+  async refreshLive(clientIds: readonly string[]): Promise<void> {
+    const sessions = clientIds.flatMap((id) => this.#context.clients.get(id)?.session ?? []);
+    const filters = new Set(sessions.flatMap(({ lag }) => lag?.scope?.filters ?? []));
+    if (filters.size > 0) await this.refresh(Array.from(filters, (filter) => ({ filter })));
+  }
+
+  /** For a list, which can have any session. */
+  refreshAll(): Promise<void> {
+    return this.refresh([{ filter: '#' }]);
   }
 
   /** Reads neither the index nor the log. */

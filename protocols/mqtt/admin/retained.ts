@@ -62,7 +62,7 @@ export function createRetainedAdmin({ hub, mappings, options, retained }: Contex
 
   async function find(query: Parameters<MqttRetainedAdmin['find']>[0]): Promise<RetainedPage> {
     const { filter, limit, bytesMax, principal } = query;
-    if (hub.cluster.multiNode !== undefined) await retained.settled();
+    if (hub.cluster.multiNode !== undefined) await retained.settled(retained.scopeOf(filter));
     const page = new SmallestNames(limit + 1);
     const matches = nameMatcher(query);
     for await (const name of matchingTopics(filter))

@@ -52,7 +52,7 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
   }
 
   async function read(clientId: string): Promise<SessionDetail | undefined> {
-    await sizes.refresh();
+    await sizes.refreshLive([clientId]);
     const view = getSessionView(clientId);
     if (view === undefined) return undefined;
     const connectedSession = liveSession(context, clientId);
@@ -76,6 +76,7 @@ export function createSessionAdmin(context: Context, sizes: QueueSizes): MqttSes
     const storedSession = await sessions.peek(clientId);
     if (storedSession === undefined) return undefined;
     const { subscriptions, cursors } = storedSession;
+    await sizes.refresh(subscriptions);
     const unreached = await queues.countDeleted(queues.ofStored(clientId, storedSession));
     return toSessionDetail(
       getSessionView(clientId) ?? view,

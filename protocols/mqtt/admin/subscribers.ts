@@ -61,7 +61,7 @@ export function createSubscriberAdmin(
   return {
     ids: (query) => pageOfNames(clientIds(), query),
     async read(clientId, onlyTopic) {
-      await sizes.refresh();
+      await sizes.refreshLive([clientId]);
       const session = clients.get(clientId)?.session;
       if (session !== undefined) {
         const filters = [...session.subscriptions.keys()];
@@ -78,6 +78,7 @@ export function createSubscriberAdmin(
       }
       const storedSession = await sessions.peek(clientId);
       if (storedSession === undefined) return undefined;
+      await sizes.refresh(storedSession.subscriptions);
       const filters = storedSession.subscriptions.map(({ filter }) => filter);
       return {
         connected: false,

@@ -1,6 +1,6 @@
 // Applies a cluster's backpressure to queued logins. A device's SUBSCRIBE and retained messages take many more round trips
 // between the nodes than its CONNECT. On saturated nodes, new logins would delay those until they time out, and the device
-// would start again. So a probe takes the same path, and admission pauses while it is overdue.
+// would start again. So a probe takes the part of that path that all scopes share, and admission pauses while it is overdue.
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { Clock } from '../../port/index.ts';
 

@@ -27,6 +27,8 @@ import { mergeValidation } from './merge-validation.ts';
 export interface OnOwner {
   /** Returns the owner as far as this node knows, or -1 if there is none now. */
   ownerOf(target: AdminTarget, params: unknown): number;
+  /** The handler refreshes the offsets that it needs, so that other topics do not delay it. */
+  readonly refreshesOffsets?: true;
 }
 
 /** Runs on every node. */
@@ -133,7 +135,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ clientId }) => clientId,
     priorityOf: ({ connected }) => Number(connected),
   }),
-  getMqttSession: CLIENT,
+  getMqttSession: { ...CLIENT, refreshesOffsets: true },
   listMqttSubscriptions: list<SubscriptionView>({
     // MQTT strings cannot contain U+0000.
     keyOf: ({ clientId, filter }) => `${clientId}\0${filter}`,

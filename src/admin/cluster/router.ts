@@ -3,7 +3,7 @@
 import type { FastifyReply, FastifyRequest, RouteOptions } from 'fastify';
 import type { Peers } from '../../../protocols/port/index.ts';
 import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
-import { askOtherNodes, refreshView } from '../http/nodes.ts';
+import { askOtherNodes, refreshMetadata, refreshView } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { LEADER_REPORTS_METHOD, localReports } from '../topics/leader-reports.ts';
 import { type OnAllNodes, PLACEMENTS } from './placement.ts';
@@ -124,8 +124,8 @@ export class ClusterRouter {
 
   async #runIfOwner(call: Call): Promise<Outcome> {
     const { hub } = this.#target;
-    await refreshView(hub);
     const placement = PLACEMENTS[call.operationId];
+    await (placement && 'refreshesOffsets' in placement ? refreshMetadata(hub) : refreshView(hub));
     const owner = placement && 'ownerOf' in placement ? placement.ownerOf(this.#target, call.params) : -1;
     if (owner !== hub.cluster.nodeId) return { owner };
     const isLoading = hub.isLoadingState?.();

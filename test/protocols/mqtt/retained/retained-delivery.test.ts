@@ -60,6 +60,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
         permits.release();
       },
     },
+    scopeOf: () => undefined,
     settled: () => undefined,
     snapshot: () => new RetainedSnapshots(index).open(),
     walk: (filter: string) => index.walk(filter),
