@@ -43,6 +43,11 @@ export function affectedTopics(
   });
 }
 
+/** Releases before 0.7.0 left no trace of the changes that did not fit. */
+export function mayHaveForgotten(history: readonly EarlierRules[]): boolean {
+  return history.length >= CHANGES_MAX || Buffer.byteLength(JSON.stringify(history)) > HISTORY_BYTES_MAX / 2;
+}
+
 export function hasRecordsBelow(
   topic: TopicView | undefined,
   endOffsets: readonly number[] | undefined,

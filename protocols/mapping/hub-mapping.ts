@@ -13,7 +13,7 @@ import type {
 import type { Mappings } from './mappings.ts';
 import { OVERFLOW_TOPIC } from './overflow-topic.ts';
 import { intersects } from './pattern.ts';
-import { filterPattern } from './reach.ts';
+import { filterPattern, rulesAffecting } from './reach.ts';
 import { isPublishableTopic, RecordTopic } from './record-topic.ts';
 import type { RedirectStore } from './redirect-writer.ts';
 import { Redirects, type WritePosition } from './redirects.ts';
@@ -65,6 +65,16 @@ export class HubMapping implements Mapping {
   get routing(): string {
     const { routing } = this.mappings;
     return JSON.stringify({ ...routing, rules: routing.rules.map(({ declaredAt: _, ...rule }) => rule) });
+  }
+
+  /** Like {@link routing}, but without the rules if none of them has ever affected the topic. @internal */
+  routingFor({ topic, topicId }: Partition): string {
+    const { rules, history, settings } = this.mappings;
+    const isAffected =
+      topic === OVERFLOW_TOPIC ||
+      history.some(({ endOffsets }) => Object.hasOwn(endOffsets, topicId)) ||
+      rulesAffecting(filterPattern(`${topic}/#`), topic, rules).length > 0;
+    return isAffected ? this.routing : JSON.stringify({ ...settings, rules: [], history: [] });
   }
 
   /** The {@link routing} under which releases before 0.7.0 stored their caches. It has the rules' line numbers. @internal */

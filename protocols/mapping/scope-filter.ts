@@ -8,14 +8,16 @@ export function widenFilter(filter: string, rules: readonly CompiledRule[]): str
   const [first] = levels;
   const namingDepth = levels.findIndex((level) => level !== '');
   if (namingDepth < 0 || levels[namingDepth] === '#') return filter;
-  const related = rules.filter(({ pattern }) => {
-    const [level] = pattern.levels;
-    return first === '+' || level?.kind !== 'literal' || level.text === first;
-  });
+  const related = rules.filter((rule) => first === '+' || mayMatchFirstLevel(rule, first!));
   if (related.length === 0) return `${'/'.repeat(namingDepth)}${levels[namingDepth]}/#`;
   const isKept = (level: string, depth: number): boolean =>
     depth <= namingDepth || level === '#' || related.some((rule) => dependsOnLevel(rule, depth));
   return levels.map((level, depth) => (isKept(level, depth) ? level : '+')).join('/');
+}
+
+export function mayMatchFirstLevel({ pattern }: CompiledRule, text: string): boolean {
+  const level = pattern.levels[0];
+  return level?.kind !== 'literal' || level.text === text;
 }
 
 /** Whether the level decides if the rule applies, or which Kafka topic it names. */

@@ -1,12 +1,13 @@
 // Shares scopes between subscribers, and keeps them current.
 import { SizedCache } from '../../storage/base/sized-cache.ts';
 import type { Topics } from '../port/index.ts';
+import { mayHaveForgotten } from './history.ts';
 import type { Mappings } from './mappings.ts';
 import { OVERFLOW_TOPIC } from './overflow-topic.ts';
 import { ALL_TOPICS, type RedirectKind, type Redirects } from './redirects.ts';
 import type { CompiledRule } from './rule.ts';
 import { Scope, type ScopeInputs } from './scope.ts';
-import { widenFilter } from './scope-filter.ts';
+import { mayMatchFirstLevel, widenFilter } from './scope-filter.ts';
 import { isShared, SLASH, stripSharePrefix } from './topic-filter.ts';
 
 export type { Scope };
@@ -90,10 +91,13 @@ export class Scopes {
   observe(kafkaTopic: string, mqttTopic: string, kind: RedirectKind): void {
     const mappings = this.#mappings;
     const isNamed = mqttTopic.charCodeAt(kafkaTopic.length) === SLASH && mqttTopic.startsWith(kafkaTopic);
-    if ((isNamed && mappings.rules.length === 0) || mappings.belongsTo(mqttTopic, kafkaTopic)) return;
+    if (isNamed && !mappings.rules.some((rule) => mayMatchFirstLevel(rule, kafkaTopic))) return;
+    if (mappings.belongsTo(mqttTopic, kafkaTopic)) return;
     const topic = this.#topics.get(kafkaTopic);
     if (topic === undefined || topic.internal || mappings.isClientEvent(mqttTopic)) return;
-    if (!this.inputs.isKnown || !this.of([mqttTopic]).has({ topic: kafkaTopic }))
+    // A scope that is wide only for now proves nothing.
+    const { isKnown, unrestricted } = this.inputs;
+    if (!isKnown || unrestricted.has(kafkaTopic) || !this.of([mqttTopic]).has({ topic: kafkaTopic }))
       void this.#redirects.add(topic.topicId, kind, mqttTopic);
   }
 
@@ -125,7 +129,7 @@ export class Scopes {
       topics,
       redirects,
       mappings: this.#mappings,
-      isKnown: isListed && this.#wasCurrent,
+      isKnown: isListed && this.#wasCurrent && !mayHaveForgotten(this.#mappings.settings.history),
       unrestricted: new Set([OVERFLOW_TOPIC, ...unindexed.map(({ name }) => name)]),
       withRedirects: listed.filter(({ topicId }) => redirects.hasAny(topicId)),
     };

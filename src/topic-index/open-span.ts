@@ -109,6 +109,11 @@ export class OpenSpan {
     return this.#lastId;
   }
 
+  /** The ID that the next new topic gets. */
+  get nextId(): number {
+    return this.#topics.length;
+  }
+
   idOf(topic: string): number {
     let id = this.#ids.get(topic);
     if (id === undefined) {

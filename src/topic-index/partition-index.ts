@@ -56,6 +56,8 @@ export class PartitionIndex {
   readonly routing: string;
   /** Defined until the stored spans have been checked against the log. Never rejects. */
   loading: Promise<void> | undefined;
+  /** Outlasts the changes of {@link routing} that concern only other topics. */
+  readonly #storedRouting: string;
   readonly #log: LocalLog;
   readonly #context: IndexContext;
   /** Sorted and disjoint. Only an open span can be empty. */
@@ -74,6 +76,7 @@ export class PartitionIndex {
     this.partition = partition;
     this.#log = log;
     this.routing = routing;
+    this.#storedRouting = hashRouting(context.hub.mapping.routingFor(partition));
     this.loading = this.#guard(this.#load()).finally(() => {
       this.loading = undefined;
     });
@@ -202,7 +205,8 @@ export class PartitionIndex {
     const row = await store.find(name);
     const manifest = row === undefined ? undefined : (JSON.parse(row) as Manifest);
     if (manifest !== undefined && READABLE_VERSIONS.includes(manifest.version)) {
-      const hasSameRouting = manifest.routing === this.routing || (await this.#upgradeRouting(manifest));
+      const hasSameRouting =
+        manifest.routing === this.#storedRouting || (await this.#upgradeRouting(manifest));
       const spans = manifest.spans.filter(({ usesRouting }) => !usesRouting || hasSameRouting);
       // Two logs with the same batch at an offset are equal before it, so one anchor proves all earlier spans.
       while (spans.length > 0 && !(await reads.run(() => this.#matchesLog(spans.at(-1)!)))) spans.pop();
@@ -220,7 +224,7 @@ export class PartitionIndex {
   async #upgradeRouting(manifest: Manifest): Promise<boolean> {
     const { hub, store, onStoreError } = this.#context;
     if (this.#isClosed || manifest.routing !== hashRouting(hub.mapping.legacyRouting)) return false;
-    const upgraded = JSON.stringify({ ...manifest, routing: this.routing });
+    const upgraded = JSON.stringify({ ...manifest, routing: this.#storedRouting });
     await store.write([[manifestName(this.partition), upgraded]]).catch(onStoreError);
     return true;
   }
@@ -320,7 +324,7 @@ export class PartitionIndex {
     const { topic, partition } = this.partition;
     const { to: start, logBytes } = span;
     try {
-      const indexer = new RangeIndexer(span, hub.mapping.mappings, hub.mapping.nameOf(topic, partition));
+      const indexer = new RangeIndexer(span, hub.mapping, hub.mapping.nameOf(topic, partition));
       for (const { lastOffset } of range.aborted ?? []) {
         const end = this.#log.reads.byOffset.hasProvisionalAborts ? Number.MAX_SAFE_INTEGER : lastOffset + 1;
         span.abortsEnd = Math.max(span.abortsEnd, end);
@@ -422,7 +426,7 @@ export class PartitionIndex {
     const dropped = [...this.#dropped, ...replaced.filter(isStored).map(({ name }) => name)];
     if (added === undefined && dropped.length === 0) return;
     const spans = this.#spansAfter(replaced, added).filter(isStored);
-    const manifest: Manifest = { version: FORMAT_VERSION, routing: this.routing, spans, dropped };
+    const manifest: Manifest = { version: FORMAT_VERSION, routing: this.#storedRouting, spans, dropped };
     await store.write([...rows, [manifestName(this.partition), JSON.stringify(manifest)]]);
     if (this.#isClosed) return;
     this.#replace(replaced, added);

@@ -1,9 +1,10 @@
 // Adds the records of a range to an open span.
 import { ATTRIBUTE, nameIs } from '../../protocols/mapping/attribute-names.ts';
-import type { Mappings } from '../../protocols/mapping/mappings.ts';
+import type { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { RECEIPT_HEADER } from '../../protocols/mapping/receipts.ts';
 import { RecordTopic } from '../../protocols/mapping/record-topic.ts';
 import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts';
+import type { Scopes } from '../../protocols/mapping/scopes.ts';
 import type { RecordRange } from '../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
@@ -29,12 +30,14 @@ export class RangeIndexer {
   readonly #span: OpenSpan;
   readonly #name: KafkaTopicName;
   readonly #record: RecordTopic;
+  readonly #scopes: Scopes;
   readonly #cursor = new BatchCursor();
   #uncheckedRecords = 0;
 
-  constructor(span: OpenSpan, mappings: Mappings, name: KafkaTopicName) {
+  constructor(span: OpenSpan, { mappings, scopes }: HubMapping, name: KafkaTopicName) {
     this.#span = span;
     this.#name = name;
+    this.#scopes = scopes;
     this.#record = new RecordTopic(mappings);
   }
 
@@ -95,7 +98,10 @@ export class RangeIndexer {
       const record = this.#record.read(cursor, this.#name);
       const isPublish = record.by === 'publish';
       if (!isPublish) span.usesRouting = true;
+      const { nextId } = span;
       const id = this.#idOf(record);
+      if (id === nextId)
+        this.#scopes.observe(this.#name.text, record.text, record.copy === 'followed' ? 'copy' : 'record');
       const isWhole = record.end - record.start <= WHOLE_TOPIC_BYTES_MAX;
       const legacyId = isPublish ? id : (this.#legacyId() ?? id);
       span.add(

@@ -1,16 +1,18 @@
 // A pump subscribes only to its own commands. Nothing else in the hub may cost it work, or show in its counts.
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
+import { RedirectWriter } from '../../protocols/mapping/redirect-writer.ts';
+import { Scopes } from '../../protocols/mapping/scopes.ts';
 import { RetainedTailer } from '../../protocols/mqtt/retained/tailer.ts';
-import { IndexQuery } from '../../src/topic-index/query.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type Connected, connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub } from '../helpers/secure-hub.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { unmount } from '../helpers/volume-pool.ts';
 import { listeners, produceTo, rule } from '../protocols/mapping/hub-fixture.ts';
+import { mappingRule } from '../protocols/mapping/rule-fixture.ts';
 import { leave, message, PERSISTENT } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import { acknowledge, commandSite, PATIENT } from './commands-fixture.ts';
 
@@ -123,18 +125,16 @@ async function expire(topic: string): Promise<void> {
   await logOf(topic).deleteRecords(logOf(topic).highWatermark);
 }
 
-it('neither searches nor counts the deleted records of another topic', async () => {
+it('does not count the deleted records of another topic', async () => {
   await start();
   await sleep('commands/pump/#');
   await append('orders', others(100));
   await expire('orders');
   await append('commands', ['commands/pump/set']);
   await restart(OPEN, removeIndex);
-  const find = vi.spyOn(IndexQuery.prototype, 'find');
   expect(await session()).toMatchObject({ lostToRetention: 0, hasUnknownLoss: false });
   expect(await skippedOf(await pump())).toBeUndefined();
   expect(overtakings()).toEqual([]);
-  expect(new Set(find.mock.calls.map(([{ topic }]) => topic))).toEqual(new Set(['commands']));
 });
 
 it("counts its own deleted commands among the fleet's, across a restart", async () => {
@@ -181,10 +181,75 @@ it('finds the first redirected record of a topic, and none from before its subsc
     expect(await acknowledge(client)).toBe(payload);
 });
 
+/** Each stores a command in `orders`, and leaves no trace of that in the metadata. */
+const UNRECORDED: Record<string, () => Promise<void>> = {
+  async 'its redirect was never stored'() {
+    vi.spyOn(RedirectWriter.prototype, 'put').mockResolvedValue();
+    const headers = { 'mqtt.topic': 'commands/pump/set' };
+    await produceTo(node.port('kafka'), { topic: 'orders', headers }, 'open');
+  },
+  async 'the history lacks its rule'() {
+    node.hub.mapping.mappings.configure({ rules: [mappingRule({ match: 'commands/#', topic: 'orders' })] });
+    await publish(await connect(node.port('mqtt')), 'commands/pump/set', { payload: 'open' });
+  },
+};
+
+describe.each(Object.entries(UNRECORDED))('a command in another topic, if %s', (_cause, send) => {
+  beforeEach(async () => {
+    await start();
+    await sleep('commands/pump/#');
+    await append('orders', others(1000), 'x'.repeat(100));
+    await send();
+    expect(logOf('orders').highWatermark).toBe(1001);
+    await append('commands', ['commands/pump/next'], 'close');
+    await indexed();
+  });
+
+  it.each(['kept', 'lost'])('arrives in order although the scope misses it (index %s)', async (index) => {
+    vi.spyOn(Scopes.prototype, 'observe').mockReturnValue();
+    await restart(OPEN, index === 'lost' ? removeIndex : undefined);
+    expect(node.hub.mapping.scopes.of(['commands/pump/#']).has(logOf('orders'))).toBe(false);
+    const client = await pump();
+    expect([await acknowledge(client), await acknowledge(client)]).toEqual(['open', 'close']);
+  });
+
+  it('is a last value', async () => {
+    await restart();
+    await expect.poll(() => site().api('mqtt/last-values'), PATIENT).toMatchObject({ isPartial: false });
+    const client = await connect(node.port('mqtt'));
+    await subscribe(client, '$last/commands/pump/set');
+    expect(await acknowledge(client)).toBe('open');
+  });
+
+  it('is counted and replayed once the index has read it', async () => {
+    await restart(OPEN, removeIndex);
+    await node.hub.topicIndex.query(['other']).find(logOf('orders'), 0, 1001);
+    await expect.poll(session, PATIENT).toMatchObject({ queued: 2 });
+    const client = await connect(node.port('mqtt'));
+    await subscribe(client, '$replay/earliest/commands/pump/set');
+    expect(await acknowledge(client)).toBe('open');
+  });
+});
+
+it('reads nothing of another topic at its return, also after a change of its own rule', async () => {
+  await start();
+  await sleep('commands/pump/#');
+  await append('orders', others(2000), 'x'.repeat(100));
+  await append('commands', ['commands/pump/set'], 'open');
+  await indexed();
+  await restart(OPEN + rule('valve/{id}', { topic: 'commands', key: '{id}' }));
+  await node.hub.topicIndex.caughtUp();
+  const read = vi.spyOn(logOf('orders'), 'read');
+  expect(await acknowledge(await pump())).toBe('open');
+  expect(read).not.toHaveBeenCalled();
+  expect(indexMetric('topic_index_read_bytes_total')).toBeLessThan(1000);
+});
+
 it.each(['while it runs', 'at its start'])(
-  "replays and sends last values if a hub loses another topic's volume %s",
+  "sends backlogs, replays and last values if a hub loses another topic's volume %s",
   async (when) => {
     await start();
+    await sleep('commands/pump/#');
     await append('orders', others(10));
     await append('commands', ['commands/pump/set'], 'open');
     const lose = () => void unmount(join(directory.path, 'cold'));
@@ -197,6 +262,7 @@ it.each(['while it runs', 'at its start'])(
       expect(await subscribe(client, filter)).toEqual([1]);
       expect(await acknowledge(client)).toBe('open');
     }
+    expect(await acknowledge(await pump())).toBe('open');
     expect(lookUp).not.toHaveBeenCalled();
     expect(node.logged.filter((line) => line.includes('mqtt-last-values-not-sent'))).toEqual([]);
     expect(await site().api('mqtt/last-values?filter=commands/%23')).toMatchObject({ isPartial: false });
@@ -227,13 +293,11 @@ it("gets its retained message while another topic's are still being indexed", as
 
 it('keeps its index at the upgrade, and when a comment moves a mapping rule', async () => {
   const mapping = rule('valve/{id}', { topic: 'commands', key: '{id}' });
-  const older = vi.spyOn(HubMapping.prototype, 'routing', 'get').mockImplementation(function (
-    this: HubMapping,
-  ) {
+  const older = vi.spyOn(HubMapping.prototype, 'routingFor').mockImplementation(function (this: HubMapping) {
     return this.legacyRouting;
   });
   await start(OPEN + mapping);
-  expect(node.hub.mapping.routing).toContain('declaredAt');
+  expect(node.hub.mapping.legacyRouting).toContain('declaredAt');
   await sleep('valve/pump');
   for (const topic of ['orders', 'commands']) await append(topic, [...others(2000), 'pump'], 'x'.repeat(100));
   await indexed();

@@ -1,7 +1,5 @@
 // Finds the partitions in which a returning session may have a backlog, without visiting the others. A partition is
-// omitted only if it is outside the session's scope, or if all its records
-// from the session's base on share a first topic level that no filter matches.
-import { mappingOf } from '../../mapping/hub-mapping.ts';
+// omitted only if all its records from the session's base on share a first topic level that no filter matches.
 import type { Hub } from '../../port/index.ts';
 import type { CursorBase } from '../state-records/cursor-base.ts';
 import { ANY_LEVEL, type LogSource } from '../subscriptions/log-source.ts';
@@ -20,11 +18,11 @@ interface EarlierRecords<Source> {
 
 export class BacklogSources<Source extends DispatchedSource> {
   readonly #all: ReadonlyMap<unknown, Source>;
-  readonly #hub: Pick<Hub, 'topicIndex' | 'mapping'>;
+  readonly #hub: Pick<Hub, 'topicIndex'>;
   readonly #dispatched = new SourcesByLevel<Source>();
   #earlier = new WeakMap<CursorBase, EarlierRecords<Source>>();
 
-  constructor(all: ReadonlyMap<unknown, Source>, hub: Pick<Hub, 'topicIndex' | 'mapping'>) {
+  constructor(all: ReadonlyMap<unknown, Source>, hub: Pick<Hub, 'topicIndex'>) {
     this.#all = all;
     this.#hub = hub;
   }
@@ -48,23 +46,13 @@ export class BacklogSources<Source extends DispatchedSource> {
   find(base: CursorBase | undefined, filters: ReadonlyMap<string, unknown>): Set<Source> {
     if (base === undefined) return new Set(this.#all.values());
     const { known, unknown } = this.#earlier.get(base) ?? this.#compare(base);
-    const sources = this.#inScope(unknown, filters);
-    for (const source of sources) {
+    for (const source of unknown) {
       const { partition, firstLevelFrom } = source;
       const level = this.#hub.topicIndex.firstLevelOf(partition, base.offsetOf(partition), firstLevelFrom);
       known.add(level, source);
-      if (level === undefined) continue;
-      unknown.delete(source);
-      sources.delete(source);
+      if (level !== undefined) unknown.delete(source);
     }
-    return new Set([...sources, ...known.matching(filters), ...this.#dispatched.matching(filters)]);
-  }
-
-  #inScope(sources: ReadonlySet<Source>, filters: ReadonlyMap<string, unknown>): Set<Source> {
-    const scope = sources.size === 0 ? undefined : mappingOf(this.#hub).scopes.of(filters.keys());
-    if (scope === undefined || scope.isEverything) return new Set(sources);
-    const reached = scope.partitions.flatMap((partition) => this.#all.get(partition) ?? []);
-    return new Set(reached.filter((source) => sources.has(source)));
+    return new Set([...unknown, ...known.matching(filters), ...this.#dispatched.matching(filters)]);
   }
 
   #compare(base: CursorBase): EarlierRecords<Source> {

@@ -17,7 +17,7 @@ export interface RowState {
 }
 
 export interface Cut {
-  /** The cut has the records below these offsets. Partitions outside its scope, or created later, are absent. */
+  /** The cut has the records below these offsets. Partitions that were created later are absent. */
   readonly ends: ReadonlyMap<Partition, number>;
   /** The number of times that the earlier states had been dropped when the cut was opened. */
   readonly drops: number;

@@ -207,13 +207,15 @@ export class LastValues implements MqttLastValues {
   openCut(owner: Owner, filter: string): OpenCut | undefined {
     const indexer = this.#indexer;
     if (indexer === undefined) return undefined;
-    const cut = indexer.index.cuts.open(indexer.ends(this.#scopeOf(filter).partitions));
+    // The scope only limits the wait. A value that the index has found elsewhere is sent too.
+    const cut = indexer.index.cuts.open(indexer.ends());
+    const awaited = indexer.ends(this.#scopeOf(filter).partitions);
     const bytes = this.#bytesPerCut();
     this.#cutBytes.take(owner, bytes);
-    const leaderless = [...cut.ends.keys()].filter(({ hasKnownEnd }) => !hasKnownEnd);
+    const leaderless = [...awaited.keys()].filter(({ hasKnownEnd }) => !hasKnownEnd);
     return {
       cut,
-      reach: async () => (await indexer.reach(cut.ends)) && leaderless.length === 0,
+      reach: async () => (await indexer.reach(awaited)) && leaderless.length === 0,
       isCurrent: () =>
         indexer === this.#indexer && !leaderless.some(({ hasKnownEnd, deleted }) => hasKnownEnd || deleted),
       close: () => {

@@ -17,6 +17,7 @@ export function lossIn(
   to: number,
 ): Loss | 'unknown' {
   const { source, offlineEnd, liveStart, liveCount } = cursor;
+  if (!window.isExact && !search.scope.has(source.partition)) return { count: 0, queuedCount: 0 };
   const wasOffline = from < offlineEnd;
   const countMax = from >= liveStart ? liveCount : to - from;
   const queuedCount = Math.min(countMax, window.count(from, to, 'queued'));

@@ -232,7 +232,7 @@ export class QueueReader {
     // The dispatcher's count includes the messages that only other devices may read.
     const mayBeSparse = to - offset > NEARBY_OFFSETS && search.isNarrowed(source.partition);
     const scans = isDense && !isDeleted && !mayBeSparse;
-    const found = scans ? search.scan(offset, to) : search.find(source.partition, offset, to);
+    const found = scans ? search.scan(offset, to) : search.find(source, offset, to);
     if (found instanceof Promise) {
       cursor.lookup = found.then((window) => {
         cursor.lookup = undefined;

@@ -105,10 +105,22 @@ export class QueueSearch {
     return this.#version === this.#mappings.version + this.#hub.access.version;
   }
 
-  /** Returns a window that starts at `from`, and may end before `to`. Never rejects. */
-  find(partition: Partition, from: number, to: number): SearchWindow | Promise<SearchWindow> {
-    const filters = this.scope.has(partition) ? this.#filtersOf(partition) : undefined;
-    if (!filters?.all.length) return new SearchWindow(from, noOffset(to), noOffset(to), 0);
+  /**
+   * Returns a window that starts at `from`, and may end before `to`. Never rejects.
+   *
+   * A cursor never returns, so the scope rules out only the records that this node's dispatcher has shown to
+   * `Scopes.observe`. For earlier ones it relies on metadata, which can be incomplete, while the index comes from the log.
+   */
+  find(source: LogSource, from: number, to: number): SearchWindow | Promise<SearchWindow> {
+    const { partition, firstLevelFrom: observedFrom = to } = source;
+    if (this.scope.has(partition)) return this.#lookUp(partition, from, to);
+    if (from < observedFrom) return this.#lookUp(partition, from, Math.min(to, observedFrom));
+    return emptyWindow(from, to);
+  }
+
+  #lookUp(partition: Partition, from: number, to: number): SearchWindow | Promise<SearchWindow> {
+    const filters = this.#filtersOf(partition);
+    if (filters.all.length === 0) return emptyWindow(from, to);
     const { qosMin } = this.#subscriber;
     const all = this.queryOf(partition).find(partition, from, to);
     const queued = filters.queued.length === filters.all.length ? all : this.#findQueued(partition, from, to);
@@ -207,6 +219,10 @@ export class QueueSearch {
     this.#latest = { topic, filters };
     return filters;
   }
+}
+
+function emptyWindow(from: number, to: number): SearchWindow {
+  return new SearchWindow(from, noOffset(to), noOffset(to), 0);
 }
 
 function noOffset(to: number): Offsets {

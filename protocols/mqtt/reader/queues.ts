@@ -88,10 +88,11 @@ export class Queues {
     return isLocalBridge(principal) || lag?.isHandedOver ? NO_LIMITS : this.#options.settings;
   }
 
-  /** Excludes the partitions that are being replayed. */
+  /** Excludes the partitions that are being replayed, and those outside the scope. */
   ofSession(session: Session): Queue {
     // Only `CatchUp` implements `Lag`, whose module cannot import the class of its cursors.
-    const cursors = (session.lag?.queueCursors() ?? []) as readonly QueueCursor[];
+    const all = (session.lag?.queueCursors() ?? []) as readonly QueueCursor[];
+    const cursors = all.filter(({ source }) => session.lag?.scope?.has(source.partition) !== false);
     return { subscriber: session, cursors, limits: this.limitsOf(session) };
   }
 
@@ -220,11 +221,7 @@ export class Queues {
       const { source, liveStart } = cursor;
       const end = Math.min(cursor.end, source.partition.logStartOffset);
       for (let from = cursor.offset; from < end; ) {
-        const window = await search.find(
-          source.partition,
-          from,
-          from < liveStart ? Math.min(end, liveStart) : end,
-        );
+        const window = await search.find(source, from, from < liveStart ? Math.min(end, liveStart) : end);
         const loss = lossIn(search, window, cursor, from, window.to);
         if (loss === 'unknown') losses.hasUnknownLoss = true;
         else losses.lostToRetention += loss.queuedCount;
@@ -305,7 +302,7 @@ export class Queues {
       const { partition } = cursor.source;
       // The dispatcher also reports the messages of other devices.
       if (search.isNarrowed(partition)) cursor.liveStart = cursor.end;
-      counts.set(cursor, await countIndexed(search, partition, firstStored(cursor), cursor.liveStart));
+      counts.set(cursor, await countIndexed(search, cursor.source, firstStored(cursor), cursor.liveStart));
     }
     return this.#sum({ ...queue, cursors: [...counts.keys()] }, (cursor) => counts.get(cursor)!);
   }
@@ -384,13 +381,13 @@ function firstStored({ source, offset }: QueueCursor): number {
 
 async function countIndexed(
   search: QueueSearch,
-  partition: Partition,
+  source: LogSource,
   from: number,
   to: number,
 ): Promise<PartCount> {
   const total = { count: 0, isExact: true };
   for (let offset = from; offset < to; ) {
-    const window = await search.find(partition, offset, to);
+    const window = await search.find(source, offset, to);
     total.count += window.count(offset, to, 'queued');
     total.isExact &&= window.isExact;
     offset = window.to;

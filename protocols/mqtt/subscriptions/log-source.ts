@@ -13,6 +13,8 @@ export interface LogSource {
   readonly closed: boolean;
   /** The first level of all MQTT topics dispatched so far, or {@link ANY_LEVEL} if they differ. */
   readonly firstLevel?: string | undefined;
+  /** The records from this offset on were dispatched under the present mapping rules. */
+  readonly firstLevelFrom?: number;
 }
 
 export const ANY_LEVEL = '+';

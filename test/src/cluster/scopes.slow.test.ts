@@ -17,7 +17,14 @@ const redirect = (topic: string) =>
 
 beforeAll(async () => {
   cluster = await startCluster({ toml: listeners('mqtt') });
-  for (const [name, leader] of Object.entries({ commands: 1, first: 1, second: 1, orders: 3 }))
+  for (const [name, leader] of Object.entries({
+    commands: 1,
+    first: 1,
+    second: 1,
+    missed: 1,
+    gates: 1,
+    orders: 3,
+  }))
     await hubOf(1).topics.create({
       name,
       partitions: 1,
@@ -61,6 +68,33 @@ it('widens the scopes of other nodes before it acknowledges a redirect, although
   expect(
     await acknowledge(await connect(cluster.node(2).mqttPort, { clientId: 'pump', ...PERSISTENT })),
   ).toBe('first');
+});
+
+it('counts a queue without asking about a topic outside the scope', async () => {
+  const device = await connect(cluster.node(2).mqttPort, { clientId: 'gate', ...PERSISTENT });
+  await subscribe(device, 'gates/1');
+  await leave(device);
+  await produceTo(cluster.node(1).kafkaPort, { topic: 'gates', key: 'gates/1' }, 'open');
+  const planes = [1, 2, 3].map((id) => hubOf(id).cluster.multiNode!.dataPlane);
+  const byName = planes.map((plane) => vi.spyOn(plane, 'refreshOffsets'));
+  const byScope = planes.map((plane) => vi.spyOn(plane, 'refreshScope'));
+  const read = async () => (await fetch(`${cluster.node(2).adminUrl}/api/v1/mqtt/sessions/gate`)).json();
+  await expect.poll(read, PATIENT).toMatchObject({ queued: 1 });
+  expect(byName.flatMap(({ mock }) => mock.calls).filter(([topic]) => topic === undefined)).toEqual([]);
+  const asked = byScope.flatMap(({ mock }) => mock.calls).flatMap(([{ partitions }]) => partitions);
+  expect(new Set(asked.map(({ topic }) => topic))).toEqual(new Set(['gates']));
+});
+
+it('delivers a redirect that no node has learned of', async () => {
+  const options = { clientId: 'fan', ...PERSISTENT };
+  const device = await connect(cluster.node(3).mqttPort, options);
+  await subscribe(device, 'commands/pump');
+  await leave(device);
+  for (const id of [1, 2, 3]) vi.spyOn(mappingOf(hubOf(id)).redirects, 'add').mockReturnValue(undefined);
+  expect(await redirect('missed')).toBe(0);
+  await hubOf(3).cluster.multiNode!.dataPlane.refreshOffsets();
+  expect(await acknowledge(await connect(cluster.node(3).mqttPort, options))).toBe('missed');
+  expect(mappingOf(hubOf(3)).scopes.of(['commands/pump']).has({ topic: 'missed' })).toBe(false);
 });
 
 it('stores the redirect of a node that cannot write to etcd', async () => {

@@ -15,7 +15,6 @@ it.each([
   (_name, firstLevelFrom, position, firstLevel, indexed, isVisited) => {
     const source = { firstLevelFrom, position, firstLevel } as never;
     const sources = new BacklogSources(new Map([[0, source]]), {
-      mapping: { scopes: { of: () => ({ isEverything: true }) } },
       topicIndex: { firstLevelOf: () => indexed },
     } as never);
     sources.noteMoved(source);

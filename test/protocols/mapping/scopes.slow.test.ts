@@ -69,6 +69,8 @@ it('keeps a topic whose earlier rule the history has forgotten', async () => {
   await hub.produce('busy', {});
   for (let change = 0; change < 40; change++)
     replaceRules(hub, [mappingRule({ match: `busy/${change}`, topic: 'busy' })]);
+  expect(scopes.of(['plant/d1/cmd']).isEverything).toBe(true);
+  hub.mapping.mappings.configure({ history: [] });
   expect(topicsOf(scopes.of(['plant/d1/cmd']))).toContain('commands');
 });
 
