@@ -239,6 +239,7 @@ it('reads nothing of another topic at its return, also after a change of its own
   await indexed();
   await restart(OPEN + rule('valve/{id}', { topic: 'commands', key: '{id}' }));
   await node.hub.topicIndex.caughtUp();
+  await expect.poll(() => site().api('mqtt/last-values'), PATIENT).toMatchObject({ isPartial: false });
   const read = vi.spyOn(logOf('orders'), 'read');
   expect(await acknowledge(await pump())).toBe('open');
   expect(read).not.toHaveBeenCalled();

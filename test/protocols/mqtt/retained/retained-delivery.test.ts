@@ -61,7 +61,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
       },
     },
     scopeOf: () => undefined,
-    settled: () => undefined,
+    isSettled: () => true,
     snapshot: () => new RetainedSnapshots(index).open(),
     walk: (filter: string) => index.walk(filter),
     find: (topic: string) => index.find(topic),
