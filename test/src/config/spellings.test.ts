@@ -48,6 +48,7 @@ describe('topic configs', () => {
     const valuesOf = ({ validated, broker }: typeof config) => ({
       ...validated,
       kafka: broker.kafka,
+      storage: broker.storage,
       listener: broker.listeners,
     });
     expect(valuesOf(validConfig(printConfig(config.raw)))).toEqual(valuesOf(config));
