@@ -21,6 +21,7 @@ import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
 import type { PublishBounds } from '../packets/publish.ts';
 import { publishBounds, readPublish } from '../packets/publish.ts';
+import { orderNextPublish } from '../publish/next-publish.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
 import type { InboundPublish } from '../publish/waiting-publishes.ts';
@@ -429,14 +430,7 @@ function prepareRecord(client: ConnectedClient, route: Route, partition: Partiti
       ? publishAttributes(client, route, { bytes, values: properties })
       : cachedAttributes(client, route);
   record.offset = -1;
-  const { lastPublishedTo } = client.session;
-  const { arrivals, cluster } = client.context.hub;
-  if (partition !== lastPublishedTo) arrivals.advance();
-  cluster.multiNode?.dataPlane.orderNext(
-    client,
-    partition,
-    client.publishes.isEmpty ? undefined : lastPublishedTo,
-  );
+  orderNextPublish(client, partition);
 }
 
 function publishAttributes(
