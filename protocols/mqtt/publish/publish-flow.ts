@@ -63,9 +63,11 @@ export class UnstoredBytes {
 const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
 
 /** With `isInLog`, the append has succeeded, and only the retained table lacks the message so far. */
-export type PublishResult = Published | (AppendRejected & { readonly isInLog?: true });
+export type PublishResult =
+  | Published
+  | (AppendRejected & { readonly isInLog?: true } & Pick<InboundPublish, 'confirm'>);
 
-interface Outcome extends Answer {
+interface Outcome extends Answer, Pick<InboundPublish, 'confirm'> {
   /** Set for a temporary failure: the hub retries the publishes, or leaves them for the client to send again. */
   readonly fate?: 'waiting' | 'discarded';
   readonly isDiskFault?: boolean;
@@ -294,7 +296,7 @@ export class PublishFlow {
       context: this.#context,
       session: this.#session,
       bytesMax: this.#bytesMax,
-      retry: (publish) => this.#callbacks.retryPublish(publish),
+      retry: (publish) => this.#retry(publish),
       isFlowFull: () => this.isFull,
       answer: (publish, answer) => this.#answer(publish, answer),
       fail: (error) => this.#callbacks.fail(error),
@@ -302,6 +304,12 @@ export class PublishFlow {
         this.#waiting = undefined;
       },
     });
+  }
+
+  #retry(publish: InboundPublish): Promise<unknown> | undefined {
+    if (publish.confirm === undefined) return this.#callbacks.retryPublish(publish);
+    this.#startBatch(publish.confirm(), publish, 0).appendCount++;
+    return undefined;
   }
 
   #enqueue(
@@ -397,7 +405,7 @@ export class PublishFlow {
   }
 
   #completeBatch(batch: PublishBatch, outcome: Outcome): void {
-    const { reasonCode, message, fate } = outcome;
+    const { reasonCode, message, confirm } = outcome;
     const { counters } = this.#context;
     const hasFailed = isFailure(reasonCode);
     let refusedCount = hasFailed ? batch.count : 0;
@@ -411,6 +419,10 @@ export class PublishFlow {
       if (publish.qos === 2 && !batch.isDuplicate && reasonCode !== OUTCOME_UNKNOWN)
         this.#noteReceived(publish.packetId, hasFailed);
       if (this.#closed) continue;
+      // A disconnect would also make the client repeat the stored publishes behind this one. QoS 2 needs the log's scan.
+      const canConfirm = confirm !== undefined && publish.qos === 1;
+      if (canConfirm) publish.confirm = confirm;
+      const fate = canConfirm ? 'waiting' : outcome.fate;
       const isTemporary = fate !== undefined || reasonCode === OUTCOME_UNKNOWN;
       if (isTemporary && this.#mayBeOldBridge && hasLoopMarker(publish)) {
         this.#isOldBridge = true;
@@ -461,10 +473,15 @@ export class PublishFlow {
 
 function outcomeOf(result: PublishResult): Outcome {
   if (result.refused === undefined) return STORED;
-  const { refused, message, isUncertain, isInLog } = result;
+  const { refused, message, isUncertain, isInLog, confirm } = result;
   // Every retry would add a copy to the log.
   if (isInLog)
-    return { reasonCode: isUncertain ? OUTCOME_UNKNOWN : REASON.SUCCESS, message, fate: 'discarded' };
+    return {
+      reasonCode: isUncertain ? OUTCOME_UNKNOWN : REASON.SUCCESS,
+      message,
+      fate: 'discarded',
+      confirm,
+    };
   if (isUncertain) return { reasonCode: OUTCOME_UNKNOWN, message };
   const reasonCode = REASON_BY_ERROR[refused];
   return isRetriableAppend(refused)

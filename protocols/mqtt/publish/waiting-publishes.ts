@@ -6,7 +6,7 @@
 import { assert } from '../../../storage/base/assert.ts';
 import type { FairShare } from '../../../storage/base/fair-share.ts';
 import { RetryTimer } from '../../../storage/base/retry-timer.ts';
-import type { Hub, Partition, Timer } from '../../port/index.ts';
+import type { AppendRejected, Hub, Partition, Published, Timer } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import { busyError, closeDelayMs } from '../errors.ts';
 import type { Session } from '../session/session.ts';
@@ -34,6 +34,8 @@ export interface InboundPublish {
   partition: Partition | undefined;
   /** Set once {@link WaitingPublishes} is responsible for the answer. A `discarded` publish gets none. */
   state: 'waiting' | 'writing' | 'discarded' | Answer | undefined;
+  /** Set if the log has the message. A retry then calls this instead of appending it again. */
+  confirm?: (() => Promise<Published | AppendRejected>) | undefined;
   nextInBatch: InboundPublish | undefined;
 }
 

@@ -247,11 +247,21 @@ export class RetainedMessages {
       this.#pendingByTopic.remove(topics);
       for (const charge of charges) this.#table.index.usage.add(charge, -1);
       if (result.refused !== undefined || tableResult.refused === undefined) return result;
-      return { ...tableResult, isInLog: true };
+      return this.#notCopied(partition, tableResult);
     });
     const batch: PublishBatch = { stored, topics, uncountedTopics: [], charges, lastOffset: -1, retained };
     this.#batch = batch;
     return batch;
+  }
+
+  /** In a cluster, the record is committed, so its publisher can wait until the table is available again. */
+  #notCopied(partition: Partition, failure: AppendRejected): PublishResult {
+    if (this.#indexing.confirmCopied === undefined || partition.deleted) return { ...failure, isInLog: true };
+    const confirm = async (): Promise<PublishResult> => {
+      const result = await this.confirmCopied(partition)!;
+      return result.refused === undefined ? result : this.#notCopied(partition, result);
+    };
+    return { ...failure, isInLog: true, confirm };
   }
 
   /** In a cluster, waits until the table reflects all of a partition's committed records. Never rejects. */

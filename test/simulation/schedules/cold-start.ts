@@ -10,8 +10,14 @@ const DEVICES = 8;
 const READINGS = 17;
 const INTERVAL_MS = 1000;
 
+interface Start {
+  prepare?(): Promise<void>;
+  delayMsOf?(node: SimulatedNode): number;
+  onStarted?(node: SimulatedNode): void;
+}
+
 /** Returns how many readings were stored more than once, and how many the devices sent again after a disconnect. */
-async function coldStart(world: World, onStarted: (node: SimulatedNode) => void) {
+async function coldStart(world: World, { prepare, delayMsOf, onStarted }: Start = {}) {
   const { clock, random, nodes } = world;
   nodes.push(new SimulatedNode(world, 4), new SimulatedNode(world, 5));
   for (const node of nodes) node.start();
@@ -20,12 +26,13 @@ async function coldStart(world: World, onStarted: (node: SimulatedNode) => void)
   await environment.createTopic('readings', 3);
   await environment.createTopic('status', 1);
   await world.recovered();
+  await prepare?.();
   for (const node of nodes) node.kill();
   await clock.sleep(random.pick([0, 4000]));
   for (const node of nodes)
-    clock.setTimer(random.between(0, 8000), () => {
+    clock.setTimer(delayMsOf?.(node) ?? random.between(0, 8000), () => {
       node.start();
-      onStarted(node);
+      onStarted?.(node);
     });
   let resent = 0;
   const runDevice = async (id: string): Promise<void> => {
@@ -53,41 +60,46 @@ async function coldStart(world: World, onStarted: (node: SimulatedNode) => void)
 }
 
 const promptNodes: Schedule = async (world) => {
-  assert.equal((await coldStart(world, () => {})).repeats, 0);
+  assert.equal((await coldStart(world)).repeats, 0);
 };
 
 /** Starved of CPU time, the nodes evict each other. The hub then closes connections, but itself repeats nothing. */
 const starvedNodes: Schedule = async (world) => {
   const { clock, random } = world;
-  const { repeats, resent } = await coldStart(world, ({ actor }) => {
-    for (const fromMs of [1000, 8000]) {
-      const atMs = fromMs + random.between(0, 3000);
-      clock.setTimer(atMs, () => actor!.pause());
-      clock.setTimer(atMs + random.between(1500, 4000), () => actor!.resume());
-    }
+  const { repeats, resent } = await coldStart(world, {
+    onStarted({ actor }) {
+      for (const fromMs of [1000, 8000]) {
+        const atMs = fromMs + random.between(0, 3000);
+        clock.setTimer(atMs, () => actor!.pause());
+        clock.setTimer(atMs + random.between(1500, 4000), () => actor!.resume());
+      }
+    },
   });
   assert(repeats >= 0 && repeats <= resent, `${repeats} repeats, but ${resent} messages were sent again`);
 };
 
 /**
- * PUBACKs keep their order, so an "online" that waits for the retained table holds back those of the stored readings.
- * After 15 s its outcome counts as unknown, and the device has to send them all again.
+ * Nodes 4 and 5 start late, so the retained table lacks replicas while the other topics work. PUBACKs keep their order, so
+ * each disconnect for an unfinished "online" would make a device repeat all its readings.
  */
 const lateRetainedTable: Schedule = async (world) => {
-  const { clock } = world;
-  let servesAtMs = 0;
-  world.processHooks.push(({ member }) => {
-    const { peers } = member.hub.cluster.multiNode!;
-    const request = peers.request.bind(peers);
-    peers.request = async (...call) =>
-      call[1] === 'mqtt.retained.write' && clock.monotonic() < servesAtMs
-        ? { failed: 'unreachable', message: 'still loading' }
-        : request(...call);
+  const { repeats } = await coldStart(world, {
+    async prepare() {
+      const { topics, cluster } = world.node(1).process!.member.hub;
+      const { operations } = cluster.multiNode!;
+      const moves = ['readings', 'status', '__mqtt_sessions', '__mqtt_retained'].flatMap((topic) => {
+        const replicas = topic === '__mqtt_retained' ? [3, 4, 5] : [1, 2, 3];
+        return topics.get(topic)!.partitions.map(({ partition }) => ({ topic, partition, replicas }));
+      });
+      await operations.move(moves);
+      await world.clock.sleep(SETTLE_MS);
+      await world.until('the replicas have moved', () => operations.reassignments().length === 0);
+      await world.recovered();
+    },
+    delayMsOf: ({ id }) => (id > 3 ? 35_000 : 0),
   });
-  const { repeats, resent } = await coldStart(world, () => {
-    servesAtMs = clock.monotonic() + 20_000;
-  });
-  assert(repeats >= 0 && repeats <= resent, `${repeats} repeats, but ${resent} messages were sent again`);
+  assert(world.traceLines.some((line) => line.includes('mqtt-publish-waiting')));
+  assert.equal(repeats, 0);
 };
 
 export const COLD_START_SCHEDULES: Readonly<Record<string, Schedule>> = {
