@@ -322,7 +322,9 @@ class ClusterNode {
     this.#closeSteps.push(() => this.hub.close());
     this.#closeSteps.push(() => this.hub.topicIndex.close());
     const holdsLease = () => clock.monotonic() < (this.#registration.current?.lease.heldUntilMs ?? 0);
-    this.#closeSteps.push(shareRedirects(this.hub, this.context, holdsLease));
+    this.#closeSteps.push(
+      shareRedirects(this.hub, this.context, holdsLease, (id) => this.#heartbeats.hears(id)),
+    );
     const captures = new LeaderCaptures(this.backupParts);
     this.#captures = captures;
     this.#closeSteps.push(() => captures.close());

@@ -15,11 +15,16 @@ interface Announcement {
   readonly entry: string;
 }
 
-/** Returns a function that stops it. @param holdsLease false once the node has lost contact with etcd */
+/**
+ * Returns a function that stops it.
+ * @param holdsLease false once the node has lost contact with etcd
+ * @param hears whether a node's heartbeats arrive. Writers wait for no other node.
+ */
 export function shareRedirects(
   hub: Hub,
   { metadata, view, nodeId }: NodeContext,
   holdsLease: () => boolean,
+  hears: (nodeId: number) => boolean,
 ): () => void {
   const { redirects, scopes } = mappingOf(hub);
   const { peers } = hub.cluster.multiNode!;
@@ -31,9 +36,9 @@ export function shareRedirects(
   function announce(id: number, announcement: Announcement): Promise<void> | undefined {
     const answered = peers.request(id, ANNOUNCE, announcement, ANNOUNCE_TIMEOUT_MS).then(({ failed }) => {
       if (failed === 'timeout') lateNodes.add(id);
-      else lateNodes.delete(id);
+      else if (failed === undefined) lateNodes.delete(id);
     });
-    return lateNodes.has(id) ? undefined : answered;
+    return lateNodes.has(id) || !hears(id) ? undefined : answered;
   }
 
   redirects.load(metadata.cachedList(REDIRECTS_PREFIX));
