@@ -16,9 +16,11 @@ export type LeaderQuery =
 /** Tells a follower whether its own logs suffice to order the leader's records; see src/cluster/forwarding/ordering. */
 export interface OrderHints {
   /** The highest arrival stamp of a record that may follow an uncommitted one in another partition. */
-  dependentStamp: number;
+  readonly dependentStamp: number;
   /** The latest change to the topics that the leader or a writer has seen. */
   readonly catalogRevision: number;
+  /** The same for a node's removal from any ISR. */
+  readonly isrRevision: number;
 }
 
 export interface LeaderProxy extends Pick<Partition, 'read' | LeaderQuery>, OrderHints {
@@ -32,6 +34,10 @@ export interface LeaderProxy extends Pick<Partition, 'read' | LeaderQuery>, Orde
   readonly isDelivered: boolean;
   /** Whether any leader has reported its committed offsets. */
   readonly hasCommittedReport: boolean;
+  /** Raises `dependentStamp`. */
+  noteDependent(stamp: number): void;
+  /** Called for a batch that is acknowledged before the followers have it. */
+  noteEarlyAcknowledgement(stamp: number): void;
   /** Called when the local follower has appended `batches` at `offset`. */
   onReplicated(leaderEpoch: number, offset: number, batches: Buffer, hints: OrderHints): void;
   publish(fill: (writer: RecordWriter) => void): Promise<Published | AppendRejected>;

@@ -360,6 +360,7 @@ export class HubPartition implements Partition {
       const stamp = reservedStamp ?? log.arrivals.next();
       const offset = log.logEndOffset;
       if (offset < this.expeditedEnd) log.endLinger();
+      if (options.acks === 'written') this.proxy?.noteEarlyAcknowledgement(stamp);
       const append = log.append(options, fill, stamp);
       if (append.repeats === undefined) {
         this.reservation = undefined;

@@ -34,6 +34,12 @@ export const MQTT_RULES = {
     schedule: 'subscription-without-known-end',
     edits: [['protocols/mqtt/delivery/leaderless-start.ts', '|| isRecent', '']],
   },
+  'stored-retained-publish-waits': {
+    schedule: 'cold-start-with-late-retained-table',
+    edits: [
+      ['protocols/mqtt/publish/publish-flow.ts', 'confirm !== undefined && publish.qos === 1', 'false'],
+    ],
+  },
   'retained-read-waits-for-leader': {
     schedule: 'closed-retained-log',
     edits: [['protocols/mqtt/retained/retained-delivery.ts', '!isStateClosed(error)', 'true']],
@@ -107,7 +113,11 @@ export const MQTT_RULES = {
   'retained-read-catches-up': {
     schedule: 'isolated-retained-index',
     edits: [
-      ['protocols/mqtt/cluster/retained/cluster-indexing.ts', '() => this.#catchUp()', 'async () => {}'],
+      [
+        'protocols/mqtt/cluster/retained/cluster-indexing.ts',
+        '() => this.#indexChanges(scope)',
+        'async () => {}',
+      ],
     ],
   },
   'duplicate-waits-for-retained-table': {
@@ -142,6 +152,16 @@ export const MQTT_RULES = {
     schedule: 'contended-order',
     edits: [['src/cluster/forwarding/leader-service.ts', 'request.isDependent !== false', 'false']],
   },
+  'delivery-doubts-stale-isr': {
+    schedule: 'order-after-unnoticed-removal',
+    edits: [
+      ['src/cluster/forwarding/ordering/arrival-sync.ts', 'isrRevision <= metadata.cachedRevision', 'true'],
+    ],
+  },
+  'acks-1-needs-reports': {
+    schedule: 'order-after-acks-1',
+    edits: [['src/hub/partition.ts', "options.acks === 'written'", 'false']],
+  },
   'delivery-learns-new-topics': {
     schedule: 'order-after-unknown-topic',
     edits: [
@@ -153,7 +173,7 @@ export const MQTT_RULES = {
     edits: [
       [
         'protocols/mqtt/cluster/retained/cluster-indexing.ts',
-        'mapConcurrently([...this.#advanced],',
+        'mapConcurrently(this.#advancedIn(scope),',
         'mapConcurrently([],',
       ],
     ],

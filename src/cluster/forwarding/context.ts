@@ -15,6 +15,8 @@ export interface ForwardingContext extends NodeContext {
   lastRequestNumber: number;
   /** The latest change to the topics that this node has seen, or heard of from a writer or leader. */
   catalogRevision: number;
+  /** The same for a node's removal from an ISR. Until the cache has reached it, this node may be the one. */
+  isrRevision: number;
   readonly counters: {
     queuedBytes: number;
     retries: number;

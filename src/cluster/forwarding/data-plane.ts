@@ -78,6 +78,7 @@ export class ClusterDataPlane implements DataPlane {
       isClosed: false,
       lastRequestNumber: 0,
       catalogRevision: node.view.catalogRevision ?? 0,
+      isrRevision: 0,
     };
     this.#context = context;
     this.#services = {
@@ -221,10 +222,13 @@ export class ClusterDataPlane implements DataPlane {
     this.#lastChangeRevision = changes.at(-1)?.revision ?? this.#lastChangeRevision;
     const context = this.#context;
     context.catalogRevision = Math.max(context.catalogRevision, context.view.catalogRevision ?? 0);
-    for (const { key } of changes) {
+    for (const { key, revision } of changes) {
       const proxy = this.#proxies.get(key);
       if (proxy === undefined) continue;
+      const previousIsr = proxy.route.record?.isr;
       this.#updateRoute(proxy);
+      if (previousIsr?.some((nodeId) => !proxy.route.record?.isr.includes(nodeId)))
+        context.isrRevision = Math.max(context.isrRevision, revision);
       // A node that has left the ISR needs the offsets that it has missed.
       this.#feed.note(proxy.route);
     }

@@ -85,8 +85,10 @@ const RETRIABLE: readonly AppendRejection[] = ['not-leader', 'timeout', 'gap'];
 export class Forwarder {
   /** Set when a sender has stopped waiting for the partition, until it commits a batch or gets another leader. */
   isStalled = false;
-  /** Set while a round reserves the partition's next append. Nothing else is sent meanwhile. */
+  /** Set while a round for the partition takes its locks. Held writes join that round. */
   isLocking = false;
+  /** Set once that round has asked for the partition's next append. Nothing else is sent meanwhile. */
+  isReserved = false;
   readonly #senders: HeldWrites;
   readonly #held = new Set<HeldWrite>();
   readonly #context: ForwardingContext;
@@ -331,7 +333,7 @@ export class Forwarder {
   }
 
   sendQueued(): void {
-    if (this.isLocking || this.#retryTimer !== undefined || this.#queue.length === 0) return;
+    if (this.isReserved || this.#retryTimer !== undefined || this.#queue.length === 0) return;
     if (this.#route.leader === NO_LEADER) this.#onRefused(this.#noLeader());
     else if (this.#producerEpoch > PRODUCER_EPOCH_MAX) {
       void this.#replaceProducerId();
@@ -374,6 +376,7 @@ export class Forwarder {
       needsFlush,
       isDependent: batch.isDependent,
       catalogRevision: context.catalogRevision,
+      isrRevision: context.isrRevision,
       ...roundFields,
     };
     batch.progress = 'sent';
@@ -416,7 +419,8 @@ export class Forwarder {
       this.#hasCommittedInAttempt = true;
       this.isStalled = false;
       this.#onCommitted(reply.baseOffset + batch.records.finish().recordCount);
-      this.#complete(batch, reply);
+      this.#context.isrRevision = Math.max(this.#context.isrRevision, reply.isrRevision ?? 0);
+      this.#complete(batch, { baseOffset: reply.baseOffset });
     }
     this.#sendSoon();
   }

@@ -194,8 +194,9 @@ export class LeaderService {
     if (request.isPipelined && !log?.producers?.checksOrderOf(producerId, log.losses.stored.lossOffset))
       return undefined;
     context.catalogRevision = Math.max(context.catalogRevision, request.catalogRevision ?? 0);
+    context.isrRevision = Math.max(context.isrRevision, request.isrRevision ?? 0);
     const firstStamp = stamps?.[1] ?? context.arrivals.next();
-    if (request.isDependent !== false) handle.proxy!.dependentStamp = stamps?.at(-1) ?? firstStamp;
+    if (request.isDependent !== false) handle.proxy!.noteDependent(stamps?.at(-1) ?? firstStamp);
     const appended = handle.appendAt(
       firstStamp,
       {
@@ -214,7 +215,7 @@ export class LeaderService {
     if (appended.refused !== undefined) return appended;
     const result = await appended.acknowledged;
     return result.refused === undefined
-      ? { baseOffset: appended.baseOffset }
+      ? { baseOffset: appended.baseOffset, isrRevision: context.isrRevision }
       : { ...result, isUncertain: true };
   }
 

@@ -46,6 +46,7 @@ export interface AppendRequest extends Numbered, EncodedBatch {
   readonly isDependent?: boolean;
   /** See `ForwardingContext`. Absent up to release 0.6.0. */
   readonly catalogRevision?: number;
+  readonly isrRevision?: number;
 }
 
 /** Marks one of `size` consecutive requests that the leader appends together, with `stampCount` new stamps. */
@@ -59,7 +60,9 @@ export interface GroupPart {
   readonly ranks: readonly number[];
 }
 
-export type AppendReply = (Published & { readonly baseOffset: number }) | AppendRejected;
+export type AppendReply =
+  | (Published & { readonly baseOffset: number; readonly isrRevision?: number })
+  | AppendRejected;
 
 export interface CommitTailRequest extends Numbered {
   /** The last change to the metadata that the sender has seen. */

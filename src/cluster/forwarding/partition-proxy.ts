@@ -12,7 +12,7 @@ import type {
   Visibility,
 } from '../../../protocols/port/index.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
-import { BatchCursor } from '../../../storage/index.ts';
+import { BatchCursor, STAMPS_PER_MS } from '../../../storage/index.ts';
 import type { LeaderProxy, LeaderQuery, OrderHints } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import type { ForwardingContext } from './context.ts';
@@ -29,6 +29,7 @@ import {
   type Reported,
 } from './messages.ts';
 import type { LeaderReports } from './ordering/arrival-sync.ts';
+import { EARLY_ACKNOWLEDGEMENT_MS } from './ordering/limits.ts';
 import type { Senders } from './ordering/senders.ts';
 import type { RangeCache } from './range-cache.ts';
 
@@ -96,9 +97,24 @@ export class PartitionProxy implements LeaderProxy {
     return this.#context.catalogRevision;
   }
 
+  get isrRevision(): number {
+    return this.#context.isrRevision;
+  }
+
+  noteDependent(stamp: number): void {
+    this.dependentStamp = Math.max(this.dependentStamp, stamp);
+  }
+
+  /** A follower cannot learn of each such batch in time, so the mark covers the next ones too. */
+  noteEarlyAcknowledgement(stamp: number): void {
+    const span = EARLY_ACKNOWLEDGEMENT_MS * STAMPS_PER_MS;
+    if (this.dependentStamp < stamp + span) this.noteDependent(stamp + 2 * span);
+  }
+
   onReplicated(leaderEpoch: number, offset: number, batches: Buffer, hints: OrderHints): void {
     this.#context.catalogRevision = Math.max(this.catalogRevision, hints.catalogRevision);
-    this.dependentStamp = Math.max(this.dependentStamp, hints.dependentStamp);
+    this.#context.isrRevision = Math.max(this.isrRevision, hints.isrRevision);
+    this.noteDependent(hints.dependentStamp);
     if (!this.isDelivered) return;
     const cursor = new BatchCursor();
     cursor.reset({ bytes: batches, start: 0, end: batches.length, nextOffset: offset });

@@ -141,7 +141,7 @@ export class Follower implements StreamReceiver {
     this.#hints = data.order ?? this.#hints;
     if (batches.length > 0 || this.#latest === undefined) {
       // Any record from a leader of an older release may depend on another partition.
-      const hints = this.#hints ?? { dependentStamp: data.stamp ?? 0, catalogRevision: 0 };
+      const hints = this.#hints ?? { dependentStamp: data.stamp ?? 0, catalogRevision: 0, isrRevision: 0 };
       this.#owner.handle.proxy?.onReplicated(this.leaderEpoch, data.offset, batches, hints);
     }
     if (data.losses !== undefined) log.losses.merge(parseLosses(data.losses));

@@ -193,10 +193,15 @@ export class LeaderStream implements FollowerStream {
   }
 
   #changedHints(): OrderHints | undefined {
-    const { dependentStamp = 0, catalogRevision = 0 } = this.#leader.proxy ?? {};
+    const { dependentStamp = 0, catalogRevision = 0, isrRevision = 0 } = this.#leader.proxy ?? {};
     const sent = this.#sentHints;
-    if (sent?.dependentStamp === dependentStamp && sent.catalogRevision === catalogRevision) return undefined;
-    this.#sentHints = { dependentStamp, catalogRevision };
+    if (
+      sent?.dependentStamp === dependentStamp &&
+      sent.catalogRevision === catalogRevision &&
+      sent.isrRevision === isrRevision
+    )
+      return undefined;
+    this.#sentHints = { dependentStamp, catalogRevision, isrRevision };
     return this.#sentHints;
   }
 

@@ -1,12 +1,14 @@
 // Delivery and publishing depend only on the nodes that they need. Virtual time makes the latencies exact.
 import assert from 'node:assert/strict';
+import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
+import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { RoamingClient } from '../../roaming/client.ts';
 import { cutFromPeers, freezeCache } from '../faults.ts';
 import { startMqtt } from '../mqtt-environment.ts';
 import { SimulatedNode } from '../node.ts';
 import { Producer } from '../producer.ts';
 import type { World } from '../world.ts';
-import { elect, type Schedule, SETTLE_MS } from './steps.ts';
+import { changeRecord, elect, type Schedule, SETTLE_MS } from './steps.ts';
 
 const LINK_MS = 20;
 const ROUND_TRIP_MS = 2 * LINK_MS;
@@ -268,6 +270,79 @@ const unknownTopic: Schedule = async (world) => {
   await subscriber.expectInOrder(sender.sent);
 };
 
+function delayFirstToSecond({ network }: World): void {
+  network.delayMsOf = (from, to) => (from === 1 && to === 2 ? 400 : LINK_MS);
+}
+
+/** Node 2 leaves an ISR. Neither it nor the leader of the next message learns that from etcd. */
+const unnoticedRemoval: Schedule = async (world) => {
+  const { connect } = await arrange(world, { a: [1, 2], b: [3, 2] });
+  const [subscriber, sender] = [await connect(2, 'a/#', 'b/#'), await connect(3)];
+  await sender.publish('a');
+  await subscriber.expectInOrder(sender.sent);
+  const thaws = [2, 3].map((nodeId) => freezeCache(world.node(nodeId)));
+  delayFirstToSecond(world);
+  changeRecord(world, { topic: 'a', partition: 0 }, { replicas: [1], isr: [1], minIsr: 1 });
+  await sender.publish('a');
+  await sender.publish('b');
+  await subscriber.expectInOrder(sender.sent);
+  for (const thaw of thaws) thaw();
+};
+
+/** With `acks=1`, an in-sync replica can lack an acknowledged record. */
+const earlyAcknowledgement: Schedule = async (world) => {
+  const { connect } = await arrange(world, { a: [1, 2], b: [3, 2] });
+  const [subscriber, sender] = [await connect(2, 'a/#', 'b/#'), await connect(3)];
+  const producer = await new Producer(world).init();
+  const target = { topic: 'a', partition: 0 };
+  for (const value of ['prompt', 'delayed']) {
+    await producer.client.send(1, api.produce, 11, { ...producer.nextRequest(target, { value }), acks: 1 });
+    await world.clock.sleep(ROUND_TRIP_MS);
+    await sender.publish('b');
+    await subscriber.expectInOrder([value, sender.sent.at(-1)!]);
+    delayFirstToSecond(world);
+  }
+};
+
+/** A gateway's rounds include a distant leader. The other writers to its near partition do not wait for that one. */
+const commandsBesideRounds: Schedule = async (world) => {
+  const { connect } = await arrange(world, { near: [2, 1], far: [3] });
+  const [gateway, ...backends] = [await connect(1), await connect(1), await connect(2)];
+  const subscriber = await connect(2, '#');
+  const burst = numbers(5).flatMap(() => ['near', 'far']);
+  moveThirdNodeAway(world);
+  for (const _ of numbers(2)) await gateway.publish(...burst);
+  for (const index of numbers(12)) {
+    const round = gateway.publish(...burst);
+    await world.clock.sleep(30 * index);
+    for (const elapsedMs of await Promise.all(backends.map((backend) => backend.publish('near'))))
+      expectWithin(world, 'a command', elapsedMs, PUBLISH_MS + ROUND_TRIP_MS);
+    await round;
+  }
+  await subscriber.expectInOrder(gateway.sent);
+};
+
+/** A record with a new redirect is acknowledged once the healthy nodes know of it. */
+const redirectsBesideFirewalledNode: Schedule = async (world) => {
+  const { clock } = world;
+  await arrange(world, { commands: [1, 2] });
+  const heal = addFirewalledNode(world);
+  for (const index of numbers(10)) {
+    await world.until('node 4 is registered', () => world.node(1).process!.member.context.view.live.has(4));
+    const startMs = clock.monotonic();
+    await new Promise((resolve) =>
+      world.node(1).run(async ({ member: { hub } }) => {
+        resolve(mappingOf(hub).redirects.add(hub.topics.get('commands')!.topicId, 'record', `${index}/x`));
+      }),
+    );
+    const elapsedMs = clock.monotonic() - startMs;
+    assert(elapsedMs > LINK_MS, 'the writer waits for the healthy nodes');
+    expectWithin(world, 'an announcement', elapsedMs, ROUND_TRIP_MS + LOCAL_MS);
+    await clock.sleep(600);
+  }
+  heal();
+};
+
 export const ISOLATION_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'commands-beside-isolated-node': commandsBeside((world) => cutFromPeers(world, world.node(3))),
   'commands-beside-firewalled-node': commandsBeside(addFirewalledNode),
@@ -281,4 +356,8 @@ export const ISOLATION_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'independent-senders': independentSenders,
   'contended-order': contendedOrder,
   'order-after-unknown-topic': unknownTopic,
+  'order-after-unnoticed-removal': unnoticedRemoval,
+  'order-after-acks-1': earlyAcknowledgement,
+  'commands-beside-distant-rounds': commandsBesideRounds,
+  'redirects-beside-firewalled-node': redirectsBesideFirewalledNode,
 };

@@ -1,5 +1,6 @@
 // Steps that targeted schedules share.
 import type { Peers } from '../../../protocols/port/index.ts';
+import type { PartitionRecord } from '../../../src/cluster/metadata/records.ts';
 import { KEY_PREFIX } from '../config.ts';
 import { cutFromPeers, freezeCache } from '../faults.ts';
 import type { KafkaClient, TopicPartition } from '../kafka-client.ts';
@@ -15,14 +16,17 @@ export const SETTLE_MS = 150;
 
 /** Elects a member of the ISR, as the controller would. */
 export function elect(world: World, source: TopicPartition, leader: number): void {
+  changeRecord(world, source, {
+    leader,
+    leaderEpoch: world.recordOf(source).leaderEpoch + 1,
+    leaderBrokerEpoch: world.brokerEpochOf(leader)!,
+  });
+}
+
+export function changeRecord(world: World, source: TopicPartition, fields: Partial<PartitionRecord>): void {
   const record = world.recordOf(source);
   const [key] = [...world.records].find(([, candidate]) => candidate === record)!;
-  const value = JSON.stringify({
-    ...record,
-    leader,
-    leaderEpoch: record.leaderEpoch + 1,
-    leaderBrokerEpoch: world.brokerEpochOf(leader),
-  });
+  const value = JSON.stringify({ ...record, ...fields });
   world.etcd.transact({
     compare: [],
     put: [{ key: KEY_PREFIX + key, value }],

@@ -71,8 +71,11 @@ export class LeaderReports implements ArrivalSync {
   reportedStamp(scope = EVERYTHING): number {
     if (this.#lacksTopics) return 0;
     const layout = this.#layoutOf(scope);
-    const isComplete = layout.isLocal && layout.askedStamp > this.#dependentStampOf(layout);
-    return isComplete ? this.#context.arrivals.latest : layout.askedStamp;
+    const { isrRevision, metadata, arrivals } = this.#context;
+    const isInSync = layout.isLocal && isrRevision <= metadata.cachedRevision;
+    // One partition is always in order.
+    const dependentStamp = layout.routes.length > 1 ? this.#dependentStampOf(layout) : 0;
+    return isInSync && layout.askedStamp > dependentStamp ? arrivals.latest : layout.askedStamp;
   }
 
   async run(scope = EVERYTHING): Promise<number> {
@@ -159,7 +162,7 @@ export class LeaderReports implements ArrivalSync {
         layout.askedStamp = stamp;
       }),
       askedStamp: 0,
-      dependentStamp: 0,
+      dependentStamp: routes.reduce((max, { handle }) => Math.max(max, handle.proxy?.dependentStamp ?? 0), 0),
       dependentVersion: -1,
     };
     for (const topicId of layout.topicIds)

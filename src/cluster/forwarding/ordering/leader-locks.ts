@@ -3,7 +3,13 @@ import { withDeadline } from '../../../../storage/base/timeout.ts';
 import type { ForwardingContext } from '../context.ts';
 import type { Forwarder, QueuedBatch } from '../forwarder.ts';
 import type { Addressed } from '../messages.ts';
-import { LOCK_LEASE_MS, LOCK_WAIT_MIN_MS, REQUEST_TIMEOUT_MS, ROUND_WAIT_MS } from './limits.ts';
+import {
+  LOCK_LEASE_MS,
+  LOCK_WAIT_MIN_MS,
+  NEAR_LEADER_FACTOR,
+  REQUEST_TIMEOUT_MS,
+  ROUND_WAIT_MS,
+} from './limits.ts';
 import {
   type LockReply,
   type LockRequest,
@@ -16,6 +22,7 @@ import {
 interface Part {
   readonly nodeId: number;
   readonly lockId: number;
+  readonly members: Forwarder[];
   readonly partitions: Addressed[];
   readonly after: string[];
   state: 'unlocked' | 'requested' | 'locked' | 'failed' | 'ended';
@@ -25,6 +32,8 @@ export class LeaderLocks {
   readonly #context: ForwardingContext;
   /** The nodes that have yet to answer a request that was given up. */
   readonly #lateNodes = new Set<number>();
+  /** By node, the duration of its last request that did not wait for a lock. */
+  readonly #roundTripsMs = new Map<number, number>();
   #lastLockId = 0;
 
   constructor(context: ForwardingContext) {
@@ -73,9 +82,9 @@ export class LeaderLocks {
     }
   }
 
-  /** Tries all leaders at once. It waits for a busy one only while it holds no lock with a higher node ID. */
+  /** Tries all leaders first. It waits for a busy one only while it holds no lock with a higher node ID. */
   async #lockAll(parts: readonly Part[], canTry: boolean): Promise<void> {
-    if (canTry) await Promise.all(parts.map((part) => this.#lock(part, parts.length > 1)));
+    if (canTry && parts.length > 1) await this.#tryAll(parts);
     const first = parts.findIndex(({ state }) => state === 'unlocked');
     if (first < 0 || parts.some(({ state }) => state === 'failed')) return;
     const remaining = parts.slice(first);
@@ -89,10 +98,25 @@ export class LeaderLocks {
     }
   }
 
+  /** Near leaders go last, so that the other writers to their partitions do not wait for a distant one. */
+  async #tryAll(parts: readonly Part[]): Promise<void> {
+    const roundTripsMs = parts.map(({ nodeId }) => this.#roundTripsMs.get(nodeId));
+    const nearMs = Math.max(...roundTripsMs.map((timeMs) => timeMs ?? 0)) / NEAR_LEADER_FACTOR;
+    const near = parts.filter((_, index) => (roundTripsMs[index] ?? nearMs) < nearMs);
+    const distant = parts.filter((part) => !near.includes(part));
+    await Promise.all(distant.map((part) => this.#lock(part, true)));
+    if (distant.every(({ state }) => state === 'locked'))
+      await Promise.all(near.map((part) => this.#lock(part, true)));
+  }
+
   #lock(part: Part, isTry: boolean): Promise<void> {
     const { nodeId, lockId, partitions, after } = part;
+    const { clock } = this.#context;
+    const startMs = clock.monotonic();
     part.state = 'requested';
+    for (const member of part.members) member.isReserved = true;
     return this.#request(nodeId, { lockId, partitions, after, isTry }).then((reply) => {
+      if (isTry) this.#roundTripsMs.set(nodeId, clock.monotonic() - startMs);
       if (part.state === 'ended') {
         this.#lateNodes.delete(nodeId);
         // Release 0.6.0 grants a request that has been withdrawn.
@@ -124,10 +148,19 @@ function partsOf(forwarders: readonly Forwarder[], members: ReadonlySet<Forwarde
   const parts = new Map<number, Part>();
   for (const forwarder of forwarders) {
     const { key, leader: nodeId, leaderEpoch } = forwarder.route;
-    const part = parts.get(nodeId) ?? { nodeId, lockId, partitions: [], after: [], state: 'unlocked' };
+    const part = parts.get(nodeId) ?? {
+      nodeId,
+      lockId,
+      members: [],
+      partitions: [],
+      after: [],
+      state: 'unlocked',
+    };
     parts.set(nodeId, part);
-    if (members.has(forwarder)) part.partitions.push({ key, leaderEpoch });
-    else part.after.push(key);
+    if (members.has(forwarder)) {
+      part.members.push(forwarder);
+      part.partitions.push({ key, leaderEpoch });
+    } else part.after.push(key);
   }
   return [...parts.values()].sort((left, right) => left.nodeId - right.nodeId);
 }

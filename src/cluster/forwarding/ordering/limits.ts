@@ -11,6 +11,11 @@ export const REPORT_WAIT_MS = 2000;
 /** A node that has not answered by then is probed until it does. */
 export const REQUEST_TIMEOUT_MS = 5000;
 
+/** For at least this long after a batch with `acks=1`, delivery asks the leaders of the scopes with its topic. */
+export const EARLY_ACKNOWLEDGEMENT_MS = 3_600_000;
+
+/** A leader that answers this many times faster than a round's slowest is locked afterwards. */
+export const NEAR_LEADER_FACTOR = 4;
 /** A sender takes locks only if its held writes would need more round trips than this without them. */
 export const UNLOCKED_ROUND_TRIPS_MAX = 3;
 /** How many of a sender's held writes decide which partitions a round locks. */

@@ -209,7 +209,7 @@ export class Senders {
       round.sendLocked(lockId, arrivals.next(round.stampCount));
     });
     for (const member of members) {
-      member.isLocking = false;
+      member.isLocking = member.isReserved = false;
       // The writes that have waited for this round go before the next one.
       member.sendQueued();
     }
