@@ -65,7 +65,7 @@ const OUTCOME_UNKNOWN = REASON.SERVER_BUSY;
 /** With `isInLog`, the append has succeeded, and only the retained table lacks the message so far. */
 export type PublishResult =
   | Published
-  | (AppendRejected & { readonly isInLog?: true } & Pick<InboundPublish, 'confirm'>);
+  | (AppendRejected & { readonly isInLog?: true; readonly confirm?: InboundPublish['confirm'] });
 
 interface Outcome extends Answer, Pick<InboundPublish, 'confirm'> {
   /** Set for a temporary failure: the hub retries the publishes, or leaves them for the client to send again. */

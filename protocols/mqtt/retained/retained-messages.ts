@@ -256,12 +256,13 @@ export class RetainedMessages {
 
   /** In a cluster, the record is committed, so its publisher can wait until the table is available again. */
   #notCopied(partition: Partition, failure: AppendRejected): PublishResult {
-    if (this.#indexing.confirmCopied === undefined || partition.deleted) return { ...failure, isInLog: true };
+    const inLog = { ...failure, isInLog: true } as const;
+    if (this.#indexing.confirmCopied === undefined || partition.deleted) return inLog;
     const confirm = async (): Promise<PublishResult> => {
       const result = await this.confirmCopied(partition)!;
       return result.refused === undefined ? result : this.#notCopied(partition, result);
     };
-    return { ...failure, isInLog: true, confirm };
+    return { ...inLog, confirm };
   }
 
   /** In a cluster, waits until the table reflects all of a partition's committed records. Never rejects. */
