@@ -1,6 +1,5 @@
 // Writes log lines without blocking the event loop. `process.stderr` would block on a file or a terminal, and buffer
 // without a limit for a pipe.
-import { fstatSync, write, writeSync } from 'node:fs';
 import type { LogOutput } from './logger.ts';
 
 /** Above this, the older half of the waiting lines is dropped. The newest ones explain a crash. */
@@ -8,32 +7,19 @@ const PENDING_CHARACTERS_MAX = 2 * 1024 * 1024;
 const FULL_PIPE_RETRY_MS = 10;
 /** At exit, a pipe's reader may pause for this long. */
 const EXIT_WAIT_MS = 1000;
-/** At exit, the time for a write in the thread pool to get ahead of the remaining lines. */
+/** At exit, the time for a background write to get ahead of the remaining lines. */
 const IN_FLIGHT_WAIT_MS = 20;
 const NO_BYTES: Buffer = Buffer.alloc(0);
+
+export type BackgroundWrite = (bytes: Buffer) => Promise<number>;
 
 /** Both writes return the number of bytes written. */
 export interface LogDevice {
   readonly isTTY: boolean;
   /** Throws EAGAIN if a pipe is full. */
   writeNow(bytes: Buffer): number;
-  /** Set if `writeNow` can block. */
-  readonly writeInBackground: ((bytes: Buffer) => Promise<number>) | undefined;
-}
-
-export function standardError(): LogDevice {
-  // Creating the stream makes a pipe or socket non-blocking.
-  const { fd, isTTY = false } = process.stderr;
-  const status = fstatSync(fd);
-  const writeInBackground = (bytes: Buffer) =>
-    new Promise<number>((resolve, reject) =>
-      write(fd, bytes, (error, count) => (error ? reject(error) : resolve(count))),
-    );
-  return {
-    isTTY,
-    writeNow: (bytes) => writeSync(fd, bytes),
-    writeInBackground: status.isFIFO() || status.isSocket() ? undefined : writeInBackground,
-  };
+  /** Set if `writeNow` can block. Resolves once a thread is free for one write. */
+  readonly findThread: (() => Promise<BackgroundWrite>) | undefined;
 }
 
 export class LogWriter implements LogOutput {
@@ -92,12 +78,12 @@ export class LogWriter implements LogOutput {
 
   /** Never rejects. */
   async #drain(): Promise<void> {
-    const { writeInBackground } = this.#device;
+    const { findThread } = this.#device;
     this.#isDraining = true;
-    // Leaves a crash's last lines to `finish`, because a hung data disk may have taken the whole thread pool.
-    if (writeInBackground !== undefined) await Promise.resolve();
     while (this.#hasChunk()) {
       try {
+        // Until a thread is free, the chunk stays available to `finish`.
+        const writeInBackground = findThread && (await findThread());
         this.#isInFlight = writeInBackground !== undefined;
         this.#onWritten(
           writeInBackground ? await writeInBackground(this.#chunk) : this.#device.writeNow(this.#chunk),

@@ -14,9 +14,9 @@ function stalled(kind: 'file' | 'pipe') {
     device.text += bytes.subarray(0, 65_536);
     return Math.min(bytes.length, 65_536);
   };
-  const writeInBackground =
-    kind === 'file' ? (bytes: Buffer) => thawed.then(() => writeNow(bytes)) : undefined;
-  const writer = new LogWriter({ isTTY: false, writeNow, writeInBackground });
+  const findThread =
+    kind === 'file' ? async () => (bytes: Buffer) => thawed.then(() => writeNow(bytes)) : undefined;
+  const writer = new LogWriter({ isTTY: false, writeNow, findThread });
   writer.onDropped = (count) => writer.write(`dropped ${count}\n`);
   const thaw = (): void => {
     device.errorCode = undefined;
@@ -41,13 +41,20 @@ test.each(['file', 'pipe'] as const)(
   },
 );
 
-test('writes the last lines at exit, even if the thread pool hangs', async () => {
+test('writes the last lines at exit, even if a background write hangs', async () => {
   const { device, writer } = stalled('file');
   writer.write('in flight\n');
   await nextTurn();
   writer.write('crashed\n');
   writer.finish();
   expect(device.text).toBe('crashed\n');
+});
+
+test('writes the lines that still wait for a thread at exit', () => {
+  const { device, writer } = stalled('file');
+  for (const line of ['a\n', 'b\n']) writer.write(line);
+  writer.finish();
+  expect(device.text).toBe('a\nb\n');
 });
 
 test('writes to a working pipe at once', () => {
