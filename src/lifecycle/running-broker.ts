@@ -196,7 +196,7 @@ class RunningBroker implements Broker {
       await this.#openNode();
       const { node } = this.#components;
       const { fence, reserveFile } = node.store.context;
-      if (this.#options.haltsWhenFenced) void fence.fenced.then(({ message }) => this.#halt(message));
+      if (this.#options.haltsWhenFenced) void fence.restartable.then(({ message }) => this.#halt(message));
       this.#requireNotHalted();
       await this.#createIoThreads();
       await this.#services.startBeforeListeners(node, this.#config, this.#ioThreads);

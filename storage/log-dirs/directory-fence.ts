@@ -10,10 +10,10 @@ export class DirectoryFence {
   /** Final, because the hub's memory describes the directory that it opened. */
   error: StorageError | undefined;
   onFenced: ((error: StorageError) => void) | undefined;
-  #resolveFenced!: (error: StorageError) => void;
-  /** Resolves once {@link error} is set. */
-  readonly fenced = new Promise<StorageError>((resolve) => {
-    this.#resolveFenced = resolve;
+  #resolveRestartable!: (error: StorageError) => void;
+  /** Resolves once {@link error} is set and its path exists. A restart without the directory would create an empty one. */
+  readonly restartable = new Promise<StorageError>((resolve) => {
+    this.#resolveRestartable = resolve;
   });
   readonly #directory: string;
   readonly #log: Logger;
@@ -39,6 +39,14 @@ export class DirectoryFence {
   /** Never rejects, because an I/O error says nothing about a directory's identity. */
   async check(): Promise<void> {
     for (const pin of this.#pins) await this.#verify(pin).catch(() => {});
+    if (this.error !== undefined && (await this.#hasDirectories().catch(() => false)))
+      this.#resolveRestartable(this.error);
+  }
+
+  /** Another data directory need not have the subdirectories yet. */
+  async #hasDirectories(): Promise<boolean> {
+    const changes = await Promise.all(this.#pins.map((pin) => pin.change()));
+    return changes[0] === 'replaced' || !changes.includes('removed');
   }
 
   guard(inner: FileSystem): FileSystem {
@@ -86,7 +94,6 @@ export class DirectoryFence {
       );
       this.#log.error('data-directory.changed', { path, change });
       this.onFenced?.(this.error);
-      this.#resolveFenced(this.error);
     }
     if (this.error !== undefined) throw this.error;
   }

@@ -1,0 +1,38 @@
+import fs from 'node:fs';
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { DirectoryFence } from '../../../storage/log-dirs/directory-fence.ts';
+import { temporaryDirectory } from '../../src/hub/hub-fixture.ts';
+import { TestLog } from '../../src/hub/test-log.ts';
+
+async function openFence() {
+  const data = join(temporaryDirectory(), 'data');
+  fs.mkdirSync(join(data, 'topics'), { recursive: true });
+  const fence = new DirectoryFence(data, new TestLog());
+  onTestFinished(() => fence.close());
+  for (const name of ['.', 'topics']) await fence.pin(name);
+  const restart = vi.fn();
+  void fence.restartable.then(restart);
+  await fence.check();
+  expect(restart).not.toHaveBeenCalled();
+  return { data, fence, restart };
+}
+
+test.each(['.', 'topics'])('asks for a restart only once a missing "%s" is back', async (name) => {
+  const { data, fence, restart } = await openFence();
+  fs.renameSync(join(data, name), `${data}-away`);
+  for (let round = 0; round < 2; round++) await fence.check();
+  expect(fence.error).toBeDefined();
+  expect(restart).not.toHaveBeenCalled();
+  fs.renameSync(`${data}-away`, join(data, name));
+  await fence.check();
+  expect(restart).toHaveBeenCalledWith(fence.error);
+});
+
+test('asks for a restart when another directory takes the place of the data', async () => {
+  const { data, fence, restart } = await openFence();
+  fs.renameSync(data, `${data}-away`);
+  fs.mkdirSync(data);
+  await fence.check();
+  expect(restart).toHaveBeenCalled();
+});
