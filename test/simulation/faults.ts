@@ -99,7 +99,6 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
       node.diskDelayMs = 0.5;
     };
   },
-  /** A failed log is reopened only by a restart. */
   'disk-error'({ random, expectedErrors }, node) {
     const { actor } = node;
     for (const event of DISK_ERROR_EVENTS) expectedErrors.add(event);

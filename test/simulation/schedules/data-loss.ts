@@ -59,7 +59,7 @@ export const DATA_LOSS_SCHEDULES: Record<string, Schedule> = {
     // With existing segments the error would strike while the log opens, which is retried.
     const start = FAULTS['disk-loss']!(world, node)!;
     const end = FAULTS['disk-error']!(world, node)!;
-    // The fault may have chosen a full disk, which needs no restart.
+    // The fault may have chosen another error.
     node.files.arm({ kind: 'write-fails', code: 'EIO', afterBytes: 0 });
     start();
     await world.until('the write fails', () => !node.files.isArmed);

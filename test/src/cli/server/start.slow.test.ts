@@ -8,6 +8,7 @@ import path from 'node:path';
 import { afterEach, beforeEach, describe, expect, inject, it, vi } from 'vitest';
 import { automaticIoThreads, availableCores } from '../../../../src/config/io-threads.ts';
 import { availableMemory } from '../../../../src/config/memory.ts';
+import { packageVersion } from '../../../../src/package-files.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { Child } from '../../../helpers/child.ts';
 import { startArguments } from '../../../helpers/hub-process.ts';
@@ -81,7 +82,7 @@ describe('a hub', () => {
   it('prints the banner, serves requests, stops on SIGTERM with open connections, and restarts', async () => {
     const first = start();
     const url = await ready(first);
-    expect(first.output).toMatch(/^Polylog 0\.6\.0 is ready after \d+ ms\.$/m);
+    expect(first.output).toMatch(new RegExp(`^Polylog ${packageVersion()} is ready after \\d+ ms\\.$`, 'm'));
     for (const line of [
       /^ {2}kafka +127\.0\.0\.1:\d+ +Kafka clients$/m,
       /^ {2}mqtt +127\.0\.0\.1:\d+ +MQTT 3\.1, 3\.1\.1 and 5 clients$/m,
