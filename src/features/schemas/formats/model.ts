@@ -5,7 +5,6 @@
 // and blocks the receiver for the whole graph.
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
 
-/** Members that are unpacked in one turn of the event loop. */
 const MEMBERS_PER_CHECK = 2000;
 const KIND = { object: 0, array: 1, map: 2, set: 3 } as const;
 /** Upper bounds on V8's memory for a container and for each member, by kind. A hash table can be half empty. */

@@ -1,11 +1,15 @@
 // The periodic writes of connected sessions come in short slices, because messages wait for each.
-import { expect, it } from 'vitest';
+import { beforeEach, expect, it } from 'vitest';
 import {
   ConnectedSessions,
   SLICE_SESSIONS,
   SLICE_VISITS,
 } from '../../../../protocols/mqtt/persistence/connected-sessions.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
+
+// These tests pass seconds within one turn of the event loop, so its budget must not run out.
+beforeEach(() => void useWorkClock(() => 0));
 
 /** The number of calls at each time. */
 const slicesOf = (times: number[]) =>

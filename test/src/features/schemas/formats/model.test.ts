@@ -1,5 +1,7 @@
 import { expect, it } from 'vitest';
 import { packModel, unpackModel } from '../../../../../src/features/schemas/formats/model.ts';
+import { countingClock } from '../../../../helpers/work-clock.ts';
+import { useWorkClock } from '../../../../helpers/work-turns.ts';
 
 const transfer = (model: object) => unpackModel(structuredClone(packModel(model)));
 
@@ -16,6 +18,7 @@ it('moves a chain that is deeper than the stack, and lets other work run meanwhi
   type Link = { next: Link } | undefined;
   let chain: Link;
   for (let count = 0; count < 50_000; count++) chain = { next: chain };
+  useWorkClock(countingClock(1));
   let hasRun = false;
   setImmediate(() => {
     hasRun = true;
