@@ -52,6 +52,8 @@ export class MappedTopicName implements KafkaTopicName {
   #knownEnds: (RulesEnd & { readonly rules: readonly CompiledRule[] })[] = [];
   #version = -1;
   #isDownlink = false;
+  /** A rule may map MQTT topics under this name elsewhere, so a key can be a redirect, which the scopes must see. */
+  #hasRuleUnderName = false;
   #earlierMappings: KafkaTopicName['earlierMappings'] = [];
   #reverseMapping: ReverseMapping | undefined;
 
@@ -80,6 +82,7 @@ export class MappedTopicName implements KafkaTopicName {
   isFirstLevelOf({ attributeCount, headerCount, bytes, keyStart, keyEnd }: RecordCursor): boolean {
     if (attributeCount > 0 || headerCount > 0 || this.#isDerivedName) return false;
     if (this.reverseMapping !== undefined || this.#earlierMappings.length > 0) return false;
+    if (this.#hasRuleUnderName) return false;
     return keyEnd <= keyStart || bytes[keyStart] !== SLASH;
   }
 
@@ -133,6 +136,10 @@ export class MappedTopicName implements KafkaTopicName {
   #refresh(): void {
     const mappings = this.#mappings;
     const id = this.#partition;
+    this.#hasRuleUnderName = mappings.rules.some(({ pattern }) => {
+      const [first] = pattern.levels;
+      return first?.kind !== 'literal' || first.text === this.text;
+    });
     this.#version = mappings.version;
     this.#reverseMapping = this.#createReverse(mappings.rules);
     this.#isDownlink = mappings.rules.some(

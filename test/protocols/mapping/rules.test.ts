@@ -382,3 +382,17 @@ it('does not apply replaced rules to a record that reuses a truncated offset in 
     name.onArrival({ offset, batchLeaderEpoch }).reverseMapping !== undefined;
   expect([hasRule(9, 3), hasRule(10, 3), hasRule(9, 4)]).toEqual([true, false, false]);
 });
+
+it.each([
+  ['meters/#', false],
+  ['+/power', false],
+  ['pumps/#', true],
+])(
+  'lets delivery skip a record only if the rule for %s cannot make its key a redirect',
+  (match, isSkipped) => {
+    const name = new Mappings({ rules: [mappingRule({ match, topic: 'other' })] }).createTopicName('meters');
+    const bytes = Buffer.from('meters/power');
+    const record = { attributeCount: 0, headerCount: 0, bytes, keyStart: 0, keyEnd: bytes.length };
+    expect(name.isFirstLevelOf(record)).toBe(isSkipped);
+  },
+);
