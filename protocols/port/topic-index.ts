@@ -38,6 +38,8 @@ export interface TopicQueryOptions {
   readonly withAborted?: boolean;
   /** Omits the records that are known not to ask for receipts. @internal */
   readonly onlyRequests?: boolean;
+  /** The user whose share of time the searches use. @internal */
+  readonly owner?: string | undefined;
 }
 
 export interface TopicIndex {

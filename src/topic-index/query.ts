@@ -40,18 +40,20 @@ export class IndexQuery implements TopicQuery {
   readonly #texts: readonly string[];
   readonly #withAborted: boolean | undefined;
   readonly #onlyRequests: boolean;
+  readonly #owner: string | undefined;
   #compiled: readonly IndexFilter[] | undefined;
   #denseEnds: WeakMap<Partition, number> | undefined;
 
   constructor(
     context: QueryContext,
     filters: readonly string[],
-    { withAborted, onlyRequests = false }: TopicQueryOptions = {},
+    { withAborted, onlyRequests = false, owner }: TopicQueryOptions = {},
   ) {
     this.#context = context;
     this.#texts = filters;
     this.#withAborted = withAborted;
     this.#onlyRequests = onlyRequests;
+    this.#owner = owner;
   }
 
   find(partition: Partition, from: number, to: number): Found {
@@ -159,8 +161,8 @@ export class IndexQuery implements TopicQuery {
     }
     const result =
       span instanceof OpenSpan
-        ? runSliced('backlog', undefined, this.#searchOpen(span, collector))
-        : stored.search(span, this.#filters, collector);
+        ? runSliced('backlog', this.#owner, this.#searchOpen(span, collector))
+        : stored.search(span, this.#filters, collector, this.#owner);
     if (typeof result === 'boolean') return finish(result);
     return result.then(
       (isComplete) => (index.isValid ? finish(isComplete) : undefined),

@@ -96,11 +96,12 @@ export class StoredSpans {
     span: StoredSpan,
     filters: readonly IndexFilter[],
     collector: RunCollector,
+    owner?: string,
   ): boolean | Promise<boolean> {
     if (!filters.some((filter) => filter.mayStartWith(span.firstLevel))) return true;
     const finish = (isComplete: boolean | undefined) =>
-      isComplete ?? this.#searches.run(() => this.#readAndSearch(span, filters, collector));
-    const result = runSliced('backlog', undefined, this.#searchCached(span, filters, collector));
+      isComplete ?? this.#searches.run(() => this.#readAndSearch(span, filters, collector, owner), owner);
+    const result = runSliced('backlog', owner, this.#searchCached(span, filters, collector));
     return result instanceof Promise ? result.then(finish) : finish(result);
   }
 
@@ -123,9 +124,10 @@ export class StoredSpans {
     span: StoredSpan,
     filters: readonly IndexFilter[],
     collector: RunCollector,
+    owner: string | undefined,
   ): Promise<boolean> {
     const loaded = new Map<string, string>();
-    const makePlan = () => runSliced('backlog', undefined, this.#plan(span, filters, collector, loaded));
+    const makePlan = () => runSliced('backlog', owner, this.#plan(span, filters, collector, loaded));
     let plan = await makePlan();
     for (; typeof plan === 'string'; plan = await makePlan())
       loaded.set(plan, (await this.#read([plan]))[0]!);
@@ -133,8 +135,8 @@ export class StoredSpans {
     for (let start = 0; start < plan.length; start += PAGES_PER_READ) {
       const part = plan.slice(start, start + PAGES_PER_READ);
       const pages = await this.#read(part.map(([name]) => name));
-      await yieldIfDue('backlog');
-      await runSliced('backlog', undefined, searchPages(span, part, pages, collector));
+      await yieldIfDue('backlog', owner);
+      await runSliced('backlog', owner, searchPages(span, part, pages, collector));
     }
     return true;
   }

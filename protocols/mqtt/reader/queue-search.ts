@@ -137,7 +137,7 @@ export class QueueSearch {
     if (!this.#subscriber.writesReceipts || !isExact) return window;
     if (window.count(from, to, 'all') === window.count(from, to, 'queued')) return window;
     const filters = this.#filtersOf(partition);
-    filters.requestQuery ??= this.#hub.topicIndex.query(filters.all, { onlyRequests: true });
+    filters.requestQuery ??= this.#query(filters.all, { onlyRequests: true });
     const found = filters.requestQuery.find(partition, from, to);
     return found instanceof Promise
       ? found.then((requests) => window.withRequests(requests))
@@ -159,7 +159,7 @@ export class QueueSearch {
   /** The query for the partition's messages of every QoS. */
   queryOf(partition: Partition): TopicQuery {
     const filters = this.#filtersOf(partition);
-    filters.allQuery ??= this.#hub.topicIndex.query(filters.all, this.#subscriber.queryOptions);
+    filters.allQuery ??= this.#query(filters.all);
     return filters.allQuery;
   }
 
@@ -195,7 +195,7 @@ export class QueueSearch {
   #findQueued(partition: Partition, from: number, to: number): Offsets | Promise<Offsets> {
     const filters = this.#filtersOf(partition);
     if (filters.queued.length === 0) return noOffset(to);
-    filters.queuedQuery ??= this.#hub.topicIndex.query(filters.queued, this.#subscriber.queryOptions);
+    filters.queuedQuery ??= this.#query(filters.queued);
     return filters.queuedQuery.find(partition, from, to);
   }
 
@@ -218,6 +218,10 @@ export class QueueSearch {
     const filters = latest?.filters.isNarrowed === false && !found.isNarrowed ? latest.filters : found;
     this.#latest = { topic, filters };
     return filters;
+  }
+
+  #query(filters: readonly string[], options = this.#subscriber.queryOptions): TopicQuery {
+    return this.#hub.topicIndex.query(filters, { ...options, owner: this.#subscriber.owner });
   }
 }
 

@@ -92,7 +92,11 @@ export function parsingBytes({ length }: Buffer): number {
 }
 
 /** Parses one record, or one per line. @throws AdminError naming the invalid record and field */
-export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<RecordInput[]> {
+export async function parseRecordBody(
+  body: Buffer,
+  isNdjson: boolean,
+  owner?: string,
+): Promise<RecordInput[]> {
   if (!isNdjson) return [parseRecord(decodeBody(body), '')];
   const bytes = requireUtf8(body);
   const records: RecordInput[] = [];
@@ -101,7 +105,7 @@ export async function parseRecordBody(body: Buffer, isNdjson: boolean): Promise<
   for (let start = 0, lineNumber = 1; start < bytes.length; lineNumber++) {
     if (lineNumber % LINES_PER_CHECK === 0 || start - yieldedAt >= BYTES_PER_CHECK) {
       yieldedAt = start;
-      await yieldIfDue('produce');
+      await yieldIfDue('produce', owner);
     }
     const lineEnd = bytes.indexOf(LINE_FEED, start);
     const end = lineEnd < 0 ? bytes.length : lineEnd;

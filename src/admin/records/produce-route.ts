@@ -81,14 +81,16 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
         // With `rawBody`, the body is a Buffer regardless of the schema.
         const body = (request.body as unknown as Buffer | undefined) ?? Buffer.alloc(0);
         const isNdjson = headers['content-type']?.split(';', 1)[0]?.trim().toLowerCase() === NDJSON;
-        const reserved = hub.memory.work.reserve(resourceOwner(hub.access, principal), parsingBytes(body));
+        const owner = resourceOwner(hub.access, principal);
+        const reserved = hub.memory.work.reserve(owner, parsingBytes(body));
         const lease = await reserved;
         try {
           // Otherwise a queue of invalid bodies is parsed in one turn, since each failure admits the next. A large body
           // has also just been copied into one buffer.
-          if (reserved instanceof Promise || body.length > LARGE_BODY_BYTES) await nextSlice('produce');
-          const records = await parseRecordBody(body, isNdjson);
-          if (body.length > LARGE_BODY_BYTES) await nextSlice('produce');
+          if (reserved instanceof Promise || body.length > LARGE_BODY_BYTES)
+            await nextSlice('produce', owner);
+          const records = await parseRecordBody(body, isNdjson, owner);
+          if (body.length > LARGE_BODY_BYTES) await nextSlice('produce', owner);
           const accepted = acceptRecords(hub, topic, records, principal);
           chargeWrite(hub.quotas, principal, body.length, records.length);
           const outcomes = await appendRecords(hub, accepted);

@@ -45,6 +45,7 @@ export interface Search {
   readonly isBackward?: boolean;
   readonly withAborted?: boolean;
   readonly onlyRequests?: boolean;
+  readonly owner?: string;
 }
 
 export async function candidates(hub: Hub, partition: Partition, filters: string[], search: Search = {}) {

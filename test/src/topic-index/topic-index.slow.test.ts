@@ -530,6 +530,20 @@ describe('long work', () => {
     expect(characters).toBeLessThan(100_000_000);
   });
 
+  it("does not make a user wait for another user's many searches", async () => {
+    const levels = `${'x'.repeat(88)}/`.repeat(11);
+    const messages = Array.from({ length: 200 }, (_, at) => ({ topic: `site/${levels}t${at}`, qos: 1 }));
+    const filters = Array.from({ length: 10 }, (_, at) => `${'+/'.repeat(12)}t${at}`);
+    const site = await open((await indexed([...messages, ...fleet(10_000, 1)])).directory);
+    await site.find(filters);
+    let readings = 0;
+    useWorkClock(() => ++readings * QUIET_BUDGET_MS);
+    const finished: string[] = [];
+    const owners = [...Array(20).fill('greedy'), 'ordinary'];
+    await Promise.all(owners.map((owner) => site.find(filters, { owner }).then(() => finished.push(owner))));
+    expect(finished.indexOf('ordinary')).toBeLessThan(10);
+  });
+
   it('gives exact results to lookups that start while a batch is partly indexed', async () => {
     const site = await open();
     const messages = fleet(30_000, 20);

@@ -1,6 +1,7 @@
 // Finds the QoS 2 publishes that reached the log but not their session's state. Sessions that wait for the same
 // partition share one barrier and one pass.
 import { nextTurn } from '../../../../storage/base/event-loop.ts';
+import { nextSlice } from '../../../../storage/base/scheduler.ts';
 import type { DataPlane, Hub, Partition, RecordCursor, RecordRange } from '../../../port/index.ts';
 import { isInScan, readPublishes } from '../../persistence/received-state.ts';
 import type { LogPosition } from '../../state-records/log-positions.ts';
@@ -79,7 +80,7 @@ export class PublishScanner {
       range.release?.();
       if (range.nextOffset <= offset) throw new RetryLater('The replica is behind');
       offset = range.nextOffset;
-      await nextTurn();
+      await nextSlice('backlog');
     }
   }
 }
