@@ -116,6 +116,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #isAwaitingDrain = false;
   /** Pipelined packets wait for the scheduler. */
   #isAwaitingSlice = false;
+  /** Once pacing has been `used`, input may be waiting in the socket. */
+  #pacing: 'unused' | 'used' | 'off' = 'unused';
   #isInReadLoop = false;
   readonly #throttle: PublishThrottle;
   readonly #handshake: Handshake;
@@ -293,8 +295,16 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     return this.#socket.pollInput?.() ?? pollSockets();
   }
 
+  readPacedInput(): Promise<void> | undefined {
+    if (this.#pacing === 'unused') return undefined;
+    this.#stopPacing();
+    return this.pollInput().then(() => {
+      this.#pacing = 'used';
+    });
+  }
+
   takeOver(): void {
-    this.#resumeInput(false);
+    this.#stopPacing();
     this.fail(
       new MqttError('taken-over', REASON.SESSION_TAKEN_OVER, 'Another connection uses the same client ID'),
     );
@@ -302,6 +312,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   /** Stops reading, and disconnects once all pending publishes are acknowledged. */
   drain(): void {
+    this.#stopPacing();
     this.finishDeparture();
     if (this.#state !== 'connected') {
       this.#closeSilently('the server is shutting down');
@@ -352,7 +363,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
-  #read(mayYield = true): void {
+  #read(): void {
     if (this.#isInReadLoop) return;
     this.#isInReadLoop = true;
     this.#isThrottled = false;
@@ -368,7 +379,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
       for (let count = 1; this.isReading() && this.#handleNextPacket(); count++) {
         if (count % PACKETS_PER_CHECK !== 0 && input.start - checkedAt < BYTES_PER_CHECK) continue;
         checkedAt = input.start;
-        if (mayYield && input.length > 0) this.#yieldIfDue();
+        if (input.length > 0) this.#yieldIfDue();
       }
     } catch (error) {
       this.fail(error);
@@ -385,7 +396,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   #yieldIfDue(): void {
-    if (this.#state !== 'connected') return;
+    if (this.#state !== 'connected' || this.#pacing === 'off') return;
     const type = this.#input.bytes[this.#input.start]! >> 4;
     // A subscriber's acknowledgements must not wait behind the publishes that it has to keep up with.
     const isAcknowledgement =
@@ -394,14 +405,28 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const { owner } = this.session!;
     if (mayRun(kind, owner)) return;
     this.#isAwaitingSlice = true;
-    defer(kind, owner, () => this.#resumeInput(true));
+    this.#pacing = 'used';
+    defer(kind, owner, () => this.#resumeInput());
   }
 
-  /** A connection that is about to end must not yield again, or it would lose packets that it has received. */
-  #resumeInput(mayYield: boolean): void {
+  #resumeInput(): void {
     if (!this.#isAwaitingSlice) return;
     this.#isAwaitingSlice = false;
-    this.#read(mayYield);
+    this.#read();
+  }
+
+  /** Handles the packets that wait for the scheduler, which the end of the connection would otherwise discard. */
+  #stopPacing(): void {
+    if (this.#pacing === 'unused') return;
+    this.#pacing = 'off';
+    this.#resumeInput();
+    while (this.isReading() && !this.#isInReadLoop) {
+      const { bytesReceived } = this.context.counters;
+      const chunk = this.#socket.read() as Buffer | null;
+      if (chunk === null) break;
+      // `read` emits the chunk as `data`, unless the stream has failed or closed.
+      if (this.context.counters.bytesReceived === bytesReceived) this.#receive(chunk);
+    }
   }
 
   /** Keeps reading while CONNECT is processed, to notice a client that gives up, but bounds the buffered input. */
@@ -655,7 +680,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   }
 
   #onSocketClosed(): void {
-    this.#resumeInput(false);
+    this.#stopPacing();
     this.#depart(() => this.#endSession());
     const departure = this.#departure;
     this.#departure = () => {

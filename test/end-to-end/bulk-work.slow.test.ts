@@ -9,12 +9,13 @@ import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
 import { QUIET_BUDGET_MS, type WorkKind } from '../../storage/base/work-scheduler.ts';
 import { startHub } from '../helpers/hub.ts';
 import { connect, connectPacket, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
+import { recordBatch } from '../helpers/raw-kafka.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { turns } from '../helpers/turns.ts';
 import { untilTrue } from '../helpers/wait.ts';
 import { mostPerTurn, useWorkClock } from '../helpers/work-turns.ts';
 import { openTestKafka } from '../protocols/kafka/kafka-fixture.ts';
-import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
+import { api, fetchOf, produceOf } from '../protocols/kafka/kafka-requests.ts';
 import { serve } from '../protocols/mqtt/front-end-fixture.ts';
 import { recordCount } from '../protocols/mqtt/persistence/sessions-fixture.ts';
 import { append, createTopic, temporaryDirectory } from '../src/hub/hub-fixture.ts';
@@ -42,7 +43,7 @@ async function gateway() {
   useWorkClock(() => handled() / 8);
   const packets = Buffer.concat(Array(PUBLISHES).fill(generate(publishPacket('meters/1', { qos: 0 }))));
   const stored = () => untilTrue(() => recordCount(serving, 'meters') === PUBLISHES);
-  return { stream, packets, open, handled, stored };
+  return { serving, frontEnd, stream, packets, open, handled, stored };
 }
 
 it('handles pipelined publishes over several turns', async () => {
@@ -54,19 +55,50 @@ it('handles pipelined publishes over several turns', async () => {
   expect(most).toBeLessThanOrEqual(2 * 8 * QUIET_BUDGET_MS);
 });
 
-it.each(['ends', 'is reset', 'is taken over'])(
+it.each(['ends', 'is reset', 'is taken over', 'is drained'])(
   'stores the waiting publishes of a connection that %s',
   async (event) => {
-    const { stream, packets, open, handled, stored } = await gateway();
-    stream.push(packets);
+    const { frontEnd, stream, packets, open, handled, stored } = await gateway();
+    // The second chunk waits in the paused stream.
+    stream.push(packets.subarray(0, -1000));
+    stream.push(packets.subarray(-1000));
     await turns(1);
     expect(handled()).toBeLessThan(PUBLISHES);
     if (event === 'ends') stream.push(null);
-    else if (event === 'is reset') stream.destroy();
+    else if (event === 'is reset') stream.destroy(new Error('reset'));
+    else if (event === 'is drained') await frontEnd.drain();
     else await open();
     await stored();
   },
 );
+
+it('stores the upload of a gateway that reconnects while the kernel still holds it', async () => {
+  const { serving, handled, stored } = await gateway();
+  const first = await connect(serving.port, { clientId: 'uploader' }, 4);
+  const packet = generate(publishPacket('meters/1', { qos: 0, payload: Buffer.alloc(250) }));
+  useWorkClock(() => QUIET_BUDGET_MS * handled());
+  first.socket.end(Buffer.concat(Array(PUBLISHES).fill(packet)));
+  await untilTrue(() => handled() > 0);
+  await connect(serving.port, { clientId: 'uploader' }, 4);
+  expect(handled()).toBe(PUBLISHES);
+  await stored();
+});
+
+it('stores the requests behind a paused Produce after their acks=0 producer has disconnected', async () => {
+  const kafka = await openTestKafka();
+  const { partitions } = await createTopic(kafka.hub, 'wide', 4);
+  const client = await kafka.connect();
+  const appended = () => partitions.reduce((sum, { logEndOffset }) => sum + logEndOffset, 0);
+  useWorkClock(() => 10 * QUIET_BUDGET_MS * appended());
+  const batchOf = (bytes: number) => recordBatch([{ key: null, value: Buffer.alloc(bytes), headers: [] }]);
+  const small = produceOf('wide', batchOf(1), { acks: 0 });
+  const partitionData = partitions.map((_, index) => ({ index, records: batchOf(140_000) }));
+  client.sendOneWay(api.produce, 7, { ...small, topicData: [{ name: 'wide', partitionData }] });
+  client.sendOneWay(api.produce, 7, small);
+  client.socket.end();
+  await client.closed;
+  expect(appended()).toBe(partitions.length + 1);
+});
 
 it('encodes a large Fetch partition by partition, with the same bytes as small ones', async () => {
   const kafka = await openTestKafka();

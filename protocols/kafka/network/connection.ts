@@ -91,7 +91,7 @@ interface ResponseSlot {
   readonly timings: Histogram;
   readonly startedAtMs: number;
   readonly resources: RequestResources;
-  readonly isFetch: boolean;
+  readonly apiKey: number;
   /** Undefined until the request has taken effect. */
   write: WriteResponse | undefined;
   isReady: boolean;
@@ -190,7 +190,10 @@ export class Connection {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#dispatchRequests();
     });
-    socket.on('end', () => this.#dispatchRequests());
+    socket.on('end', () => {
+      this.#dispatchRequests();
+      socket.allowHalfOpen = this.#hasInputBehindProduce();
+    });
     socket.on('error', (error) => this.#log('kafka-connection-failed', { reason: error.message }));
     socket.on('close', () => this.#onClose());
   }
@@ -262,6 +265,12 @@ export class Connection {
     if (this.#isClosed) return;
     if (this.#isDraining) this.#endIfDrained();
     else this.#applyBackpressure();
+  }
+
+  /** The socket then stays open after the client's FIN, because a producer with acks=0 does not send that input again. */
+  #hasInputBehindProduce(): boolean {
+    const isProducing = this.#isHandlerRunning && this.#responseQueue.at(-1)?.apiKey === PRODUCE_API_KEY;
+    return isProducing && this.#frames.heldBytes > 0;
   }
 
   #hasCapacity(): boolean {
@@ -410,7 +419,7 @@ export class Connection {
     }
     const slot: ResponseSlot = {
       resources: this.#resources.begin(frameBytes, kind),
-      isFetch: api.key === FETCH_API_KEY,
+      apiKey: api.key,
       correlationId: header.correlationId,
       timings: this.#options.kafka.timings.of(api),
       startedAtMs: nowMs,
@@ -435,6 +444,7 @@ export class Connection {
           this.#isHandlerRunning = false;
           this.#onHandled(api, slot, result);
           this.#dispatchRequests();
+          if (this.#socket.readableEnded && !this.#hasInputBehindProduce()) this.#socket.end();
         },
         (error: unknown) => {
           this.#isHandlerRunning = false;
@@ -518,7 +528,7 @@ export class Connection {
       for (const slot of this.#responseQueue) {
         const { write, isReady, correlationId, result, timings, startedAtMs } = slot;
         if (!isReady || write === undefined) break;
-        writer.lengthMax = slot.isFetch ? Number.POSITIVE_INFINITY : RESPONSE_BYTES_MAX;
+        writer.lengthMax = slot.apiKey === FETCH_API_KEY ? Number.POSITIVE_INFINITY : RESPONSE_BYTES_MAX;
         shouldClose = write(writer, correlationId, result) === CLOSE_CONNECTION;
         if (shouldClose) break;
         timings.observe((nowMs - startedAtMs) / 1000);
@@ -553,7 +563,7 @@ export class Connection {
   /** A fetch is encoded when its response is sent, and one append can complete the fetches of many connections. */
   #defersFlush(): boolean {
     const [slot] = this.#responseQueue;
-    if (slot?.isReady !== true || !slot.isFetch) return false;
+    if (slot?.isReady !== true || slot.apiKey !== FETCH_API_KEY) return false;
     const { owner } = this.#resources;
     if (mayRun('fetch', owner)) return false;
     this.#isFlushScheduled = true;

@@ -189,7 +189,8 @@ function accept(
   client.authentication.claimClientId(connect.principal);
   if (isBridgeSession(context.options.bridges, clientId) && !isLocalBridge(principal))
     throw badClientId('The client ID is reserved for a bridge of this server');
-  context.clients.get(clientId)?.finishDeparture();
+  const previous = context.clients.get(clientId);
+  previous?.finishDeparture();
   claimSlot(connect);
   const owner = ownerOf(context.hub.access, principal);
   context.loginRuleLimits.admit(owner, principal, client.buffers);
@@ -198,8 +199,13 @@ function accept(
   const quotaWait = will && context.willLimits.admit(connect.principal, will, client.buffers);
   const check = (): Promise<void> | undefined =>
     will && client.isAwaitingConnect ? checkWill(context, connect, will) : undefined;
+  // A gateway can upload at QoS 0, disconnect and return before the hub has read the upload.
+  const uploaded =
+    previous?.session?.principal.name === principal.name ? previous.readPacedInput() : undefined;
   // A device can return under a new client ID, and its old will must precede its new messages.
-  const departed = hasWaiting('connections', owner) ? nextSlice('connections', owner) : undefined;
+  const departed = hasWaiting('connections', owner)
+    ? nextSlice('connections', owner).then(() => uploaded)
+    : uploaded;
   const wait = (quotaWait?.then(() => departed) ?? departed)?.then(check) ?? check();
   const start = () => startSession(connect);
   const admit = () => (principal.inProcess ? start() : context.arrivals.admit(owner, client, start));
