@@ -63,7 +63,9 @@ const WEBSOCKET_MESSAGE_TOO_LARGE = 'WS_ERR_UNSUPPORTED_MESSAGE_LENGTH';
 /** Shared by all connections, and read directly after `findFrame` has set it. */
 const bounds = { bodyStart: 0, bodyEnd: 0 };
 
+/** A chunk beyond either amount is part of a stream. A thousand acknowledgements fit in these bytes. */
 const SMALL_INPUT_BYTES = 4096;
+const SMALL_INPUT_PACKETS = 8;
 /** Input beyond either amount is bulk work. */
 const PACKETS_PER_CHECK = 32;
 const BYTES_PER_CHECK = 32 * 1024;
@@ -353,18 +355,19 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const nowMs = this.context.hub.clock.now();
     this.pauseMs = nowMs - this.receivedAtMs;
     this.receivedAtMs = nowMs;
-    if (chunk.length <= SMALL_INPUT_BYTES) thread.scheduler.noteSmallRequest(this.pauseMs);
     this.context.counters.bytesReceived += chunk.length;
     this.#input.push(chunk);
     const bufferedBytes = this.#input.length;
-    this.#read();
+    const packetCount = this.#read();
+    if (chunk.length <= SMALL_INPUT_BYTES && packetCount <= SMALL_INPUT_PACKETS)
+      thread.scheduler.noteSmallRequest(this.pauseMs);
     if (this.#input.length < bufferedBytes) this.#keepAlive?.recordActivity();
     else this.#keepAlive?.recordPartialPacket(chunk.length);
   }
 
-  /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. */
-  #read(): void {
-    if (this.#isInReadLoop) return;
+  /** Handles buffered packets until one blocks, then pauses or resumes the socket accordingly. Returns their number. */
+  #read(): number {
+    if (this.#isInReadLoop) return 0;
     this.#isInReadLoop = true;
     this.#isThrottled = false;
     // One check per chunk is enough, because responses are not much larger than requests.
@@ -374,10 +377,11 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
       (pendingBytes > this.context.options.unreadBytesMax || !this.buffers.mayHoldOutput(pendingBytes));
     const input = this.#input;
     const unreadBytes = input.length;
+    let count = 0;
     try {
       let checkedAt = input.start;
-      for (let count = 1; this.isReading() && this.#handleNextPacket(); count++) {
-        if (count % PACKETS_PER_CHECK !== 0 && input.start - checkedAt < BYTES_PER_CHECK) continue;
+      while (this.isReading() && this.#handleNextPacket()) {
+        if (++count % PACKETS_PER_CHECK !== 0 && input.start - checkedAt < BYTES_PER_CHECK) continue;
         checkedAt = input.start;
         if (input.length > 0) this.#yieldIfDue();
       }
@@ -393,6 +397,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     else if (this.isReading() || this.#state === 'ending') this.#resume();
     else if (this.#state === 'connected') this.#pause();
     else if (this.#state === 'awaiting-connect') this.#watchPendingConnect();
+    return count;
   }
 
   #yieldIfDue(): void {
@@ -465,7 +470,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
       unstored.waitForCapacity(this.session?.owner, this.#continueReading);
   }
 
-  #continueReading = (): void => this.#read();
+  #continueReading = (): void => void this.#read();
 
   /** Handles one packet. Returns false if it is incomplete or blocked. */
   #handleNextPacket(): boolean {

@@ -55,6 +55,20 @@ it('handles pipelined publishes over several turns', async () => {
   expect(most).toBeLessThanOrEqual(2 * 8 * QUIET_BUDGET_MS);
 });
 
+it.each([
+  [1, 1],
+  [1000, 0],
+])('takes a chunk of %i tiny packets for %i small requests', async (count, requests) => {
+  const { frontEnd, stream } = await gateway();
+  const noted = vi.spyOn(
+    useWorkClock(() => 0),
+    'noteSmallRequest',
+  );
+  stream.push(Buffer.concat(Array(count).fill(generate({ cmd: 'pingreq' }))));
+  await untilTrue(() => frontEnd.counters.received[PACKET_TYPE.PINGREQ] === count);
+  expect(noted).toHaveBeenCalledTimes(requests);
+});
+
 it.each(['ends', 'is reset', 'is taken over', 'is drained'])(
   'stores the waiting publishes of a connection that %s',
   async (event) => {
