@@ -25,12 +25,13 @@ async function arrange(world: World, replicasByTopic: Readonly<Record<string, nu
   const environment = await startMqtt(world);
   const create = (name: string, replicas: number[]) =>
     new Promise((resolve) => {
-      const request = { name, partitions: 1, replicationFactor: -1, assignments: [replicas], config: {} };
+      const assignments = [world.volume ? replicas.slice(0, 1) : replicas];
+      const request = { name, partitions: 1, replicationFactor: -1, assignments, config: {} };
       world.node(1).run(({ member }) => member.hub.topics.create(request).then(resolve));
     });
   for (const [name, replicas] of Object.entries(replicasByTopic)) await create(name, replicas);
   await world.recovered();
-  elect(world, { topic: '__mqtt_sessions', partition: 0 }, 1);
+  if (world.volume === undefined) elect(world, { topic: '__mqtt_sessions', partition: 0 }, 1);
   await world.recovered();
   network.delayMsOf = () => LINK_MS;
   let clientCount = 0;
@@ -341,6 +342,12 @@ const redirectsBesideFirewalledNode: Schedule = async (world) => {
     await clock.sleep(600);
   }
   heal();
+};
+
+export const VOLUME_ORDER_SCHEDULES: Readonly<Record<string, Schedule>> = {
+  'contended-order': contendedOrder,
+  'order-after-unknown-topic': unknownTopic,
+  'order-after-acks-1': earlyAcknowledgement,
 };
 
 export const ISOLATION_SCHEDULES: Readonly<Record<string, Schedule>> = {

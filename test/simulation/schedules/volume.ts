@@ -6,6 +6,7 @@ import type { TopicPartition } from '../kafka-client.ts';
 import { Producer } from '../producer.ts';
 import type { Mount } from '../volume.ts';
 import type { World } from '../world.ts';
+import { VOLUME_ORDER_SCHEDULES } from './isolation.ts';
 import { VOLUME_RETENTION_SCHEDULES } from './retention.ts';
 import { SICK_VOLUME_SCHEDULES } from './sick-nodes.ts';
 import { type Schedule, SETTLE_MS } from './steps.ts';
@@ -50,6 +51,7 @@ const interruptDeletion =
   };
 
 export const VOLUME_SCHEDULES: Readonly<Record<string, Schedule>> = {
+  ...VOLUME_ORDER_SCHEDULES,
   ...SICK_VOLUME_SCHEDULES,
   ...VOLUME_RETENTION_SCHEDULES,
   /** The node stays registered, so only the watchdog can move the partition. */
