@@ -87,18 +87,20 @@ export class Scopes {
   /**
    * Widens the scopes for a stored record that they miss. That happens if a crash separated the record from its entry in the
    * index of redirects, or if another node wrote it under other rules.
+   * @returns whether the rules alone assign the MQTT topic to the Kafka topic
    */
-  observe(kafkaTopic: string, mqttTopic: string, kind: RedirectKind): void {
+  observe(kafkaTopic: string, mqttTopic: string, kind: RedirectKind): boolean {
     const mappings = this.#mappings;
     const isNamed = mqttTopic.charCodeAt(kafkaTopic.length) === SLASH && mqttTopic.startsWith(kafkaTopic);
-    if (isNamed && !mappings.rules.some((rule) => mayMatchFirstLevel(rule, kafkaTopic))) return;
-    if (mappings.belongsTo(mqttTopic, kafkaTopic)) return;
+    if (isNamed && !mappings.rules.some((rule) => mayMatchFirstLevel(rule, kafkaTopic))) return true;
+    if (mappings.belongsTo(mqttTopic, kafkaTopic)) return true;
     const topic = this.#topics.get(kafkaTopic);
-    if (topic === undefined || topic.internal || mappings.isClientEvent(mqttTopic)) return;
+    if (topic === undefined || topic.internal || mappings.isClientEvent(mqttTopic)) return false;
     // A scope that is wide only for now proves nothing.
     const { isKnown, unrestricted } = this.inputs;
     if (!isKnown || unrestricted.has(kafkaTopic) || !this.of([mqttTopic]).has({ topic: kafkaTopic }))
       void this.#redirects.add(topic.topicId, kind, mqttTopic);
+    return false;
   }
 
   clearCache(): void {

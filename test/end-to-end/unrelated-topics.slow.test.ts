@@ -206,7 +206,7 @@ describe.each(Object.entries(UNRECORDED))('a command in another topic, if %s', (
   });
 
   it.each(['kept', 'lost'])('arrives in order although the scope misses it (index %s)', async (index) => {
-    vi.spyOn(Scopes.prototype, 'observe').mockReturnValue();
+    vi.spyOn(Scopes.prototype, 'observe').mockReturnValue(true);
     await restart(OPEN, index === 'lost' ? removeIndex : undefined);
     expect(node.hub.mapping.scopes.of(['commands/pump/#']).has(logOf('orders'))).toBe(false);
     const client = await pump();
@@ -229,6 +229,21 @@ describe.each(Object.entries(UNRECORDED))('a command in another topic, if %s', (
     await subscribe(client, '$replay/earliest/commands/pump/set');
     expect(await acknowledge(client)).toBe('open');
   });
+});
+
+it('learns of a redirect from the dispatcher alone, also in a re-created topic', async () => {
+  await start();
+  const { mapping, topics } = node.hub;
+  vi.spyOn(mapping.redirects, 'addAt').mockReturnValue(undefined);
+  const screen = await connect(node.port('mqtt'));
+  await subscribe(screen, 'commands/#');
+  const headers = { 'mqtt.topic': 'commands/pump/set' };
+  for (const payload of ['first', 'second']) {
+    await produceTo(node.port('kafka'), { topic: 'jobs', headers }, payload);
+    expect(await acknowledge(screen)).toBe(payload);
+    expect(mapping.scopes.of(['commands/#']).has({ topic: 'jobs' })).toBe(true);
+    await topics.delete('jobs');
+  }
 });
 
 it('reads nothing of another topic at its return, also after a change of its own rule', async () => {

@@ -8,6 +8,7 @@ import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
 import type { CandidateSelection, Hub, ReadResult } from '../../port/index.ts';
 import { StampHeap } from '../order/stamp-heap.ts';
+import { arrivalMs } from '../records/arrival-time.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { readCommitted } from './log-reads.ts';
@@ -354,13 +355,6 @@ export class QueueReader {
     return undefined;
   }
 
-  /** A Kafka producer chooses its timestamps, so they count only where a record has no stamp. */
-  #arrivalMs({ stamp, message }: RecordReader): number {
-    return stamp === 0 || message.clientId !== undefined
-      ? message.receivedAtMs
-      : this.#options.hub.arrivals.timeOf(stamp);
-  }
-
   #offer(cursor: QueueCursor, record: RecordReader, stampMax: number): Offer {
     const { source, offset } = cursor;
     try {
@@ -376,7 +370,8 @@ export class QueueReader {
       const wait = this.#wait;
       wait.wasOffline = offset < cursor.offlineEnd;
       wait.isDisplaced = offset < cursor.displacedEnd;
-      wait.isTooOld = this.#oldestMs > 0 && !cursor.isReplay && this.#arrivalMs(record) < this.#oldestMs;
+      wait.isTooOld =
+        this.#oldestMs > 0 && !cursor.isReplay && arrivalMs(this.#options.hub, record) < this.#oldestMs;
       const mayRead = this.#subscriber.mayRead(match.topic, source.partition.topic);
       if (!mayRead && isForOthers(this.#subscriber, match.topic, source.partition.topic)) return 'unrelated';
       const verdict = verdictOf(this.#subscriber, delivery, record.message, mayRead, wait);

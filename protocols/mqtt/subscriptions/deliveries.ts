@@ -43,7 +43,7 @@ export interface Match<Subscriber> {
   /** The subscription tree's version at which the match was last known to be valid. */
   version: number;
   /** The Kafka topic with which `Scopes.observe` last saw this topic. */
-  observedIn: string | undefined;
+  observedIn: string | object | undefined;
   /** Lazily built index of `deliveries`. */
   bySubscriber: Map<Subscriber, Delivery<Subscriber>> | undefined;
 }

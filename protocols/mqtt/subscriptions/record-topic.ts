@@ -64,10 +64,12 @@ export class RecordTopics<Subscriber> {
     return nameStart > attributesStart && nameStart < attributesEnd && isTopicField(cursor);
   }
 
-  #observe(match: Match<Subscriber>, { text }: KafkaTopicName): Match<Subscriber> {
-    if (match.observedIn === text) return match;
-    match.observedIn = text;
-    this.#scopes?.observe(text, match.topic, this.#record.copy === 'followed' ? 'copy' : 'record');
+  #observe(match: Match<Subscriber>, name: KafkaTopicName): Match<Subscriber> {
+    const { text } = name;
+    if (match.observedIn === text || match.observedIn === name) return match;
+    const kind = this.#record.copy === 'followed' ? 'copy' : 'record';
+    // A re-created topic has the same text, but has lost its redirects.
+    match.observedIn = this.#scopes?.observe(text, match.topic, kind) === false ? name : text;
     return match;
   }
 

@@ -59,7 +59,7 @@ it('widens the scopes of other nodes before it acknowledges a redirect, although
   const device = await connect(cluster.node(2).mqttPort, { clientId: 'pump', ...PERSISTENT });
   await subscribe(device, 'commands/pump');
   await leave(device);
-  vi.spyOn(mappingOf(hubOf(2)).scopes, 'observe').mockReturnValue();
+  vi.spyOn(mappingOf(hubOf(2)).scopes, 'observe').mockReturnValue(true);
   Object.assign(cluster.node(2).etcd, { areWatchesStalled: true, areReadsLost: true });
   expect(scope().has({ topic: 'first' })).toBe(false);
   expect(await redirect('first')).toBe(0);
