@@ -186,7 +186,12 @@ export class ImportedLog {
 
   async #write(segment: WrittenSegment): Promise<void> {
     const file = await fs.open(segment.path, 'a');
-    await this.#pacer.append(file, Buffer.concat(this.#pending)).finally(() => file.close());
+    try {
+      await fs.appendFile(file, Buffer.concat(this.#pending));
+      await this.#pacer.onWritten(file, this.#pendingBytes);
+    } finally {
+      await file.close();
+    }
     this.#pending = [];
     this.#pendingBytes = 0;
   }
