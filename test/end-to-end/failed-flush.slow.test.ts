@@ -2,12 +2,11 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from 'mqtt';
-import { expect, it, onTestFinished, vi } from 'vitest';
-import { FileWatch } from '../../storage/log-dirs/file-watch.ts';
+import { expect, it, onTestFinished } from 'vitest';
 import { FaultyFileSystem } from '../helpers/faulty-file-system.ts';
 import { startHub } from '../helpers/hub.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
-import { temporaryDirectory } from '../src/hub/hub-fixture.ts';
+import { suspendFileWatch, temporaryDirectory } from '../src/hub/hub-fixture.ts';
 
 const PATIENT = { timeout: 20_000 };
 const TOML = `[[topic]]
@@ -19,9 +18,7 @@ it('live, shared and offline subscribers continue after the partition has reopen
   const directory = temporaryDirectory();
   mkdirSync(join(directory, 'data'));
   const files = new FaultyFileSystem([join(directory, 'data')]);
-  // The watch looks at the real disk, which lacks the simulated files.
-  const watch = vi.spyOn(FileWatch.prototype, 'check').mockResolvedValue();
-  onTestFinished(() => watch.mockRestore());
+  suspendFileWatch();
   const hub = await startHub(directory, TOML, { fileSystem: files.process() });
   onTestFinished(() => hub.stop());
   const received = { live: [], shared: [], early: [], late: [] } as Record<string, string[]>;

@@ -1,8 +1,8 @@
 // A hub on a real store in a temporary directory, with helpers for text records.
-import { mkdtempSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { onTestFinished } from 'vitest';
+import { onTestFinished, vi } from 'vitest';
 import type {
   Appended,
   AppendRejected,
@@ -19,6 +19,7 @@ import type { HubPartition } from '../../../src/hub/partition.ts';
 import type { HubTopic } from '../../../src/hub/topics/topic.ts';
 import { type FileSystem, nodeFileSystem, type OpenFile } from '../../../storage/files/file-system.ts';
 import { type LogStore, type MetaStore, openLogStore, openMetaStore } from '../../../storage/index.ts';
+import { FileWatch } from '../../../storage/log-dirs/file-watch.ts';
 import type { LogDirConfig } from '../../../storage/log-dirs/log-dir.ts';
 import { copyCrashImage } from '../../helpers/crash-image.ts';
 import { TestLog } from './test-log.ts';
@@ -77,6 +78,7 @@ export async function openTestHub(directory: string, options: TestHubOptions = {
     ...environment,
     ...(fileSystem === undefined ? {} : { fileSystem }),
   });
+  if (!existsSync(path.join(directory, 'node.json'))) suspendFileWatch();
   const opened = await openMetaStore(path.join(directory, 'meta'));
   const metaStore = options.wrapMetaStore?.(opened) ?? opened;
   const hub = await openHub({
@@ -174,4 +176,10 @@ export class FaultyFileSystem {
       datasync: () => (this.failFlushes ? Promise.reject(new Error('no flush')) : file.datasync()),
     };
   }
+}
+
+/** The watch looks at the real disk, so after a few seconds it would take simulated files for removed ones. */
+export function suspendFileWatch(): void {
+  const check = vi.spyOn(FileWatch.prototype, 'check').mockResolvedValue();
+  onTestFinished(() => check.mockRestore());
 }
