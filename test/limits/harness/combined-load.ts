@@ -1,4 +1,4 @@
-// One user who keeps every time-sliced kind of work busy at once. Each kind has its own allowance per event-loop iteration.
+// One user who keeps every time-sliced kind of work busy at once.
 import { metadataFlood, times, uploads, wildcardFilters } from './greedy-loads.ts';
 import { basicAuthorization, type HubClients } from './hub-clients.ts';
 
