@@ -1,5 +1,6 @@
 // The payloads of real devices give right readings, or a partial result.
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
+import { Redirects } from '../../../protocols/mapping/redirects.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { registryAt } from '../../helpers/schema-registry.ts';
 import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
@@ -310,12 +311,10 @@ it('says where retention ends, and how to change it', async () => {
 it('finds the redirects from before the index, and is partial until then', async () => {
   const directory = temporaryDirectory();
   const start = () => openSeriesHub(hubToml(), undefined, directory.path);
-  // Without an admin listener, the index is not marked as complete.
-  let running = await openSeriesHub(
-    hubToml().replace('protocol = "http"', 'protocol = "kafka"'),
-    undefined,
-    directory.path,
-  );
+  // Like an older release, the first run does not mark the index as complete.
+  const addMark = vi.spyOn(Redirects.prototype, 'addMark').mockReturnValue();
+  onTestFinished(() => addMark.mockRestore());
+  let running = await start();
   onTestFinished(() => running.stop().then(directory.remove));
   await appendReadings((await running.createTopic('enriched'))[0], [
     { topic: 'plant/7', timeMs: T0, value: '1', by: 'header' },
@@ -328,7 +327,9 @@ it('finds the redirects from before the index, and is partial until then', async
     vi
       .spyOn(running.hub.topics.partition(topic, 0), 'read')
       .mockResolvedValueOnce({ refused: 'storage', message: 'EIO' });
-  running = await running.stop().then(start);
+  await running.stop();
+  addMark.mockRestore();
+  running = await start();
   failRead('enriched');
   expect([await query(), await query()]).toEqual([{ partialReason: 'indexing' }, { null: '0:1' }]);
   expect(running.hub.mapping.redirectStarts('plant/7').size).toBe(0);
