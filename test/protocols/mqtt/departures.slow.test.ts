@@ -5,9 +5,12 @@ import { expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { connectPacket, subscribe } from '../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../helpers/wait.ts';
+import { countingClock } from '../../helpers/work-clock.ts';
+import { useWorkClock } from '../../helpers/work-turns.ts';
 import { type Serving, serve } from './front-end-fixture.ts';
 
 const CLIENTS = 200;
+const DEPARTURE_MS = 0.25;
 const encode = (packet) => generate(packet, { protocolVersion: 5 });
 
 const accept = ({ frontEnd }: Serving, stream: Duplex) =>
@@ -33,6 +36,7 @@ async function connectFleet(serving: Serving): Promise<Duplex[]> {
     streams.push(stream);
   }
   await untilTrue(() => replies === CLIENTS);
+  useWorkClock(countingClock(DEPARTURE_MS));
   return streams;
 }
 
