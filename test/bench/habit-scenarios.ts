@@ -1,12 +1,11 @@
 // The cost of one operation for common habits of MQTT devices, beside Mosquitto. Every round starts new brokers.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { startHubProcess } from '../helpers/hub-process.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { type Habit, oneShot, ownRoot, requests, sleepers } from './habits.ts';
 import { cpuMicroseconds, whenQuiet } from './measured-hub.ts';
 import { MqttConnection } from './mqtt-work.ts';
-import type { Broker } from './peers.ts';
+import { type Broker, startHub } from './peers.ts';
 import type { Probe, Runner } from './probe.ts';
 import { peakResidentMiB, transferredBytes } from './process-usage.ts';
 import type { Metric, Result } from './scenario.ts';
@@ -50,10 +49,7 @@ function habitProbe(name: string, habit: Habit, operations: number, otherMetrics
   };
 }
 
-async function startShippedHub(directory: string): Promise<Broker> {
-  const { mqttPort, pid, stop } = await startHubProcess(directory, withShippedSettings(''));
-  return { name: 'hub', mqttPort, pid, stop: async () => void (await stop()) };
-}
+const startShippedHub = (directory: string) => startHub(directory, withShippedSettings());
 
 /** Includes the background work that follows the operations. Stops the broker, which closes the remaining clients. */
 async function measureHabit({ mqttPort, pid, stop }: Broker, habit: Habit, count: number): Promise<Result> {

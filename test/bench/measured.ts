@@ -63,7 +63,10 @@ const section = [
 ].join('\n');
 
 if (values.write) {
-  const bars = production.map((row) => ({ name: row.scenario, ratio: ratioOf(row) }));
+  // The chart shows only the peers that do not flush.
+  const bars = production
+    .filter(({ peers }) => !('nats' in peers))
+    .map((row) => ({ name: row.scenario, ratio: ratioOf(row) }));
   writeFileSync(join(DOCS, CHART), drawRatios(bars));
   const page = join(DOCS, 'benchmarks.md');
   writeFileSync(

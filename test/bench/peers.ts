@@ -3,7 +3,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Child, isInstalled } from '../helpers/child.ts';
 import { startHubProcess } from '../helpers/hub-process.ts';
-import { freePort } from '../helpers/ports.ts';
+import { addressOf, freePort } from '../helpers/ports.ts';
 import { prepareKafkaBroker, startKafkaBroker } from '../interop/kafka-broker.ts';
 
 export interface Broker {
@@ -18,14 +18,14 @@ export interface Broker {
 export interface Peer {
   readonly name: string;
   /** The suite that runs this peer in every row. Probes select peers by name instead. */
-  readonly suite: 'kafka' | 'mqtt';
+  readonly suite?: 'kafka' | 'mqtt';
   /** Returns the reason why the peer is unavailable, or undefined. */
   missing(): Promise<string | undefined>;
   start(directory: string): Promise<Broker>;
 }
 
-export async function startHub(directory: string): Promise<Broker> {
-  const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory);
+export async function startHub(directory: string, toml = ''): Promise<Broker> {
+  const { kafkaPort, mqttPort, pid, stop } = await startHubProcess(directory, toml);
   return { name: 'hub', kafkaPort, mqttPort, pid, stop: async () => void (await stop()) };
 }
 
@@ -74,6 +74,28 @@ const mosquitto: Peer = {
   },
 };
 
+/** NATS with JetStream, which flushes every message before acknowledging it, like the hub. */
+const nats: Peer = {
+  name: 'nats',
+  async missing() {
+    return (await isInstalled('nats-server')) ? undefined : 'nats-server is not installed';
+  },
+  async start(directory) {
+    const mqttPort = await freePort();
+    const config = join(directory, 'nats.json');
+    const settings = {
+      server_name: 'bench',
+      listen: addressOf(await freePort()),
+      mqtt: { listen: addressOf(mqttPort) },
+      jetstream: { store_dir: join(directory, 'nats'), sync_interval: 'always' },
+    };
+    writeFileSync(config, JSON.stringify(settings, null, 2));
+    const child = new Child('nats-server', ['-c', config], { timeoutMs: TIMEOUT_MS });
+    await child.waitFor(/Server is ready/);
+    return { name: 'nats', mqttPort, pid: child.pid, stop: () => kill(child) };
+  },
+};
+
 const aedes: Peer = {
   name: 'aedes',
   suite: 'mqtt',
@@ -104,6 +126,7 @@ const PEERS: readonly Peer[] = [
   kafka('kafka', { 'log.flush.interval.messages': 1 }),
   kafka('kafka-page-cache', {}),
   mosquitto,
+  nats,
   aedes,
 ];
 

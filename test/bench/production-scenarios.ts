@@ -1,8 +1,12 @@
-// Loads spread over many partitions or devices. The hub flushes before every acknowledgement; its peers do not. Each
-// row starts its own brokers, so that peak memory belongs to that row.
+// Loads spread over many partitions or devices. The hub flushes before every acknowledgement; of its peers, only NATS
+// does. Each row starts its own brokers, so that peak memory belongs to that row.
 import { join } from 'node:path';
+import { connectAsync } from 'mqtt';
 import { run } from '../helpers/child.ts';
+import { addressOf } from '../helpers/ports.ts';
+import { withShippedSettings } from '../helpers/shipped-config.ts';
 import { createTopic } from './kafka-requests.ts';
+import { whenQuiet } from './measured-hub.ts';
 import { type Broker, startFloor, startHub } from './peers.ts';
 import type { Bench, Probe, Runner } from './probe.ts';
 import { mainThreadCpuSeconds, peakResidentMiB, processCpuSeconds } from './process-usage.ts';
@@ -33,6 +37,10 @@ interface Shape {
   /** Minimum throughput, relative to the peer. */
   readonly ratioMin?: number;
   readonly hasIoThread?: boolean;
+  /** An offline session subscribes to one of the records' MQTT topics, so the hub indexes them. */
+  readonly hasSession?: boolean;
+  /** Replaces Kafka or Mosquitto. */
+  readonly peer?: string;
 }
 
 const produce = (partitions: number, size: number, batch: number, connections: number): Shape => ({
@@ -55,6 +63,12 @@ const RETAINED_FLEET = publish('1,000 devices, retained', `${FLEET} --retain 1`)
 
 const SHAPES: readonly Shape[] = [
   { ...BULK, ratioMin: 0.85 },
+  {
+    ...BULK,
+    name: 'Kafka, 1,000 MQTT topics as keys, 100 B × 100',
+    args: `${BULK.args} --keys 1000`,
+    hasSession: true,
+  },
   { ...produce(1, 100, 10, 16), ratioMin: 1.2 },
   { ...produce(12, 1000, 16, 4), ratioMin: 0.9 },
   { ...produce(100, 100, 10, 16), ratioMin: 1.2 },
@@ -76,6 +90,7 @@ const SHAPES: readonly Shape[] = [
   { ...publish('50 pipelining devices', '--publishers 50 --window 100', 100), ratioMin: 3 },
   { ...publish('one device, 20 in flight', '--publishers 1', 20), ratioMin: 1 },
   { ...publish('fan-out to 1,000', '--size 16 --subscribers 1000 --window 1'), ratioMin: 1.1 },
+  { ...publish('100 devices, against NATS', '--publishers 100 --first-levels 1'), peer: 'nats' },
 ];
 
 export const productionScenarios: readonly Probe[] = [
@@ -91,7 +106,7 @@ function toSustainedProbe(shape: Shape): Probe {
     targets: [MEMORY_TARGET],
     isOnce: true,
     async open(bench) {
-      const hub = await startHub(join(bench.directory, 'hub'));
+      const hub = await startHub(join(bench.directory, 'hub'), withShippedSettings());
       const args = `${shape.args} --seconds ${Math.ceil(60 * bench.scale)}`;
       return { runners: { hub: runnerOf({ ...shape, args }, hub, bench) }, close: hub.stop };
     },
@@ -100,7 +115,7 @@ function toSustainedProbe(shape: Shape): Probe {
 
 function toProbe(shape: Shape): Probe {
   const { name, generator, partitions, backlog, ratioMin, hasIoThread } = shape;
-  const peerName = generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache';
+  const peerName = shape.peer ?? (generator === 'mqtt-load' ? 'mosquitto' : 'kafka-page-cache');
   const metric = generator === 'mqtt-load' ? 'deliveredPerSecond' : 'recordsPerSecond';
   const targets = hasIoThread ? [...THREAD_TARGETS] : [MEMORY_TARGET];
   if (ratioMin !== undefined) targets.unshift({ against: peerName, metric, atLeast: ratioMin });
@@ -110,8 +125,11 @@ function toProbe(shape: Shape): Probe {
     targets,
     async open(bench) {
       const directory = join(bench.directory, 'hub');
+      const settings = withShippedSettings();
       const brokers = [
-        await (hasIoThread ? startSecuredHub(directory, '', '', 'io_threads = 1') : startHub(directory)),
+        await (hasIoThread
+          ? startSecuredHub(directory, '', settings, 'io_threads = 1')
+          : startHub(directory, settings)),
       ];
       const close = async (): Promise<void> => {
         for (const broker of brokers) await broker.stop();
@@ -122,6 +140,7 @@ function toProbe(shape: Shape): Probe {
           for (const broker of brokers) await createTopic(broker.kafkaPort!, TOPIC, partitions);
           if (backlog !== undefined) for (const broker of brokers) await runnerOf(backlog, broker, bench)({});
         }
+        if (shape.hasSession) await storeSession(brokers[0]!);
         if (ratioMin !== undefined)
           brokers.push(await startFloor(generator === 'mqtt-load' ? 'mqtt' : 'kafka', bench.directory));
         const runners = Object.fromEntries(
@@ -138,6 +157,12 @@ function toProbe(shape: Shape): Probe {
   };
 }
 
+async function storeSession({ mqttPort }: Broker): Promise<void> {
+  const client = await connectAsync(`mqtt://${addressOf(mqttPort!)}`, { clientId: 'offline', clean: false });
+  await client.subscribeAsync(`${TOPIC}/000007/state`, { qos: 1 });
+  await client.endAsync();
+}
+
 function runnerOf(
   { generator, args, records = UNLIMITED_RECORDS }: Shape,
   broker: Broker,
@@ -150,7 +175,8 @@ function runnerOf(
     // The generator times only the load, without its set-up, so apply the main thread's share to its figure.
     const mainShare =
       (mainThreadCpuSeconds(broker.pid) - mainBefore) / (processCpuSeconds(broker.pid) - allBefore);
-    // Otherwise the next broker would pay for writing back this one's dirty pages.
+    // Otherwise the next broker would pay for the hub's indexing, and for writing back this one's dirty pages.
+    if (broker.name === 'hub') await whenQuiet(broker.pid);
     await run('sync', []);
     const measured = { ...result, peakResidentMiB: peakResidentMiB(broker.pid) };
     if (result.brokerCpuSeconds === undefined || result.records === undefined) return measured;

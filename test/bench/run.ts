@@ -18,7 +18,7 @@ import { describeFailure, measureScenario, missingGenerator } from './rounds.ts'
 import { isSuite, type Selection, SUITES, type SuiteName, selectScenarios } from './suites.ts';
 
 const USAGE = `usage: npm run bench [-- ${Object.keys(SUITES).join('|')}|guard|limits …] [options]
-  --peers NAME,…   kafka, mosquitto, aedes or none (default: all available)
+  --peers NAME,…   kafka, mosquitto, nats, aedes or none (default: all available)
   --only TEXT      run only rows whose name contains TEXT
   --rounds N       measured rounds (default: 5)
   --scale F        multiply counts and durations by F (0.02 for a quick run)

@@ -1,5 +1,6 @@
 // The devices, their backend and the traffic between them.
 import { setTimeout as sleep } from 'node:timers/promises';
+import { until } from '../../helpers/wait.ts';
 import { BROADCAST_TOPIC, Device, type DeviceOptions } from './device.ts';
 import { Ledger } from './ledger.ts';
 import type { Backend, FleetTarget } from './target.ts';
@@ -13,6 +14,8 @@ export interface FleetOptions extends Pick<DeviceOptions, 'readsSettings' | 'ret
   readonly readingsPerSecond: number;
   readonly commandsPerSecond: number;
   readonly unrelatedPerSecond: number;
+  /** Sends commands without waiting for earlier acknowledgements, so that a pause counts for every command due in it. */
+  readonly overlapsCommands?: boolean;
 }
 
 export class Fleet {
@@ -57,6 +60,11 @@ export class Fleet {
 
   get messagesPerSecond(): number {
     return this.#options.readingsPerSecond + this.#options.commandsPerSecond;
+  }
+
+  async connect(timeoutMs: number): Promise<void> {
+    for (const device of this.devices) device.start();
+    await until('the fleet has connected', () => this.isSettled, timeoutMs);
   }
 
   /** @param factor multiplies the rates of readings and commands */
@@ -105,7 +113,10 @@ export class Fleet {
       ...this.commands.create(),
       topic: `commands/${this.#anyDevice().name}/set`,
     }));
-    if (await this.#backend.send(messages)) for (const { id } of messages) this.commands.acknowledge(id);
+    const sending = this.#backend.send(messages).then((isAcknowledged) => {
+      if (isAcknowledged) for (const { id } of messages) this.commands.acknowledge(id);
+    });
+    if (!this.#options.overlapsCommands) await sending;
   }
 
   #anyDevice(): Device {

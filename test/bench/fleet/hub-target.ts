@@ -6,7 +6,7 @@ import { createSecureContext } from 'node:tls';
 import { EtcdCluster } from '../../cluster/harness/etcd-cluster.ts';
 import { createCertificates } from '../../helpers/certificates.ts';
 import { run } from '../../helpers/child.ts';
-import { startConfiguredHub } from '../../helpers/hub-process.ts';
+import { type HubProcess, startConfiguredHub } from '../../helpers/hub-process.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
 import { withShippedSettings } from '../../helpers/shipped-config.ts';
 import { createTopic } from '../kafka-requests.ts';
@@ -24,9 +24,13 @@ export interface HubTargetOptions {
   /** Sets the limits that the hub and V8 would derive from a container of this size. */
   readonly memoryMiB: number;
   readonly connections: number;
+  /** Further sections of the configuration. */
+  readonly toml?: string;
 }
 
-export async function startHubTarget(options: HubTargetOptions): Promise<FleetTarget> {
+export async function startHubTarget(
+  options: HubTargetOptions,
+): Promise<FleetTarget & { readonly hubs: readonly HubProcess[] }> {
   const { directory, program, nodes, unrelatedPartitions, usesPasswords, memoryMiB } = options;
   const certificates = options.usesTls ? await createCertificates(directory) : undefined;
   const etcd = nodes > 1 ? await EtcdCluster.start(directory, { members: 1 }) : undefined;
@@ -44,6 +48,7 @@ export async function startHubTarget(options: HubTargetOptions): Promise<FleetTa
         certificates?.toml ?? '',
         `limits = { connections = ${options.connections} }`,
       ),
+      options.toml ?? '',
     ];
     if (usesPasswords)
       sections.push(
@@ -75,6 +80,7 @@ export async function startHubTarget(options: HubTargetOptions): Promise<FleetTa
   for (const [name, partitions] of Object.entries(topics))
     if (partitions > 0) await createTopic(kafkaPorts[0]!, name, partitions, Math.min(nodes, 3));
   return {
+    hubs,
     access: {
       ports: hubs.map(({ mqttPort }) => mqttPort),
       secureContext: certificates && createSecureContext({ ca: certificates.ca }),

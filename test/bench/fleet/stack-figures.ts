@@ -1,6 +1,7 @@
-// The measurements of one system in `npm run bench:stack`.
+// The measurements of `npm run bench:stack`.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { sum } from '../../../storage/base/sum.ts';
+import { run } from '../../helpers/child.ts';
 import { until } from '../../helpers/wait.ts';
 import { processCpuSeconds, residentMiB } from '../process-usage.ts';
 import { percentile } from '../statistics.ts';
@@ -13,25 +14,40 @@ const FIRST_RATE_FACTOR = 5;
 const SUSTAINED_SHARE = 0.95;
 const SUSTAINED_P99_MS = 500;
 const ABSENCE_MS = 5000;
+const STEP_MS = 3000;
+/** The JVM needs far longer than V8 to compile its hot code. */
+const WARM_UP_MS = 75_000;
 
 export type Figures = Record<string, number>;
 
-/** Returns the figures of each round. The crashes come last, because a restarted process is cold. */
+export interface System {
+  readonly name: string;
+  readonly target: FleetTarget;
+  readonly fleet: Fleet;
+  /** The figures of each round. */
+  readonly runs: Figures[];
+}
+
+/**
+ * Fills in each system's `runs`. The systems alternate, so that a change in the machine's speed affects all of them.
+ * The crashes come last, because a restarted process is cold.
+ */
 export async function measureFigures(
-  target: FleetTarget,
-  fleet: Fleet,
+  systems: readonly System[],
   steadyMs: number,
   rounds: number,
-): Promise<Figures[]> {
-  for (const device of fleet.devices) device.start();
-  await until('the fleet has connected', () => fleet.isSettled, TIMEOUT_MS);
-  // The JVM needs far longer than V8 to compile its hot code.
-  await runTraffic(target, fleet, 2, 5 * steadyMs);
-  const results: Figures[] = [];
-  while (results.length < rounds) results.push(await measureSteadily(target, fleet, steadyMs));
-  for (const figures of results) Object.assign(figures, await findHighestRate(target, fleet, steadyMs / 5));
-  for (const figures of results) Object.assign(figures, await crash(target, fleet));
-  return results;
+): Promise<void> {
+  for (const { target, fleet } of systems) {
+    await fleet.connect(TIMEOUT_MS);
+    await runTraffic(target, fleet, 2, Math.min(WARM_UP_MS, 5 * steadyMs));
+  }
+  for (const measure of [measureSteadily, findHighestRate, crash])
+    for (let round = 0; round < rounds; round++)
+      for (const { target, fleet, runs } of systems) {
+        // Otherwise this system's flushes would wait for the previous one's dirty pages.
+        await run('sync', []);
+        runs[round] = { ...runs[round], ...(await measure(target, fleet, steadyMs)) };
+      }
 }
 
 async function measureSteadily(target: FleetTarget, fleet: Fleet, steadyMs: number): Promise<Figures> {
@@ -79,10 +95,10 @@ async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, dur
 }
 
 /** Ends after two failed steps in a row, so that one pause does not decide the result. Zero means that no step passed. */
-async function findHighestRate(target: FleetTarget, fleet: Fleet, stepMs: number): Promise<Figures> {
+async function findHighestRate(target: FleetTarget, fleet: Fleet): Promise<Figures> {
   let best = { rate: 0, cpuShare: 0, clientCpuShare: 0 };
   for (let factor = FIRST_RATE_FACTOR, failures = 0; failures < 2; factor *= RATE_STEP) {
-    const step = await runTraffic(target, fleet, factor, stepMs);
+    const step = await runTraffic(target, fleet, factor, STEP_MS);
     const isSustained =
       step.rate >= SUSTAINED_SHARE * factor * fleet.messagesPerSecond &&
       [step.readingsMs, step.commandsMs].every((times) => percentile(times, 0.99) < SUSTAINED_P99_MS);

@@ -9,7 +9,7 @@ import { formatNumber, median } from '../statistics.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
-import { type Figures, measureFigures } from './stack-figures.ts';
+import { measureFigures, type System } from './stack-figures.ts';
 import { prepareStack, startStackTarget } from './stack-target.ts';
 import type { FleetTarget } from './target.ts';
 
@@ -19,7 +19,7 @@ const { values } = parseArgs({
   options: {
     devices: { type: 'string', default: '9000' },
     rate: { type: 'string', default: '1000' },
-    steady: { type: 'string', default: '15' },
+    steady: { type: 'string', default: '120' },
     rounds: { type: 'string', default: '3' },
   },
 });
@@ -39,42 +39,38 @@ const startHub = (directory: string) =>
     memoryMiB: MEMORY_MIB,
     connections: 2 * devices,
   });
-const systems = [
-  { name: 'Polylog', start: startHub, runs: [] as Figures[] },
-  { name: 'Mosquitto, Kafka and a connector', start: startStackTarget, runs: [] as Figures[] },
-];
 const print = (line: string) => process.stdout.write(`${line}\n`);
 
-async function measureSystem(start: (directory: string) => Promise<FleetTarget>): Promise<Figures[]> {
-  const directory = temporaryDirectory();
-  let target: FleetTarget | undefined;
-  try {
-    target = await start(directory.path);
-    const fleet = await Fleet.open(target, {
-      devices,
-      readsSettings: false,
-      retryMs: 1000,
-      readingsPerSecond: 0.9 * rate,
-      commandsPerSecond: 0.1 * rate,
-      unrelatedPerSecond: 0,
-    });
-    const figures = await measureFigures(target, fleet, steadyMs, rounds);
-    await fleet.close();
-    return figures;
-  } finally {
-    await target?.close();
-    await killChildrenExcept(new Set());
-    directory.remove();
-  }
+async function openSystem(name: string, target: FleetTarget): Promise<System> {
+  const fleet = await Fleet.open(target, {
+    devices,
+    readsSettings: false,
+    retryMs: 1000,
+    readingsPerSecond: 0.9 * rate,
+    commandsPerSecond: 0.1 * rate,
+    unrelatedPerSecond: 0,
+  });
+  return { name, target, fleet, runs: [] };
 }
 
 const problem = await prepareStack();
 if (problem !== undefined) throw new Error(`The comparison cannot run: ${problem}.`);
 keepDefaultIoThreads();
 print(JSON.stringify(describeMachine(MEMORY_MIB * 2 ** 20)));
-for (const { name, start, runs } of systems) {
-  runs.push(...(await measureSystem(start)));
-  for (const figures of runs) print(JSON.stringify({ system: name, ...figures }));
+const directory = temporaryDirectory();
+const systems: System[] = [];
+try {
+  systems.push(await openSystem('Polylog', await startHub(directory.path)));
+  systems.push(await openSystem('Mosquitto, Kafka and a connector', await startStackTarget(directory.path)));
+  await measureFigures(systems, steadyMs, rounds);
+  for (const { fleet } of systems) await fleet.close();
+} finally {
+  for (const { name, target, runs } of systems) {
+    for (const figures of runs) print(JSON.stringify({ system: name, ...figures }));
+    await target.close();
+  }
+  await killChildrenExcept(new Set());
+  directory.remove();
 }
 print(`\n| Measurement | ${systems.map(({ name }) => name).join(' | ')} |\n|---|---|---|`);
 for (const label of Object.keys(systems[0]!.runs[0]!)) {

@@ -2,7 +2,7 @@
 //
 //   kafka-load --port N --topic T --mode produce|fetch|latency|once|paced|arrivals [--records N] [--seconds N]
 //              [--size BYTES | --value TEXT] [--batch RECORDS] [--connections N] [--in-flight N] [--acks -1|0|1]
-//              [--rate RECORDS_PER_SECOND] [--laps N] [--max-bytes N] [--partitions N] [--pid BROKER]
+//              [--rate RECORDS_PER_SECOND] [--laps N] [--max-bytes N] [--partitions N] [--keys N] [--pid BROKER]
 //
 // produce   closed loop: each connection keeps --in-flight requests of --batch records outstanding
 // fetch     each connection reads partition 0 from offset 0 until it has seen --records, --laps times over
@@ -13,6 +13,7 @@
 // arrivals  the consumer half of latency. Prints `ready`, then times --records from the first arrival. Latency is
 //           sampled for values that start with the sender's CLOCK_MONOTONIC time (a double, in seconds).
 //
+// --keys gives the records the keys T/000000/state, T/000001/state and so on, in rotation.
 // --seconds limits the duration of produce and once.
 // Produce requests rotate over the first --partitions (default 1). A missing topic is auto-created by a Metadata request.
 // Build: cc -O2 -o kafka-load kafka-load.c
@@ -24,7 +25,7 @@ enum { API_PRODUCE = 0, API_FETCH = 1, API_METADATA = 3 };
 
 static const char *topic = "bench", *mode = "produce", *value = NULL;
 static long port = 9092, records = 100000, size = 100, batch = 100, connections = 1, in_flight = 5, acks = -1,
-            rate = 1000, laps = 1, max_bytes = 1 << 20, seconds_max = 100, partitions = 1, broker_pid = 0;
+            rate = 1000, laps = 1, max_bytes = 1 << 20, seconds_max = 100, partitions = 1, keys = 0, broker_pid = 0;
 static double stop_at;
 
 typedef struct {
@@ -40,10 +41,16 @@ typedef struct {
 
 static Writer produce_request;
 static size_t partition_at, batch_start, first_value_start;
+// The position of the six digits in each record's key.
+static size_t *key_number_at;
 
 // Encodes the Produce request once. The latency modes overwrite its first value with a timestamp.
 static void encode_produce(void) {
-  produce_request.bytes = reserve(NULL, (size_t)batch * ((size_t)size + 32) + 1024);
+  char key[300];
+  long key_length = keys > 0 ? snprintf(key, sizeof key, "%s/000000/state", topic) : 0;
+  if (key_length >= (long)sizeof key || keys > 1000000) fail("the topic is too long, or --keys is above 1000000");
+  key_number_at = calloc((size_t)batch, sizeof *key_number_at);
+  produce_request.bytes = reserve(NULL, (size_t)batch * ((size_t)(size + key_length) + 32) + 1024);
   Writer *writer = &produce_request;
   write_header(writer, API_PRODUCE, 7);
   write_u16(writer, 0xffff);  // no transactional id
@@ -73,13 +80,15 @@ static void encode_produce(void) {
   write_u32(writer, UINT32_MAX);
   write_u32(writer, (uint32_t)batch);
   for (long i = 0; i < batch; i++) {
-    // attributes, timestamp delta, offset delta, key: null, value, no headers
-    size_t body = 1 + 1 + varint_length(i) + 1 + varint_length(size) + (size_t)size + 1;
+    // attributes, timestamp delta, offset delta, key, value, no headers
+    size_t body = 1 + 1 + varint_length(i) + varint_length(key_length) + varint_length(size) + (size_t)(key_length + size) + 1;
     write_varint(writer, (int64_t)body);
     write_u8(writer, 0);
     write_varint(writer, 0);
     write_varint(writer, i);
-    write_varint(writer, -1);
+    write_varint(writer, keys > 0 ? key_length : -1);
+    key_number_at[i] = writer->length + strlen(topic) + 1;
+    for (long k = 0; k < key_length; k++) write_u8(writer, (uint32_t)key[k]);
     write_varint(writer, size);
     if (i == 0) first_value_start = writer->length;
     for (long k = 0; k < size; k++) write_u8(writer, (uint32_t)(value ? value[k] : 'a' + (i * 7 + k * 13) % 26));
@@ -92,8 +101,21 @@ static void encode_produce(void) {
   finish_request(writer);
 }
 
+static void update_checksum(void) {
+  uint8_t *covered = produce_request.bytes + batch_start + 21;
+  store_u32(covered - 4, crc32c(covered, produce_request.length - batch_start - 21));
+}
+
+static void number_keys(long first) {
+  for (long i = 0; i < batch; i++)
+    for (long digit = 5, number = (first + i) % keys; digit >= 0; digit--, number /= 10)
+      produce_request.bytes[key_number_at[i] + (size_t)digit] = (uint8_t)('0' + number % 10);
+  update_checksum();
+}
+
 static void send_produce(Client *client) {
   static long requests;
+  if (keys > 0) number_keys(requests * batch);
   store_u32(produce_request.bytes + partition_at, (uint32_t)(requests++ % partitions));
   connection_put(&client->connection, produce_request.bytes, produce_request.length);
   client->outstanding++;
@@ -102,8 +124,7 @@ static void send_produce(Client *client) {
 static void stamp_produce(void) {
   double time = now_seconds();
   memcpy(produce_request.bytes + first_value_start, &time, sizeof time);
-  uint8_t *covered = produce_request.bytes + batch_start + 21;
-  store_u32(covered - 4, crc32c(covered, produce_request.length - batch_start - 21));
+  update_checksum();
 }
 
 static void send_fetch(Client *client) {
@@ -350,7 +371,7 @@ int main(int count, char **arguments) {
       {"--connections", &connections, NULL}, {"--in-flight", &in_flight, NULL}, {"--acks", &acks, NULL},
       {"--rate", &rate, NULL},           {"--max-bytes", &max_bytes, NULL}, {"--pid", &broker_pid, NULL},
       {"--seconds", &seconds_max, NULL}, {"--laps", &laps, NULL},       {"--partitions", &partitions, NULL},
-      {"--value", NULL, &value},         {NULL, NULL, NULL},
+      {"--value", NULL, &value},         {"--keys", &keys, NULL},       {NULL, NULL, NULL},
   };
   read_options(count, arguments, options);
   if (value) size = (long)strlen(value);

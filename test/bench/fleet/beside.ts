@@ -1,0 +1,131 @@
+// Entry point of `npm run bench:beside`; see test/bench/README.md. Prints the fleet's latencies beside each bulk load.
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { killChildrenExcept, runningChildren } from '../../helpers/child.ts';
+import { OWN_CHECKOUT, takeUnexpectedExits, temporaryDirectory } from '../../helpers/hub-process.ts';
+import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
+import { until } from '../../helpers/wait.ts';
+import { Generators } from '../generators.ts';
+import { describeMachine } from '../machine.ts';
+import { builtProgramOf } from '../paired/other-checkout.ts';
+import { processCpuSeconds } from '../process-usage.ts';
+import { formatNumber, percentile } from '../statistics.ts';
+import { BulkClients, TIMEOUT_MS } from './bulk-clients.ts';
+import { BULK_LOADS, type BulkLoad } from './bulk-loads.ts';
+import { Fleet } from './fleet.ts';
+import { startHubTarget } from './hub-target.ts';
+import { integerOption } from './options.ts';
+
+const WARM_UP_MS = 10_000;
+/** The share of a core, above the fleet's own, below which the hub has finished a load's background work. */
+const IDLE_MARGIN = 0.25;
+const COLUMNS = [
+  'Beside',
+  'Command, median (ms)',
+  'Command, p99 (ms)',
+  'Reading, p99 (ms)',
+  'Load (s)',
+  'Until idle (s)',
+  'CPU (s)',
+];
+
+const { values } = parseArgs({
+  options: {
+    devices: { type: 'string', default: '2000' },
+    memory: { type: 'string', default: '4096' },
+    only: { type: 'string', default: '' },
+    checkout: { type: 'string', default: OWN_CHECKOUT },
+  },
+});
+const devices = integerOption(values, 'devices', 1);
+const memoryMiB = integerOption(values, 'memory', 128);
+const program = builtProgramOf(values.checkout);
+const loads = BULK_LOADS.filter(({ name }) => new RegExp(values.only).test(name));
+if (loads.length === 0) throw new Error(`No row's name matches "${values.only}".`);
+
+const printRow = (cells: readonly string[]) => process.stdout.write(`| ${cells.join(' | ')} |\n`);
+
+async function cpuShare(pid: number, seconds: number): Promise<number> {
+  const before = processCpuSeconds(pid);
+  await sleep(1000 * seconds);
+  return (processCpuSeconds(pid) - before) / seconds;
+}
+
+/** Includes the messages that are still on their way. */
+async function stopAndTakeLatencies(fleet: Fleet) {
+  await fleet.stopTraffic();
+  const { commands, readings } = fleet;
+  const hasAll = () => [commands, readings].every(({ sent, received }) => sent === received);
+  await until('the messages have all arrived', hasAll, TIMEOUT_MS);
+  return { commandsMs: commands.takeLatencies(), readingsMs: readings.takeLatencies() };
+}
+
+async function measure(
+  load: BulkLoad,
+  fleet: Fleet,
+  clients: BulkClients,
+  pid: number,
+  fleetShare: number,
+): Promise<number[]> {
+  const awaitIdle = (share: number) =>
+    until('the hub is idle', async () => (await cpuShare(pid, 1)) < share + IDLE_MARGIN, TIMEOUT_MS);
+  const children = runningChildren();
+  await load.prepare?.(clients);
+  await awaitIdle(0);
+  await clients.run('sync');
+  const [startMs, earlierCpuSeconds] = [performance.now(), processCpuSeconds(pid)];
+  const elapsedSeconds = () => (performance.now() - startMs) / 1000;
+  fleet.startTraffic();
+  await load.work(clients);
+  const loadSeconds = elapsedSeconds();
+  await awaitIdle(fleetShare);
+  const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
+  const { commandsMs, readingsMs } = await stopAndTakeLatencies(fleet);
+  await killChildrenExcept(children);
+  return [percentile(commandsMs, 0.5), percentile(commandsMs, 0.99), percentile(readingsMs, 0.99), ...costs];
+}
+
+keepDefaultIoThreads();
+process.stdout.write(`${JSON.stringify(describeMachine(memoryMiB * 2 ** 20))}\n\n`);
+const directory = temporaryDirectory();
+try {
+  const generators = await Generators.withoutJava(directory.path);
+  const target = await startHubTarget({
+    directory: directory.path,
+    program,
+    nodes: 1,
+    unrelatedPartitions: 0,
+    usesTls: false,
+    usesPasswords: false,
+    memoryMiB,
+    connections: devices + 10_000,
+    toml: '[storage]\ncheck_interval = "2s"\n[[listener]]\nname = "http"\nprotocol = "http"\nbind = "127.0.0.1:0"',
+  });
+  const hub = target.hubs[0]!;
+  const clients = new BulkClients(hub, program, generators, directory.path);
+  const fleet = await Fleet.open(target, {
+    devices,
+    readsSettings: false,
+    retryMs: 1000,
+    readingsPerSecond: 200,
+    commandsPerSecond: 100,
+    unrelatedPerSecond: 0,
+    overlapsCommands: true,
+  });
+  await fleet.connect(TIMEOUT_MS);
+  fleet.startTraffic();
+  await sleep(WARM_UP_MS);
+  const fleetShare = await cpuShare(hub.pid, 3);
+  await stopAndTakeLatencies(fleet);
+  printRow(COLUMNS);
+  printRow(COLUMNS.map(() => '---'));
+  for (const load of loads)
+    printRow([load.name, ...(await measure(load, fleet, clients, hub.pid, fleetShare)).map(formatNumber)]);
+  await target.close();
+} finally {
+  for (const report of takeUnexpectedExits()) process.stderr.write(`${report}\n`);
+  await killChildrenExcept(new Set());
+  directory.remove();
+}
+// The clients would otherwise keep reconnecting.
+process.exit(0);

@@ -1,0 +1,99 @@
+// The programs that load a hub beside its fleet. They run in their own processes, so that they do not delay the devices.
+import { existsSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { Child, run } from '../../helpers/child.ts';
+import type { HubProcess } from '../../helpers/hub-process.ts';
+import { addressOf, LOOPBACK } from '../../helpers/ports.ts';
+import { until } from '../../helpers/wait.ts';
+import type { Generators } from '../generators.ts';
+
+export const TIMEOUT_MS = 180_000;
+const LINES_PER_WRITE = 10_000;
+
+export interface Dataset {
+  readonly name: string;
+  readonly records: number;
+  key(index: number): string;
+  value(index: number): object;
+}
+
+export class BulkClients {
+  readonly #hub: HubProcess;
+  readonly #program: string;
+  readonly #generators: Generators;
+  readonly #options: { readonly workingDirectory: string; readonly timeoutMs: number };
+  readonly #filledTopics = new Set<string>();
+
+  constructor(hub: HubProcess, program: string, generators: Generators, directory: string) {
+    this.#hub = hub;
+    this.#program = program;
+    this.#generators = generators;
+    this.#options = { workingDirectory: directory, timeoutMs: TIMEOUT_MS };
+  }
+
+  run(program: string, ...args: string[]): Promise<Buffer> {
+    return run(program, args, this.#options);
+  }
+
+  polylog(command: string): Promise<Buffer> {
+    return this.run(process.execPath, this.#program, ...command.split(' '), '--admin', this.#hub.adminUrl);
+  }
+
+  get(path: string): Promise<Buffer> {
+    return this.run('curl', '--silent', '--fail', `${this.#hub.adminUrl}/${path}`);
+  }
+
+  kcat(...args: string[]): Promise<Buffer> {
+    return this.run('kcat', '-b', addressOf(this.#hub.kafkaPort), ...args);
+  }
+
+  async writeInput({ name, records, key, value }: Dataset): Promise<void> {
+    const file = join(this.#options.workingDirectory, name);
+    const line = (index: number) => `${key(index)}=${JSON.stringify(value(index))}\n`;
+    function* chunks() {
+      for (let first = 0; first < records; first += LINES_PER_WRITE)
+        yield Array.from({ length: Math.min(LINES_PER_WRITE, records - first) }, (_, index) =>
+          line(first + index),
+        ).join('');
+    }
+    if (!existsSync(file)) await writeFile(file, chunks());
+  }
+
+  /** Does nothing if an earlier call has filled the topic. */
+  async fill(topic: string, dataset: Dataset): Promise<void> {
+    if (this.#filledTopics.has(topic)) return;
+    this.#filledTopics.add(topic);
+    await this.writeInput(dataset);
+    await this.kcat('-P', '-t', topic, '-K', '=', '-l', dataset.name);
+  }
+
+  mqttLoad(messages: number, args: string): Promise<unknown> {
+    const broker = { ...this.#hub, name: 'hub', stop: async () => undefined };
+    return this.#generators.run(
+      { generator: 'mqtt-load', args: `--qos 1 --seconds ${TIMEOUT_MS / 1000} ${args}`.split(' ') },
+      { broker, topic: 'feed/line/1', records: messages },
+    );
+  }
+
+  /** Receives that many messages at QoS 0. */
+  receive(filter: string, messages: number): Promise<Buffer> {
+    return this.run('sh', ...this.#subscriberArguments(filter, '-C', `${messages}`));
+  }
+
+  /** Connects QoS 0 subscribers, which run until they are killed. */
+  async watch(filter: string, subscribers: number): Promise<void> {
+    for (let index = 0; index < subscribers; index++) {
+      const id = `watcher-${index}`;
+      new Child('nice', ['sh', ...this.#subscriberArguments(filter, '-i', id)], this.#options);
+      await until(`${id} has subscribed`, async () =>
+        (await this.get(`api/v1/mqtt/clients/${id}`)).includes(JSON.stringify(filter)),
+      );
+    }
+  }
+
+  #subscriberArguments(filter: string, ...args: string[]): string[] {
+    const script = `exec mosquitto_sub -h ${LOOPBACK} -p ${this.#hub.mqttPort} "$@" > /dev/null`;
+    return ['-c', script, 'sh', '-t', filter, ...args];
+  }
+}
