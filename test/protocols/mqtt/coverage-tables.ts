@@ -138,8 +138,8 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     notes: 'Only if a hook chooses it; see [Temporary refusals](#temporary-refusals)',
   },
   SERVER_BUSY: {
-    sentIn: 'CONNACK',
-    notes: 'Only if a hook chooses it; see [Temporary faults](temporary-faults.md)',
+    sentIn: 'CONNACK, DISCONNECT',
+    notes: 'A hook chooses it, or a bridge before 0.6.0 meets a [temporary fault](temporary-faults.md)',
   },
   SERVER_SHUTTING_DOWN: {
     sentIn: 'DISCONNECT',
@@ -159,7 +159,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   TOPIC_NAME_INVALID: {
     sentIn: 'CONNACK, PUBACK, PUBREC, DISCONNECT',
     notes:
-      'A wildcard, a reserved prefix, too many levels, a missing topic with auto-creation off, a topic deleted during the write, or a rule with `direction = "out"`',
+      'A wildcard, a reserved prefix, too many levels or bytes, a missing topic with auto-creation off, an invalid delay, or a rule with `direction = "out"`',
   },
   PACKET_IDENTIFIER_NOT_FOUND: { sentIn: 'PUBREL, PUBCOMP', notes: 'No such message is in flight' },
   RECEIVE_MAXIMUM_EXCEEDED: {
@@ -171,9 +171,9 @@ const REASONS: Record<keyof typeof REASON, Description> = {
     notes: 'Above `mqtt.max_packet_size`. A larger WebSocket message gets close status 1009 instead',
   },
   QUOTA_EXCEEDED: {
-    sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK',
+    sentIn: 'CONNACK, PUBACK, PUBREC, SUBACK, DISCONNECT',
     notes:
-      'Above `mqtt.sessions_max`, `mqtt.connections_per_address_max`, `mqtt.retained_count_max`, `mqtt.retained_size_max`, `mqtt.subscriptions_max`, `mqtt.shared_groups_max`, `mqtt.user_properties_max` or `topics.config."max.message.bytes"`',
+      'Above a [memory limit](limits.md#mqtt), a cap, `mqtt.sessions_max`, `mqtt.connections_per_address_max`, `mqtt.retained_count_max`, `mqtt.retained_size_max`, `mqtt.subscriptions_max`, `mqtt.shared_groups_max`, `mqtt.user_properties_max` or `topics.config."max.message.bytes"`',
   },
   ADMINISTRATIVE_ACTION: {
     sentIn: 'DISCONNECT',
