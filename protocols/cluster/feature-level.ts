@@ -52,6 +52,8 @@ export const FEATURE_LEVELS = {
   'sink-counters': 4,
   /** An older leader of `__mqtt_births` would not accept its records. */
   'sparkplug-births': 5,
+  /** An older node cannot relay a session with the field `hasUnknownLoss`. */
+  'unknown-losses': 7,
   'volume-pool': 3,
 
   /** Client IDs that depend on the prefix, short loop markers, and `held` and `takeovers` in the list of bridges. */
