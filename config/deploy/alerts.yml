@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} has a lag of {{ $value }} records on one partition"
       - alert: PolylogDropsMessages
-        expr: sum by (instance, reason) (rate(polylog_dropped_total{reason!="expired"}[5m])) > 0
+        expr: sum by (instance, reason) (rate(polylog_dropped_total{reason!~"expired|cancelled"}[5m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -61,7 +61,9 @@ const CONDITIONS: Record<string, string> = {
   'logins-failing':
     'A node rejected three or more logins in the last minute. The message names the last source',
   'messages-dropped':
-    'MQTT messages were dropped in the last minute, other than expired ones and QoS 0 messages for offline clients',
+    'MQTT messages were dropped in the last minute, other than expired or cancelled ones and QoS 0 messages for offline clients',
+  'sessions-overtaken':
+    'In the last minute, an MQTT session reached deleted records that may have held its messages',
   'node-down': 'A cluster node is down',
   'not-ready': 'A readiness check fails',
   'partitions-offline': 'Partitions have no leader',

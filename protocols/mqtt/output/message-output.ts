@@ -36,6 +36,10 @@ export class PerClientState {
     this.#aliases = topicAliasMaximum > 0 ? new TopicAliases(topicAliasMaximum) : undefined;
   }
 
+  get hasUnreportedSkips(): boolean {
+    return this.#version === 5 && (this.hasUnknownSkips || this.skippedOffsets > 0);
+  }
+
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
     const hasUserProperties =

@@ -332,6 +332,7 @@ export class DurableSession implements SessionPersistence {
       inFlight,
       lostToRetention: this.#session.lostToRetention,
       hasUnknownLoss: this.#session.hasUnknownLoss,
+      hasUnreportedSkips: this.#session.perClient.hasUnreportedSkips,
       checkpoint,
     };
   }

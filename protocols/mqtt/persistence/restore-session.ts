@@ -37,6 +37,7 @@ export function restoreSession(
   session.inFlight.restore(delivery.inFlight, (delivery.lastPacketId + skippedIds) & 0xffff);
   session.lostToRetention = delivery.lostToRetention ?? 0;
   session.hasUnknownLoss = delivery.hasUnknownLoss === true;
+  session.perClient.hasUnknownSkips = delivery.hasUnreportedSkips === true;
   session.passedStamp = delivery.checkpoint?.passedStamp;
   const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
   const cursors = new CursorChanges(

@@ -58,6 +58,8 @@ export interface StoredDelivery {
   readonly lostToRetention?: number;
   /** Stored only with `cursors`. */
   readonly hasUnknownLoss?: boolean;
+  /** No message has carried `polylog.skipped` since the last skip. Stored only with `cursors`. */
+  readonly hasUnreportedSkips?: boolean;
   readonly checkpoint?: CheckpointReference | undefined;
 }
 
@@ -95,13 +97,16 @@ export function snapshotIdOf(value: Buffer): string {
 const IN_FLIGHT_FIELDS = 5;
 const EXPECTED_ACKS: readonly ExpectedAck[] = ['puback', 'pubrec', 'pubcomp'];
 
-/** A bit of the byte that announces the cursors. Releases before 0.7.0 only compare that byte with 0. */
+/** Bits of the byte that announces the cursors. Releases before 0.7.0 only compare that byte with 0. */
 const UNKNOWN_LOSS = 2;
+const UNREPORTED_SKIPS = 4;
 
 export function encodeDelivery(delivery: StoredDelivery): Buffer {
   const writer = new RecordWriter();
   writer.byte(DELIVERY_VERSION);
-  writer.byte(delivery.cursors === undefined ? 0 : 1 | (delivery.hasUnknownLoss ? UNKNOWN_LOSS : 0));
+  const lossFlags =
+    (delivery.hasUnknownLoss ? UNKNOWN_LOSS : 0) | (delivery.hasUnreportedSkips ? UNREPORTED_SKIPS : 0);
+  writer.byte(delivery.cursors === undefined ? 0 : 1 | lossFlags);
   const replayEnds = delivery.replayEnds?.map((end) => ({
     ...end,
     partition: end.partition + REPLAY_END_BIAS,
@@ -186,6 +191,7 @@ export function decodeDelivery(value: Buffer): StoredDelivery {
     lastPacketId,
     inFlight,
     ...((cursorFlags & UNKNOWN_LOSS) !== 0 && { hasUnknownLoss: true }),
+    ...((cursorFlags & UNREPORTED_SKIPS) !== 0 && { hasUnreportedSkips: true }),
     ...(parser.remaining > 0 && { lostToRetention: parser.integer() }),
     ...(parser.remaining > 0 && {
       checkpoint: {

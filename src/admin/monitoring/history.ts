@@ -22,6 +22,7 @@ interface Totals {
   readonly appended: ByProtocol;
   readonly delivered: ByProtocol;
   dropped: number;
+  unknownLosses: number;
   failedLogins: number;
   readonly flushedBytes: number;
 }
@@ -115,6 +116,7 @@ export class History {
       appended: byProtocol((name) => Math.max(0, totals.appended[name] - before.appended[name])),
       delivered: byProtocol((name) => totals.delivered[name] - before.delivered[name]),
       dropped: totals.dropped - before.dropped,
+      unknownLosses: totals.unknownLosses - before.unknownLosses,
       failedLogins: totals.failedLogins - before.failedLogins,
       flushedBytes: totals.flushedBytes - before.flushedBytes,
       connections: connectionCounts(this.#target),
@@ -129,6 +131,7 @@ export class History {
       appended: byProtocol(() => 0),
       delivered: byProtocol(() => 0),
       dropped: 0,
+      unknownLosses: 0,
       failedLogins: 0,
       flushedBytes: this.#target.storeCounters.flushedBytes,
     };
@@ -136,9 +139,10 @@ export class History {
       ignoresGauges: true,
       add(name, value, labels = {}) {
         const protocol = (labels['source'] ?? labels['sink'] ?? '') as keyof ByProtocol;
-        // Expired messages and QoS 0 messages for offline clients are dropped by design.
-        if (name === 'dropped_total' && !['expired', 'offline'].includes(labels['reason'] ?? ''))
+        // Expired and cancelled messages, and QoS 0 messages for offline clients, are dropped by design.
+        if (name === 'dropped_total' && !['expired', 'cancelled', 'offline'].includes(labels['reason'] ?? ''))
           totals.dropped += value;
+        if (name === 'mqtt_unknown_losses_total') totals.unknownLosses += value;
         if (name === 'logins_total' && labels['result'] === 'rejected') totals.failedLogins += value;
         if (!(protocol in totals.appended)) return;
         if (name === 'records_appended_total') totals.appended[protocol] += value;

@@ -86,6 +86,7 @@ const NODE_CHECKS: readonly Check[] = [
   deniedRequests,
   loginService,
   droppedMessages,
+  overtakenSessions,
   clientEvents,
   lastValues,
   stalledTransactions,
@@ -522,6 +523,12 @@ function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {
   if (dropped === 0) return;
   const message = `MQTT messages dropped in the last minute: ${dropped}`;
   yield warning('messages-dropped', message, pageLink('devices', { sort: 'dropped' }));
+}
+
+function* overtakenSessions({ lastMinute }: CheckContext): Generator<Problem> {
+  if (!lastMinute.some(({ unknownLosses }) => unknownLosses > 0)) return;
+  const message = 'retention overtook an MQTT session, which may have lost messages';
+  yield warning('sessions-overtaken', message, pageLink('devices'));
 }
 
 async function* queues({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {

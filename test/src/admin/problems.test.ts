@@ -172,6 +172,32 @@ it('reports repeated failed logins for a minute', async () => {
   expect(await problemsAfterSample()).not.toMatch(/failed logins/);
 });
 
+it.each([
+  ['dropped_total', { reason: 'cancelled' }, []],
+  ['dropped_total', { reason: 'retention' }, ['messages-dropped']],
+  ['mqtt_unknown_losses_total', {}, ['sessions-overtaken']],
+])('reports a rise of %s %j as %j', async (metric, labels, expected) => {
+  const { broker, hub, groups } = admin;
+  const clock = new TestClock();
+  let total = 0;
+  const sampled = {
+    hub: { clock, topics: hub.topics },
+    groups,
+    storeCounters: broker.storeCounters,
+    listeners: () => [],
+    collect: (sink) => sink.add(metric, total++, labels),
+  };
+  const history = new History(sampled, new HttpCounters(hub));
+  history.start();
+  for (let sample = 0; sample < 2; sample++) await clock.jump(SAMPLE_INTERVAL_MS);
+  const problems = await nodeProblems({
+    target: broker,
+    principal: { name: 'admin' },
+    lastMinute: history.last(1),
+  });
+  expect(problems.map(({ kind }) => kind).filter((kind) => /dropped|overtaken/.test(kind))).toEqual(expected);
+});
+
 it('reports an expired certificate and an expired revocation list', async () => {
   const expired = { name: 'mqtt', certificateExpiresAtMs: 1, crlExpiresAtMs: 1 };
   const spy = vi.spyOn(admin.broker, 'listeners').mockReturnValue([expired]);

@@ -272,6 +272,26 @@ describe('a session backlog', () => {
     expect(broker.frontEnd.counters.droppedRetention).toBe(2);
   });
 
+  it.each([0, 1] as const)('reports an earlier connection’s loss once, at QoS %i', async (qos) => {
+    const broker = await serve();
+    await createOfflineSession(broker, 't');
+    for (const value of ['1', '2', '3']) await broker.hub.produce('t', { value });
+    await broker.hub.topics.partition('t', 0)?.deleteRecords(3);
+    const idle = await connectPersistent(broker);
+    const { counters } = broker.frontEnd;
+    await untilTrue(() => counters.unknownLosses + counters.droppedRetention > 0);
+    await subscribe(idle, { topic: 't', qos });
+    await leave(idle);
+    for (const expected of ['unknown', undefined]) {
+      const client = await connectPersistent(broker);
+      await broker.hub.produce('t', { value: 'next' });
+      const next = await client.expect('publish');
+      expect(skippedOf(next)).toBe(expected);
+      if (qos > 0) ack(client, next);
+      await leave(client);
+    }
+  });
+
   it('skips the oldest messages above the count limit', async () => {
     const broker = await serve({ queueCountMax: 2 });
     await broker.hub.produce('t', { value: 'before' });
