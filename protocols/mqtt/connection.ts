@@ -116,7 +116,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #isThrottled = false;
   /** Reading is paused until the client reads its pending output. */
   #isAwaitingDrain = false;
-  /** Pipelined packets wait for the scheduler. */
+  /** Pipelined packets wait for the scheduler, or for {@link deferWhileOpen}. */
   #isAwaitingSlice = false;
   /** Once pacing has been `used`, input may be waiting in the socket. */
   #pacing: 'unused' | 'used' | 'off' = 'unused';
@@ -303,6 +303,13 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     return this.pollInput().then(() => {
       this.#pacing = 'used';
     });
+  }
+
+  deferWhileOpen(wait: Promise<void>): HandlerResult {
+    if (this.#pacing === 'off') return undefined;
+    this.#isAwaitingSlice = true;
+    this.#pacing = 'used';
+    return wait.then(() => this.#resumeInput());
   }
 
   takeOver(): void {
@@ -516,7 +523,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (deferral !== undefined) {
       // The retry counts the packet.
       this.context.counters.received[firstByte >> 4]!--;
-      this.#pauseUntil(deferral);
+      if (!this.#isAwaitingSlice) this.#pauseUntil(deferral);
       return false;
     }
     input.start = bodyEnd;

@@ -304,6 +304,14 @@ export class Dispatcher implements LogSource {
     return this.#endedSubscriptions.length > 0;
   }
 
+  /** Whether the readable records ahead may be handed over as a burst. */
+  get mayHaveBurst(): boolean {
+    const recordsAhead = this.readableEnd - this.#position;
+    if (recordsAhead <= 0) return false;
+    const length = this.#options.audiences.sizeOf(this.#topic);
+    return this.#bursts !== undefined || Bursts.isPossible({ length }, recordsAhead);
+  }
+
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
   #dispatch(range: RecordRange, reader: RecordReader, token: object): undefined | Promise<void> {
     if (this.#leaderlessStarts.size > 0) this.#excludeEarlierBatches(range);

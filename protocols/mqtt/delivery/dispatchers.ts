@@ -2,6 +2,7 @@
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
+import { delay } from '../../../storage/base/timeout.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { namedTopicsOf } from '../../mapping/reach.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
@@ -50,6 +51,10 @@ const HOME_PARTITIONS_MAX = 128;
 
 /** Few, because any other backlog of the same user takes turns with each of them. */
 const BURST_PASSES_MAX = 2;
+
+/** Short, because the client's later packets wait too. */
+const HAND_OVER_WAIT_MS = 1000;
+const HAND_OVER_CHECK_MS = 10;
 
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
@@ -176,6 +181,33 @@ export class Dispatchers {
       session.lag?.rewind(dispatcher, first);
     }
     session.lag?.resume();
+  }
+
+  /**
+   * Returns a promise if the session is handed over, or a burst may hand it over. Its reader matches no ended subscription,
+   * so UNSUBSCRIBE first waits for the records stored so far. Never rejects.
+   */
+  awaitHandOver(session: Session): Promise<void> | undefined {
+    const { lag } = session;
+    const scope = lag?.scope;
+    if (scope === undefined || !session.hasCapacity) return undefined;
+    const isAffected = this.lagging.has(session)
+      ? lag?.isHandedOver
+      : [...this.#options.behind].some((source) => scope.has(source.partition) && source.mayHaveBurst);
+    return isAffected ? this.#awaitEnds(session, scope.partitions) : undefined;
+  }
+
+  async #awaitEnds(session: Session, partitions: readonly Partition[]): Promise<void> {
+    const { clock } = this.#options.hub;
+    const deadlineMs = clock.monotonic() + HAND_OVER_WAIT_MS;
+    for (const [partition, end] of partitions.map((each) => [each, each.logEndOffset] as const)) {
+      const source = this.#dispatchers.get(partition);
+      while (source?.closed === false && sessionCursor(session, source) < end) {
+        // Acknowledgements are not read meanwhile, so a full window would stay full.
+        if (session.closed || !session.hasCapacity || clock.monotonic() >= deadlineMs) return;
+        await delay(clock, HAND_OVER_CHECK_MS);
+      }
+    }
   }
 
   /** Returns, for each filter, whether the subscription existed. */

@@ -2,7 +2,7 @@
 
 import { isShared } from '../../mapping/topic-filter.ts';
 import { checkTopicFilter } from '../check-topic-filter.ts';
-import type { ConnectedClient, PacketHandler } from '../client.ts';
+import type { ConnectedClient, HandlerResult, PacketHandler } from '../client.ts';
 import { stripLastPrefix } from '../last/last-filter.ts';
 import { awaitTurn } from '../limits/packet-turns.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -16,13 +16,14 @@ export const unsubscribeHandler: PacketHandler = {
   type: PACKET_TYPE.UNSUBSCRIBE,
   name: 'UNSUBSCRIBE',
   handle(client, _firstByte, bytes, start, end) {
-    const turn = pendingDrops.get(client) ?? awaitTurn(client);
+    const turn = pendingDrops.get(client) ?? awaitDelivery(client);
     if (turn !== undefined) return turn;
     const { session, context } = client;
     const preparing = preparedClients.delete(client)
       ? undefined
       : context.sessions.prepareUnsubscribe(session, client.publishes);
     if (preparing !== undefined) return preparing.then(() => preparedClients.add(client));
+    waitedClients.delete(client);
     const packet = readUnsubscribe(bytes, start, end, session.version);
     const filters = packet.filters.map((filter) => {
       // The subscription may predate `mqtt.last_values`, and so have the prefix in its name.
@@ -47,8 +48,20 @@ export const unsubscribeHandler: PacketHandler = {
 
 /** The clients whose deferred UNSUBSCRIBE can now be handled. */
 const preparedClients = new WeakSet<ConnectedClient>();
+/** The clients whose UNSUBSCRIBE has had its turn, and its wait for a hand-over. */
+const waitedClients = new WeakSet<ConnectedClient>();
 /** A client has one scan at a time. */
 const pendingDrops = new WeakMap<ConnectedClient, Promise<void>>();
+
+function awaitDelivery(client: ConnectedClient): HandlerResult {
+  if (waitedClients.has(client)) return undefined;
+  const turn = awaitTurn(client);
+  if (turn !== undefined) return turn;
+  const delivered = client.context.dispatchers.awaitHandOver(client.session);
+  if (delivered === undefined) return undefined;
+  waitedClients.add(client);
+  return client.deferWhileOpen(delivered);
+}
 
 function dropBacklog(client: ConnectedClient, filters: readonly string[]): void {
   const { session, context } = client;
