@@ -35,7 +35,7 @@ function createFlow(
   const counters = newCounters();
   const flow = new PublishFlow({
     session,
-    context: { counters, unstored },
+    context: { counters, unstored, hub: { log: { warn: (event: string) => events.push(event) } } },
     publishesMax: limits.publishesMax ?? 100,
     bytesMax: limits.bytesMax ?? 1000,
     callbacks: {
