@@ -6,6 +6,7 @@ import { LazyMap } from '../../storage/base/lazy-map.ts';
 import { defer, mayRun, thread, yieldIfDue } from '../../storage/base/scheduler.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
+import { endStream } from '../net/end-stream.ts';
 import type { ClientStream } from '../net/socket-source.ts';
 import type { Timer } from '../port/index.ts';
 import type {
@@ -656,7 +657,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#closeTimer = this.context.hub.clock.setTimer(this.context.options.closeTimeoutMs, () =>
       this.#socket.destroy(),
     );
-    this.#socket.end();
+    endStream(this.#socket);
     this.#socket.resume();
   }
 

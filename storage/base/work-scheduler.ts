@@ -37,6 +37,8 @@ const BALANCE_MS_MAX = 8;
 /** A piece that overruns the budget also uses up that of this many following turns at most. */
 const OWED_TURNS_MAX = 4;
 const AVERAGED_TURNS = 16;
+/** A turn adds at most this many budgets to the average, so that one pause does not lengthen the turns that follow it. */
+const SAMPLE_BUDGETS_MAX = 3;
 export const LONG_TURN_MS = 250;
 
 export interface EventLoop {
@@ -244,7 +246,8 @@ export class WorkScheduler {
     for (const group of this.#groups) group.turnMs = 0;
     const budgetMs = this.#budgetAt(nowMs);
     const owedMs = Math.min(Math.max(0, this.#spentMs - budgetMs), OWED_TURNS_MAX * budgetMs);
-    this.#otherMs += (Math.min(otherMs, LONG_TURN_MS) - this.#otherMs) / AVERAGED_TURNS;
+    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs, LONG_TURN_MS);
+    this.#otherMs += (sampleMs - this.#otherMs) / AVERAGED_TURNS;
     this.#spentMs = this.#waitingCount > 0 ? owedMs : 0;
     this.#isTurnOpen = false;
     if (this.#waitingCount > 0) this.#openTurn(nowMs);

@@ -131,6 +131,15 @@ test('bulk work gets half of the time under a flood of small requests', () => {
   expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
 });
 
+test('one long pause does not lengthen the following turns', () => {
+  const loop = new Loop();
+  loop.load('maintenance');
+  loop.turn(1, () => {
+    loop.nowMs += 200;
+  });
+  expect(new Set(loop.turn(10))).toEqual(new Set([BUDGET_MS]));
+});
+
 test('an oversized piece is followed by turns without bulk work', () => {
   const loop = new Loop();
   loop.load('queries', 'a', 100);
