@@ -1,4 +1,4 @@
-// Intentional differences from Apache Kafka. Document new ones in docs/guides/kafka.md.
+// Intentional differences from Apache Kafka. Document new ones in protocols/kafka/README.md.
 
 export interface Exception {
   /** Matches the program name, step number, API and version. */
