@@ -25,7 +25,7 @@ const CONDITIONS: Record<string, string> = {
   'mapping-key-unmatched':
     'In the last hour, the key of a record did not fit the `out` rule of its topic, so the record missed its device',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
-  'receipts-delayed': '[Receipts](../reference/outcomes.md#limits-and-failures) cannot be written now',
+  'receipts-delayed': '[Receipts](../guides/commands.md#limits-and-failures) cannot be written now',
   'receipts-off': 'In the last hour, a record asked for a receipt that the configuration does not allow',
   'header-invalid': 'In the last hour, a record had an invalid [MQTT header](../guides/mapping.md#headers)',
   'reload-refused': 'The last reload failed. Correct the file and reload again',
@@ -88,7 +88,7 @@ const CONDITIONS: Record<string, string> = {
   'sink-down': 'A sink is retrying, or no node runs it',
   'sink-dropping': "A sink's record was rejected or lost to retention in the last 15 minutes",
   'sparkplug-births-failing':
-    '[Sparkplug births](../internals/feature-internals.md#sparkplug-births) could not be stored in the last minute',
+    '[Sparkplug births](../reference/schema-reference.md#sparkplug-b) could not be stored in the last minute',
   'sparkplug-births-lost': 'Sparkplug births were dropped in the last day, so some metrics may have no name',
   'topic-creation-denied':
     'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',

@@ -19,7 +19,7 @@ const SECTIONS: Record<string, Record<string, () => string | Promise<string>>> =
   'docs/operations/troubleshooting.md': {
     problems: () => table(['Severity', '`kind`', 'Condition'], problemRows()),
   },
-  'docs/reference/kafka-edge-cases.md': { apis: () => renderApiTable(APIS) },
+  'docs/guides/kafka.md': { apis: () => renderApiTable(APIS) },
   'docs/reference/mqtt-edge-cases.md': {
     reasons: reasonTable,
     packets: packetTable,

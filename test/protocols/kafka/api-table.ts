@@ -1,4 +1,4 @@
-// Generates the API table of docs/reference/kafka-edge-cases.md.
+// Generates the API table of docs/guides/kafka.md.
 import type { Api } from '../../../protocols/kafka/api.ts';
 
 export function renderApiTable(apis: readonly Api[]): string {

@@ -1,4 +1,4 @@
-// Checks the supported API versions and their table in docs/reference/kafka-edge-cases.md.
+// Checks the supported API versions and their table in docs/guides/kafka.md.
 
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
@@ -11,7 +11,7 @@ function tableIn(path: string): string {
 
 describe('the list of APIs', () => {
   test('matches the documented table', () => {
-    expect(tableIn('docs/reference/kafka-edge-cases.md')).toBe(renderApiTable(APIS));
+    expect(tableIn('docs/guides/kafka.md')).toBe(renderApiTable(APIS));
   });
 
   test('has each version of a key once', () => {

@@ -89,7 +89,6 @@ const HELP_ONLY_PAGES = [
   'docs/operations/repair.md',
   'docs/operations/restore.md',
   'docs/reference/backup-reference.md',
-  'docs/start/mosquitto-import.md',
   'docs/guides/schemas.md',
   'docs/guides/sinks.md',
 ];
