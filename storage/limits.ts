@@ -231,8 +231,7 @@ export const COMPACTION_FLUSH_BYTES = 1024 * 1024;
 export const COMPACTION_ROUNDS_MAX = 64;
 
 /** Exponential backoff after a failed compaction. */
-export const COMPACTION_RETRY_MIN_MS = 60_000;
-export const COMPACTION_RETRY_MAX_MS = 3_600_000;
+export const COMPACTION_BACK_OFF = { minMs: 60_000, maxMs: 3_600_000 };
 
 /** Upper limit of `checkpointBytes` on a shared volume, where clients wait for the recovery scan at every failover. */
 export const VOLUME_CHECKPOINT_BYTES_MAX = 8 * 1024 * 1024;

@@ -17,8 +17,7 @@ export const LOG_ID_BLOCK = 256;
 export const TAILER_READ_BYTES = 1024 * 1024;
 
 /** Exponential backoff after a tailer's read fails. */
-export const TAILER_RETRY_MIN_MS = 1000;
-export const TAILER_RETRY_MAX_MS = 30_000;
+export const TAILER_BACK_OFF = { minMs: 1000, maxMs: 30_000 };
 
 /** Free space required to reopen a partition that failed on a full disk. */
 export const REOPENING_FREE_BYTES = 8 * 1024 * 1024;

@@ -10,11 +10,11 @@ import type {
   ReadResult,
   RecordRange,
   TailerHandle,
-  Timer,
 } from '../../protocols/port/index.ts';
 import { markCommittedOnly } from '../../protocols/records/committed.ts';
+import { RetryTimer } from '../../storage/base/retry-timer.ts';
 import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
-import { TAILER_READ_BYTES, TAILER_RETRY_MAX_MS, TAILER_RETRY_MIN_MS } from './limits.ts';
+import { TAILER_BACK_OFF, TAILER_READ_BYTES } from './limits.ts';
 import type { HubPartition } from './partition.ts';
 import type { ReadyTailers } from './ready-tailers.ts';
 
@@ -35,8 +35,7 @@ export class Tailer implements TailerHandle {
   /** The end offset when the tailer joined {@link ReadyTailers}; −1 after any later advance. */
   #readyEnd = -1;
   #isClosed = false;
-  #retryDelayMs = TAILER_RETRY_MIN_MS;
-  #retryTimer: Timer | undefined;
+  #retryTimer: RetryTimer | undefined;
   #isWaitingForLeader = false;
 
   constructor(
@@ -74,7 +73,6 @@ export class Tailer implements TailerHandle {
     if (this.#isWaitingForLeader) {
       this.#isWaitingForLeader = false;
       this.#retryTimer?.cancel();
-      this.#retryTimer = undefined;
     }
     this.#wake();
   }
@@ -82,7 +80,7 @@ export class Tailer implements TailerHandle {
   #wake(): void {
     this.#readyEnd = -1;
     this.#clampToLogEnd();
-    if (this.#isRunning || this.#isClosed || this.#retryTimer !== undefined || !this.#hasMore()) return;
+    if (this.#isRunning || this.#isClosed || this.#retryTimer?.isPending || !this.#hasMore()) return;
     this.#isRunning = true;
     // The flush has just touched the log's objects. After a thousand other partitions, each would be a CPU cache miss.
     if (!this.#partition.deleted) this.#readyEnd = this.#endOffset();
@@ -196,7 +194,7 @@ export class Tailer implements TailerHandle {
 
   /** Returns a promise, which never rejects, if the callback has not finished. */
   #deliver(range: RecordRange): Promise<void> | undefined {
-    this.#retryDelayMs = TAILER_RETRY_MIN_MS;
+    this.#retryTimer?.reset();
     const fromOffset = this.#offset;
     this.#offset = range.nextOffset;
     markCommittedOnly(range);
@@ -239,10 +237,7 @@ export class Tailer implements TailerHandle {
     this.#options.onError?.(rejection, message);
     if (this.#isClosed) return;
     this.#isWaitingForLeader = rejection === 'not-leader' && this.#partition.isReplicated;
-    this.#retryTimer = this.#clock.setTimer(this.#retryDelayMs, () => {
-      this.#retryTimer = undefined;
-      this.#wake();
-    });
-    this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, TAILER_RETRY_MAX_MS);
+    this.#retryTimer ??= new RetryTimer(this.#clock, TAILER_BACK_OFF);
+    this.#retryTimer.schedule(() => this.#wake());
   }
 }

@@ -1,4 +1,4 @@
-// A timer with exponential back-off.
+// Exponential back-off: the formula, and a timer that counts the retries.
 import type { Clock, Timer } from './environment.ts';
 
 export interface BackOff {
@@ -8,16 +8,21 @@ export interface BackOff {
   readonly random?: { below(bound: number): number };
 }
 
+/** The delay after `retries` earlier retries. It doubles from `minMs`, and never exceeds `maxMs`. */
+export function backOffMs({ minMs, maxMs, random }: BackOff, retries: number): number {
+  const delayMs = Math.min(minMs * 2 ** retries, maxMs);
+  return delayMs - (random?.below(Math.ceil(delayMs / 2)) ?? 0);
+}
+
 export class RetryTimer {
   readonly #clock: Pick<Clock, 'setTimer'>;
   readonly #backOff: BackOff;
-  #delayMs: number;
+  #retries = 0;
   #timer: Timer | undefined;
 
   constructor(clock: Pick<Clock, 'setTimer'>, backOff: BackOff) {
     this.#clock = clock;
     this.#backOff = backOff;
-    this.#delayMs = backOff.minMs;
   }
 
   get isPending(): boolean {
@@ -26,18 +31,16 @@ export class RetryTimer {
 
   /** Replaces any pending retry, and doubles the next delay. */
   schedule(retry: () => void): void {
-    const { maxMs, random } = this.#backOff;
     this.cancel();
-    this.#timer = this.#clock.setTimer(this.#delayMs - (random?.below(this.#delayMs / 2) ?? 0), () => {
+    this.#timer = this.#clock.setTimer(backOffMs(this.#backOff, this.#retries++), () => {
       this.#timer = undefined;
       retry();
     });
-    this.#delayMs = Math.min(2 * this.#delayMs, maxMs);
   }
 
   /** Makes the next delay the shortest. A pending retry keeps its time. */
   reset(): void {
-    this.#delayMs = this.#backOff.minMs;
+    this.#retries = 0;
   }
 
   cancel(): void {

@@ -2,8 +2,9 @@
 // skipped until it is repaired. A sole copy is compacted around its damaged segments.
 
 import type { Random } from '../base/environment.ts';
+import { backOffMs } from '../base/retry-timer.ts';
 import { toStorageError } from '../errors.ts';
-import { COMPACTION_RETRY_MAX_MS, COMPACTION_RETRY_MIN_MS } from '../limits.ts';
+import { COMPACTION_BACK_OFF } from '../limits.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import { epochStarts } from '../segments/leader-epochs.ts';
@@ -133,8 +134,7 @@ export class Compaction {
       this.#context.log.error('compaction.damaged', { log: log.name, error: failure });
       return;
     }
-    const delayMs = Math.min(COMPACTION_RETRY_MIN_MS * 2 ** state.failures, COMPACTION_RETRY_MAX_MS);
-    state.failures++;
+    const delayMs = backOffMs(COMPACTION_BACK_OFF, state.failures++);
     state.reason = failure.message;
     state.retryAtMonotonicMs = this.#context.clock.monotonic() + delayMs;
     this.#context.log.warn('compaction.failed', { log: log.name, retryInMs: delayMs, error: failure });

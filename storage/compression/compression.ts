@@ -1,15 +1,11 @@
 // Schedules the compression of closed segments, one at a time. Logs take turns, so that a long backlog in one does not
 // hold up the others. A failed log is retried with exponential backoff. When space is needed now, compression
 // runs out of turn and without the rate limit.
+import { backOffMs } from '../base/retry-timer.ts';
 import { Semaphore } from '../base/semaphore.ts';
 import { toStorageError } from '../errors.ts';
 import type { DiskSpace } from '../files/disk-space.ts';
-import {
-  COMPACTION_RETRY_MAX_MS,
-  COMPACTION_RETRY_MIN_MS,
-  COMPRESSION_ROUND_MS,
-  URGENT_COMPRESSIONS_MAX,
-} from '../limits.ts';
+import { COMPACTION_BACK_OFF, COMPRESSION_ROUND_MS, URGENT_COMPRESSIONS_MAX } from '../limits.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
 import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
@@ -189,7 +185,7 @@ export class Compression {
     const failure = toStorageError(error, `compressing ${log.name}`);
     if (failure.code === 'closed') return;
     const failures = this.#backoffs.get(log)?.failures ?? 0;
-    const retryInMs = Math.min(COMPACTION_RETRY_MIN_MS * 2 ** failures, COMPACTION_RETRY_MAX_MS);
+    const retryInMs = backOffMs(COMPACTION_BACK_OFF, failures);
     this.#backoffs.set(log, { failures: failures + 1, retryAtMs: this.#store.clock.monotonic() + retryInMs });
     this.#store.counters.compressions.failed++;
     this.#store.log.warn('compression.failed', { log: log.name, retryInMs, error: failure });

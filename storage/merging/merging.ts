@@ -1,10 +1,10 @@
 // Schedules the merging of small closed segments, one log at a time. A failed log is retried with exponential backoff.
+import { backOffMs } from '../base/retry-timer.ts';
 import { correctedMs } from '../base/wall-time.ts';
 import { deleteObsoleteFiles } from '../compaction/segment-swap.ts';
 import { StorageError, toStorageError } from '../errors.ts';
 import {
-  COMPACTION_RETRY_MAX_MS,
-  COMPACTION_RETRY_MIN_MS,
+  COMPACTION_BACK_OFF,
   MERGE_EAGER_BYTES_MAX,
   MERGE_ROUND_MS,
   MERGE_SEGMENTS_MIN,
@@ -185,7 +185,7 @@ export class Merging {
     // Errors are expected while a log closes or deletes its files.
     if (failure.code === 'closed' || !log.compacted.state.isWritable) return;
     const failures = this.#backoffs.get(log)?.failures ?? 0;
-    const retryInMs = Math.min(COMPACTION_RETRY_MIN_MS * 2 ** failures, COMPACTION_RETRY_MAX_MS);
+    const retryInMs = backOffMs(COMPACTION_BACK_OFF, failures);
     const retryAtMs = this.#store.clock.monotonic() + retryInMs;
     this.#backoffs.set(log, { failures: failures + 1, retryAtMs, reason: failure.message });
     this.#store.counters.merges.failed++;

@@ -1,6 +1,7 @@
 // Writes a prepared transaction's markers to its partitions concurrently. Transient failures are retried indefinitely,
 // because a missing marker blocks read_committed consumers.
 
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { AppendRejected, Hub, Timer, TransactionEnd } from '../../port/index.ts';
 import { APPEND_ERROR_CLASSES } from '../../writes/error-classes.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
@@ -31,10 +32,9 @@ const ACTION_BY_CODE = new Map<ErrorCode, FailureAction>([
   [ERROR_CODES.TRANSACTION_COORDINATOR_FENCED, 'abandon'],
 ]);
 
-const BACKOFF_MIN_MS = 20;
-const BACKOFF_MAX_MS = 2_000;
+const BACK_OFF = { minMs: 20, maxMs: 2000 };
 /** Most failures in a cluster end with an election, and consumers wait for the next attempt. */
-const CLUSTER_BACKOFF_MAX_MS = 250;
+const CLUSTER_BACK_OFF = { ...BACK_OFF, maxMs: 250 };
 
 type Attempt = () => Promise<MarkerResult>;
 
@@ -98,9 +98,9 @@ export class MarkerWriter {
 
   /** Retries with backoff until success or a permanent error. False if the writer closes or `isWanted` fails first. */
   async retry(logFields: object, isWanted: () => boolean, attempt: Attempt): Promise<boolean> {
-    const backoffMaxMs = this.#hub.cluster.multiNode === undefined ? BACKOFF_MAX_MS : CLUSTER_BACKOFF_MAX_MS;
+    const backOff = this.#hub.cluster.multiNode === undefined ? BACK_OFF : CLUSTER_BACK_OFF;
     let isReported = false;
-    for (let backoffMs = BACKOFF_MIN_MS; ; backoffMs = Math.min(2 * backoffMs, backoffMaxMs)) {
+    for (let retries = 0; ; retries++) {
       if (!isWanted()) return false;
       const rejection = await attempt();
       if (rejection === ERROR_CODES.NONE) return true;
@@ -111,12 +111,13 @@ export class MarkerWriter {
       }
       if (this.#isClosed) return false;
       this.counters.markersRetried++;
+      const delayMs = backOffMs(backOff, retries);
       // Log only once: a full disk or a corrupt log can last a long time.
-      if (backoffMs === BACKOFF_MAX_MS && !isReported) {
+      if (delayMs === BACK_OFF.maxMs && !isReported) {
         isReported = true;
         this.#hub.log.error('transaction-not-ended', { ...logFields, refused: rejection });
       }
-      await this.#backoff(backoffMs);
+      await this.#backoff(delayMs);
       if (this.#isClosed) return false;
     }
   }

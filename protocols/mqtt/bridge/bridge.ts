@@ -2,6 +2,7 @@
 // local and remote, so an outage, a reload and a crash all recover in the same way.
 
 import type { IConnackPacket } from 'mqtt-packet';
+import { RetryTimer } from '../../../storage/base/retry-timer.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import type { BridgeOptions, BridgePosition, BridgeView, MetricSink, Timer } from '../../port/index.ts';
 import { REASON } from '../reason-codes.ts';
@@ -47,8 +48,7 @@ export class Bridge {
   #takeoversAtMs: number[] = [];
   #remoteExpirySeconds: number | undefined;
   #isStopped = false;
-  #retryDelayMs = RECONNECT_DELAY_MIN_MS;
-  #retryTimer: Timer | undefined;
+  readonly #retryTimer: RetryTimer;
   #attempt: Promise<void> | undefined;
   #endConnection: ((error: unknown) => void) | undefined;
   #backlog = { lag: 0, queued: 0, queuedIsEstimate: false };
@@ -71,6 +71,8 @@ export class Bridge {
       clientId: () => this.#remoteClientId,
     });
     this.#pacer = new Pacer(options.rateMax);
+    const backOff = { minMs: RECONNECT_DELAY_MIN_MS, maxMs: options.reconnectDelayMaxMs, random: hub.random };
+    this.#retryTimer = new RetryTimer(hub.clock, backOff);
     this.#status = { state: 'connecting', sinceMs: hub.clock.now(), error: undefined };
   }
 
@@ -85,7 +87,7 @@ export class Bridge {
   /** Disconnects and keeps both sessions. Call it after {@link start} has resolved. Never rejects. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#retryTimer?.cancel();
+    this.#retryTimer.cancel();
     this.#lagTimer?.cancel();
     this.#endConnection?.(new Error('The bridge was stopped'));
     await this.#attempt;
@@ -190,23 +192,18 @@ export class Bridge {
   }
 
   #scheduleRetry(reason: string): void {
-    const { clock, log, random } = this.#host.context.hub;
+    const { clock, log } = this.#host.context.hub;
     const { name, url, reconnectDelayMaxMs } = this.options;
     const { state, sinceMs, error } = this.#status;
     if (reason !== error) log.warn('mqtt-bridge-disconnected', { bridge: name, url, reason });
     // A connection that fails soon after CONNACK keeps backing off.
-    if (state === 'connected' && clock.now() - sinceMs >= reconnectDelayMaxMs)
-      this.#retryDelayMs = RECONNECT_DELAY_MIN_MS;
+    if (state === 'connected' && clock.now() - sinceMs >= reconnectDelayMaxMs) this.#retryTimer.reset();
     this.#status = {
       state: 'disconnected',
       sinceMs: state === 'disconnected' ? sinceMs : clock.now(),
       error: reason,
     };
-    const delayMs = Math.min(this.#retryDelayMs, reconnectDelayMaxMs);
-    this.#retryDelayMs = delayMs * 2;
-    this.#retryTimer = clock.setTimer(delayMs - random.below(Math.ceil(delayMs / 2)), () =>
-      this.#beginAttempt(),
-    );
+    this.#retryTimer.schedule(() => this.#beginAttempt());
   }
 
   /** Runs one connection, and rejects with the reason why it ended. */
@@ -274,7 +271,7 @@ export class Bridge {
     remote.close();
     outbound.close(cause);
     if (outbound.hasAccepted || (cause instanceof RemoteError && this.#incoming.forwarded > receivedBefore))
-      this.#retryDelayMs = RECONNECT_DELAY_MIN_MS;
+      this.#retryTimer.reset();
     await Promise.all([checks, this.#session.disconnect(local)]);
     throw cause;
   }

@@ -2,6 +2,7 @@
 // remote broker has acknowledged it, so the session resends it after any failure.
 
 import type { IConnackPacket } from 'mqtt-packet';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
 import { RECORD_TIME_PROPERTY } from '../output/message-output.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -287,10 +288,8 @@ export class Outbound {
   }
 
   #pauseMs(failures: number): number {
-    return Math.min(
-      PAUSE_MIN_MS * 2 ** failures,
-      Math.max(PAUSE_MIN_MS, this.#options.bridge.reconnectDelayMaxMs),
-    );
+    const maxMs = Math.max(PAUSE_MIN_MS, this.#options.bridge.reconnectDelayMaxMs);
+    return backOffMs({ minMs: PAUSE_MIN_MS, maxMs }, failures);
   }
 
   #onResult(entry: Entry, reasonCode: number): void {

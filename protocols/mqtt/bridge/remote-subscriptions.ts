@@ -1,4 +1,5 @@
 // A bridge's subscriptions on the remote broker. A refused filter is reported and retried; it does not affect the others.
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { BridgeOptions, Hub, RefusedFilter } from '../../port/index.ts';
 import { describeReason, isFailure } from '../reason-codes.ts';
 import type { RemoteConnection } from './remote-connection.ts';
@@ -8,8 +9,8 @@ import { RemoteError } from './remote-errors.ts';
 const FILTERS_PER_PACKET = 8;
 /** Some brokers refuse by disconnecting. After one such failure a filter is sent alone, and after this many refused. */
 const DISCONNECTS_MAX = 3;
-/** The delay before refused filters are retried doubles from `reconnect_delay_max` this many times. */
-const RETRY_DOUBLINGS_MAX = 6;
+/** The delay before refused filters are retried doubles from `reconnect_delay_max` up to this multiple of it. */
+const RETRY_GROWTH_MAX = 64;
 const RETRY_DELAY_MIN_MS = 1000;
 
 export class RemoteSubscriptions {
@@ -38,8 +39,8 @@ export class RemoteSubscriptions {
   /** The delay before the next call of {@link retryRefused}, or undefined if no filter is refused. */
   get retryDelayMs(): number | undefined {
     if (this.#refusals.size === 0) return undefined;
-    const baseMs = Math.max(RETRY_DELAY_MIN_MS, this.#bridge.reconnectDelayMaxMs);
-    return baseMs * 2 ** Math.min(this.#retries, RETRY_DOUBLINGS_MAX);
+    const minMs = Math.max(RETRY_DELAY_MIN_MS, this.#bridge.reconnectDelayMaxMs);
+    return backOffMs({ minMs, maxMs: RETRY_GROWTH_MAX * minMs }, this.#retries);
   }
 
   onSessionLost(): void {

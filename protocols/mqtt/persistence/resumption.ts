@@ -1,6 +1,7 @@
 // Resends a resumed session's in-flight messages in their original order (section 4.4), before catch-up starts.
 // On a single node, those of a failed partition are postponed, and the other partitions overtake them.
 
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
@@ -32,7 +33,7 @@ export interface ResumptionOptions {
 
 /** A limit of one byte reads exactly one batch, because the first batch is always returned whole. */
 const READ_BYTES = 1;
-const RETRY_DELAY_MAX_MS = 500;
+const BACK_OFF = { minMs: 2, maxMs: 500 };
 
 export interface Postponed {
   readonly entries: StoredInFlight[];
@@ -113,7 +114,7 @@ async function resendPublish(
     const copy = await copies.read(entry);
     if (copy !== undefined) return resend(hub, session, entry, copy.message, copy.kafkaTopic);
   } catch (error) {
-    if (isStateClosed(error)) return delay(hub.clock, RETRY_DELAY_MAX_MS).then(() => 'blocked');
+    if (isStateClosed(error)) return delay(hub.clock, BACK_OFF.maxMs).then(() => 'blocked');
     hub.log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
   }
   dropUnavailableMessage(hub, session, entry);
@@ -169,10 +170,10 @@ async function untilAvailable(
   hub: Hub,
   read: () => Promise<ReadResult | 'unavailable'>,
 ): Promise<ReadResult> {
-  for (let delayMs = 2; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
+  for (let retries = 0; ; retries++) {
     const range = await read();
     if (range !== 'unavailable') return range;
-    await delay(hub.clock, delayMs);
+    await delay(hub.clock, backOffMs(BACK_OFF, retries));
   }
 }
 

@@ -11,8 +11,7 @@ import type { MqttCounters } from '../counters.ts';
 import { busyError, closeDelayMs } from '../errors.ts';
 import type { Session } from '../session/session.ts';
 
-const RETRY_DELAY_MIN_MS = 100;
-const RETRY_DELAY_MAX_MS = 5000;
+const BACK_OFF = { minMs: 100, maxMs: 5000 };
 /** Attempts before a failed partition is passed. They take 3 to 6 s, in which it reopens after a single I/O error. */
 const ORDERED_DISK_FAULTS_MAX = 6;
 /** Approximate memory of a waiting publish, apart from its packet and topic. */
@@ -95,11 +94,7 @@ export class WaitingPublishes {
     this.#options = options;
     this.#brokerEpoch = brokerEpochOf(options.context.hub);
     const { clock, random } = options.context.hub;
-    this.#retryTimer = new RetryTimer(clock, {
-      minMs: RETRY_DELAY_MIN_MS,
-      maxMs: RETRY_DELAY_MAX_MS,
-      random,
-    });
+    this.#retryTimer = new RetryTimer(clock, { ...BACK_OFF, random });
   }
 
   /** Whether a new publish would overtake one that is not in the log. */

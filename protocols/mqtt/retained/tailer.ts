@@ -1,6 +1,7 @@
 // Tails one partition and copies its retained records (MQTT RETAIN, or the header `mqtt.retain: 1`) to the table.
 // Messages enter the table only this way, so recovery just resumes tailing.
 
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { ATTRIBUTE } from '../../mapping/attribute-names.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
@@ -17,9 +18,7 @@ import type { RetainedChange } from './retained-table.ts';
 import type { SourcePartition } from './topic-index.ts';
 
 const READ_BYTES = 256 * 1024;
-/** Exponential backoff for failed table writes. */
-const RETRY_DELAY_MIN_MS = 100;
-const RETRY_DELAY_MAX_MS = 10_000;
+const WRITE_BACK_OFF = { minMs: 100, maxMs: 10_000 };
 /** How long one retry may delay requests. In a cluster, a write can take many seconds to fail. */
 const RETRY_WAIT_MAX_MS = 1000;
 
@@ -342,7 +341,7 @@ export class RetainedTailer {
   /** Retries until the write succeeds. No further range is read in the meantime. */
   async #write(changes: readonly RetainedChange[], range: RecordRange, isLookAhead: boolean): Promise<void> {
     const rewinds = this.#rewinds;
-    for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs = Math.min(delayMs * 2, RETRY_DELAY_MAX_MS)) {
+    for (let retries = 0; ; retries++) {
       const failure = await this.#options.write(changes, isLookAhead ? undefined : range.nextOffset);
       if (failure === undefined) break;
       if (this.#closed) return;
@@ -353,7 +352,7 @@ export class RetainedTailer {
       this.#failure = failure;
       this.#retryDeadlineMs = undefined;
       this.#failWaiters(failure);
-      await this.#delay(delayMs);
+      await this.#delay(backOffMs(WRITE_BACK_OFF, retries));
       if (this.#closed) return;
     }
     this.#failure = undefined;
@@ -363,7 +362,7 @@ export class RetainedTailer {
   #delay(delayMs: number): Promise<void> {
     const { clock } = this.#options.hub;
     // The minimum delay always applies, which bounds the writes that requests can cause.
-    const earliestMs = clock.monotonic() + RETRY_DELAY_MIN_MS;
+    const earliestMs = clock.monotonic() + WRITE_BACK_OFF.minMs;
     return new Promise((resolve) => {
       let timer = clock.setTimer(delayMs, resolve);
       this.#shortenRetryDelay = () => {

@@ -1,5 +1,6 @@
 // The ClusterStore on etcd. Keys are stored under `/polylog/<cluster name>/` with JSON values.
 import { assert } from '../../../storage/base/assert.ts';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import {
   assertMetaKey,
@@ -27,8 +28,8 @@ import { SpaceAlarm } from './space-alarm.ts';
 
 const OPEN_TIMEOUT_MS = 10_000;
 const SYNC_TIMEOUT_MS = 3000;
-const RETRY_DELAY_MIN_MS = 25;
-const RETRY_DELAY_MAX_MS = 400;
+const BACK_OFF = { minMs: 25, maxMs: 400 };
+const RETRIES_BEFORE_WARNING = 4;
 
 export interface ClusterStoreOptions {
   /** Closed with the store, or if opening fails. */
@@ -58,7 +59,7 @@ export async function openClusterStore({
           : 'Check that etcd is running, and the endpoints and tls in [cluster.etcd].';
       throw new EtcdError(failure.code, `Cannot read ${prefix}: ${failure.message}. ${advice}`);
     }
-    await session.sleep(RETRY_DELAY_MAX_MS);
+    await session.sleep(BACK_OFF.maxMs);
   }
   void mirror.monitor();
   const alarm = new SpaceAlarm(session, prefix);
@@ -207,13 +208,13 @@ class EtcdStore implements ClusterStore {
 
   /** Repeats `attempt` until it has a definite result or the store closes. */
   async #retry<Result>(attempt: () => Promise<Result | EtcdError>): Promise<Result | EtcdError> {
-    for (let delayMs = RETRY_DELAY_MIN_MS; ; delayMs *= 2) {
+    for (let retries = 0; ; retries++) {
       const result = await attempt();
       if (!(result instanceof EtcdError) || result.code === 'lease-not-found' || result.code === 'invalid')
         return result;
-      if (delayMs === RETRY_DELAY_MAX_MS)
+      if (retries === RETRIES_BEFORE_WARNING)
         this.#session.log.warn('etcd-write-delayed', { reason: result.message });
-      if (!(await this.#session.sleep(Math.min(delayMs, RETRY_DELAY_MAX_MS)))) return result;
+      if (!(await this.#session.sleep(backOffMs(BACK_OFF, retries)))) return result;
     }
   }
 

@@ -1,4 +1,5 @@
 // Limits and intervals of forwarding and remote reads.
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 
 /** A log recognises a producer's last five batches as duplicates. */
 export const BATCHES_IN_FLIGHT_MAX = 5;
@@ -27,5 +28,4 @@ export const WATCH_HOLD_MS = 10_000;
 /** How often a refresh that waits for a node checks whether it still leads. */
 export const REFRESH_CHECK_MS = 100;
 
-/** Exponential backoff from 2 to 200 ms. */
-export const retryDelayMs = (failures: number): number => Math.min(2 * 2 ** failures, 200);
+export const retryDelayMs = (failures: number): number => backOffMs({ minMs: 2, maxMs: 200 }, failures);

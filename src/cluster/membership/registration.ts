@@ -1,5 +1,6 @@
 // Keeps this node registered: maintains `node/<id>`, and writes `live/<id>` again after an eviction or a lost lease.
 import { isDeepStrictEqual } from 'node:util';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { Lease } from '../etcd/cluster-store.ts';
 import {
   CATALOG_KEY,
@@ -20,8 +21,7 @@ import { liveKey } from '../metadata/records.ts';
 import { CLUSTER_FULL_MESSAGE, duplicateIdMessage, isSameNode } from './admission.ts';
 
 /** The delay before registering again doubles while registrations last less than the maximum. */
-const BACKOFF_MIN_MS = 100;
-const BACKOFF_MAX_MS = 5000;
+const BACK_OFF = { minMs: 100, maxMs: 5000 };
 
 type OwnFields = Omit<NodeRecord, 'draining'>;
 
@@ -45,7 +45,7 @@ export class Registration {
   #fields: OwnFields;
   /** The revision at which this process may replace another's record. Every registration rewrites the record. */
   #replaceableRevision: number | undefined;
-  #backoffMs = 0;
+  #retries = 0;
   #retryAtMs = 0;
   #isClosed = false;
 
@@ -106,7 +106,7 @@ export class Registration {
     });
     try {
       const brokerEpoch = await this.#writeLiveKey(lease);
-      if (brokerEpoch === undefined || this.#isClosed) return this.#reconciler.requestAfter(BACKOFF_MIN_MS);
+      if (brokerEpoch === undefined || this.#isClosed) return this.#reconciler.requestAfter(BACK_OFF.minMs);
       this.current = { brokerEpoch, lease, sinceMs: clock.monotonic() };
     } finally {
       if (this.current === undefined) void lease.revoke();
@@ -172,9 +172,8 @@ export class Registration {
     const { clock, log } = this.#context;
     const { brokerEpoch, lease, sinceMs } = this.current;
     const nowMs = clock.monotonic();
-    const doubledMs = nowMs - sinceMs > BACKOFF_MAX_MS ? 0 : 2 * this.#backoffMs;
-    this.#backoffMs = Math.min(Math.max(doubledMs, BACKOFF_MIN_MS), BACKOFF_MAX_MS);
-    this.#retryAtMs = nowMs + this.#backoffMs;
+    if (nowMs - sinceMs > BACK_OFF.maxMs) this.#retries = 0;
+    this.#retryAtMs = nowMs + backOffMs(BACK_OFF, this.#retries++);
     this.current = undefined;
     log.warn('registration-lost', { brokerEpoch, reason });
     void lease.revoke();

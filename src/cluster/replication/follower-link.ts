@@ -1,9 +1,9 @@
 // The follower's end of the connection to one leader node. It reconnects for as long as it has streams.
 
-import type { Timer } from '../../../protocols/port/index.ts';
+import { RetryTimer } from '../../../storage/base/retry-timer.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import type { PeerChannel } from '../peers/peer-network.ts';
-import { MESSAGES_PER_FRAME_MAX, RECONNECT_DELAY_MIN_MS, RETRY_DELAY_MS } from './limits.ts';
+import { MESSAGES_PER_FRAME_MAX, RECONNECT_BACK_OFF } from './limits.ts';
 import {
   type FollowerMessage,
   type Frame,
@@ -32,12 +32,12 @@ export class FollowerLink {
   #nextStream = 0;
   #isScheduled = false;
   #isConnecting = false;
-  #reconnectTimer: Timer | undefined;
-  #reconnectDelayMs = RECONNECT_DELAY_MIN_MS;
+  readonly #reconnectTimer: RetryTimer;
 
   constructor(host: ReplicaHost, leaderId: number) {
     this.#host = host;
     this.#leaderId = leaderId;
+    this.#reconnectTimer = new RetryTimer(host.clock, RECONNECT_BACK_OFF);
   }
 
   /** Returns the new stream's ID. */
@@ -46,7 +46,7 @@ export class FollowerLink {
     this.#streams.set(stream, receiver);
     // A machine that lost power never closes its connections.
     if (this.#channel !== undefined && this.#channel.peer.brokerEpoch < leaderBrokerEpoch) this.disconnect();
-    this.#reconnectDelayMs = RECONNECT_DELAY_MIN_MS;
+    this.#reconnectTimer.reset();
     void this.#connect();
     this.schedule(stream);
     return stream;
@@ -54,7 +54,7 @@ export class FollowerLink {
 
   remove(stream: number): void {
     this.#streams.delete(stream);
-    if (this.#streams.size === 0) this.#reconnectTimer?.cancel();
+    if (this.#streams.size === 0) this.#reconnectTimer.cancel();
     this.schedule(stream);
   }
 
@@ -79,7 +79,7 @@ export class FollowerLink {
   /** Never rejects. */
   async #connect(): Promise<void> {
     if (this.#channel !== undefined || this.#isConnecting) return;
-    this.#reconnectTimer?.cancel();
+    this.#reconnectTimer.cancel();
     this.#isConnecting = true;
     const channel = await this.#host.network.connect<Frame>(this.#leaderId, REPLICATION_SERVICE);
     this.#isConnecting = false;
@@ -98,9 +98,7 @@ export class FollowerLink {
   }
 
   #reconnectLater(): void {
-    if (this.#streams.size === 0) return;
-    this.#reconnectTimer = this.#host.clock.setTimer(this.#reconnectDelayMs, () => void this.#connect());
-    this.#reconnectDelayMs = Math.min(2 * this.#reconnectDelayMs, RETRY_DELAY_MS);
+    if (this.#streams.size > 0) this.#reconnectTimer.schedule(() => void this.#connect());
   }
 
   #receive(frame: Frame, payload: Buffer): void {
@@ -111,7 +109,7 @@ export class FollowerLink {
       at += batches.length;
       this.#streams.get(message.stream)?.receive(message, batches);
     }
-    this.#reconnectDelayMs = RECONNECT_DELAY_MIN_MS;
+    this.#reconnectTimer.reset();
   }
 
   #sendReady(): void {

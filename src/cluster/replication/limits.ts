@@ -26,15 +26,15 @@ export const COMMIT_TIMEOUT_MS = 30_000;
 export const CONFIRMATION_TIMEOUT_MS = 5000;
 export const CHECKPOINT_INTERVAL_MS = 5000;
 
-export const RECONNECT_DELAY_MIN_MS = 25;
 export const RETRY_DELAY_MS = 1000;
-export const REOPEN_DELAY_MAX_MS = 30_000;
+export const RECONNECT_BACK_OFF = { minMs: 25, maxMs: RETRY_DELAY_MS };
+export const REOPEN_BACK_OFF = { minMs: RETRY_DELAY_MS, maxMs: 30_000 };
 
 /** Limit on the combined reads and writes of a node's repairs. */
 export const REPAIR_BYTES_PER_SECOND = 128 * 1024 * 1024;
 /** A source without an index reads its segment from the start. */
 export const REPAIR_REQUEST_TIMEOUT_MS = 30_000;
-export const REPAIR_RETRY_DELAY_MIN_MS = 100;
+export const REPAIR_BACK_OFF = { minMs: 100, maxMs: 30_000 };
 
 /** Logs that are opened, truncated or deleted at once. */
 export const LOG_CHANGES_MAX = 32;

@@ -1,11 +1,12 @@
 // Repairs this node's damaged segments from the other replicas, one at a time, and serves their repairs. A damaged replica
 // keeps its role and its place in the ISR, because it may hold the last good copy of other records.
 import type { Timer } from '../../../protocols/port/index.ts';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
 import { repairSegment, type Segment, Throttle, verifySegment } from '../../../storage/replica/index.ts';
 import type { PartitionRecord } from '../metadata/records.ts';
-import { REOPEN_DELAY_MAX_MS, REPAIR_BYTES_PER_SECOND, REPAIR_RETRY_DELAY_MIN_MS } from './limits.ts';
+import { REPAIR_BACK_OFF, REPAIR_BYTES_PER_SECOND } from './limits.ts';
 import type { Open } from './messages.ts';
 import { keyOf, RepairSources, serveRepairs } from './repair-sources.ts';
 import type { ReplicaHost } from './replica-host.ts';
@@ -44,7 +45,7 @@ export class Repairs {
   schedule(log: PartitionLog): void {
     if (this.#scheduled.has(log)) return;
     this.#scheduled.add(log);
-    void this.#attempt(log, REPAIR_RETRY_DELAY_MIN_MS); // never rejects
+    void this.#attempt(log); // never rejects
   }
 
   /**
@@ -78,20 +79,19 @@ export class Repairs {
       if (!isStopped()) for (const open of this.#unverified.get(log)!.values()) this.#verified.add(open);
     } catch (error) {
       this.#host.log.warn('replica-repair-failed', { partition: log.name, error });
-      this.#later(REOPEN_DELAY_MAX_MS, () => void this.#verify(log));
+      this.#later(REPAIR_BACK_OFF.maxMs, () => void this.#verify(log));
       return;
     }
     this.#unverified.delete(log);
     if (!this.#isClosed) this.#owner.answerFollowers(keyOf(log));
   }
 
-  async #attempt(log: PartitionLog, retryDelayMs: number): Promise<void> {
+  async #attempt(log: PartitionLog, retries = 0): Promise<void> {
     await this.#repairing.run(async () => {
       for (const segment of log.damagedSegments) if (this.#canRepair(log)) await this.#repair(log, segment);
     });
     if (this.#canRepair(log) && log.damagedSegments.length > 0 && !log.isSoleCopy) {
-      const nextDelayMs = Math.min(2 * retryDelayMs, REOPEN_DELAY_MAX_MS);
-      this.#later(retryDelayMs, () => void this.#attempt(log, nextDelayMs));
+      this.#later(backOffMs(REPAIR_BACK_OFF, retries), () => void this.#attempt(log, retries + 1));
       return;
     }
     this.#scheduled.delete(log);

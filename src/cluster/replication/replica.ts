@@ -11,7 +11,7 @@ import { Follower, type FollowerOwner } from './follower.ts';
 import type { FollowerLink } from './follower-link.ts';
 import { afterDataLoss, isCandidate, withoutMember } from './isr-changes.ts';
 import { Leader, type LeaderOwner } from './leader.ts';
-import { REOPEN_DELAY_MAX_MS, RETRY_DELAY_MS } from './limits.ts';
+import { REOPEN_BACK_OFF, RETRY_DELAY_MS } from './limits.ts';
 import { type DataLoss, hasUnflushedAcks, type LocalLog } from './local-log.ts';
 import { LogVerifier } from './log-verifier.ts';
 import type { Reset } from './messages.ts';
@@ -393,10 +393,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
   /** @param retry must not reject */
   #retryLater(retry: () => Promise<unknown>): void {
     if (this.#isStopped) return;
-    this.#retryTimer ??= new RetryTimer(this.#context.host.clock, {
-      minMs: RETRY_DELAY_MS,
-      maxMs: REOPEN_DELAY_MAX_MS,
-    });
+    this.#retryTimer ??= new RetryTimer(this.#context.host.clock, REOPEN_BACK_OFF);
     this.#retryTimer.schedule(() => void retry());
   }
 }

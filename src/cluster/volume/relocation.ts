@@ -3,6 +3,7 @@
 // directories that the partition has left.
 import { basename } from 'node:path';
 import type { Timer } from '../../../protocols/port/index.ts';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import {
   MOVE_LIVE_PASSES_MAX,
   MOVE_REMAINDER_BYTES,
@@ -16,8 +17,8 @@ import type { PartitionRecord, VolumeLocation, VolumeMove } from '../metadata/re
 import type { StoredRecord } from '../replication/record-writer.ts';
 import type { VolumeContext } from './context.ts';
 
-/** Each failed takeover interrupts the partition, so the pause before the next one doubles up to this. */
-const RETRY_MAX_MS = 10 * 60_000;
+/** Each failed takeover interrupts the partition, so the pause before the next one doubles. */
+const BACK_OFF = { minMs: MOVE_RETRY_MS, maxMs: 10 * 60_000 };
 
 export class Relocation {
   copiedBytes = 0;
@@ -42,7 +43,7 @@ export class Relocation {
     this.#log = log;
     this.#directory = directory;
     const failures = this.#record?.move?.failures ?? 0;
-    if (failures > 0) this.#pause(Math.min(RETRY_MAX_MS, MOVE_RETRY_MS * 2 ** (failures - 1)));
+    if (failures > 0) this.#pause(backOffMs(BACK_OFF, failures - 1));
   }
 
   /** Starts the work that the partition's record asks for. */

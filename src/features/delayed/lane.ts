@@ -11,6 +11,7 @@ import type {
   Timer,
   ValueVerdict,
 } from '../../../protocols/port/index.ts';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Entry } from './due-index.ts';
 import { FairIndex } from './fair-index.ts';
@@ -23,8 +24,7 @@ import { type Term, tombstoneOf } from './term.ts';
 /** The scheduler uses the same limits, so a lane's part of an ordered append fits in one round. */
 export const ROUND_COUNT_MAX = 1000;
 export const ROUND_BYTES_MAX = 512 * 1024;
-const RETRY_MIN_MS = 50;
-const RETRY_MAX_MS = 1000;
+const BACK_OFF = { minMs: 50, maxMs: 1000 };
 const TOPIC_DELETED: DelayRefusal = {
   refused: 'invalid',
   message: 'The topic was deleted during the append.',
@@ -125,7 +125,7 @@ export class Lane implements Participant {
     if (this.#isRunning) return;
     this.#isRunning = true;
     const { hub, statistics } = this.#term.services;
-    let retryMs = RETRY_MIN_MS;
+    let retries = 0;
     while (this.#isActive && (this.#open !== undefined || this.#queue.size > 0)) {
       const isSettling = this.#open !== undefined;
       try {
@@ -141,9 +141,9 @@ export class Lane implements Participant {
         const name = `${this.#partition?.topic ?? this.#address.topicId}/${this.#address.partition}`;
         const reason = `Cannot append to ${name}: ${(error as Error).message}`;
         statistics.onFailure(reason, this.error);
-        retryMs = this.error === undefined ? RETRY_MIN_MS : Math.min(2 * retryMs, RETRY_MAX_MS);
+        retries = this.error === undefined ? 0 : retries + 1;
         this.error = reason;
-        await delay(hub.clock, retryMs);
+        await delay(hub.clock, backOffMs(BACK_OFF, retries));
       }
     }
     this.#isRunning = false;

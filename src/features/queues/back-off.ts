@@ -1,4 +1,5 @@
 // The delay before a failed record is delivered again. Pure: randomness is an argument.
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 
 export interface BackOff {
   /** The delay after the first attempt; 0 turns the back-off off. */
@@ -15,6 +16,7 @@ const JITTER = 0.25;
  * @param random uniform in [0, 1)
  */
 export function retryDelayMs({ delayMs, delayMaxMs }: BackOff, attempt: number, random: number): number {
-  const nominalMs = Math.min(delayMs * 2 ** (attempt - 1), Math.max(delayMs, delayMaxMs / (1 + JITTER)));
+  const maxMs = Math.max(delayMs, delayMaxMs / (1 + JITTER));
+  const nominalMs = backOffMs({ minMs: delayMs, maxMs }, attempt - 1);
   return Math.min(delayMaxMs, Math.round(nominalMs * (1 + JITTER * random)));
 }

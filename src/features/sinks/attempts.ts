@@ -2,11 +2,12 @@
 // and leave one permit free, so that they do not delay the others.
 
 import type { Hub, SinkOptions } from '../../../protocols/port/index.ts';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import type { Cancellation } from './cancellation.ts';
 import { PAUSE_MAX_MS, TargetOutage } from './writer.ts';
 
-const RETRY_DELAY_MIN_MS = 250;
+const RETRY_MIN_MS = 250;
 /** While every attempt fails, retries pause this long, so their cost does not grow with the partitions. */
 const OUTAGE_PAUSE_MS = 1000;
 
@@ -69,7 +70,7 @@ export class Attempts {
    * @param subscribe can end the wait early; see {@link Cancellation.wait}
    */
   backOff(failures: number, subscribe?: (wake: () => void) => () => void): Promise<void> {
-    const delayMs = Math.min(RETRY_DELAY_MIN_MS * 2 ** (failures - 1), this.#options.retryDelayMaxMs);
+    const delayMs = backOffMs({ minMs: RETRY_MIN_MS, maxMs: this.#options.retryDelayMaxMs }, failures - 1);
     return this.#stopping.wait(delayMs - this.#hub.random.below(Math.ceil(delayMs / 4)), subscribe);
   }
 

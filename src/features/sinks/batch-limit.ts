@@ -1,8 +1,8 @@
 // The batch size that a destination can take, learned from timeouts and from refusals of a batch as too large.
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 
 /** After a reduction, batches do not grow for this long. The time doubles while larger batches keep failing. */
-const HOLD_MIN_MS = 60_000;
-const HOLD_MAX_MS = 32 * HOLD_MIN_MS;
+const HOLD = { minMs: 60_000, maxMs: 32 * 60_000 };
 /** Batches grow only while a write is expected to take less than this share of the timeout. */
 const TIMEOUT_SHARE = 0.5;
 /** Each timeout wastes its full length and can leave copies in the target, so its steps are larger. */
@@ -12,7 +12,7 @@ export class BatchLimit {
   readonly #bytesMax: number;
   readonly #timeoutMs: number;
   #bytes: number;
-  #holdMs = 0;
+  #relapses = 0;
   #growsAfterMs = Number.NEGATIVE_INFINITY;
   /** The largest batch that was accepted. */
   #acceptedBytes = 0;
@@ -44,12 +44,9 @@ export class BatchLimit {
         this.#growsAfterMs = Number.NEGATIVE_INFINITY;
       return;
     }
-    if (this.#hasSettled) {
-      const isRelapse = nowMs < this.#growsAfterMs + HOLD_MAX_MS;
-      this.#holdMs = isRelapse ? Math.min(2 * this.#holdMs, HOLD_MAX_MS) : HOLD_MIN_MS;
-    }
+    if (this.#hasSettled) this.#relapses = nowMs < this.#growsAfterMs + HOLD.maxMs ? this.#relapses + 1 : 0;
     this.#hasSettled = false;
     this.#bytes = Math.min(this.#bytes, Math.ceil(byteLength / DIVISORS[cause]));
-    this.#growsAfterMs = nowMs + this.#holdMs;
+    this.#growsAfterMs = nowMs + backOffMs(HOLD, this.#relapses);
   }
 }

@@ -14,6 +14,7 @@
 import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import type { Clock } from '../../../protocols/port/index.ts';
+import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { threadPoolSize } from '../../../storage/base/thread-pool.ts';
 import { type Budget, Budgets } from '../quotas/budgets.ts';
@@ -200,10 +201,8 @@ export class LoginQueue {
   }
 
   #backoffMs(failures: number): number {
-    return Math.min(
-      this.backoffMaxMs,
-      BACKOFF_MIN_MS * 2 ** Math.max(0, failures - FAILURES_BEFORE_DOUBLING),
-    );
+    const doublings = Math.max(0, failures - FAILURES_BEFORE_DOUBLING);
+    return backOffMs({ minMs: BACKOFF_MIN_MS, maxMs: this.backoffMaxMs }, doublings);
   }
 
   async #waitUntil(atMs: number): Promise<void> {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type BackOff, RetryTimer } from '../../../storage/base/retry-timer.ts';
+import { type BackOff, backOffMs, RetryTimer } from '../../../storage/base/retry-timer.ts';
 import { TestClock } from '../../helpers/clocks.ts';
 
 function start(options: Partial<BackOff> = {}) {
@@ -26,6 +26,15 @@ test('doubles the delay up to the maximum, until it is reset', () => {
 test('jitter shortens a delay by less than half', () => {
   const { nextDelay } = start({ random: { below: (bound) => bound - 1 } });
   expect([nextDelay(), nextDelay()]).toEqual([51, 101]);
+});
+
+test('jitter draws from an integer bound, which crypto.randomInt requires', () => {
+  expect(backOffMs({ minMs: 25, maxMs: 25, random: { below: (bound) => bound - 1 } }, 0)).toBe(13);
+});
+
+test('the maximum holds below the minimum, and after the doubling overflows', () => {
+  expect(backOffMs({ minMs: 100, maxMs: 0 }, 0)).toBe(0);
+  expect(backOffMs({ minMs: 100, maxMs: 500 }, 5000)).toBe(500);
 });
 
 test('keeps at most one retry', () => {

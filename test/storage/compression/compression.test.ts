@@ -5,7 +5,7 @@ import { describe, expect, it, vi } from 'vitest';
 import { BlockCache } from '../../../storage/compressed/block-cache.ts';
 import { freeBuffer } from '../../../storage/compressed/free-buffer.ts';
 import { compress, decompressSync } from '../../../storage/compressed/zstd.ts';
-import { COMPACTION_RETRY_MIN_MS } from '../../../storage/limits.ts';
+import { COMPACTION_BACK_OFF } from '../../../storage/limits.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';
 import { append, MemoryIndex, readAll, record } from '../../helpers/store-fixture.ts';
 import { CompressingLog, filledLog, readings } from './compressing-log.ts';
@@ -195,7 +195,7 @@ describe('compression', () => {
     spy.mockRestore();
     expect(machine.problems).toMatchObject([{ event: 'compression.failed' }]);
     expect((await machine.compress()).forms).toEqual(['plain']);
-    machine.clock.jump(COMPACTION_RETRY_MIN_MS);
+    machine.clock.jump(COMPACTION_BACK_OFF.minMs);
     expect([(await machine.compress()).forms, await machine.values()]).toEqual([['zstd'], VALUES]);
   });
 
