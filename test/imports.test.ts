@@ -75,6 +75,7 @@ const WRITER_PARTS = {
   'protocols/records/delay-topic.ts': {},
   'protocols/kafka/records/record-mapping.ts': {},
   'protocols/mqtt/records/publish-record-writer.ts': {},
+  'protocols/mqtt/publish/publish.ts': { 'Publish.read': ['protocols/mqtt/handlers/publish.ts'] },
   'protocols/kafka/records/delayed-records.ts': {
     writeDelayedRecords: ['protocols/kafka/handlers/produce.ts'],
   },

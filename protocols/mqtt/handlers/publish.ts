@@ -17,16 +17,12 @@ import { MqttError, protocolError } from '../errors.ts';
 import type { HookPublish } from '../hooks.ts';
 import { CACHED_TOPIC_BYTES_MAX, cacheEntriesPerClient } from '../limits/client-caches.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
-import { MessageProperties } from '../packets/message-properties.ts';
-import { PROPERTY_SCOPE } from '../packets/properties.ts';
-import type { PublishBounds } from '../packets/publish.ts';
-import { publishBounds, readPublish } from '../packets/publish.ts';
 import { orderNextPublish } from '../publish/next-publish.ts';
+import { Publish } from '../publish/publish.ts';
 import type { PublishRejection, Route } from '../publish/routes.ts';
 import { chosenTimestamp } from '../publish/timestamp.ts';
 import type { InboundPublish } from '../publish/waiting-publishes.ts';
 import { REASON } from '../reason-codes.ts';
-import { PublishRecordWriter } from '../records/publish-record-writer.ts';
 import { notePublishedRequest } from '../records/receipt-request.ts';
 import { encodeAttributes, patchPacketId } from '../records/record-mapping.ts';
 import { type RetainedPublish, retainedRejection } from '../retained/retained-messages.ts';
@@ -49,164 +45,126 @@ const BEHIND_WAITING: PublishRejection = {
 
 const attributeSlabs = new Slabs();
 
-// Reused across packets, which is safe because handling is synchronous.
-const bounds: PublishBounds = publishBounds();
-const properties = new MessageProperties();
-const record = new PublishRecordWriter();
-record.isPayloadStable = true; // InputBuffer never overwrites received bytes
-/** The schema that the payload matched. */
-let schemaId: Buffer | undefined;
-/** The timestamp that the publisher chose. */
-let chosenMs: number | undefined;
-/** Undefined at QoS 0. */
-let inbound: InboundPublish | undefined;
-/** The arrival time of the packet, which a retry keeps. */
-let receivedAtMs = 0;
-
 export const publishHandler: PacketHandler = {
   type: PACKET_TYPE.PUBLISH,
   name: 'PUBLISH',
   handle(client, firstByte, bytes, start, end) {
-    const { version } = client.session;
-    parse(client, firstByte, bytes, start, end);
-    const namedRoute =
-      version === 5 && properties.topicAlias >= 0 ? resolveAlias(client, bytes) : resolveRoute(client, bytes);
-    const { qos, packetId } = bounds;
-    const topic = namedRoute.mqttTopic;
-    receivedAtMs = client.receivedAtMs;
-    inbound =
-      qos === 0
-        ? undefined
-        : {
-            qos,
-            packetId,
-            topic,
-            receivedAtMs,
-            firstByte,
-            bytes,
-            start,
-            end,
-            partition: undefined,
-            state: undefined,
-            nextInBatch: undefined,
-          };
-    if (qos === 2 && isDuplicate(client)) return undefined;
-    const { blocking } = client.publishes;
-    // QoS 0 never waits, so that a failed partition does not stop it on other topics.
-    if (blocking === undefined || (qos === 0 && !blocking.hasTopic(topic)))
-      return store(client, namedRoute, bytes, start, end);
-    client.topicError = undefined;
-    if (inbound === undefined) return reject(client, namedRoute, BEHIND_WAITING);
-    blocking.add(inbound, 'waiting');
-    return undefined;
+    const publish = Publish.read(client.session.version, firstByte, bytes, start, end, client.receivedAtMs);
+    const result = receive(client, publish);
+    publish.release();
+    return result;
   },
 };
 
 /** Handles a waiting publish again, with the current mapping and access rules. */
-export function retryPublish(client: ConnectedClient, publish: InboundPublish): HandlerResult {
-  const { firstByte, bytes, start, end } = publish;
-  parse(client, firstByte, bytes, start, end);
-  inbound = publish;
-  receivedAtMs = publish.receivedAtMs;
-  const topic = Buffer.from(publish.topic);
+export function retryPublish(client: ConnectedClient, inbound: InboundPublish): HandlerResult {
+  const { firstByte, bytes, start, end, receivedAtMs } = inbound;
+  const publish = Publish.read(client.session.version, firstByte, bytes, start, end, receivedAtMs);
+  publish.inbound = inbound;
+  const topic = Buffer.from(inbound.topic);
   const route = client.context.routes.find(topic, 0, topic.length).forClient(client.session);
-  return store(client, route, bytes, start, end);
+  const result = store(client, publish, route);
+  publish.release();
+  return result;
 }
 
-function parse(
-  { session }: ConnectedClient,
-  firstByte: number,
-  bytes: Buffer,
-  start: number,
-  end: number,
-): void {
-  readPublish(bounds, firstByte, bytes, start, end, session.version);
-  if (session.version === 5)
-    properties.read(bytes, bounds.propertiesStart, bounds.propertiesEnd, PROPERTY_SCOPE.PUBLISH);
+function receive(client: ConnectedClient, publish: Publish): HandlerResult {
+  const hasAlias = client.session.version === 5 && publish.properties.topicAlias >= 0;
+  const namedRoute = hasAlias ? resolveAlias(client, publish) : resolveRoute(client, publish);
+  const topic = namedRoute.mqttTopic;
+  publish.inbound = publish.toInbound(topic);
+  if (publish.qos === 2 && isDuplicate(client, publish)) return undefined;
+  const { blocking } = client.publishes;
+  // QoS 0 never waits, so that a failed partition does not stop it on other topics.
+  if (blocking === undefined || (publish.qos === 0 && !blocking.hasTopic(topic)))
+    return store(client, publish, namedRoute);
+  client.topicError = undefined;
+  if (publish.inbound === undefined) return reject(client, publish, namedRoute, BEHIND_WAITING);
+  blocking.add(publish.inbound, 'waiting');
+  return undefined;
 }
 
-function store(
-  client: ConnectedClient,
-  namedRoute: Route,
-  bytes: Buffer,
-  start: number,
-  end: number,
-): HandlerResult {
+function store(client: ConnectedClient, publish: Publish, namedRoute: Route): HandlerResult {
+  const { bytes, start, end, properties, record, inbound, receivedAtMs } = publish;
   const { version } = client.session;
   const { delay } = namedRoute;
   const route = delay === undefined ? namedRoute : namedRoute.target;
   if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
   const refused = checkTopic(client.context.hub, client.session.principal, namedRoute);
-  if (refused !== undefined) return reject(client, route, refused);
-  if (!authorizeFlags(client.context.hub, client.session.principal, namedRoute, bounds)) {
+  if (refused !== undefined) return reject(client, publish, route, refused);
+  if (!authorizeFlags(client.context.hub, client.session.principal, namedRoute, publish)) {
     const message = `Not authorized to publish to "${namedRoute.key}" with this QoS and retain flag`;
-    return reject(client, route, { reasonCode: REASON.NOT_AUTHORIZED, message });
+    return reject(client, publish, route, { reasonCode: REASON.NOT_AUTHORIZED, message });
   }
-  if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, route))
+  if (version === 5 && properties.userPropertyCount > 0 && hasTooManyProperties(client, publish, route))
     return undefined;
-  if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, route)) return undefined;
-  chosenMs = undefined;
-  if (typeof delay === 'object') return publishDelayed(client, route, delay.seconds, bytes);
+  if (client.context.hooks.authorizePublish !== undefined && !isAuthorized(client, publish, route))
+    return undefined;
+  if (typeof delay === 'object') return publishDelayed(client, publish, route, delay.seconds);
   const partition = route.partition(client.session.owner);
-  if (partition === undefined) return awaitTopic(client, route);
+  if (partition === undefined) return awaitTopic(client, publish, route);
   if (partition.reopening !== undefined) return partition.reopening;
   if (partition.topic === OVERFLOW_TOPIC) client.context.routes.reportOverflow(route, client.session.owner);
   const brokenRule = checkMessage(route, end - start);
-  if (brokenRule !== undefined) return reject(client, route, brokenRule);
+  if (brokenRule !== undefined) return reject(client, publish, route, brokenRule);
   if (version === 5 && properties.userPropertyCount > 0) {
     const chosen = chosenTimestamp(client.context, client.session, route, properties, bytes, receivedAtMs);
-    if (typeof chosen === 'object') return reject(client, route, chosen);
-    chosenMs = chosen;
+    if (typeof chosen === 'object') return reject(client, publish, route, chosen);
+    publish.chosenMs = chosen;
   }
-  if (bounds.qos === 2 && client.session.durable !== undefined) {
+  if (publish.qos === 2 && client.session.durable !== undefined) {
     const checkpointWrite = client.session.durable.received.prepare(partition);
     if (checkpointWrite !== undefined) return checkpointWrite;
   }
-  schemaId = undefined;
   if (route.validatedTopic !== undefined) {
-    const isValid = validatePayload(client, route, bytes);
+    const isValid = validatePayload(client, publish, route);
     if (isValid !== true) return isValid;
   }
-  const payloadLength = bounds.payloadEnd - bounds.payloadStart;
-  bounds.retain = bounds.retain && !route.ignoresRetain;
+  const payloadLength = publish.payloadEnd - publish.payloadStart;
+  publish.retain = publish.retain && !route.ignoresRetain;
+  prepareRecord(client, publish, route, partition);
   let logWrite: Promise<Published | AppendRejected>;
-  if (bounds.retain) {
-    prepareRecord(client, route, partition, bytes);
-    const appended = client.context.retained.append(toRetainedPublish(client, route), partition, record.fill);
+  if (publish.retain) {
+    const appended = client.context.retained.append(
+      toRetainedPublish(client, publish, route),
+      partition,
+      record.fill,
+    );
     if (typeof appended === 'string')
-      return reject(client, route, retainedRejection(route.mqttTopic, appended));
+      return reject(client, publish, route, retainedRejection(route.mqttTopic, appended));
     logWrite = appended.retained;
   } else {
-    prepareRecord(client, route, partition, bytes);
     logWrite = client.context.hub.publish(partition, record.fill);
   }
   if (client.context.hub.quotas.active && inbound?.partition === undefined)
-    chargeRecord(client, end - start - payloadLength);
+    chargeRecord(client, publish, end - start - payloadLength);
   if (version === 5 && properties.userPropertyCount > 0 && inbound?.partition === undefined)
     notePublishedRequest(client.context.hub, client.session.principal, route, properties, bytes);
   // A publish that was refused at once must not hide its predecessor from the next one.
   if (record.offset >= 0) client.session.lastPublishedTo = partition;
-  countAppend(client, partition);
-  if (bounds.qos === 2) client.session.durable?.recordQos2Append(bounds.packetId, partition, record.offset);
+  countAppend(client, publish, partition);
+  if (publish.qos === 2) client.session.durable?.recordQos2Append(publish.packetId, partition, record.offset);
   const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
   client.publishes.add(logWrite, inbound, heldBytes);
-  if (bounds.retain) client.publishes.markRetained();
-  if (client.context.hooks.published !== undefined) callPublishedHook(client, route, logWrite);
+  if (publish.retain) client.publishes.markRetained();
+  if (client.context.hooks.published !== undefined) callPublishedHook(client, publish, route, logWrite);
   return undefined;
 }
 
 /** A retry of an append is not counted again. */
-function countAppend({ context, session }: ConnectedClient, partition: Partition): void {
+function countAppend({ context, session }: ConnectedClient, publish: Publish, partition: Partition): void {
+  const { inbound } = publish;
   const isRetry = inbound?.partition !== undefined;
   if (inbound !== undefined) inbound.partition = partition;
   if (isRetry) return;
   context.counters.publishesReceived++;
-  context.counters.publishBytesReceived += bounds.payloadEnd - bounds.payloadStart;
+  context.counters.publishBytesReceived += publish.payloadEnd - publish.payloadStart;
   session.published++;
 }
 
 /** The packet has been charged. The record also has the client ID, and a topic that an alias may have stood for. */
-function chargeRecord({ context, session }: ConnectedClient, headerBytes: number): void {
+function chargeRecord({ context, session }: ConnectedClient, publish: Publish, headerBytes: number): void {
+  const { record } = publish;
   const sentBytes = headerBytes - (record.properties?.userPropertyBytes ?? 0);
   chargeAddedFields(
     context.hub.quotas,
@@ -215,38 +173,33 @@ function chargeRecord({ context, session }: ConnectedClient, headerBytes: number
   );
 }
 
-/** Sets `schemaId` and returns true, or else the result of the handler. */
-function validatePayload(client: ConnectedClient, route: Route, bytes: Buffer): true | HandlerResult {
+/** Sets `publish.schemaId` and returns true, or else the result of the handler. */
+function validatePayload(client: ConnectedClient, publish: Publish, route: Route): true | HandlerResult {
   const { session, context } = client;
-  const message = {
-    payload: bytes,
-    payloadStart: bounds.payloadStart,
-    payloadEnd: bounds.payloadEnd,
-    retain: bounds.retain,
-    properties: session.version === 5 ? properties : undefined,
-    bytes,
-  };
+  const { bytes, payloadStart, payloadEnd, retain, receivedAtMs } = publish;
+  const properties = session.version === 5 ? publish.properties : undefined;
+  const message = { payload: bytes, payloadStart, payloadEnd, retain, properties, bytes };
   const verdict = checkSchema(context.hub, route, message, receivedAtMs);
   if (verdict instanceof Promise) return verdict;
   if (verdict.refused !== undefined)
-    return reject(client, route, refuseBySchema(context.hub, route, session, message, verdict));
+    return reject(client, publish, route, refuseBySchema(context.hub, route, session, message, verdict));
   context.hub.validation.count(route.validatedTopic!, 'valid', 1);
-  schemaId = verdict.schemaId;
+  publish.schemaId = verdict.schemaId;
   return true;
 }
 
 /** Appends to the delay topic instead. QoS 2 duplicates are detected there, like in any other partition. */
 function publishDelayed(
   client: ConnectedClient,
+  publish: Publish,
   target: Route,
   seconds: number,
-  bytes: Buffer,
 ): HandlerResult {
   const { session, context, topicError } = client;
   const { hub } = context;
-  const { qos, retain, packetId } = bounds;
+  const { qos, retain, packetId, bytes, inbound, receivedAtMs } = publish;
   client.topicError = undefined;
-  if (topicError !== undefined) return reject(client, target, topicError);
+  if (topicError !== undefined) return reject(client, publish, target, topicError);
   const queue = hub.delays?.queue;
   const checkpointWrite = qos === 2 && queue ? session.durable?.received.prepare(queue.partition) : undefined;
   if (checkpointWrite !== undefined) return checkpointWrite;
@@ -258,51 +211,50 @@ function publishDelayed(
     clientId: session.clientId,
     qos,
     retain,
-    properties: bytes.subarray(bounds.propertiesStart, bounds.propertiesEnd),
-    value: bytes.subarray(bounds.payloadStart, bounds.payloadEnd),
+    properties: bytes.subarray(publish.propertiesStart, publish.propertiesEnd),
+    value: bytes.subarray(publish.payloadStart, publish.payloadEnd),
   };
-  schemaId = undefined;
-  const attributes = qos === 2 ? publishAttributes(client, target) : null;
+  const attributes = qos === 2 ? publishAttributes(client, publish, target) : null;
   const stored = storeDelayed(hub, target, message, attributes, receivedAtMs);
   if (stored instanceof Promise)
     return stored.then((failure) => {
       client.topicError = failure;
     });
-  if (stored.reasonCode !== undefined) return reject(client, target, stored);
-  countAppend(client, stored.partition);
+  if (stored.reasonCode !== undefined) return reject(client, publish, target, stored);
+  countAppend(client, publish, stored.partition);
   if (qos === 2) session.durable?.recordQos2Append(packetId, stored.partition, stored.offset);
   client.publishes.add(stored.logWritten, inbound, context.unstored.sizeOf(stored.bytes, target.key.length));
   return undefined;
 }
 
-function toRetainedPublish({ session }: ConnectedClient, route: Route): RetainedPublish {
+function toRetainedPublish({ session }: ConnectedClient, publish: Publish, route: Route): RetainedPublish {
   return {
     topic: route.mqttTopic,
     principal: session.principal,
     clientIdBytes: session.clientIdBytes.length,
-    propertyBytes: bounds.propertiesEnd - bounds.propertiesStart,
-    payloadBytes: bounds.payloadEnd - bounds.payloadStart,
+    propertyBytes: publish.propertiesEnd - publish.propertiesStart,
+    payloadBytes: publish.payloadEnd - publish.payloadStart,
   };
 }
 
-function hasTooManyProperties(client: ConnectedClient, route: Route): boolean {
+function hasTooManyProperties(client: ConnectedClient, publish: Publish, route: Route): boolean {
   const { options, counters } = client.context;
-  const { userPropertyCount, userPropertyBytes } = properties;
+  const { userPropertyCount, userPropertyBytes } = publish.properties;
   if (userPropertyCount <= options.userPropertiesMax && userPropertyBytes <= options.userPropertyBytesMax) {
     return false;
   }
   counters.userPropertiesRefused++;
   const message = `User properties exceed the limit of ${options.userPropertiesMax} properties or ${options.userPropertyBytesMax} bytes`;
-  reject(client, route, { reasonCode: REASON.QUOTA_EXCEEDED, message });
+  reject(client, publish, route, { reasonCode: REASON.QUOTA_EXCEEDED, message });
   return true;
 }
 
-function isAuthorized(client: ConnectedClient, route: Route): boolean {
+function isAuthorized(client: ConnectedClient, publish: Publish, route: Route): boolean {
   const { hooks, counters } = client.context;
-  const reasonCode = hooks.authorizePublish?.(toHookClient(client), toHookPublish(route));
+  const reasonCode = hooks.authorizePublish?.(toHookClient(client), toHookPublish(publish, route));
   if (reasonCode === undefined) return true;
   counters.hookRefusals++;
-  reject(client, route, {
+  reject(client, publish, route, {
     reasonCode,
     message: `Publishing to "${route.key}" is denied by the access policy`,
   });
@@ -311,32 +263,33 @@ function isAuthorized(client: ConnectedClient, route: Route): boolean {
 
 function callPublishedHook(
   client: ConnectedClient,
+  publish: Publish,
   route: Route,
   logWrite: Promise<Published | AppendRejected>,
 ): void {
-  const publish = toHookPublish(route);
+  const message = toHookPublish(publish, route);
   void logWrite.then((result) => {
-    if (result.refused === undefined) client.context.hooks.published?.(toHookClient(client), publish);
+    if (result.refused === undefined) client.context.hooks.published?.(toHookClient(client), message);
   });
 }
 
-function toHookPublish(route: Route): HookPublish {
-  return { topic: route.mqttTopic, qos: bounds.qos, retain: bounds.retain };
+function toHookPublish(publish: Publish, route: Route): HookPublish {
+  return { topic: route.mqttTopic, qos: publish.qos, retain: publish.retain };
 }
 
-function resolveRoute(client: ConnectedClient, bytes: Buffer): Route {
+function resolveRoute(client: ConnectedClient, publish: Publish): Route {
+  const { bytes, topicStart, topicEnd } = publish;
   const { lastRoute } = client;
-  if (lastRoute !== undefined && keyEquals(lastRoute.key, bytes, bounds.topicStart, bounds.topicEnd))
-    return lastRoute;
+  if (lastRoute !== undefined && keyEquals(lastRoute.key, bytes, topicStart, topicEnd)) return lastRoute;
   const { context, session, clientRoutes } = client;
-  const route = context.routes.find(bytes, bounds.topicStart, bounds.topicEnd);
+  const route = context.routes.find(bytes, topicStart, topicEnd);
   if (!route.usesClientId) return route;
   return route.forClient(session, clientRoutes, cacheEntriesPerClient(context.options, context.clients.size));
 }
 
 /** Sets or resolves a topic alias (section 3.3.2.3.4). */
-function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
-  const alias = properties.topicAlias;
+function resolveAlias(client: ConnectedClient, publish: Publish): Route {
+  const alias = publish.properties.topicAlias;
   // [MQTT-3.3.2-8] [MQTT-3.3.2-9]
   if (
     alias === 0 ||
@@ -344,12 +297,12 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
   ) {
     throw new MqttError('topic-alias', REASON.TOPIC_ALIAS_INVALID, `Topic alias ${alias} is out of range`);
   }
-  if (bounds.topicEnd === bounds.topicStart) {
+  if (publish.topicEnd === publish.topicStart) {
     const aliasedRoute = client.aliases.get(alias);
     if (aliasedRoute === undefined) throw protocolError(`Topic alias ${alias} has not been set`);
     return aliasedRoute;
   }
-  const route = resolveRoute(client, bytes);
+  const route = resolveRoute(client, publish);
   const replaced = client.aliases.get(alias);
   client.aliasBytes +=
     3 * route.key.length + (replaced === undefined ? ROUTE_BYTES : -3 * replaced.key.length);
@@ -361,14 +314,14 @@ function resolveAlias(client: ConnectedClient, bytes: Buffer): Route {
  * Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. The input budget bounds
  * these IDs. Receive Maximum does not, because a Mosquitto bridge exceeds it, and loses messages if it is disconnected.
  */
-function isDuplicate({ session, publishes, context }: ConnectedClient): boolean {
-  if (session.received.has(bounds.packetId)) {
+function isDuplicate({ session, publishes, context }: ConnectedClient, publish: Publish): boolean {
+  if (session.received.has(publish.packetId)) {
     // The original is in the log, but may not have reached the retained table yet.
-    const original = bounds.retain ? session.durable?.received.positionOf?.(bounds.packetId) : undefined;
+    const original = publish.retain ? session.durable?.received.positionOf?.(publish.packetId) : undefined;
     const partition =
       original && context.hub.topics.getById(original.topicId)?.partitions[original.partition];
     publishes.acknowledgeDuplicate(
-      inbound!,
+      publish.inbound!,
       partition && partition.topic !== DELAY_TOPIC
         ? () => context.retained.confirmCopied(partition)
         : undefined,
@@ -378,70 +331,81 @@ function isDuplicate({ session, publishes, context }: ConnectedClient): boolean 
   return false;
 }
 
-function reject(client: ConnectedClient, route: Route, rejection: PublishRejection): undefined {
+function reject(
+  client: ConnectedClient,
+  publish: Publish,
+  route: Route,
+  rejection: PublishRejection,
+): undefined {
   const { reasonCode, kept, isRetriable } = rejection;
-  // A completed rejection can resume another connection, which overwrites `inbound`.
-  const publish = inbound;
-  if (kept !== undefined) client.publishes.addKeptReject(kept, bounds.payloadEnd - bounds.topicStart);
+  const { inbound } = publish;
+  if (kept !== undefined) client.publishes.addKeptReject(kept, publish.payloadEnd - publish.topicStart);
   if (
     client.session.version < 5 &&
-    publish !== undefined &&
+    inbound !== undefined &&
     !isRetriable &&
-    isDropped(client, route, reasonCode)
+    isDropped(client, publish, route, reasonCode)
   ) {
     // Rejected like a QoS 0 message, and then acknowledged.
     client.publishes.reject(rejection, undefined);
-    client.publishes.acknowledgeDropped(publish);
+    client.publishes.acknowledgeDropped(inbound);
     return;
   }
-  client.publishes.reject(rejection, publish);
+  client.publishes.reject(rejection, inbound);
 }
 
 /** A client that is disconnected resends the message, and never gets past it. That includes a bridge's state. */
-function isDropped({ context }: ConnectedClient, route: Route, reasonCode: number): boolean {
+function isDropped(
+  { context }: ConnectedClient,
+  publish: Publish,
+  route: Route,
+  reasonCode: number,
+): boolean {
   if (reasonCode === REASON.PAYLOAD_FORMAT_INVALID) return true;
   if (reasonCode === REASON.NOT_AUTHORIZED && context.options.deniedAction === 'drop') return true;
-  return bounds.qos === 1 && isBridgeStateTopic(route.mqttTopic);
+  return publish.qos === 1 && isBridgeStateTopic(route.mqttTopic);
 }
 
 /** Creates the topic. The packet is handled again once creation has succeeded or failed. */
-function awaitTopic(client: ConnectedClient, route: Route): HandlerResult {
+function awaitTopic(client: ConnectedClient, publish: Publish, route: Route): HandlerResult {
   const outcome = client.topicError ?? createTopic(client.context.hub, client.session.principal, route);
   client.topicError = undefined;
-  if ('reasonCode' in outcome) return reject(client, route, outcome);
+  if ('reasonCode' in outcome) return reject(client, publish, route, outcome);
   return outcome.then((failure) => {
     client.topicError = failure;
   });
 }
 
-function prepareRecord(client: ConnectedClient, route: Route, partition: Partition, bytes: Buffer): void {
-  const withProperties = bounds.propertiesEnd > bounds.propertiesStart;
+function prepareRecord(client: ConnectedClient, publish: Publish, route: Route, partition: Partition): void {
+  const { bytes, properties, record, chosenMs, receivedAtMs } = publish;
+  const withProperties = publish.propertiesEnd > publish.propertiesStart;
   record.key = route.recordKey;
   record.timestampMs = chosenMs ?? receivedAtMs;
   record.clientPauseMs = client.pauseMs;
   record.payload = bytes;
-  record.payloadStart = bounds.payloadStart;
-  record.payloadEnd = bounds.payloadEnd;
-  record.attributesAreMutable = bounds.qos === 2;
+  record.payloadStart = publish.payloadStart;
+  record.payloadEnd = publish.payloadEnd;
+  record.attributesAreMutable = publish.qos === 2;
   record.properties = withProperties ? properties : undefined;
   record.propertyBytes = bytes;
   record.attributes =
     withProperties && (properties.hasStandardProperties || chosenMs !== undefined)
-      ? publishAttributes(client, route, { bytes, values: properties })
-      : cachedAttributes(client, route);
+      ? publishAttributes(client, publish, route, { bytes, values: properties })
+      : cachedAttributes(client, publish, route);
   record.offset = -1;
   orderNextPublish(client, partition);
 }
 
 function publishAttributes(
   { session }: ConnectedClient,
+  publish: Publish,
   route: Route,
   messageProperties?: Parameters<typeof encodeAttributes>[1],
 ): Uint8Array {
-  const { qos, retain, packetId } = bounds;
+  const { qos, retain, packetId, schemaId, chosenMs, receivedAtMs } = publish;
   const sessionNumber = session.durable?.received.nextNumber;
   const { clientIdBytes: clientId, owner } = session;
-  const publish = {
+  const fields = {
     topic: route.key,
     clientId,
     qos,
@@ -452,26 +416,28 @@ function publishAttributes(
     schemaId,
     receivedAtMs: chosenMs === undefined ? undefined : receivedAtMs,
   };
-  return encodeAttributes(publish, messageProperties);
+  return encodeAttributes(fields, messageProperties);
 }
 
 /** Attributes of a publish without properties. They are cached, since only the packet ID varies. */
-function cachedAttributes(client: ConnectedClient, route: Route): Uint8Array {
+function cachedAttributes(client: ConnectedClient, publish: Publish, route: Route): Uint8Array {
+  const { schemaId } = publish;
   const { durable } = client.session;
-  const hasOtherNumber = bounds.qos === 2 && durable?.received.nextNumber !== durable?.sessionNumber;
+  const hasOtherNumber = publish.qos === 2 && durable?.received.nextNumber !== durable?.sessionNumber;
   const isLong =
     route.key.length > CACHED_TOPIC_BYTES_MAX ||
     client.session.clientIdBytes.length > CACHED_CLIENT_ID_BYTES_MAX;
   // A connection's first publish is often its only one to that topic, such as a status.
-  if (hasOtherNumber || isLong || client.session.published === 0) return publishAttributes(client, route);
+  if (hasOtherNumber || isLong || client.session.published === 0)
+    return publishAttributes(client, publish, route);
   // Slots 0 to 2 are the QoS levels without RETAIN, and 3 to 5 those with it.
-  const variant = bounds.qos + (bounds.retain ? 3 : 0);
+  const variant = publish.qos + (publish.retain ? 3 : 0);
   if (route !== client.lastRoute) switchRoute(client, route);
   const variants = client.lastAttributes!; // set with `lastRoute`
   if (variants[SCHEMA_SLOT] !== schemaId) variants.fill(undefined)[SCHEMA_SLOT] = schemaId;
-  const cached = variants[variant] ?? attributeSlabs.copy(publishAttributes(client, route));
+  const cached = variants[variant] ?? attributeSlabs.copy(publishAttributes(client, publish, route));
   variants[variant] = cached;
-  if (bounds.qos === 2) patchPacketId(cached, bounds.packetId);
+  if (publish.qos === 2) patchPacketId(cached, publish.packetId);
   return cached;
 }
 

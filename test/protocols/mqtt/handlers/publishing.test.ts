@@ -1,5 +1,6 @@
 // PUBLISH over real sockets: record mapping, acknowledgement order, QoS 2, backpressure and wills.
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
+import { publishHandler } from '../../../../protocols/mqtt/handlers/publish.ts';
 import type { RecordCursor, RecordRange } from '../../../../protocols/port/index.ts';
 import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { publishPacket } from '../../../helpers/mqtt-operations.ts';
@@ -545,4 +546,51 @@ it('a payload marked as UTF-8 is forwarded without validation', async () => {
   const packets = [await device.next(), await device.next()];
   expect(packets.find(({ cmd }) => cmd === 'puback')).toMatchObject({ reasonCode: 0 });
   expect(packets.find(({ cmd }) => cmd === 'publish')).toMatchObject({ payload, properties });
+});
+
+describe("a publish that another connection's publish interrupts", () => {
+  /** `interrupt` handles a packet of `other` synchronously, as a connection does when it resumes reading. */
+  async function start() {
+    const authorizePublish = vi.fn<() => number | undefined>();
+    const { client, hub } = await serve({ deniedAction: 'drop' }, 1000, {}, { authorizePublish });
+    const connect = async (version: 4 | 5, clientId: string) => {
+      const device = await client(version, { clientId });
+      const handle = vi.spyOn(publishHandler, 'handle');
+      device.send(publishPacket(clientId));
+      await device.expect('puback');
+      const [connection] = handle.mock.lastCall!;
+      handle.mockRestore();
+      return { device, connection };
+    };
+    const { device: other, connection } = await connect(5, 'inner');
+    const properties = { userProperties: { b: '2' } };
+    const packet = other.encode(
+      publishPacket('inner/b', { qos: 2, messageId: 9, payload: 'second', properties }),
+    );
+    const interrupt = () => void publishHandler.handle(connection, packet[0]!, packet, 2, packet.length);
+    return { hub, authorizePublish, connect, other, interrupt };
+  }
+
+  it('keeps its payload, properties, QoS and packet ID', async () => {
+    const { hub, authorizePublish, connect, other, interrupt } = await start();
+    const { device } = await connect(5, 'outer');
+    authorizePublish.mockImplementationOnce(interrupt);
+    const properties = { userProperties: { unit: 'bar' } };
+    device.send(publishPacket('outer/a', { messageId: 7, payload: 'first', properties }));
+    expect(await device.expect('puback')).toMatchObject({ messageId: 7 });
+    expect(await other.expect('pubrec')).toMatchObject({ messageId: 9 });
+    expect(recordsOf(hub, 'outer')[1]).toMatchObject({ value: 'first', headers: [['unit', 'bar']] });
+    expect(recordsOf(hub, 'inner')[1]).toMatchObject({ value: 'second', headers: [['b', '2']] });
+  });
+
+  it('is acknowledged with its own packet ID after it was dropped', async () => {
+    const { hub, authorizePublish, connect, other, interrupt } = await start();
+    const { device, connection } = await connect(4, 'outer');
+    authorizePublish.mockReturnValueOnce(0x87);
+    vi.spyOn(connection.context.unstored, 'remove').mockImplementationOnce(interrupt);
+    device.send(publishPacket('outer/a', { messageId: 7 }));
+    expect(await device.expect('puback')).toMatchObject({ messageId: 7 });
+    expect(await other.expect('pubrec')).toMatchObject({ messageId: 9 });
+    expect(recordsOf(hub, 'outer')).toHaveLength(1);
+  });
 });
