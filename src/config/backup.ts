@@ -42,7 +42,7 @@ export const backupSchema = z
       }),
     check_per_day: size(0, Number.MAX_SAFE_INTEGER).optional().meta({
       description:
-        'Daily download with which the hub [checks its target](../reference/backup-reference.md#damage-in-the-target); `"0B"` disables that. Unset: 1 GiB, and from S3 at most 256 KiB plus a quarter of the uploads.',
+        'Daily download with which the hub [checks its target](../operations/backup.md#damage-in-the-target); `"0B"` disables that. Unset: 1 GiB, and from S3 at most 256 KiB plus a quarter of the uploads.',
     }),
     key_file: z.string().min(1).optional().meta({
       form: 'path',

@@ -7,7 +7,7 @@ export const CONFIG_SECTIONS: Readonly<Record<string, string>> = {
   '[[listener]]':
     'One table for each port. See [Listeners](#listeners), and [Security](../operations/security.md) for TLS and logins.',
   '[storage]':
-    'When data is [flushed](../operations/durability.md) and [compressed](../operations/compression.md), and how much disk space stays free.',
+    'When data is [flushed](../operations/durability.md) and [compressed](../operations/disk-space.md#compression), and how much disk space stays free.',
   '[[volume]]': 'One table for each additional disk of the [volume pool](../operations/volumes.md).',
   '[topics]': 'How new topics are created.',
   '[topics.config]': "The default topic configs, under Kafka's names. See [Topics](#topics).",

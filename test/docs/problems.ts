@@ -5,10 +5,10 @@ const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
   'backup-at-risk':
-    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../reference/backup-reference.md#generations)',
+    'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
   'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',
   'backup-incomplete':
-    'The newest restore point [lacks an unavailable partition](../reference/backup-reference.md#incomplete-points)',
+    'The newest restore point [lacks an unavailable partition](../operations/backup.md#incomplete-points)',
   'trial-hub':
     'The hub was restored as a [trial](../operations/restore.md#trial-restores), and runs no bridge, sink or backup',
   'backup-overdue': 'The newest restore point is more than three intervals plus five minutes behind the hub',

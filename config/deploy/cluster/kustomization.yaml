@@ -1,4 +1,4 @@
-# Three nodes and three etcd members on Kubernetes 1.31 or later. See docs/operations/kubernetes.md.
+# Three nodes and three etcd members on Kubernetes 1.31 or later. See docs/operations/deployment.md#cluster-on-kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: polylog

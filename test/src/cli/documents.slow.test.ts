@@ -83,12 +83,9 @@ const HELP_ONLY_PAGES = [
   'docs/operations/access-control.md',
   'docs/operations/backup.md',
   'docs/guides/bridges.md',
-  'docs/operations/compression.md',
   'docs/operations/deployment.md',
-  'docs/operations/kubernetes.md',
   'docs/operations/repair.md',
   'docs/operations/restore.md',
-  'docs/reference/backup-reference.md',
   'docs/guides/schemas.md',
   'docs/guides/sinks.md',
 ];
