@@ -31,6 +31,8 @@ const ACCEPTED_SUSPECTS_MIN = 4;
 interface History {
   readonly topic: string;
   readonly payloadBytes: number;
+  /** Increases along the queue. Infinity until the local session has delivered the message on this connection. */
+  readonly sequence: number;
   /** It or a later message has been sent, so it may have been overtaken. */
   wasSent: boolean;
   /** It was sent on an earlier connection. */
@@ -75,6 +77,9 @@ export class SendQueue {
   readonly #inFlight = new Map<Entry, 'pipelined' | 'alone' | 'probe' | 'held' | 'recheck'>();
   /** Entries of earlier connections that have not been delivered again yet, by local packet identifier. */
   readonly #histories = new Map<number, History>();
+  /** The accepted entries and histories by topic, so that a resend need not search the queue. */
+  readonly #accepted = new Map<string, Set<History>>();
+  #nextSequence = 0;
   #bytes = 0;
   #qos0Count = 0;
   #erraticMessagesLeft = 0;
@@ -119,7 +124,8 @@ export class SendQueue {
 
   /** Whether messages of earlier connections are still in the queue. */
   get hasInterrupted(): boolean {
-    return this.#all().some(({ wasInterrupted }) => wasInterrupted);
+    const isInterrupted = ({ wasInterrupted }: History) => wasInterrupted;
+    return this.#entries.some(isInterrupted) || [...this.#histories.values()].some(isInterrupted);
   }
 
   get oldestInFlight(): Entry | undefined {
@@ -139,7 +145,13 @@ export class SendQueue {
     if (isDuplicate) this.#histories.delete(packetId);
     else if (source.qos > 0 && this.#histories.size > 0) this.#histories.clear();
     const isSame = isDuplicate && known?.topic === topic && known.payloadBytes === payload.length;
-    const entry = { ...(isSame ? known : newHistory(source)), source, message };
+    const entry = {
+      ...(isSame ? known : newHistory(source)),
+      source,
+      message,
+      sequence: this.#nextSequence++,
+    };
+    if (entry.isAccepted) this.#indexAccepted(entry);
     this.#entries.push(entry);
     if (entry.denial !== undefined) this.#denied.add(entry);
     this.#bytes += payload.length;
@@ -155,6 +167,7 @@ export class SendQueue {
     if (index === 0) this.#entries.shift();
     else this.#entries.splice(index, 1);
     this.#sendIndex = Math.max(0, this.#sendIndex - 1);
+    this.#unindexAccepted(entry);
     this.#bytes -= entry.payloadBytes;
     if (entry.source.qos === 0) this.#qos0Count--;
     return entry;
@@ -202,6 +215,7 @@ export class SendQueue {
     if (entry.failures + entry.probeFailures > 0) this.#erraticMessagesLeft = ERRATIC_MESSAGE_COUNT;
     else if (this.#erraticMessagesLeft > 0) this.#erraticMessagesLeft--;
     entry.isAccepted = true;
+    this.#indexAccepted(entry);
     if (role === 'probe') this.oldest!.step = 'confirm';
     if (role !== 'pipelined') this.#restoreOrder(entry);
     if (role === 'alone') this.#clearSuspects();
@@ -283,8 +297,11 @@ export class SendQueue {
       history.wasInterrupted = history.wasSent;
       // An accepted probe says nothing about the next connection.
       if (history.step === 'confirm') history.step = 'send';
-      if (source.qos > 0) this.#histories.set(source.packetId, history);
+      if (source.qos > 0)
+        this.#histories.set(source.packetId, { ...history, sequence: Number.POSITIVE_INFINITY });
     }
+    this.#accepted.clear();
+    for (const history of this.#histories.values()) if (history.isAccepted) this.#indexAccepted(history);
     this.#entries = [];
     this.#inFlight.clear();
     this.#denied.clear();
@@ -341,9 +358,21 @@ export class SendQueue {
 
   /** Later messages of the topic that have overtaken this one are sent again, so that the newest arrives last. */
   #restoreOrder(entry: Entry): void {
-    for (const later of [...this.#after(entry), ...this.#histories.values()])
-      if (later.topic === entry.topic) later.isAccepted = false;
-    this.#sendIndex = 0;
+    for (const accepted of this.#accepted.get(entry.topic) ?? []) {
+      if (accepted.sequence <= entry.sequence) continue;
+      accepted.isAccepted = false;
+      this.#unindexAccepted(accepted);
+      this.#sendIndex = 0;
+    }
+  }
+
+  #indexAccepted(history: History): void {
+    this.#accepted.set(history.topic, (this.#accepted.get(history.topic) ?? new Set()).add(history));
+  }
+
+  #unindexAccepted(history: History): void {
+    const ofTopic = this.#accepted.get(history.topic);
+    if (ofTopic?.delete(history) && ofTopic.size === 0) this.#accepted.delete(history.topic);
   }
 }
 
@@ -351,7 +380,7 @@ function isOpen({ isAccepted, isSkipped, denial }: History): boolean {
   return !isAccepted && !isSkipped && denial === undefined;
 }
 
-function newHistory({ topic, payload }: Message): History {
+function newHistory({ topic, payload }: Message): Omit<History, 'sequence'> {
   return {
     topic,
     payloadBytes: payload.length,

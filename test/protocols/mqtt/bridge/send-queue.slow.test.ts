@@ -152,3 +152,29 @@ it('halves the rate on pushback, holds it, and then recovers', () => {
   for (let second = 5; second < 20; second++) pacer.onAccepted(second * 1000);
   expect(pacer.throttledRate).toBeUndefined();
 });
+
+it('resends a window in linear time', () => {
+  const count = 1000;
+  const queue = new SendQueue();
+  let visitCount = 0;
+  for (const isDuplicate of [false, true]) {
+    queue.suspend();
+    for (let packetId = 1; packetId <= count; packetId++) {
+      const message: Message = {
+        topic: 'a',
+        payload: Buffer.of(1),
+        qos: 1,
+        retain: false,
+        packetId,
+        properties: [],
+      };
+      queue.add(message, message, isDuplicate);
+    }
+    for (let entry = queue.next(count); entry; entry = queue.next(count)) {
+      if (isDuplicate) Object.defineProperty(entry, 'isSkipped', { get: () => ++visitCount < 0 });
+      queue.onSent(entry);
+    }
+  }
+  expect(queue.unacknowledged()).toHaveLength(count);
+  expect(visitCount).toBeLessThan(5 * count);
+});
