@@ -145,7 +145,7 @@ export class HubMapping implements Mapping {
 
   /**
    * Adds a record that is about to be written to the index of redirects. If this returns a promise, which never rejects, the
-   * writer's acknowledgement must wait for it.
+   * append must wait for it.
    */
   indexRecord(
     topic: TopicView,

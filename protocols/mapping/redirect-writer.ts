@@ -1,4 +1,6 @@
 // Stores the entries of the redirect index in batches, one at a time, so that producers cannot flood the metadata store.
+// While that store is unavailable, a local file keeps the entries through a crash.
+import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import { withDeadline } from '../../storage/base/timeout.ts';
 import type { Hub, Timer } from '../port/index.ts';
 
@@ -7,6 +9,13 @@ const BATCH_KEYS_MAX = 100;
 /** Writes must continue while etcd is unreachable, so a producer waits for an entry only this long. */
 const WAIT_MS_MAX = 2000;
 const RETRY_MS = 1000;
+/** Has one key per line. */
+const FILE_NAME = 'redirects';
+
+export interface LocalFiles {
+  read(name: string): Promise<Buffer | undefined>;
+  write(name: string, pieces: readonly Buffer[], durability: 'durable'): Promise<void>;
+}
 
 export interface RedirectStore {
   transact(transaction: {
@@ -26,9 +35,12 @@ export class RedirectWriter {
   readonly #store: RedirectStore;
   /** By key, until the change is stored. */
   readonly #pending = new Map<string, Change>();
+  readonly #saves = new CoalescedWork(() => this.#save());
+  #files: LocalFiles | undefined;
+  #savedText = '';
   #retry: Timer | undefined;
   #isWriting = false;
-  /** True from a failure or timeout until the next success. Producers do not wait during that time. */
+  /** True from a failure or timeout until the next success. Producers wait only for the local file during that time. */
   #isFailing = false;
   #isClosed = false;
 
@@ -37,11 +49,43 @@ export class RedirectWriter {
     this.#store = store;
   }
 
-  /** Resolves when the key is stored, or the store is found to be unavailable. Never rejects. */
+  /** Returns the keys in the local file, and starts to store them. */
+  async recover(files: LocalFiles): Promise<string[]> {
+    this.#files = files;
+    const bytes = await files.read(FILE_NAME).catch((error: unknown) => this.#onFileError(error));
+    this.#savedText = bytes?.toString() ?? '';
+    const keys = this.#savedText.split('\n').filter((key) => key !== '');
+    for (const key of keys) this.putInBackground(key, key.split('/').at(-2)!);
+    return keys;
+  }
+
+  /** Resolves when the key is in the store or the local file, or both have failed. Never rejects. */
   async put(key: string, topic: string): Promise<void> {
+    const { clock } = this.#host;
     const stored = new Promise<void>((endWait) => this.#enqueue(key, { isDeletion: false, topic, endWait }));
-    if (this.#isFailing || this.#isClosed) return;
-    if ((await withDeadline(this.#host.clock, WAIT_MS_MAX, stored)) === 'deadline') this.#fail(topic);
+    if (this.#isClosed) return;
+    if (!this.#isFailing && (await withDeadline(clock, WAIT_MS_MAX, stored)) === 'deadline')
+      this.#fail(topic);
+    if (this.#pending.has(key)) await this.#saves.run();
+  }
+
+  /** Never rejects. */
+  async #save(): Promise<void> {
+    // Marks have no colon. One that is lost only causes another search.
+    const text = [...this.#pending]
+      .flatMap(([key, { isDeletion }]) => (isDeletion || !key.includes(':') ? [] : key))
+      .join('\n');
+    if (this.#isClosed || text === this.#savedText) return;
+    try {
+      await this.#files?.write(FILE_NAME, [Buffer.from(text)], 'durable');
+      this.#savedText = text;
+    } catch (error) {
+      this.#onFileError(error);
+    }
+  }
+
+  #onFileError(error: unknown): undefined {
+    this.#host.log.warn('mapping-redirect-not-stored', { file: FILE_NAME, reason: String(error) });
   }
 
   /** Stores a key that no producer waits for, so a slow start does not count as a failure. */
@@ -87,6 +131,7 @@ export class RedirectWriter {
       }
     }
     this.#isWriting = false;
+    void this.#saves.run();
   }
 
   #fail(topic: string): void {

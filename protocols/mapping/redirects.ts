@@ -2,7 +2,7 @@
 // the first level of such an MQTT topic, so that a reader of a filter need not search every Kafka topic.
 import type { Hub, Partition, RecordCursor, TopicView } from '../port/index.ts';
 import type { Pattern } from './pattern.ts';
-import { type RedirectStore, RedirectWriter } from './redirect-writer.ts';
+import { type LocalFiles, type RedirectStore, RedirectWriter } from './redirect-writer.ts';
 import { RoutingHeaders } from './routing-headers.ts';
 
 /** Followed by `<topic ID>/` and an entry. An entry is only ever added or deleted, so nodes cannot conflict. */
@@ -90,6 +90,11 @@ export class Redirects {
     if (hasAdded) this.#onAdded();
   }
 
+  /** Adds the entries that the store lacked when this node last stopped. Call before any write. @internal */
+  async recover(files: LocalFiles): Promise<void> {
+    this.load((await this.#writer.recover(files)).map((key) => ({ key, value: true })));
+  }
+
   /** Adds another node's entry. It is stored from here too, because that node may have lost etcd. @internal */
   adopt(topicId: string, entry: string): void {
     if (this.#addInBackground(topicId, entry)) this.#onAdded();
@@ -108,7 +113,8 @@ export class Redirects {
     });
     entries.set(entry, stored);
     this.version++;
-    this.#onAdded();
+    // The caller can be inside an append, and a listener may append too.
+    queueMicrotask(this.#onAdded);
     return stored;
   }
 
@@ -127,7 +133,7 @@ export class Redirects {
       start.storing = this.#writer.put(startKeyOf(topicId, partition, offset), topic).then(() => {
         start.storing = undefined;
       });
-      this.#onAdded();
+      queueMicrotask(this.#onAdded);
     }
     const added = this.add(topicId, kind, mqttTopic);
     return start.storing?.then(() => added) ?? added;

@@ -331,6 +331,7 @@ class ClusterNode {
     // A replica that may have lost data must leave the ISR and ELR before registration makes it electable.
     await mirror.recovered();
     await store.resumeClock();
+    await this.hub.mapping.redirects.recover(this.hub.cacheFiles);
     this.hub.logDirs.start(this.replicas.startPlacements());
   }
 

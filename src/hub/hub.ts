@@ -164,6 +164,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     topicsFromCluster: (await metaStore.get(FROM_CLUSTER_KEY))?.value as string[] | undefined,
   });
   hub.mapping.redirects.load(await metaStore.list(REDIRECTS_PREFIX));
+  await hub.mapping.redirects.recover(hub.cacheFiles);
   hub.logDirs.start(localPlacements(store, backend));
   return hub;
 }

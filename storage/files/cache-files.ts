@@ -1,4 +1,4 @@
-// Files in the data directory whose content can be derived from the logs again. They are not synced and not backed up.
+// Files in the data directory whose content can be derived from the logs again. They are not backed up.
 // Each ends with the CRC-32C of its content, big-endian.
 import { join } from 'node:path';
 import { crc32c } from '../base/crc32c.ts';
@@ -27,9 +27,13 @@ export class CacheFiles {
   }
 
   /** Replaces the file with the concatenated pieces. Writes run in call order. */
-  write(name: string, pieces: readonly Buffer[]): Promise<void> {
+  write(
+    name: string,
+    pieces: readonly Buffer[],
+    durability: 'unsynced' | 'durable' = 'unsynced',
+  ): Promise<void> {
     const bytes = Buffer.concat([...pieces, checksumOf(pieces)]);
-    const write = () => writeWholeFile(this.#fileSystem, this.#pathOf(name), bytes, 'unsynced');
+    const write = () => writeWholeFile(this.#fileSystem, this.#pathOf(name), bytes, durability);
     const writing = Promise.resolve(this.#writing).then(write, write);
     this.#writing = writing;
     return writing;

@@ -133,6 +133,17 @@ interface CheckedItem {
   readonly batch: RecordBatch;
   /** Set once the values have been validated. */
   schemaCheck: SchemaCheck | undefined;
+  hasAwaitedRedirects: boolean;
+}
+
+/** Abandons an append, because a record must not reach the log before its entry in the index of redirects is stored. */
+class PendingRedirects extends Error {
+  readonly stored: Promise<unknown>;
+
+  constructor(stored: Promise<unknown>) {
+    super('The batch has a redirect that is not stored yet');
+    this.stored = stored;
+  }
 }
 
 /** The steps that differ between an ordinary topic and the delay topic. */
@@ -281,7 +292,7 @@ async function appendVerified(checkedItem: CheckedItem, recordBytes: Buffer): Pr
   if (partition.reservation !== undefined) await partition.reservation;
   const code = verifiedCode(verified);
   // Append synchronously after the check, so that no marker can come in between.
-  if (code === ERROR_CODES.NONE) append(checkedItem, recordBytes);
+  if (code === ERROR_CODES.NONE) await appendAfterRedirects(checkedItem, recordBytes);
   else item.result = transactionFailure(state, item, code);
 }
 
@@ -356,6 +367,7 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
       partition,
       batch,
       schemaCheck: undefined,
+      hasAwaitedRedirects: false,
     };
     const pending =
       batch.compression === COMPRESSION.none
@@ -404,8 +416,18 @@ function verifyAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise
   const { reservation } = checkedItem.partition;
   if (reservation !== undefined) return reservation.then(() => verifyAndAppend(checkedItem, recordBytes));
   if (!needsNoVerification(checkedItem)) return appendVerified(checkedItem, recordBytes);
-  append(checkedItem, recordBytes);
-  return undefined;
+  return appendAfterRedirects(checkedItem, recordBytes);
+}
+
+function appendAfterRedirects(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
+  try {
+    append(checkedItem, recordBytes);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof PendingRedirects)) throw error;
+    checkedItem.hasAwaitedRedirects = true;
+    return error.stored.then(() => verifyAndAppend(checkedItem, recordBytes));
+  }
 }
 
 /** Holds work memory from before the decompression until the append is acknowledged. */
@@ -551,7 +573,7 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
 }
 
 function appendOrdinary(
-  { state, rules, partition, batch, schemaCheck }: CheckedItem,
+  { state, rules, partition, batch, schemaCheck, hasAwaitedRedirects }: CheckedItem,
   recordBytes: Buffer,
   options: BatchOptions,
   timestamps: TimestampRules,
@@ -565,21 +587,29 @@ function appendOrdinary(
     confinedIndexes: verdict?.confinedIndexes,
     schemaIds: schemaCheck?.schemaIds,
   };
-  // A duplicate is not written, but is indexed: a crash can have separated the original from its entry.
-  let mayHaveHeaders = true;
+  const { hub } = state.call.kafka;
+  const at = { partition, offset: partition.highWatermark };
+  let mayHaveHeaders = false;
   const appended = partition.append(options, (writer) => {
     writeRecords(writer, batch, recordBytes, writeOptions);
-    schemaCheck?.enforce();
     mayHaveHeaders = writer.isMarked;
+    if (schemaCheck?.hasPassed !== false) {
+      const stored = indexRedirects(
+        hub,
+        rules.topic,
+        at,
+        batch,
+        recordBytes,
+        mayHaveHeaders,
+        hasAwaitedRedirects,
+      );
+      if (stored !== undefined) throw new PendingRedirects(stored);
+    }
+    schemaCheck?.enforce();
   });
-  if (appended.refused !== undefined) return appended;
-  if (mayHaveHeaders && appended.duplicate !== true)
-    checkBatchHeaders(state.call.kafka.hub, state.call, partition.topic, batch, recordBytes);
-  const at = { partition, offset: Math.max(0, Math.min(appended.baseOffset, partition.highWatermark)) };
-  const indexed = indexRedirects(state.call.kafka.hub, rules.topic, at, batch, recordBytes, mayHaveHeaders);
-  return indexed === undefined
-    ? appended
-    : { ...appended, acknowledged: indexed.then(() => appended.acknowledged) };
+  if (mayHaveHeaders && appended.refused === undefined && appended.duplicate !== true)
+    checkBatchHeaders(hub, state.call, partition.topic, batch, recordBytes);
+  return appended;
 }
 
 /** The checks run inside the append, so that the retry of a stored batch cannot be refused. */

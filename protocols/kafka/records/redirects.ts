@@ -30,8 +30,9 @@ export function mayRedirect(hub: Hub, topic: TopicView, section: Buffer): boolea
 }
 
 /**
- * Adds a batch to the index of redirects, and returns what its acknowledgement must wait for. Throws RecordsError.
+ * Adds a batch to the index of redirects, and returns what its append must wait for. Throws RecordsError.
  * @param section the result of `decompressBatch`
+ * @param isRepeated an earlier call has counted the batch's unmatched keys
  */
 export function indexRedirects(
   hub: Hub,
@@ -40,10 +41,11 @@ export function indexRedirects(
   batch: RecordBatch,
   section: Buffer,
   mayHaveHeaders: boolean,
+  isRepeated: boolean,
 ): Promise<unknown> | undefined {
   const mapping = mappingOf(hub);
   const byKey = mapping.indexKeys(topic, at, section);
-  const checksKeys = mapping.unmatchedKeys.watches(topic);
+  const checksKeys = !isRepeated && mapping.unmatchedKeys.watches(topic);
   if (!checksKeys && !(mayHaveHeaders && mayHaveTopicHeader(section))) return byKey;
   const writes = new Set([byKey]);
   for (const reader = resetRecordReader(batch, section); reader.next(); ) {

@@ -138,6 +138,10 @@ export class SchemaCheck {
     return hub.access.allows(principal, 'write', 'topic', topic.name) ? topic : undefined;
   }
 
+  get hasPassed(): boolean {
+    return this.#unchecked === undefined && this.#invalid.size === 0;
+  }
+
   /** Call inside the append, which does not happen for a retry. Throws RecordsError unless every value is valid. */
   enforce(): void {
     const { validation } = this.#producer.hub;

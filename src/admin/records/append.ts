@@ -131,13 +131,31 @@ export async function appendRecords(hub: Hub, accepted: AcceptedRecords): Promis
   for (const input of inputs) checkHeaders(hub, { principal }, rules.topic.name, input);
   const outcomes = new Array<RecordOutcome>(inputs.length);
   const acknowledgements: Promise<void>[] = [];
-  const indexed = new Set<Promise<void> | undefined>();
-  for (const [partition, records] of accepted.byPartition) {
-    for (const { input } of records) indexed.add(mappingOf(hub).indexRecord(rules.topic, partition, input));
-    acknowledgements.push(...new PartitionAppender(hub, partition, accepted, outcomes).append(records));
+  const indexed = indexRedirects(hub, accepted);
+  if (indexed !== undefined) {
+    await indexed;
+    if (redirectWaits.get(principal) === indexed) redirectWaits.delete(principal);
   }
-  await Promise.all([...acknowledgements, ...indexed]);
+  for (const [partition, records] of accepted.byPartition)
+    acknowledgements.push(...new PartitionAppender(hub, partition, accepted, outcomes).append(records));
+  await Promise.all(acknowledgements);
   return outcomes;
+}
+
+/** The latest wait of each caller. Its later appends follow it, so that they keep their order. */
+const redirectWaits = new WeakMap<Principal, Promise<unknown>>();
+
+/** Returns what the append must wait for, so that no crash separates a record from its redirect. */
+function indexRedirects(
+  hub: Hub,
+  { rules, principal, byPartition }: AcceptedRecords,
+): Promise<unknown> | undefined {
+  const waits = new Set([redirectWaits.get(principal)]);
+  for (const [partition, records] of byPartition)
+    for (const { input } of records) waits.add(mappingOf(hub).indexRecord(rules.topic, partition, input));
+  waits.delete(undefined);
+  if (waits.size > 0) redirectWaits.set(principal, Promise.all(waits));
+  return redirectWaits.get(principal);
 }
 
 type FieldPath = (name: string) => string;

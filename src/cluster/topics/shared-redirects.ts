@@ -1,5 +1,5 @@
 // Keeps a node's index of redirects current. A watch on etcd can lag behind the records, so a writer also announces each new
-// entry to the live nodes before it acknowledges the record.
+// entry to the live nodes before it appends the record.
 import { levelAllows } from '../../../protocols/cluster/feature-level.ts';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
