@@ -172,6 +172,8 @@ export interface MqttDeviceAdmin {
   read(clientId: string): Promise<DeviceDetail | undefined>;
   /** The recent denials of a client ID on the nodes that answer. @internal */
   denials(clientId: string): Promise<Denial[]>;
+  /** The client IDs of this node's offline sessions that retention has overtaken. @internal */
+  overtaken(): Promise<string[]>;
   /** Why some of this node's client events cannot be written now. */
   eventProblem(): string | undefined;
   /** @internal */

@@ -63,7 +63,7 @@ const CONDITIONS: Record<string, string> = {
   'messages-dropped':
     'MQTT messages were dropped in the last minute, other than expired or cancelled ones and QoS 0 messages for offline clients',
   'sessions-overtaken':
-    'In the last minute, an MQTT session reached deleted records that may have held its messages',
+    'Deleted records may have held messages for an offline MQTT session, or for one that reached them in the last minute',
   'node-down': 'A cluster node is down',
   'not-ready': 'A readiness check fails',
   'partitions-offline': 'Partitions have no leader',

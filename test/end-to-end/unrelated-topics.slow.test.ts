@@ -6,6 +6,7 @@ import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { RedirectWriter } from '../../protocols/mapping/redirect-writer.ts';
 import { Scopes } from '../../protocols/mapping/scopes.ts';
 import { RetainedTailer } from '../../protocols/mqtt/retained/tailer.ts';
+import { openMetaStore } from '../../storage/index.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type Connected, connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub } from '../helpers/secure-hub.ts';
@@ -87,6 +88,7 @@ const pump = () =>
     ...(isSecured && { username: 'pump', password: Buffer.from(PASSWORD) }),
   });
 const session = () => site().api('mqtt/sessions/pump');
+const problems = async () => JSON.stringify(await site().api('problems'));
 const logOf = (topic: string) => node.hub.topics.partition(topic, 0)!;
 const overtakings = () => node.logged.filter((line) => line.includes('-overtaken'));
 const removeIndex = () =>
@@ -133,6 +135,7 @@ it('does not count the deleted records of another topic', async () => {
   await append('commands', ['commands/pump/set']);
   await restart(OPEN, removeIndex);
   expect(await session()).toMatchObject({ lostToRetention: 0, hasUnknownLoss: false });
+  expect(await problems()).not.toContain('sessions-overtaken');
   expect(await skippedOf(await pump())).toBeUndefined();
   expect(overtakings()).toEqual([]);
 });
@@ -145,7 +148,9 @@ it("counts its own deleted commands among the fleet's, across a restart", async 
   await append('commands', ['commands/pump/set']);
   await restart();
   expect(await session()).toMatchObject({ lostToRetention: 1, hasUnknownLoss: false });
+  await expect.poll(problems, PATIENT).toMatch(/sessions-overtaken.*retention: 1, such as .*pump/);
   expect(await skippedOf(await pump())).toBe('1');
+  expect(await problems()).not.toContain('sessions-overtaken');
 });
 
 it('says "unknown", warns and remembers it if nothing describes the deleted commands', async () => {
@@ -156,6 +161,7 @@ it('says "unknown", warns and remembers it if nothing describes the deleted comm
   await append('commands', ['commands/pump/set']);
   await restart(OPEN, removeIndex);
   expect(await session()).toMatchObject({ lostToRetention: 0, hasUnknownLoss: true });
+  await expect.poll(problems, PATIENT).toContain('sessions-overtaken');
   const client = await pump();
   expect(await skippedOf(client)).toBe('unknown');
   expect(overtakings()).toEqual([expect.stringMatching(/commands.*unknown/)]);
@@ -179,6 +185,54 @@ it('finds the first redirected record of a topic, and none from before its subsc
   const client = await pump();
   for (const payload of ['redirected', 'new topic', 'new rule'])
     expect(await acknowledge(client)).toBe(payload);
+});
+
+describe.each(['Kafka', 'HTTP'])('the first redirect of a %s producer', (protocol) => {
+  const send = () =>
+    protocol === 'Kafka'
+      ? produceTo(
+          node.port('kafka'),
+          { topic: 'orders', headers: { 'mqtt.topic': 'commands/pump/set' } },
+          'open',
+        )
+      : fetch(`http://127.0.0.1:${node.port('http')}/api/v1/topics/orders/records`, {
+          method: 'POST',
+          headers: { 'content-type': 'application/json' },
+          body: JSON.stringify({ value: 'open', headers: { 'mqtt.topic': 'commands/pump/set' } }),
+        });
+
+  it('is stored before its record reaches the log', async () => {
+    await start();
+    const { put } = RedirectWriter.prototype;
+    const logEnds = new Set<number>();
+    vi.spyOn(RedirectWriter.prototype, 'put').mockImplementation(async function (
+      this: RedirectWriter,
+      ...entry
+    ) {
+      await put.apply(this, entry);
+      logEnds.add(logOf('orders').pendingEnd);
+    });
+    await send();
+    expect([...logEnds, logOf('orders').highWatermark]).toEqual([0, 1]);
+  });
+
+  it('is counted and replayed after a restart, although the metadata store never took it', async () => {
+    await start();
+    await sleep('commands/pump/#');
+    vi.spyOn(Scopes.prototype, 'observe').mockReturnValue(true);
+    const other = await openMetaStore(join(directory.path, 'other'));
+    await other.close();
+    const outage = vi
+      .spyOn(Object.getPrototypeOf(other), 'transact')
+      .mockResolvedValue({ outcome: 'unknown' } as never);
+    await send();
+    await restart(OPEN, () => outage.mockRestore());
+    expect(await session()).toMatchObject({ queued: 1 });
+    const client = await connect(node.port('mqtt'));
+    await subscribe(client, '$replay/earliest/commands/pump/set');
+    expect(await acknowledge(client)).toBe('open');
+    await expect.poll(async () => String(await node.hub.cacheFiles.read('redirects')), PATIENT).toBe('');
+  });
 });
 
 /** Each stores a command in `orders`, and leaves no trace of that in the metadata. */

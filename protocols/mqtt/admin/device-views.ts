@@ -6,7 +6,7 @@ import type { DeviceRecord } from '../devices/device-record.ts';
 import type { LiveDevice } from '../devices/directory.ts';
 import type { IndexEntry } from '../persistence/session-index.ts';
 import { toDeviceWill } from './live-devices.ts';
-import { type QueueSizes, READ_MAX } from './queue-sizes.ts';
+import { type QueueSizes, READ_MAX, type Refresh } from './queue-sizes.ts';
 import { storedSubscriptions } from './subscriptions.ts';
 
 /** At least one of `record` and `entry` is defined. */
@@ -44,10 +44,12 @@ export async function readDeviceView(
   sizes: QueueSizes,
   device: KnownDevice,
   live: LiveDevice | undefined,
+  refresh: Refresh,
 ): Promise<DeviceView> {
   let queue = live ?? (device.record?.isConnected ? UNKNOWN_QUEUE : EMPTY_QUEUE);
   if (live === undefined && device.entry !== undefined) {
     const stored = await sessions.peek(device.clientId).catch(() => undefined);
+    if (stored !== undefined) await refresh(stored);
     queue =
       stored === undefined ? UNKNOWN_QUEUE : await sizes.ofStored(device.clientId, stored, READ_MAX.row);
   }

@@ -16,8 +16,9 @@ import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
 import { liveDevices } from './live-devices.ts';
 import { byCodeUnits, SmallestNames } from './name-page.ts';
+import { OvertakenSessions } from './overtaken-sessions.ts';
 import { QueueRanking, type Ranked } from './queue-ranking.ts';
-import type { QueueSizes } from './queue-sizes.ts';
+import type { QueueSizes, Refresh } from './queue-sizes.ts';
 
 const DEVICES_PER_CHECK = 256;
 const READ_CONCURRENCY = 16;
@@ -26,6 +27,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   const { hub, options, sessions, devices, directory } = context;
   const { records } = devices.history;
   const ranking = new QueueRanking(context, sizes);
+  const overtaken = new OvertakenSessions(context);
 
   /** The sessions of this hub's own bridges are not devices. */
   function find(clientId: string): KnownDevice | undefined {
@@ -60,7 +62,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   }
 
   /** Returns devices with their values, including those with the highest. */
-  async function rank(selected: readonly KnownDevice[], { sort, limit }: DeviceQuery) {
+  async function rank(selected: readonly KnownDevice[], { sort, limit }: DeviceQuery, refresh: Refresh) {
     if (sort === 'name') return { ranked: [], isPartial: false };
     const live = sort === 'reconnects' ? [] : await directory.live({ top: sort });
     const liveValues = new Map(live.map((device) => [device.clientId, device[sort as 'queued' | 'dropped']]));
@@ -76,7 +78,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
     const offline = selected.flatMap(({ clientId, record, entry }) =>
       entry === undefined || record?.isConnected ? [] : [[clientId, entry] as const],
     );
-    const stored = await ranking.top(offline, limit);
+    const stored = await ranking.top(offline, limit, refresh);
     return {
       ranked: ranked.concat(stored.ranked.filter(({ value }) => value > 0)),
       isPartial: stored.isPartial,
@@ -84,10 +86,10 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   }
 
   async function list(query: DeviceQuery): Promise<DevicePage> {
-    await sizes.refreshAll();
+    const refresh = sizes.createListRefresh();
     devices.history.expire();
     const { selected, totals } = await select(query);
-    const { ranked, isPartial } = await rank(selected, query);
+    const { ranked, isPartial } = await rank(selected, query, refresh);
     ranked.sort((left, right) => right.value - left.value || byCodeUnits(left.clientId, right.clientId));
     const firstNames = new SmallestNames(query.limit);
     for (const { clientId } of selected) firstNames.add(clientId);
@@ -98,7 +100,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
     const items = await mapConcurrently(
       pageIds.flatMap((clientId) => find(clientId) ?? []),
       READ_CONCURRENCY,
-      (device) => readDeviceView(context, sizes, device, liveById.get(device.clientId)),
+      (device) => readDeviceView(context, sizes, device, liveById.get(device.clientId), refresh),
     );
     return { items, hasMore: query.sort === 'name' && selected.length > query.limit, isPartial, totals };
   }
@@ -125,6 +127,7 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
         ? { refused: 'no-session' }
         : cancelForDevice(context, clientId),
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
+    overtaken: () => overtaken.clientIds(),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),

@@ -15,7 +15,7 @@ export async function liveDevices(
   sizes: QueueSizes,
   query: LiveQuery,
 ): Promise<LiveDevice[]> {
-  await ('clientIds' in query ? sizes.refreshLive(query.clientIds) : sizes.refreshAll());
+  await sizes.refreshLive('clientIds' in query ? query.clientIds : clients.keys());
   if ('clientIds' in query)
     return query.clientIds.flatMap((id) => toLiveDevice(clients.get(id), sizes, query.withDetail) ?? []);
   const devices: LiveDevice[] = [];

@@ -4,7 +4,7 @@
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import type { Context } from '../client.ts';
 import type { IndexEntry } from '../persistence/session-index.ts';
-import type { QueueSizes } from './queue-sizes.ts';
+import type { QueueSizes, Refresh } from './queue-sizes.ts';
 
 /** A request spends this long on counts that are recent, and on those that are missing or outdated. */
 const RECENT_TIME_MAX_MS = 400;
@@ -39,6 +39,7 @@ export class QueueRanking {
   async top(
     sessions: readonly (readonly [clientId: string, entry: Readonly<IndexEntry>])[],
     limit: number,
+    refresh: Refresh,
   ): Promise<{ ranked: Ranked[]; isPartial: boolean }> {
     const { clock } = this.#context.hub;
     const startMs = clock.monotonic();
@@ -49,7 +50,9 @@ export class QueueRanking {
       .sort((left, right) => left.atMs - right.atMs || 0);
     for (let at = 0; at < all.length; at += CONCURRENT_READS) {
       if (clock.monotonic() - startMs > (isOutdated(all[at]!) ? TIME_MAX_MS : RECENT_TIME_MAX_MS)) break;
-      await Promise.all(all.slice(at, at + CONCURRENT_READS).map((measurement) => this.#update(measurement)));
+      await Promise.all(
+        all.slice(at, at + CONCURRENT_READS).map((measurement) => this.#update(measurement, refresh)),
+      );
       await nextSlice('queries');
     }
     all.sort((left, right) => right.value - left.value);
@@ -66,9 +69,10 @@ export class QueueRanking {
   }
 
   /** An unreadable session counts as empty. Its own page reports the error. */
-  async #update(measurement: Measurement): Promise<void> {
+  async #update(measurement: Measurement, refresh: Refresh): Promise<void> {
     const { clientId } = measurement;
     const stored = await this.#context.sessions.peek(clientId).catch(() => undefined);
+    if (stored !== undefined) await refresh(stored);
     measurement.value = stored === undefined ? 0 : (await this.#sizes.ofStored(clientId, stored, 0)).queued;
     measurement.atMs = this.#context.hub.clock.monotonic();
   }

@@ -1,6 +1,7 @@
 // The number of messages that a session has yet to receive or acknowledge, as the admin API reports it.
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { Scope } from '../../mapping/scopes.ts';
 import type { Partition, QueueSize } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
@@ -12,6 +13,10 @@ export const READ_MAX = { detail: 1000, row: 16 } as const;
 const REFRESH_WAIT_MS = 200;
 /** An index that is being built, or an unavailable partition, turns a count into an estimate after this long. */
 const COUNT_WAIT_MS = 1000;
+/** A list with more scopes refreshes every partition once. */
+const LIST_SCOPES_MAX = 4;
+
+export type Refresh = (stored: SessionContents) => Promise<void> | undefined;
 
 export interface MeasuredQueue extends QueueSize {
   /** The partitions with messages, apart from those in flight. */
@@ -26,25 +31,38 @@ export class QueueSizes {
   }
 
   /** In a cluster, waits briefly for the ends of the partitions that the subscriptions can reach. */
-  async refresh(subscriptions: Iterable<{ readonly filter: string }>): Promise<void> {
-    const { hub } = this.#context;
-    const { clock, cluster } = hub;
-    const refreshed = cluster.multiNode?.dataPlane.refreshScope(
-      mappingOf(hub).scopes.of(Array.from(subscriptions, ({ filter }) => filter)),
-    );
+  refresh(subscriptions: Iterable<{ readonly filter: string }>): Promise<void> {
+    const { scopes } = mappingOf(this.#context.hub);
+    return this.#refreshScope(scopes.of(Array.from(subscriptions, ({ filter }) => filter)));
+  }
+
+  async #refreshScope(scope: Scope): Promise<void> {
+    const { clock, cluster } = this.#context.hub;
+    const refreshed = cluster.multiNode?.dataPlane.refreshScope(scope);
     if (refreshed !== undefined) await withDeadline(clock, REFRESH_WAIT_MS, refreshed);
   }
 
   /** Refreshes for those of the clients that are connected to this node. */
-  async refreshLive(clientIds: readonly string[]): Promise<void> {
-    const sessions = clientIds.flatMap((id) => this.#context.clients.get(id)?.session ?? []);
-    const filters = new Set(sessions.flatMap(({ lag }) => lag?.scope?.filters ?? []));
-    if (filters.size > 0) await this.refresh(Array.from(filters, (filter) => ({ filter })));
+  async refreshLive(clientIds: Iterable<string>): Promise<void> {
+    const { hub, clients } = this.#context;
+    if (hub.cluster.multiNode === undefined) return;
+    const scopes = new Set(Array.from(clientIds, (id) => clients.get(id)?.session?.lag?.scope));
+    const filters = [...scopes].flatMap((scope) => scope?.filters ?? []);
+    if (filters.length > 0) await this.#refreshScope(mappingOf(hub).scopes.of(filters));
   }
 
-  /** For a list, which can have any session. */
-  refreshAll(): Promise<void> {
-    return this.refresh([{ filter: '#' }]);
+  /** Like {@link refresh}, but once for each scope among the sessions of one list. */
+  createListRefresh(): Refresh {
+    const { hub } = this.#context;
+    const { scopes } = mappingOf(hub);
+    const started = new Map<Scope, Promise<void>>();
+    return ({ subscriptions }) => {
+      if (hub.cluster.multiNode === undefined) return undefined;
+      const own = scopes.of(subscriptions.map(({ filter }) => filter));
+      const scope = started.has(own) || started.size < LIST_SCOPES_MAX ? own : scopes.of(['#']);
+      if (!started.has(scope)) started.set(scope, this.#refreshScope(scope));
+      return started.get(scope);
+    };
   }
 
   /** Reads neither the index nor the log. */

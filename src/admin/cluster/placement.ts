@@ -27,8 +27,6 @@ import { mergeValidation } from './merge-validation.ts';
 export interface OnOwner {
   /** Returns the owner as far as this node knows, or -1 if there is none now. */
   ownerOf(target: AdminTarget, params: unknown): number;
-  /** The handler refreshes the offsets that it needs, so that other topics do not delay it. */
-  readonly refreshesOffsets?: true;
 }
 
 /** Runs on every node. */
@@ -91,6 +89,23 @@ function list<Item>(order: PageOrder<Item>): OnAllNodes {
   };
 }
 
+const SCOPED_OPERATIONS: ReadonlySet<string> = new Set([
+  'listMqttClients',
+  'listMqttDevices',
+  'listMqttSessions',
+  'listMqttSubscriptions',
+  'getMqttClient',
+  'getMqttSession',
+  'disconnectMqttClient',
+]);
+
+/** Whether the handler itself refreshes any offsets that it needs, so that other topics do not delay it. */
+export function isScoped(operationId: string, params: unknown): boolean {
+  return operationId === 'getConsumer'
+    ? (params as Consumer).protocol !== 'kafka'
+    : SCOPED_OPERATIONS.has(operationId);
+}
+
 export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
   getOverview: { merge: mergeOverviews },
   listProblems: { merge: mergeProblems },
@@ -135,7 +150,7 @@ export const PLACEMENTS: Readonly<Record<string, OnOwner | OnAllNodes>> = {
     keyOf: ({ clientId }) => clientId,
     priorityOf: ({ connected }) => Number(connected),
   }),
-  getMqttSession: { ...CLIENT, refreshesOffsets: true },
+  getMqttSession: CLIENT,
   listMqttSubscriptions: list<SubscriptionView>({
     // MQTT strings cannot contain U+0000.
     keyOf: ({ clientId, filter }) => `${clientId}\0${filter}`,

@@ -6,7 +6,7 @@ import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
 import { askOtherNodes, refreshMetadata, refreshView } from '../http/nodes.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { LEADER_REPORTS_METHOD, localReports } from '../topics/leader-reports.ts';
-import { type OnAllNodes, PLACEMENTS } from './placement.ts';
+import { isScoped, type OnAllNodes, PLACEMENTS } from './placement.ts';
 
 const CALL_METHOD = 'admin/call';
 const GATHER_METHOD = 'admin/gather';
@@ -116,8 +116,13 @@ export class ClusterRouter {
     return outcome.body;
   }
 
+  #refresh({ operationId, params }: Call): Promise<unknown> {
+    const { hub } = this.#target;
+    return isScoped(operationId, params) ? refreshMetadata(hub) : refreshView(hub);
+  }
+
   async #runPart(call: Call): Promise<Part> {
-    await refreshView(this.#target.hub);
+    await this.#refresh(call);
     const isComplete = !this.#target.hub.isLoadingState?.();
     return { body: (await this.#run(call)).body, isComplete };
   }
@@ -125,7 +130,7 @@ export class ClusterRouter {
   async #runIfOwner(call: Call): Promise<Outcome> {
     const { hub } = this.#target;
     const placement = PLACEMENTS[call.operationId];
-    await (placement && 'refreshesOffsets' in placement ? refreshMetadata(hub) : refreshView(hub));
+    await this.#refresh(call);
     const owner = placement && 'ownerOf' in placement ? placement.ownerOf(this.#target, call.params) : -1;
     if (owner !== hub.cluster.nodeId) return { owner };
     const isLoading = hub.isLoadingState?.();

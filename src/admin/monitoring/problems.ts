@@ -525,9 +525,13 @@ function* droppedMessages({ lastMinute }: CheckContext): Generator<Problem> {
   yield warning('messages-dropped', message, pageLink('devices', { sort: 'dropped' }));
 }
 
-function* overtakenSessions({ lastMinute }: CheckContext): Generator<Problem> {
-  if (!lastMinute.some(({ unknownLosses }) => unknownLosses > 0)) return;
-  const message = 'retention overtook an MQTT session, which may have lost messages';
+async function* overtakenSessions({ target, lastMinute }: CheckContext): AsyncGenerator<Problem> {
+  const offline = (await target.messaging?.devices.overtaken()) ?? [];
+  if (offline.length === 0 && !lastMinute.some(({ unknownLosses }) => unknownLosses > 0)) return;
+  const message =
+    offline.length === 0
+      ? 'retention overtook an MQTT session, which may have lost messages'
+      : `offline MQTT sessions that may have lost messages to retention: ${offline.length}, such as ${JSON.stringify(offline[0]!.slice(0, 100))}`;
   yield warning('sessions-overtaken', message, pageLink('devices'));
 }
 

@@ -80,6 +80,13 @@ it('counts a queue without asking about a topic outside the scope', async () => 
   const byScope = planes.map((plane) => vi.spyOn(plane, 'refreshScope'));
   const read = async () => (await fetch(`${cluster.node(2).adminUrl}/api/v1/mqtt/sessions/gate`)).json();
   await expect.poll(read, PATIENT).toMatchObject({ queued: 1 });
+  for (const path of [
+    'mqtt/devices?sort=queued',
+    'mqtt/sessions',
+    'mqtt/subscriptions',
+    'consumers/mqtt/gate',
+  ])
+    expect(await (await fetch(`${cluster.node(2).adminUrl}/api/v1/${path}`)).text()).toMatch(/[iI]d":"gate"/);
   expect(byName.flatMap(({ mock }) => mock.calls).filter(([topic]) => topic === undefined)).toEqual([]);
   const asked = byScope.flatMap(({ mock }) => mock.calls).flatMap(([{ partitions }]) => partitions);
   expect(new Set(asked.map(({ topic }) => topic))).toEqual(new Set(['gates']));
@@ -101,6 +108,7 @@ it('stores the redirect of a node that cannot write to etcd', async () => {
   cluster.node(1).etcd.faultOf = () => 'lost-request';
   expect(await redirect('second')).toBe(0);
   const key = `${hubOf(1).topics.get('second')!.topicId}/record:commands`;
+  expect(String(await hubOf(1).cacheFiles.read('redirects'))).toContain(key);
   await expect.poll(() => [...cluster.etcd.entries.keys()].join(), PATIENT).toContain(key);
 });
 
