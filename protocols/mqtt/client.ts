@@ -77,8 +77,6 @@ export interface Context {
 export interface Client extends SessionClient, Arrival, PublishCallbacks {
   /** Reads the input that the scheduler has held back, before a takeover. Returns undefined if there can be none. */
   readPacedInput(): Promise<void> | undefined;
-  /** Defers the current packet, but not beyond the end of the connection. The handler returns the promise, if any. */
-  deferWhileOpen(wait: Promise<void>): HandlerResult;
   readonly context: Context;
   /** Set if the listener has already decided to reject CONNECT. */
   readonly rejection: ConnectRejection | undefined;

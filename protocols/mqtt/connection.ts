@@ -24,6 +24,7 @@ import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
 import { retryPublish } from './handlers/publish.ts';
+import { dropRemainders } from './handlers/unsubscribe.ts';
 import { Handshake, type HandshakeHost } from './handshake.ts';
 import { KeepAlive, type KeepAliveHost } from './keep-alive.ts';
 import { ConnectionBuffers } from './limits/connection-buffers.ts';
@@ -117,7 +118,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #isThrottled = false;
   /** Reading is paused until the client reads its pending output. */
   #isAwaitingDrain = false;
-  /** Pipelined packets wait for the scheduler, or for {@link deferWhileOpen}. */
+  /** Pipelined packets wait for the scheduler. */
   #isAwaitingSlice = false;
   /** Once pacing has been `used`, input may be waiting in the socket. */
   #pacing: 'unused' | 'used' | 'off' = 'unused';
@@ -304,13 +305,6 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     return this.pollInput().then(() => {
       this.#pacing = 'used';
     });
-  }
-
-  deferWhileOpen(wait: Promise<void>): HandlerResult {
-    if (this.#pacing === 'off') return undefined;
-    this.#isAwaitingSlice = true;
-    this.#pacing = 'used';
-    return wait.then(() => this.#resumeInput());
   }
 
   takeOver(): void {
@@ -524,7 +518,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (deferral !== undefined) {
       // The retry counts the packet.
       this.context.counters.received[firstByte >> 4]!--;
-      if (!this.#isAwaitingSlice) this.#pauseUntil(deferral);
+      this.#pauseUntil(deferral);
       return false;
     }
     input.start = bodyEnd;
@@ -675,6 +669,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
     const { reason, detail } = this.#cause;
     session.dropInFlight();
+    if (session.remainders.length > 0) void dropRemainders(this as ConnectedClient, session.remainders);
     const departure = { reason, detail, activity: activityOf(session, this.receivedAtMs) };
     this.#accepted?.attachment.release(this.#will !== undefined, this.publishes, departure);
     session.close();

@@ -59,7 +59,7 @@ export const MQTT_RULES = {
   },
   'unsubscribe-waits-for-delivery': {
     schedule: 'early-unsubscribe',
-    edits: [['protocols/mqtt/cluster/sessions/cluster-sessions.ts', 'isDeliveryDelayed(session)', 'false']],
+    edits: [['protocols/mqtt/cluster/sessions/cluster-sessions.ts', 'session.lag?.awaitSent()', 'undefined']],
   },
   // QoS 2 duplicates
   'qos2-publishes-are-scanned': {

@@ -45,7 +45,7 @@ export class Bursts {
     this.#audienceSize = audienceSize;
   }
 
-  static isPossible(recipients: Pick<Recipients, 'length'>, recordsAhead: number): boolean {
+  static isPossible(recipients: Recipients, recordsAhead: number): boolean {
     return recordsAhead >= RECORDS_AHEAD_MIN && recordsAhead * recipients.length >= DELIVERIES_AHEAD_MIN;
   }
 

@@ -13,7 +13,14 @@ import type { RecordReader } from '../reader/record-reader.ts';
 import type { Verdict } from '../reader/rule.ts';
 import type { Session } from '../session/session.ts';
 import { type Delivery, hasFewFilters } from '../subscriptions/deliveries.ts';
-import { type HandOverCause, type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
+import {
+  type HandOverCause,
+  type Lag,
+  type LogSource,
+  type Remainder,
+  sessionCursor,
+} from '../subscriptions/log-source.ts';
+import { NO_REMAINDERS } from '../subscriptions/remainder.ts';
 import type { Audiences } from './audiences.ts';
 import { BacklogSender, type BacklogSenderOptions } from './backlog-sender.ts';
 import { ClientPace } from './client-pace.ts';
@@ -28,6 +35,10 @@ export type CatchUpOptions = BacklogSenderOptions &
     readonly scopes: Scopes;
     readonly audiences: Audiences;
     readonly lagging: Set<Session>;
+    /** The sessions with remainders. */
+    readonly draining: Set<Session>;
+    /** Called when a session has left `draining`. */
+    onSettled(): void;
     readonly passes: Semaphore;
     /** For the recipients of bursts, so that other backlogs do not queue behind them. */
     readonly burstPasses: Semaphore;
@@ -68,6 +79,8 @@ export class CatchUp implements Lag, QueueConsumer {
   #retryTimer: Timer | undefined;
   /** Set while retained messages wait for the offline queue. */
   #onQueueSent: (() => void) | undefined;
+  /** Ends the latest wait of {@link awaitSent}. */
+  #onSent: (() => void) | undefined;
 
   constructor(session: Session, options: CatchUpOptions) {
     this.#session = session;
@@ -159,9 +172,8 @@ export class CatchUp implements Lag, QueueConsumer {
   rewind(source: LogSource, offset: number): void {
     if (this.#state === 'closed') return;
     const cursor = this.#createCursor(source, offset);
-    const previousEnd = this.#reader?.cursors.get(source)?.replayEnd ?? 0;
     cursor.isReplay = true;
-    cursor.replayEnd = Math.max(previousEnd, sessionCursor(this.#session, source));
+    cursor.replayEnd = this.queueStart(source);
     this.#aheadOffsets?.delete(source);
     this.#openReader().add(cursor);
   }
@@ -217,14 +229,57 @@ export class CatchUp implements Lag, QueueConsumer {
     return [...(this.#reader?.cursors.values() ?? [])].filter(({ isReplay }) => !isReplay);
   }
 
+  queueStart(source: LogSource): number {
+    return Math.max(sessionCursor(this.#session, source), this.#reader?.cursors.get(source)?.replayEnd ?? 0);
+  }
+
+  drain(remainder: Remainder): void {
+    this.#session.remainders = [...this.#unfinishedRemainders(), remainder];
+    this.#options.draining.add(this.#session);
+  }
+
+  #unfinishedRemainders(): Remainder[] {
+    return this.#session.remainders.filter(({ ranges }) =>
+      [...ranges].some(([source, { to }]) => !source.closed && this.queueStart(source) < to),
+    );
+  }
+
+  awaitSent(): Promise<void> | undefined {
+    if (!this.#waitsForHub()) return undefined;
+    return new Promise((resolve) => {
+      this.#onSent = resolve;
+    });
+  }
+
+  #waitsForHub(): boolean {
+    const { closed, hasCapacity, retained } = this.#session;
+    return !closed && hasCapacity && (retained?.isSending === true || this.queueCursors().length > 0);
+  }
+
+  checkProgress(): void {
+    if (this.#onSent !== undefined && !this.#waitsForHub()) {
+      this.#onSent();
+      this.#onSent = undefined;
+    }
+    const session = this.#session;
+    if (session.remainders.length === 0) return;
+    const unfinished = this.#unfinishedRemainders();
+    if (unfinished.length === session.remainders.length) return;
+    session.remainders = unfinished;
+    this.subscriptionsChanged();
+    if (unfinished.length > 0) return;
+    this.#options.draining.delete(session);
+    this.#options.onSettled();
+  }
+
   subscriptionsChanged(addedFilters?: Iterable<string>): void {
     const { scopes, order } = this.#options;
-    const { subscriptions } = this.#session;
+    const { subscriptions, remainders } = this.#session;
     this.#reader?.resetSearch();
     order.cancel(this.#orderWait);
-    if (subscriptions.size === 0 || this.#state === 'closed') this.#setScope(undefined);
+    if (subscriptions.size + remainders.length === 0 || this.#state === 'closed') this.#setScope(undefined);
     // A session with many filters keeps a scope that is too wide, or removing them one by one would be quadratic.
-    else if (this.scope === undefined || hasFewFilters(this.#session))
+    else if (this.scope === undefined || (remainders.length === 0 && hasFewFilters(this.#session)))
       this.#setScope(scopes.of(subscriptions.keys()));
     else if (addedFilters !== undefined) this.#setScope(scopes.with(this.scope, addedFilters));
   }
@@ -261,6 +316,7 @@ export class CatchUp implements Lag, QueueConsumer {
   resume(): void {
     if (!this.#reader?.hasWork) {
       this.#yieldToRetained();
+      this.checkProgress();
       return;
     }
     if (this.#isSuspended() || this.#state === 'sending') return;
@@ -274,6 +330,8 @@ export class CatchUp implements Lag, QueueConsumer {
     this.#enter('closed');
     this.#setScope(undefined);
     this.#yieldToRetained();
+    this.#session.remainders = NO_REMAINDERS;
+    this.#onSent?.();
     this.#retryTimer?.cancel();
     this.#closeReader();
   }
@@ -281,8 +339,10 @@ export class CatchUp implements Lag, QueueConsumer {
   /** Never rejects. */
   async #runPasses(): Promise<void> {
     try {
-      do await this.#pass();
-      while (this.#state === 'sending' && this.#reader?.hasWork);
+      do {
+        await this.#pass();
+        this.checkProgress();
+      } while (this.#state === 'sending' && this.#reader?.hasWork);
     } catch (error) {
       this.#options.hub.log.error('mqtt-queue-not-read', { clientId: this.#session.clientId, error });
       this.onUnreadable();

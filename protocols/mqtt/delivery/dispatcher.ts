@@ -54,15 +54,12 @@ export interface DispatcherOptions {
 interface EndedSubscription {
   readonly subscription: SessionSubscription;
   readonly end: number;
-  /** The session's scope before the UNSUBSCRIBE. */
-  readonly scope: OrderScope;
 }
 
 /** The recipients of a match, up to the next start or end of one of its subscriptions. */
 interface BoundedMatch {
   readonly match: Match<Session>;
   readonly deliveries: readonly Delivery<Session>[];
-  readonly ended: readonly EndedSubscription[];
   readonly endOffset: number;
 }
 
@@ -270,19 +267,19 @@ export class Dispatcher implements LogSource {
   /**
    * Ends subscriptions at the log end offset. They still receive earlier records, so a PUBLISH followed by an
    * UNSUBSCRIBE takes effect in that order.
-   * @param scope the session's scope so far; undefined ends them at once
+   * @param drains false ends them at once
    */
-  end(subscriptions: readonly SessionSubscription[], scope: OrderScope | undefined): void {
+  end(subscriptions: readonly SessionSubscription[], drains: boolean): void {
     for (const { starts } of subscriptions) this.#leaderlessStarts.delete(starts);
     const end = this.partition.logEndOffset;
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
       this.#pendingStarts.delete(subscription.starts);
-      if (scope === undefined) continue;
+      if (!drains) continue;
       // Nothing has been published since the subscription started.
       if ((subscription.starts.get(this) ?? 0) >= end) continue;
       this.#options.withBoundaries.add(this);
-      this.#endedSubscriptions.push({ subscription, end, scope });
+      this.#endedSubscriptions.push({ subscription, end });
       this.#lastBoundaryOffset = Math.max(this.#lastBoundaryOffset, end);
     }
   }
@@ -302,14 +299,6 @@ export class Dispatcher implements LogSource {
   /** Whether an ended subscription still has records to receive. */
   get hasDrainingSubscriptions(): boolean {
     return this.#endedSubscriptions.length > 0;
-  }
-
-  /** Whether the readable records ahead may be handed over as a burst. */
-  get mayHaveBurst(): boolean {
-    const recordsAhead = this.readableEnd - this.#position;
-    if (recordsAhead <= 0) return false;
-    const length = this.#options.audiences.sizeOf(this.#topic);
-    return this.#bursts !== undefined || Bursts.isPossible({ length }, recordsAhead);
   }
 
   /** Dispatches a range. Returns a promise if it had to wait before finishing. */
@@ -428,7 +417,9 @@ export class Dispatcher implements LogSource {
     this.#lastBoundaryOffset = 0;
     if (!this.hasLeaderlessStarts) this.#options.withBoundaries.delete(this);
     if (this.#endedSubscriptions.length === 0) return;
+    const sessions = new Set(this.#endedSubscriptions.map(({ subscription }) => subscription.subscriber));
     this.#endedSubscriptions = [];
+    for (const { lag } of sessions) lag?.checkProgress();
     this.#onSettled();
   }
 
@@ -454,7 +445,7 @@ export class Dispatcher implements LogSource {
       this.#order.reach(this.#ordered, this.#position, stamp);
     }
     const isBurst = deliveries.length > 0 && this.#isBurst(match, offset);
-    const wait = isBurst || stamp === 0 ? undefined : this.#waitForEarlier(bounded);
+    const wait = isBurst || stamp === 0 ? undefined : this.#waitForEarlier();
     if (wait !== undefined) return wait;
     if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
     if (isBurst) this.#handOver(this.#bursts!, deliveries, offset);
@@ -481,15 +472,12 @@ export class Dispatcher implements LogSource {
     return this.#bursts.includes(match, recordsAhead);
   }
 
-  #waitForEarlier(bounded: BoundedMatch | undefined): Promise<void> | undefined {
-    if (this.#clearScope === undefined) {
-      const { commonScope } = this.#options.audiences.of(this.#topic);
-      if (this.#order.hasPendingBefore(commonScope, this.#stamp)) return this.#waitFor(commonScope);
-      this.#clearScope = commonScope;
-    }
-    // A reader no longer matches an ended subscription, so a hand-over would drop the record.
-    const ended = bounded?.ended.find(({ scope }) => this.#isPreceded(scope));
-    return ended && this.#waitFor(ended.scope);
+  #waitForEarlier(): Promise<void> | undefined {
+    if (this.#clearScope !== undefined) return undefined;
+    const { commonScope } = this.#options.audiences.of(this.#topic);
+    if (this.#order.hasPendingBefore(commonScope, this.#stamp)) return this.#waitFor(commonScope);
+    this.#clearScope = commonScope;
+    return undefined;
   }
 
   #waitFor(scope: OrderScope): Promise<void> {
@@ -559,7 +547,7 @@ export class Dispatcher implements LogSource {
     }
     const isUnchanged = ended.length === 0 && started.length === current.length;
     const deliveries = isUnchanged ? match.deliveries : mergeSubscriptions(started);
-    this.#boundedMatch = { match, deliveries, ended, endOffset };
+    this.#boundedMatch = { match, deliveries, endOffset };
     return this.#boundedMatch;
   }
 

@@ -2,9 +2,9 @@
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import { delay } from '../../../storage/base/timeout.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { namedTopicsOf } from '../../mapping/reach.ts';
+import { isShared } from '../../mapping/topic-filter.ts';
 import type { Partition, RecordCursor, TopicView } from '../../port/index.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
 import { PASSES_MAX } from '../reader/queue-reader.ts';
@@ -18,8 +18,9 @@ import { fromEpochStart, isEpochStart, toEpochStart } from '../state-records/epo
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
+import { type Lag, type LogSource, type Remainder, sessionCursor } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
+import { remainderBytes } from '../subscriptions/remainder.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import { Audiences } from './audiences.ts';
 import { BacklogSources } from './backlog-sources.ts';
@@ -52,9 +53,8 @@ const HOME_PARTITIONS_MAX = 128;
 /** Few, because any other backlog of the same user takes turns with each of them. */
 const BURST_PASSES_MAX = 2;
 
-/** Short, because the client's later packets wait too. */
-const HAND_OVER_WAIT_MS = 1000;
-const HAND_OVER_CHECK_MS = 10;
+/** While a session's remainders take more memory, UNSUBSCRIBE drops further ones. */
+const REMAINDER_BYTES_MAX = 128 * 1024;
 
 const NO_STARTS: ReadonlyMap<Dispatcher, number> = new Map();
 
@@ -88,6 +88,7 @@ export class Dispatchers {
       queues: this.queues,
       passes: new Semaphore(PASSES_MAX),
       lagging: this.lagging,
+      draining: new Set(),
       withBoundaries: new Set(),
       behind: new Set(),
       onMoved: (dispatcher) => {
@@ -177,6 +178,10 @@ export class Dispatchers {
         starts.set(dispatcher, start);
         first = Math.min(first, start);
       }
+      for (const { ranges } of session.remainders) {
+        const range = ranges.get(dispatcher);
+        if (range !== undefined) range.from = Math.max(range.from, cursor);
+      }
       if (first < cursor) session.noteReplay(toLogPosition(dispatcher, cursor));
       session.lag?.rewind(dispatcher, first);
     }
@@ -184,52 +189,52 @@ export class Dispatchers {
   }
 
   /**
-   * Returns a promise if the session is handed over, or a burst may hand it over. Its reader matches no ended subscription,
-   * so UNSUBSCRIBE first waits for the records stored so far. Never rejects.
+   * Returns, for each filter, whether the subscription existed. A live or handed-over session still receives the records
+   * that are stored so far.
+   * @param onDropped is called synchronously with those that it will not receive
    */
-  awaitHandOver(session: Session): Promise<void> | undefined {
-    const { lag } = session;
-    const scope = lag?.scope;
-    if (scope === undefined || !session.hasCapacity) return undefined;
-    const isAffected = this.lagging.has(session)
-      ? lag?.isHandedOver
-      : [...this.#options.behind].some((source) => scope.has(source.partition) && source.mayHaveBurst);
-    return isAffected ? this.#awaitEnds(session, scope.partitions) : undefined;
-  }
-
-  async #awaitEnds(session: Session, partitions: readonly Partition[]): Promise<void> {
-    const { clock } = this.#options.hub;
-    const deadlineMs = clock.monotonic() + HAND_OVER_WAIT_MS;
-    for (const [partition, end] of partitions.map((each) => [each, each.logEndOffset] as const)) {
-      const source = this.#dispatchers.get(partition);
-      while (source?.closed === false && sessionCursor(session, source) < end) {
-        // Acknowledgements are not read meanwhile, so a full window would stay full.
-        if (session.closed || !session.hasCapacity || clock.monotonic() >= deadlineMs) return;
-        await delay(clock, HAND_OVER_CHECK_MS);
-      }
-    }
-  }
-
-  /** Returns, for each filter, whether the subscription existed. */
-  unsubscribe(session: Session, filters: readonly string[]): readonly boolean[] {
-    const endedSubscriptions: SessionSubscription[] = [];
+  unsubscribe(
+    session: Session,
+    filters: readonly string[],
+    onDropped?: (remainder: Remainder) => void,
+  ): readonly boolean[] {
+    const { tree } = this.#options;
+    const isPrompt = !this.lagging.has(session) || session.lag?.isHandedOver === true;
+    const drains = isPrompt && remainderBytes(session.remainders) <= REMAINDER_BYTES_MAX;
+    const drained: SessionSubscription[] = [];
+    const dropped: SessionSubscription[] = [];
     const existed = filters.map((filter) => {
       const subscription = session.subscriptions.get(filter);
       if (subscription === undefined) return false;
       session.subscriptions.delete(filter);
-      // A deferred filter is served from the session's backlog, which UNSUBSCRIBE discards.
-      if (!this.#options.tree.isDeferred(subscription)) endedSubscriptions.push(subscription);
-      this.#options.tree.delete(filter, session);
+      // A deferred filter is too costly for a dispatcher to match.
+      (drains && !tree.isDeferred(subscription) ? drained : dropped).push(subscription);
+      tree.delete(filter, session);
       return true;
     });
-    // The undispatched records of a lagging session follow its backlog, and end with it.
-    const scope = this.lagging.has(session) ? undefined : session.lag?.scope;
+    const kept = this.#end(session, drained, true);
+    if (kept !== undefined) session.lag?.drain(kept);
+    const lost = this.#end(session, dropped, false);
+    if (lost !== undefined) onDropped?.(lost);
     if (existed.includes(true)) session.lag?.subscriptionsChanged();
-    if (endedSubscriptions.length > 0)
-      for (const dispatcher of this.#dispatchers.values()) dispatcher.end(endedSubscriptions, scope);
     if (session.subscriptions.size === 0) session.releaseAccessHold();
     this.#stopIfIdle();
     return existed;
+  }
+
+  /** Ends subscriptions in every partition, and returns their remainder, if any. */
+  #end({ lag }: Session, ended: readonly SessionSubscription[], drains: boolean): Remainder | undefined {
+    if (ended.length === 0) return undefined;
+    const subscriptions = ended.filter(({ filter }) => !isShared(filter));
+    const ranges = new Map<LogSource, { from: number; to: number }>();
+    for (const source of this.#dispatchers.values()) {
+      source.end(ended, drains);
+      const to = source.partition.logEndOffset;
+      const from = lag?.queueStart(source) ?? to;
+      if (from >= to || !lag?.scope?.has(source.partition)) continue;
+      if (subscriptions.some((each) => hasStarted(each, source, to - 1))) ranges.set(source, { from, to });
+    }
+    return ranges.size === 0 ? undefined : { subscriptions, ranges };
   }
 
   /**
@@ -418,6 +423,7 @@ export class Dispatchers {
   removeSession(session: Session): void {
     for (const filter of session.subscriptions.keys()) this.#options.tree.delete(filter, session);
     session.subscriptions.clear();
+    this.#options.draining.delete(session);
     for (const dispatcher of this.#options.withBoundaries) dispatcher.removeSession(session);
     this.#stopIfIdle();
   }
@@ -438,7 +444,7 @@ export class Dispatchers {
   }
 
   #stopIfIdle(): void {
-    if (!this.#running || this.#options.tree.size > 0) return;
+    if (!this.#running || this.#options.tree.size > 0 || this.#options.draining.size > 0) return;
     for (const dispatcher of this.#options.withBoundaries) if (dispatcher.hasDrainingSubscriptions) return;
     this.#stop();
   }
@@ -466,6 +472,7 @@ export class Dispatchers {
     }
     this.#snapshots.clear();
     this.#backlogSources.reset();
+    for (const { lag } of this.#options.draining) lag?.checkProgress();
   }
 
   #add(partition: Partition, fromOffset: number): void {

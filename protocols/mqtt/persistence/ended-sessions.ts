@@ -15,6 +15,7 @@ import type { MqttOptions } from '../options.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import type { Queue, QueuedMessage, Queues } from '../reader/queues.ts';
+import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import { byTopicPartition } from '../state-records/log-positions.ts';
 import type { IndexEntry } from './session-index.ts';
@@ -107,13 +108,22 @@ export class EndedSessions {
     return problem ?? scan.waitingCount;
   }
 
-  /** Returns the number of messages that were counted as dropped. Never rejects. */
-  async dropUnsubscribed(clientId: string, principal: Principal, backlog: Backlog): Promise<number> {
+  /** Drops the requests for receipts, and then all other messages. Neither promise rejects. */
+  dropUnsubscribed(session: Session, backlog: Backlog): { receipts: Promise<void>; finished: Promise<void> } {
+    const { hub, devices } = this.#options;
+    const { clientId, principal } = session;
     const scan = this.#createScan(clientId, principal, 'unsubscribed', () => backlog);
-    if ((await this.#dropRequests(scan)) !== undefined)
-      this.#options.hub.log.error('mqtt-receipts-lost', { clientId });
-    await this.#dropFirst(scan);
-    return scan.client.dropped;
+    const count = (): void => {
+      if (session.closed) devices.noteDropped(clientId, scan.client.dropped);
+      else session.dropped += scan.client.dropped;
+      scan.client.dropped = 0;
+    };
+    const receipts = this.#dropRequests(scan).then((failure) => {
+      if (failure !== undefined) hub.log.error('mqtt-receipts-lost', { clientId });
+      count();
+    });
+    const dropOthers = () => this.#run(scan, scan.writesReceipts ? 'others' : 'all', () => true);
+    return { receipts, finished: receipts.then(dropOthers).then(count) };
   }
 
   /** Undefined if there is no session. Rejects if it cannot be read. */

@@ -1,47 +1,55 @@
-// The queued messages that a lagging session gives up with UNSUBSCRIBE, as section 3.10.4 allows.
-import { isShared } from '../../mapping/topic-filter.ts';
+// The queued messages that a session gives up after UNSUBSCRIBE, as section 3.10.4 allows.
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import type { StartedSubscription } from '../reader/matcher.ts';
 import type { Session } from '../session/session.ts';
 import { toLogPosition } from '../state-records/position-snapshot.ts';
 import { scanSubscriptions } from '../subscriptions/deliveries.ts';
+import { type Remainder, type StartedSubscription, sessionCursor } from '../subscriptions/log-source.ts';
+import { matchRemainders } from '../subscriptions/remainder.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { Backlog } from './ended-sessions.ts';
 
-/** Call directly before the subscriptions end. The result does not change with the session. */
+/** The readable, unsent messages that only `dropped` matches. The result does not change with the session. */
 export function unsubscribedBacklog(
   dispatchers: Dispatchers,
   session: Session,
-  filters: readonly string[],
+  dropped: readonly Remainder[],
 ): Backlog | undefined {
   const { queues } = dispatchers;
   const { clientId, principal, passedStamp } = session;
+  const sources = new Map(
+    dropped.flatMap(({ ranges }) => [...ranges.keys()].map((source) => [source.partition, source] as const)),
+  );
+  const positions = [...sources.values()].map((source) => {
+    const starts = dropped.flatMap(({ ranges }) => ranges.get(source)?.from ?? []);
+    return toLogPosition(source, Math.max(sessionCursor(session, source), Math.min(...starts)));
+  });
+  const subscriptions = dropped.flatMap((remainder) =>
+    remainder.subscriptions.map((each) => ({ ...each, starts: [] })),
+  );
+  const ended = queues.ofStored(clientId, { subscriptions, cursors: positions, passedStamp }, principal);
+  const cursors = ended.cursors.filter(({ source }) => sources.has(source.partition));
+  if (cursors.length === 0) return undefined;
   const { cursors: lagging, limits } = queues.ofSession(session);
-  const ending = new Set(filters.filter((filter) => !isShared(filter) && session.subscriptions.has(filter)));
-  if (lagging.length === 0 || ending.size === 0) return undefined;
-  const positions = lagging.map(({ source, offset }) => toLogPosition(source, offset));
-  const queueOf = (names: readonly string[]) => {
-    const subscriptions = dispatchers.storedSubscriptions(session, names);
-    return queues.ofStored(clientId, { subscriptions, cursors: positions, passedStamp }, principal);
-  };
-  const ended = queueOf([...ending]);
-  const remaining = queueOf(
-    [...session.subscriptions.keys()].filter((filter) => !ending.has(filter)),
+  const offlineEnds = new Map(lagging.map(({ source, offlineEnd }) => [source.partition, offlineEnd]));
+  for (const cursor of cursors) cursor.offlineEnd = offlineEnds.get(cursor.source.partition) ?? 0;
+  const current = dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]);
+  const remaining = queues.ofStored(
+    clientId,
+    { subscriptions: current, cursors: positions },
+    principal,
   ).subscriber;
-  const originals = new Map(lagging.map((cursor) => [cursor.source.partition, cursor.copy()]));
-  const cursors = ended.cursors.filter(({ source }) => originals.has(source.partition));
-  for (const cursor of cursors) cursor.offlineEnd = originals.get(cursor.source.partition)!.offlineEnd;
+  const kept = session.remainders.filter((remainder) => !dropped.includes(remainder));
   return {
     queue: { subscriber: ended.subscriber, cursors, limits },
     unacknowledged: [],
     replayEnds: session.replayEnds && new Map(session.replayEnds),
     isCurrent: true,
     keeps({ partition, offset, mqttTopic }) {
-      const { source, end } = originals.get(partition)!;
+      const source = sources.get(partition)!;
       const isStarted = (subscription: StartedSubscription) => hasStarted(subscription, source, offset);
-      // The dispatcher has yet to send the later records.
       return (
-        offset >= end ||
+        matchRemainders(dropped, mqttTopic, source, offset).length === 0 ||
+        matchRemainders(kept, mqttTopic, source, offset).length > 0 ||
         scanSubscriptions<unknown, StartedSubscription>(remaining, mqttTopic, isStarted) !== undefined
       );
     },

@@ -6,21 +6,18 @@ import type { TopicQueryOptions } from '../../port/index.ts';
 import { Session } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { findDelivery, hasFewFilters, scanSteps, scanSubscriptions } from '../subscriptions/deliveries.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
+import type { LogSource, Remainder, StartedSubscription } from '../subscriptions/log-source.ts';
+import { matchRemainders } from '../subscriptions/remainder.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
-import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import type { RestrictedSubscriber } from './readable-filters.ts';
 import type { RecordReader } from './record-reader.ts';
 import type { Subscriber } from './rule.ts';
-
-export interface StartedSubscription extends Subscription<unknown> {
-  readonly starts: Pick<ReadonlyMap<LogSource, number>, 'get'>;
-}
 
 /** A connected session, a shared group or a stored session. */
 export interface QueueOwner extends Subscriber, RestrictedSubscriber {
   readonly owner: Owner;
   readonly subscriptions: ReadonlyMap<string, StartedSubscription>;
+  readonly remainders?: readonly Remainder[];
   /** See `CheckpointReference.passedStamp`. */
   readonly passedStamp?: number | undefined;
   readonly writesReceipts?: boolean;
@@ -81,6 +78,17 @@ export class Matcher {
     offset: number,
   ): Delivery<unknown> | 'costly' | undefined {
     if (!match.delivers) return undefined;
+    const { remainders } = this.#subscriber;
+    if (remainders?.length) {
+      const endedCount = remainders.reduce((sum, { subscriptions }) => sum + subscriptions.length, 0);
+      if (!this.#mayScan(scanSteps(this.#subscriber, match.topic, endedCount))) return 'costly';
+      return this.#scan(
+        match.topic,
+        source,
+        offset,
+        matchRemainders(remainders, match.topic, source, offset),
+      );
+    }
     if (this.#ownMatchesLeft > 0) {
       this.#ownMatchesLeft--;
       return this.#scan(match.topic, source, offset);
@@ -99,9 +107,17 @@ export class Matcher {
     this.#uncheckedSteps = 0;
   }
 
-  #scan(topic: string, source: LogSource, offset: number): Delivery<unknown> | undefined {
-    return scanSubscriptions<unknown, StartedSubscription>(this.#subscriber, topic, (subscription) =>
-      hasStarted(subscription, source, offset),
+  #scan(
+    topic: string,
+    source: LogSource,
+    offset: number,
+    ended?: StartedSubscription[],
+  ): Delivery<unknown> | undefined {
+    return scanSubscriptions<unknown, StartedSubscription>(
+      this.#subscriber,
+      topic,
+      (subscription) => hasStarted(subscription, source, offset),
+      ended,
     );
   }
 

@@ -6,8 +6,8 @@ import { filterPattern } from '../../mapping/reach.ts';
 import type { Scope } from '../../mapping/scopes.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { CandidateSelection, Candidates, Hub, Partition, TopicQuery } from '../../port/index.ts';
-import type { LogSource } from '../subscriptions/log-source.ts';
-import type { QueueOwner, StartedSubscription } from './matcher.ts';
+import type { LogSource, StartedSubscription } from '../subscriptions/log-source.ts';
+import type { QueueOwner } from './matcher.ts';
 import { NARROWED_SUBSCRIPTIONS_MAX, narrowFilter } from './readable-filters.ts';
 
 type Offsets = Pick<Candidates, 'to' | 'isExact' | 'next' | 'count'>;
@@ -95,7 +95,10 @@ export class QueueSearch {
     this.#hub = hub;
     this.#mappings = mappings;
     this.#subscriber = subscriber;
-    this.#subscriptions = [...subscriber.subscriptions.values()].filter(({ filter }) => !isShared(filter));
+    const ended = subscriber.remainders?.flatMap(({ subscriptions }) => subscriptions) ?? [];
+    this.#subscriptions = [...subscriber.subscriptions.values(), ...ended].filter(
+      ({ filter }) => !isShared(filter),
+    );
     this.#version = mappings.version + hub.access.version;
     this.scope = scopes.of(this.#subscriptions.map(({ filter }) => filter));
   }
@@ -172,6 +175,7 @@ export class QueueSearch {
   wantsEveryMatch(source: LogSource, offset: number): boolean {
     const { partition } = source;
     const { all, mayMatchDenied } = this.#filtersOf(partition);
+    if (this.#subscriber.remainders?.length) return false;
     if (mayMatchDenied || this.#subscriptions.some(({ starts }) => (starts.get(source) ?? 0) > offset))
       return false;
     return !this.#mappings.rules.some(
@@ -202,7 +206,9 @@ export class QueueSearch {
   #filtersOf({ topic }: Partition): TopicFilters {
     const latest = this.#latest;
     const { enforced } = this.#hub.access;
-    const isNarrowable = enforced && this.#subscriber.subscriptions.size <= NARROWED_SUBSCRIPTIONS_MAX;
+    const isNarrowable =
+      enforced &&
+      Math.max(this.#subscriber.subscriptions.size, this.#subscriptions.length) <= NARROWED_SUBSCRIPTIONS_MAX;
     if (latest !== undefined && (latest.topic === topic || !isNarrowable)) return latest.filters;
     const mayMatchDenied = enforced && !isNarrowable;
     const found = { all: [] as string[], queued: [] as string[], isNarrowed: false, mayMatchDenied };

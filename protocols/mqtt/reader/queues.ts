@@ -10,10 +10,10 @@ import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import type { LogSource, Origin } from '../subscriptions/log-source.ts';
+import type { LogSource, Origin, StartedSubscription } from '../subscriptions/log-source.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
 import { lossIn } from './losses.ts';
-import type { QueueOwner, StartedSubscription } from './matcher.ts';
+import type { QueueOwner } from './matcher.ts';
 import { QueueCursor } from './queue-cursor.ts';
 import { PASSES_MAX, type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
 import { QueueSearch } from './queue-search.ts';
@@ -287,7 +287,11 @@ export class Queues {
       for (const cursor of cursors) reader.add(cursor.copy());
       // A session that closes loses its subscriptions.
       while (reader.hasWork)
-        if (subscriber.subscriptions.size === 0 || !(await reader.pass(passes))) return false;
+        if (
+          (subscriber.subscriptions.size === 0 && !subscriber.remainders?.length) ||
+          !(await reader.pass(passes))
+        )
+          return false;
       return isComplete;
     } finally {
       reader.close();

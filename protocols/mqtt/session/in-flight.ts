@@ -1,5 +1,6 @@
 // A client's outbound in-flight messages: packet ID, expected acknowledgement and send order. A hash table over typed
 // arrays avoids the garbage that a Map would create for every message.
+import { assert } from '../../../storage/base/assert.ts';
 import type { ExpectedAck, StoredInFlight } from '../state-records/delivery-record.ts';
 
 /** The acknowledgement that an in-flight message is waiting for. */
@@ -87,6 +88,7 @@ export class InFlightMessages {
 
   /** Allocates the next unused packet ID [MQTT-2.2.1-4]. Fewer than 65,535 must be in use. */
   allocate(awaited: Awaiting): number {
+    assert(this.#size < 65_535, 'the window leaves a packet ID free');
     let packetId = this.#lastPacketId;
     do packetId = packetId === 65_535 ? 1 : packetId + 1;
     while (this.get(packetId) !== undefined);
@@ -97,6 +99,7 @@ export class InFlightMessages {
 
   /** Restores the previous connection's in-flight messages. Call before sending anything. */
   restore(messages: readonly StoredInFlight[], lastPacketId: number): void {
+    assert(this.#size === 0, 'in-flight messages are restored before any is sent');
     for (const { packetId, awaited } of messages) {
       this.set(packetId, AWAIT_BY_STORED_NAME[awaited]);
       this.#idsAwaitingResend ??= new Set();
@@ -122,6 +125,7 @@ export class InFlightMessages {
 
   /** Activates a restored message. Returns its expected acknowledgement, or undefined if it has completed. */
   reactivate(packetId: number): ExpectedAck | undefined {
+    assert(!this.#postponedIds?.has(packetId), 'a resent message counts towards the window');
     this.#idsAwaitingResend?.delete(packetId);
     const awaited = this.get(packetId);
     return awaited && STORED_NAME[awaited];

@@ -1,6 +1,7 @@
 // The state of a connected client: subscriptions, outbound in-flight messages and inbound QoS 2 packet IDs. Each
 // connection has its own Session; a persistent one is restored from disk and saved through `durable`.
 
+import { assert } from '../../../storage/base/assert.ts';
 import type { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { Slabs } from '../../../storage/base/slabs.ts';
 import { type Owner, ownerOf } from '../../access/owners.ts';
@@ -42,6 +43,7 @@ import { type LogPosition, topicPartitionKey } from '../state-records/log-positi
 import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Lag, type LogSource, type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import { NO_REMAINDERS } from '../subscriptions/remainder.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AccessHold } from './access-hold.ts';
 import type { Forwarder } from './forwarder.ts';
@@ -192,6 +194,8 @@ export class Session implements Recipient {
   readonly connectInfo: ConnectInfo | undefined;
   readonly packetBytesMax: number;
   readonly subscriptions = new Map<string, SessionSubscription>();
+  /** The ended subscriptions that still have records to receive. Only `lag` replaces the array. */
+  remainders = NO_REMAINDERS;
   /** Delivers from the partitions in which this session has fallen behind live delivery. */
   lag: Lag | undefined;
   /** Messages lost on this connection, for the admin API. */
@@ -328,6 +332,7 @@ export class Session implements Recipient {
   /** Resolves when capacity may be available or the session has closed. The caller must check again. */
   waitForCapacity(): Promise<void> {
     if (this.hasCapacity || this.#closed) return Promise.resolve();
+    this.lag?.checkProgress();
     return new Promise((resolve) => {
       this.#capacityWaiters ??= [];
       this.#capacityWaiters.push(resolve);
@@ -580,7 +585,9 @@ export class Session implements Recipient {
    * {@link reserveForResend} first.
    */
   redeliver(message: MessageView, packetId: number, retain: boolean, delivery: Delivery<Session>): void {
-    const qos: QoS = this.inFlight.get(packetId) === AWAIT.PUBACK ? 1 : 2;
+    const awaited = this.inFlight.get(packetId);
+    assert(awaited === AWAIT.PUBACK || awaited === AWAIT.PUBREC, 'only an unanswered PUBLISH is resent');
+    const qos: QoS = awaited === AWAIT.PUBACK ? 1 : 2;
     const omittedCount = this.#selectProperties(message);
     const perClient = this.perClient.buildProperties(message);
     const length = publishRemainingLength(message, this.version, qos, delivery.identifiers, perClient);

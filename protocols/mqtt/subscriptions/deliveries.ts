@@ -179,14 +179,17 @@ interface SubscriberFilters<Item> {
   readonly subscriptions: ReadonlyMap<string, Item>;
 }
 
-/** Finds a subscriber's delivery by testing each of its filters. It costs {@link scanSteps}. */
+/**
+ * Finds a subscriber's delivery by testing each of its filters. It costs {@link scanSteps}.
+ * @param matching further matches; the array is modified
+ */
 export function scanSubscriptions<Subscriber, Item extends Subscription<Subscriber>>(
   { subscriptions }: Subscriber & SubscriberFilters<Item>,
   topic: string,
   isIncluded: (subscription: Item) => boolean = () => true,
+  matching: Item[] = [],
 ): Delivery<Subscriber> | undefined {
   const levels = topic.split('/');
-  const matching: Item[] = [];
   for (const subscription of subscriptions.values())
     if (matchesLevels(subscription.filter, levels) && isIncluded(subscription)) matching.push(subscription);
   return mergeSubscriptions<Subscriber>(matching)[0];
@@ -197,8 +200,12 @@ export function hasFewFilters({ subscriptions }: SubscriberFilters<unknown>): bo
   return subscriptions.size <= FEW_FILTERS_MAX;
 }
 
-export function scanSteps({ subscriptions }: SubscriberFilters<unknown>, topic: string): number {
-  return subscriptions.size * (1 + (topic.length >> 3));
+export function scanSteps(
+  { subscriptions }: SubscriberFilters<unknown>,
+  topic: string,
+  endedCount = 0,
+): number {
+  return (subscriptions.size + endedCount) * (1 + (topic.length >> 3));
 }
 
 /** Ignores deferred filters. */

@@ -3,6 +3,7 @@
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import type { Scope } from '../../mapping/scopes.ts';
 import type { Partition } from '../../port/index.ts';
+import type { Subscription } from './subscription-tree.ts';
 
 export interface LogSource {
   readonly partition: Partition;
@@ -31,12 +32,22 @@ export function commonFirstLevel(level: string | undefined, topic: string): stri
   return isLevelEnd && topic.startsWith(level) ? level : ANY_LEVEL;
 }
 
+export interface StartedSubscription extends Subscription<unknown> {
+  readonly starts: Pick<ReadonlyMap<LogSource, number>, 'get'>;
+}
+
+/** The subscriptions that one UNSUBSCRIBE has ended, and the offsets `[from, to)` that they had yet to pass. */
+export interface Remainder {
+  readonly subscriptions: readonly StartedSubscription[];
+  readonly ranges: ReadonlyMap<LogSource, { from: number; readonly to: number }>;
+}
+
 /** Why a dispatcher leaves a record to a session's own reader: much fan-out, or earlier records in a wider scope. */
 export type HandOverCause = 'burst' | 'order';
 
 /** A session's position in the partitions where it lags behind live delivery; see delivery/catch-up.ts. */
 export interface Lag {
-  /** Undefined without subscriptions. */
+  /** Undefined without subscriptions and remainders. */
   readonly scope: Scope | undefined;
   /** Whether the hub has caused the backlog, and the client keeps up with it. No queue or lag limit applies then. */
   readonly isHandedOver: boolean;
@@ -72,6 +83,14 @@ export interface Lag {
   queueCursors(): readonly { readonly source: LogSource; readonly offset: number }[];
   /** @param addedFilters absent if subscriptions were removed */
   subscriptionsChanged(addedFilters?: Iterable<string>): void;
+  /** The session's next offset in a partition, apart from records that a replay repeats. */
+  queueStart(source: LogSource): number;
+  /** Keeps delivering a remainder. Call {@link subscriptionsChanged} afterwards. */
+  drain(remainder: Remainder): void;
+  /** Resolves when no retained or queued message waits for the hub. Returns undefined if none does. */
+  awaitSent(): Promise<void> | undefined;
+  /** Ends the remainders that delivery has passed, and the wait of {@link awaitSent} if it is over. */
+  checkProgress(): void;
   /** The session can take messages again. */
   resume(): void;
   close(): void;

@@ -1,7 +1,7 @@
 // Sessions in a cluster. A node has two roles: it holds the connections of its own clients (attachments.ts), and it
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts).
 
-import { delay, withDeadline } from '../../../../storage/base/timeout.ts';
+import { withDeadline } from '../../../../storage/base/timeout.ts';
 import { allowsFeature } from '../../../cluster/feature-level.ts';
 import type {
   AppendRejected,
@@ -25,7 +25,6 @@ import type { PeekedSession } from './messages.ts';
 import { followSessions } from './session-follower.ts';
 
 const DELIVERY_WAIT_MS = 1000;
-const DELIVERY_CHECK_MS = 5;
 /** A share of the shutdown's 5 s. The next coordinators write the client events that remain. */
 const EVENTS_WAIT_MS = 300;
 /** A cancellation reads the whole queue. */
@@ -128,9 +127,9 @@ export class ClusterSessions implements Sessions {
     const { clock } = this.#client.hub;
     // The subscription ends after this client's earlier publishes, whose offsets are known only once they commit.
     await publishes.settled();
-    const deadlineMs = clock.monotonic() + DELIVERY_WAIT_MS;
-    while (isDeliveryDelayed(session) && clock.monotonic() < deadlineMs)
-      await delay(clock, DELIVERY_CHECK_MS);
+    // A new subscription's messages wait for the retained index, which takes round trips between the nodes.
+    const sent = session.lag?.awaitSent();
+    if (sent !== undefined) await withDeadline(clock, DELIVERY_WAIT_MS, sent);
   }
 
   coordinates(clientId: string): boolean {
@@ -190,15 +189,6 @@ export class ClusterSessions implements Sessions {
     for (const follower of this.#followers) follower.close();
     this.limits.stored.keepCurrent(undefined);
   }
-}
-
-/**
- * UNSUBSCRIBE discards a backlog. In a cluster even a fast client has one, while a new subscription waits for the
- * retained index. A session without capacity cannot progress, because its acknowledgements are not read meanwhile.
- */
-function isDeliveryDelayed({ closed, hasCapacity, retained, lag }: Session): boolean {
-  if (closed || !hasCapacity) return false;
-  return retained?.isSending === true || (lag?.queueCursors().length ?? 0) > 0;
 }
 
 function countSessions(coordinators: Coordinators): number {

@@ -161,6 +161,7 @@ describe('the recipients of a burst', () => {
         'flush',
         'acknowledge',
         'subscribe',
+        'unsubscribe',
         'turn',
         'turn',
       ),
@@ -188,12 +189,17 @@ describe('the recipients of a burst', () => {
         const slow = clients[0]!;
         slow.acknowledges = false;
         const sent: string[] = [];
+        const leaving = plant.fleet(8, '#', { inflightMax: 65_535 });
+        const sentBeforeLeaving = new Map<FakeClient, number>();
         const flush = (topic: string, index: number) => plant.partition(topic.split('/')[0]!, index).flush();
         for (const { kind, topic, partition } of sequence) {
           if (kind === 'flush') flush(topic, partition);
           else if (kind === 'acknowledge') slow.acknowledge();
           else if (kind === 'subscribe') plant.subscriber([topic]);
-          else if (kind === 'turn') await turns(1);
+          else if (kind === 'unsubscribe') {
+            const client = leaving.pop();
+            if (client && plant.unsubscribe(client, '#')) sentBeforeLeaving.set(client, sent.length);
+          } else if (kind === 'turn') await turns(1);
           else
             for (let left = topic === 'commands/all' ? 40 : 1; left > 0; left--)
               plant.send(topic, String(sent.push(topic) - 1), { partition });
@@ -207,6 +213,10 @@ describe('the recipients of a burst', () => {
           const { subscriptions } = client.session;
           const isOwn = (index: string) => subscriptions.has('#') || subscriptions.has(sent[Number(index)]!);
           await expectAll([client], numbers(sent.length).filter(isOwn));
+        }
+        for (const [client, count] of sentBeforeLeaving) {
+          await expectAll([client], numbers(count));
+          await untilTrue(() => client.session.lag?.scope === undefined);
         }
       }),
       { numRuns: 12, endOnFailure: true },

@@ -2,8 +2,8 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { ALL_TOPICS } from '../../../../protocols/mapping/redirects.ts';
 import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
-import { Dispatchers } from '../../../../protocols/mqtt/delivery/dispatchers.ts';
-import type { FakeHub, FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
+import { Outcomes } from '../../../../protocols/mqtt/outcomes/outcomes.ts';
+import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { subscribe } from '../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
@@ -17,24 +17,37 @@ async function start() {
   hub.mapping.redirects.addMark(ALL_TOPICS, 'listed');
   const pump = await client(5);
   await subscribe(pump, 'commands/pump');
-  const logger = await client(5, { will: { topic: 'wills/logger', payload: Buffer.from('lost') } });
+  const logger = await client(5);
   await subscribe(logger, { topic: '#', qos: 0 });
-  return { hub, pump, logger };
+  return { hub, client, pump, logger };
 }
 
 async function unsubscribe(client: RawMqtt, filter: string): Promise<void> {
-  const checks = vi.spyOn(Dispatchers.prototype, 'awaitHandOver');
   client.send({ cmd: 'unsubscribe', messageId: 9, unsubscriptions: [filter] });
-  await untilTrue(() => checks.mock.calls.length > 0);
+  await client.until(() => client.received.some(({ cmd }) => cmd === 'unsuback'));
 }
 
-async function payloadsUntilUnsuback({ clock }: FakeHub, { received }: RawMqtt): Promise<string[]> {
-  await untilTrue(() => {
-    clock.advance(1);
-    return received.some(({ cmd }) => cmd === 'unsuback');
-  });
-  return received.flatMap((packet) => (packet.cmd === 'publish' ? String(packet.payload) : []));
+/** Acknowledges `count` messages, and returns their payloads. */
+async function receive(client: RawMqtt, count: number): Promise<string[]> {
+  const payloads: string[] = [];
+  while (payloads.length < count) {
+    await client.until(() => client.received.length > 0);
+    for (const packet of client.received.splice(0)) {
+      if (packet.cmd !== 'publish') continue;
+      payloads.push(String(packet.payload));
+      if (packet.qos > 0) client.send({ cmd: 'puback', messageId: packet.messageId! });
+    }
+  }
+  return payloads;
 }
+
+function watchDrops(): () => number {
+  const records = vi.spyOn(Outcomes.prototype, 'record');
+  return () => records.mock.calls.filter(([, outcome]) => outcome === 'unsubscribed').length;
+}
+
+const numbers = (count: number) => Array.from({ length: count }, (_, index) => String(index));
+const ONE_AT_A_TIME = { properties: { receiveMaximum: 1 } };
 
 it.each(['before', 'after'])(
   'delivers a stored burst if UNSUBSCRIBE arrives %s the hand-over',
@@ -43,59 +56,73 @@ it.each(['before', 'after'])(
     let nowMs = 0;
     useWorkClock(() => (nowMs += 10));
     const handOvers = vi.spyOn(CatchUp.prototype, 'handOver');
-    const values = Array.from({ length: 20_000 }, (_, index) => String(index));
+    const values = numbers(20_000);
     await Promise.all(values.map((value) => hub.produce('commands', { value })));
     if (time === 'after') await untilTrue(() => handOvers.mock.calls.length > 0);
     await unsubscribe(logger, '#');
     expect(handOvers.mock.calls.length > 0).toBe(time === 'after');
-    await untilTrue(() => logger.received.length >= values.length);
-    expect((await payloadsUntilUnsuback(hub, logger)).join()).toBe(values.join());
+    expect((await receive(logger, values.length)).join()).toBe(values.join());
   },
 );
 
+it('records every message that a slow client gives up, including the undispatched ones', async () => {
+  const { hub, client } = await serve();
+  const slow = await client(5, ONE_AT_A_TIME);
+  await subscribe(slow, 'commands');
+  const produce = (count: number) =>
+    Promise.all(numbers(count).map((value) => hub.produce('commands', { value })));
+  await produce(2);
+  await slow.expect('publish');
+  const dropCount = watchDrops();
+  let nowMs = 0;
+  useWorkClock(() => (nowMs += 10));
+  await produce(3000);
+  await unsubscribe(slow, 'commands');
+  await untilTrue(() => dropCount() === 3001);
+});
+
 describe("UNSUBSCRIBE behind another topic's flush", () => {
   async function held() {
-    const { hub, pump, logger } = await start();
+    const { hub, client, pump } = await start();
+    const screen = await client(5, ONE_AT_A_TIME);
+    await subscribe(screen, '#', 'alarms');
     const flush = (topic: string) => (hub.topics.getOrCreate(topic).partitions[0] as FakePartition).flush();
-    const { flushMode } = hub;
+    const send = (key: string, value: string) => {
+      const topic = key.split('/')[0]!;
+      hub.arrivals.advance();
+      void hub.produce(topic, { key, value });
+      if (topic !== 'orders') flush(topic);
+    };
     hub.flushMode = 'manual';
-    void hub.produce('orders', { value: 'order' });
-    hub.arrivals.advance();
-    void hub.produce('commands', { key: 'commands/pump', value: 'stop' });
-    flush('commands');
-    hub.flushMode = flushMode;
+    send('orders', 'order');
+    send('commands/pump', 'stop');
     await pump.expect('publish');
-    await unsubscribe(logger, '#');
-    return { hub, pump, logger, flush };
+    return { hub, screen, send, flush, dropCount: watchDrops() };
   }
 
-  it('follows the earlier messages', async () => {
-    const { hub, logger, flush } = await held();
-    flush('orders');
-    expect(await payloadsUntilUnsuback(hub, logger)).toEqual(['order', 'stop']);
-  });
+  it.each(['a long wait', 'a full window'])(
+    'loses no earlier message after %s, and gets no later one',
+    async (cause) => {
+      const { hub, screen, send, flush, dropCount } = await held();
+      if (cause === 'a full window') {
+        flush('orders');
+        await screen.until(() => screen.received.length > 0);
+      }
+      await unsubscribe(screen, '#');
+      send('commands/pump', 'late');
+      send('alarms', 'alarm');
+      hub.clock.advance(3000);
+      flush('orders');
+      expect(await receive(screen, 3)).toEqual(['order', 'stop', 'alarm']);
+      expect(dropCount()).toBe(0);
+    },
+  );
 
-  it('is answered at once outside that scope, and otherwise after a second', async () => {
-    const { hub, pump, logger, flush } = await held();
-    await unsubscribe(pump, 'commands/pump');
-    await pump.expect('unsuback');
-    hub.clock.advance(1000);
-    await logger.expect('unsuback');
-    flush('orders');
-  });
-
-  it('does not hide a DISCONNECT that precedes a reset', async () => {
-    const { hub, pump, logger, flush } = await held();
-    const closes = vi.spyOn(CatchUp.prototype, 'close');
-    logger.socket.setNoDelay(true);
-    logger.send({ cmd: 'disconnect' });
-    pump.send({ cmd: 'pingreq' });
-    await pump.expect('pingresp');
-    logger.socket.resetAndDestroy();
-    await untilTrue(() => closes.mock.calls.length > 0);
-    pump.send({ cmd: 'pingreq' });
-    await pump.expect('pingresp');
-    expect(hub.topics.get('wills')).toBeUndefined();
+  it('records the unsent messages when the connection ends', async () => {
+    const { screen, flush, dropCount } = await held();
+    await unsubscribe(screen, '#');
+    screen.send({ cmd: 'disconnect' });
+    await untilTrue(() => dropCount() === 1);
     flush('orders');
   });
 });
