@@ -198,7 +198,10 @@ describe.each(['Kafka', 'HTTP'])('the first redirect of a %s producer', (protoco
       : fetch(`http://127.0.0.1:${node.port('http')}/api/v1/topics/orders/records`, {
           method: 'POST',
           headers: { 'content-type': 'application/json' },
-          body: JSON.stringify({ value: 'open', headers: { 'mqtt.topic': 'commands/pump/set' } }),
+          body: JSON.stringify({
+            value: 'open',
+            headers: [{ name: 'mqtt.topic', value: 'commands/pump/set' }],
+          }),
         });
 
   it('is stored before its record reaches the log', async () => {
