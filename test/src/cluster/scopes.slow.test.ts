@@ -81,7 +81,7 @@ it('counts a queue without asking about a topic outside the scope', async () => 
   const read = async () => (await fetch(`${cluster.node(2).adminUrl}/api/v1/mqtt/sessions/gate`)).json();
   await expect.poll(read, PATIENT).toMatchObject({ queued: 1 });
   for (const path of [
-    'mqtt/devices?sort=queued',
+    'mqtt/devices?sort=queued&search=gate',
     'mqtt/sessions',
     'mqtt/subscriptions',
     'consumers/mqtt/gate',
