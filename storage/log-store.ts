@@ -242,6 +242,13 @@ export class LogStore {
     return this.#maintenance.run();
   }
 
+  /** On a full disk, frees space for the last writes of a stop. Never rejects. */
+  async makeRoomToStop(): Promise<void> {
+    const { reserveFile, volume, disk } = this.#store;
+    const freedBytes = (await reserveFile?.lendToStop()) ?? 0;
+    if (volume === undefined) disk.recordFreed(freedBytes);
+  }
+
   /** Flushes, writes checkpoints and manifests, releases the directory. Idempotent. @throws StorageError io */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -287,6 +294,7 @@ export class LogStore {
       // The fence has logged its error, and leaves nothing to save.
       if (error !== fence.error) throw toStorageError(error, `closing ${this.#directory}`);
     } finally {
+      await this.#store.reserveFile?.reclaim();
       await fence.close();
       await index.close().finally(() => this.#lock?.close());
     }

@@ -57,7 +57,7 @@ export class StoreMaintenance {
       checkIntervalMs: settings.checkIntervalMs,
       logs,
       onInterval: () => {
-        // An idle store touches its disks only to notice the end of a shortage.
+        // An idle store would not otherwise notice that space is no longer scarce.
         if (store.logDirs.list().some(({ disk }) => disk.isScarce)) store.logDirs.keepMeasuring();
       },
       maintainShared: () => {

@@ -65,7 +65,7 @@ export async function openClusterMember(
     ...storage,
     logDirs: config.logDirs,
   });
-  onClose('log store', () => store.close());
+  onClose('log store', () => store.close(), 'store');
   const tcp = tcpTransport(config.cluster);
   let security!: RunningSecurity;
   const node = await openClusterNode({

@@ -16,8 +16,8 @@ export interface NodeEnvironment {
   readonly fileSystem?: FileSystem;
 }
 
-/** Registers a shutdown step. Steps run in reverse order, also after a failed start. */
-export type OnClose = (name: string, work: () => Promise<void>) => void;
+/** Registers a shutdown step. Steps run in reverse order, also after a failed start. If a store's step fails, so does the stop. */
+export type OnClose = (name: string, work: () => Promise<void>, kind?: 'store') => void;
 
 export interface OpenNode {
   readonly store: LogStore;

@@ -72,6 +72,8 @@ export interface Broker extends Admins {
   readonly halted: Promise<string>;
   /** Resolves within 5 s of the call or of the last progress, even if a step hangs. Idempotent. */
   stop(): Promise<void>;
+  /** Whether {@link stop} could not close a store. A slow client or an unreachable server does not count. */
+  readonly hasStopFailed: boolean;
 }
 
 export interface BrokerOptions {
@@ -87,7 +89,7 @@ export interface BrokerOptions {
   readonly onStopProgress?: () => void;
   /** Stops the broker if its data directory is replaced, so that a supervisor can start it on the new one. */
   readonly haltsWhenFenced?: boolean;
-  /** Sets disk space aside for the next start. */
+  /** Sets disk space aside for the stop and the next start. */
   readonly keepsReserveFile?: boolean;
   readonly configOrigin?: ConfigOrigin;
   readonly clock?: Clock;
@@ -144,13 +146,14 @@ export async function runBroker(
 
 class RunningBroker implements Broker {
   startedAtMs = 0;
+  hasStopFailed = false;
   #config: BrokerConfig;
   readonly #log: Logger;
   readonly #options: BrokerOptions;
   readonly #clock: Clock;
   readonly #random: Random;
   /** Steps that close the stores, the security services and the hub. Shutdown runs them in reverse order. */
-  readonly #closeSteps: { readonly name: string; readonly work: () => Promise<void> }[] = [];
+  readonly #closeSteps: Parameters<OnClose>[] = [];
   readonly #services: Services;
   readonly #listeners: Listeners;
   #ioThreads: IoThreads | undefined;
@@ -333,7 +336,7 @@ class RunningBroker implements Broker {
       log: this.#log,
       ...(fileSystem && { fileSystem }),
     };
-    const onClose: OnClose = (name, work) => this.#closeSteps.push({ name, work });
+    const onClose: OnClose = (...step) => this.#closeSteps.push(step);
     const beganAtMs = this.#clock.monotonic();
     if (cluster === undefined) {
       this.#node = await openSingleNode(this.#config, environment, onClose, this.#options.configOrigin);
@@ -459,10 +462,16 @@ class RunningBroker implements Broker {
       this.#options.onStopProgress?.();
     };
     this.#services.stopOpening();
+    const makingRoom = this.#options.keepsReserveFile && this.#node?.store.makeRoomToStop();
     // A reload in progress may still open listeners that must be closed.
-    await settledWithin(this.#reconfiguring, CLOSE_MS);
-    /** A step may run for `ownMs`, and until the whole stop has made no progress for `sharedMs`. */
-    const close = async (step: string, ownMs: number, work: () => unknown, sharedMs = 0): Promise<void> => {
+    await settledWithin(Promise.all([this.#reconfiguring, makingRoom]), CLOSE_MS);
+    /** A step may run for `ownMs`, and until the whole stop has made no progress for `sharedMs`. Returns whether it succeeded. */
+    const close = async (
+      step: string,
+      ownMs: number,
+      work: () => unknown,
+      sharedMs = 0,
+    ): Promise<boolean> => {
       const working = (async () => work())();
       const startedAtMs = performance.now();
       let outcome: Awaited<ReturnType<typeof settledWithin>>;
@@ -480,13 +489,14 @@ class RunningBroker implements Broker {
       } while (outcome === 'deadline' && progressAtMs > countedFromMs);
       // The end of a slow step is progress, or it would leave the stores too little time.
       if (outcome === 'settled' && performance.now() - startedAtMs > CLOSE_MS) onProgress();
-      if (outcome === 'settled') return;
+      if (outcome === 'settled') return true;
       this.#log.error(
         'stop-incomplete',
         outcome === 'deadline'
           ? { what: step, limitMs: Math.max(ownMs, sharedMs) }
           : { what: step, error: outcome.error },
       );
+      return false;
     };
     const closeServicesAfter = (step: ShutdownStep) =>
       Promise.all(
@@ -518,7 +528,10 @@ class RunningBroker implements Broker {
     if (admin !== undefined) await close('admin', CLOSE_MS, () => admin.close());
     await closeServicesAfter('admin');
     if (this.#node !== undefined) this.#node.store.onLogClosed = onProgress;
-    for (const { name, work } of this.#closeSteps.toReversed()) await close(name, STOP_MS, work);
+    for (const [name, work, kind] of this.#closeSteps.toReversed()) {
+      const isClosed = await close(name, STOP_MS, work);
+      if (!isClosed && kind === 'store') this.hasStopFailed = true;
+    }
     if (wasStarted) this.#log.info('stopped', { durationMs: Math.round(performance.now() - beganAtMs) });
   }
 }

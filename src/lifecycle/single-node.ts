@@ -74,13 +74,14 @@ export async function openSingleNode(
     resume = undefined;
   };
   const endStartup = holdRemovals(store);
-  onClose('log store', async () => {
+  const closeStore = async (): Promise<void> => {
     endStartup('failed');
     await resumeMetadataWrites();
     await store.close();
-  });
+  };
+  onClose('log store', closeStore, 'store');
   const metaStore = openedMetaStore!; // set by onOwned
-  onClose('meta store', () => metaStore.close());
+  onClose('meta store', () => metaStore.close(), 'store');
   const mappings = new Mappings(mappingSettingsOf(config));
   const security = await openSecurity({ metaStore, mappings, ...environment }, config);
   onClose('security', async () => security.close());

@@ -2,8 +2,8 @@
 // resolves, and can be discarded at any time before that. Without `create`, it only counts the bytes that it would have.
 
 import { join } from 'node:path';
-import { errorCodeOf, StorageError } from '../errors.ts';
-import type { DiskSpace } from '../files/disk-space.ts';
+import { errorCodeOf } from '../errors.ts';
+import { type DiskSpace, NoSpaceForCopy } from '../files/disk-space.ts';
 import { cleanedFileName, segmentFileName } from '../files/file-names.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
 import { BATCH_FRAME_BYTES, BATCH_LEADER_EPOCH_AT, batchBaseOffsetAt, viewOf } from '../format/frame.ts';
@@ -17,15 +17,6 @@ import type { Throttle } from '../throttle.ts';
 import { BatchCompactor } from './batch-compactor.ts';
 
 const NO_TIMESTAMP_MS = -1;
-
-export class NoSpaceToCompact extends StorageError {
-  readonly neededBytes: number;
-
-  constructor(directory: string, neededBytes: number) {
-    super('disk-full', `compacting ${directory} needs ${neededBytes} bytes of temporary disk space`);
-    this.neededBytes = neededBytes;
-  }
-}
 
 export class CompactedFile {
   readonly path: string;
@@ -207,7 +198,7 @@ export class CompactedFile {
     if (!this.#isCreated) return;
     // Appends may have taken the space since the pass checked it.
     if (!(await this.#disk.hasSpaceToRewrite(length)))
-      throw new NoSpaceToCompact(this.#directory, this.#position);
+      throw new NoSpaceForCopy(`compacting ${this.#directory}`, this.#position, this.#disk.rewriteFloorBytes);
     this.#disk.borrow(length);
     this.#borrowedBytes += length;
     await this.#context.files.with(this.path, (file) => file.write(bytes, 0, length, position));

@@ -4,6 +4,7 @@
 import type { Random } from '../base/environment.ts';
 import { backOffMs } from '../base/retry-timer.ts';
 import { toStorageError } from '../errors.ts';
+import { NoSpaceForCopy } from '../files/disk-space.ts';
 import { COMPACTION_BACK_OFF } from '../limits.ts';
 import type { CompactedLog, CompactionCheckpoint } from '../partition/compacted-log.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
@@ -19,7 +20,6 @@ import {
   tombstonesExpireBelow,
   writeCompactionCheckpoint,
 } from './checkpoint.ts';
-import { NoSpaceToCompact } from './compacted-file.ts';
 import { KeyOffsetMap } from './key-offset-map.ts';
 import { CompactionPass } from './pass.ts';
 import { type CompactionPlan, isUrgent, planCompaction } from './plan.ts';
@@ -50,7 +50,7 @@ interface LogState {
   /** Why the last attempt failed. Cleared once no compaction is due. */
   reason?: string | undefined;
   /** Set if the last attempt failed for lack of space. */
-  shortage?: { readonly neededBytes: number; readonly flushedOffset: number } | undefined;
+  shortage?: { readonly copyBytes: number; readonly flushedOffset: number } | undefined;
 }
 
 export class Compaction {
@@ -70,7 +70,8 @@ export class Compaction {
   /** The logs whose last compaction failed. Damage is reported separately. */
   failures(logs: readonly PartitionLog[]): CompactionFailure[] {
     return logs.flatMap((log) => {
-      const reason = log.config.compacts ? this.#states.get(log.compacted)?.reason : undefined;
+      const { reason, shortage } = this.#states.get(log.compacted) ?? {};
+      if (!log.config.compacts || log.compacted.disk.hasOvercome(shortage)) return [];
       return reason === undefined ? [] : { topic: log.topic, partition: log.partition, reason };
     });
   }
@@ -127,7 +128,7 @@ export class Compaction {
     if (failure.code === 'closed') return;
     const { flushedOffset } = log.partition;
     state.shortage =
-      error instanceof NoSpaceToCompact ? { neededBytes: error.neededBytes, flushedOffset } : undefined;
+      error instanceof NoSpaceForCopy ? { copyBytes: error.copyBytes, flushedOffset } : undefined;
     if (failure.code === 'corrupt') {
       // The next run knows the damaged segment, and skips it or waits for its repair.
       if (!hasDamage(log)) state.retryAtMonotonicMs = Number.POSITIVE_INFINITY;
@@ -276,7 +277,7 @@ async function closeIfUrgent(partition: PartitionLog): Promise<void> {
 /** A backoff ends early if the copy now fits, or if new records, which may be superseded, have filled the disk. */
 function mayOvercomeShortage({ disk, partition, state }: CompactedLog, { shortage }: LogState): boolean {
   if (shortage === undefined) return false;
-  if (Number.isFinite(disk.rewriteSpaceBytes) && disk.rewriteSpaceBytes >= shortage.neededBytes) return true;
+  if (Number.isFinite(disk.rewriteSpaceBytes) && disk.rewriteSpaceBytes >= shortage.copyBytes) return true;
   return disk.isLow && !state.isInternal && partition.flushedOffset !== shortage.flushedOffset;
 }
 

@@ -5,6 +5,7 @@
 // strength of the checkpoint, so a file that reappeared after a crash would resurrect deleted keys.
 
 import { StorageError } from '../errors.ts';
+import { NoSpaceForCopy } from '../files/disk-space.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { AbortedBatches } from '../format/aborted-batches.ts';
 import type { BatchCursor } from '../format/batch-cursor.ts';
@@ -13,7 +14,7 @@ import type { Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
 import { ClosedSegmentScan } from './closed-segment-scan.ts';
-import { CompactedFile, NoSpaceToCompact } from './compacted-file.ts';
+import { CompactedFile } from './compacted-file.ts';
 import type { KeyOffsetMap } from './key-offset-map.ts';
 import { lastAppendedAtMs, replaceSegments } from './segment-swap.ts';
 
@@ -67,7 +68,7 @@ export class CompactionPass {
   /** A damaged segment keeps its superseded and aborted records, so later tombstones and markers must stay too. */
   #hasSkippedDamage = false;
   /** Set once a segment has been left as it is for lack of space. The same applies, and the pass then fails at its end. */
-  #shortage: NoSpaceToCompact | undefined;
+  #shortage: NoSpaceForCopy | undefined;
 
   constructor(context: StoreContext, options: PassOptions) {
     this.#context = context;
@@ -233,7 +234,11 @@ export class CompactionPass {
     if (records + batches === 0) return false;
     const neededBytes = this.#spaceFor(segment, dryRun.byteSize);
     if (await log.disk.hasSpaceToRewrite(neededBytes)) return true;
-    this.#shortage ??= new NoSpaceToCompact(log.directory, neededBytes);
+    this.#shortage ??= new NoSpaceForCopy(
+      `compacting ${log.directory}`,
+      neededBytes,
+      log.disk.rewriteFloorBytes,
+    );
     return false;
   }
 

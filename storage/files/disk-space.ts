@@ -29,6 +29,20 @@ interface DiskSpaceOptions {
   onScarce?(): void;
 }
 
+/** Background work lacks the space for a copy. The message states the total, which compares with the disk's free space. */
+export class NoSpaceForCopy extends StorageError {
+  readonly copyBytes: number;
+
+  constructor(work: string, copyBytes: number, keptBytes: number) {
+    const kept = keptBytes > 0 ? `, including ${formatMib(keptBytes)} that must stay free` : '';
+    super('disk-full', `${work} needs ${formatMib(copyBytes + keptBytes)} of free disk space${kept}`);
+    this.copyBytes = copyBytes;
+  }
+}
+
+/** Rounds up, so that freeing the stated amount is enough. */
+const formatMib = (bytes: number): string => `${(Math.ceil((10 * bytes) / 2 ** 20) / 10).toFixed(1)} MiB`;
+
 export class DiskSpace {
   readonly trend = new SpaceTrend();
   readonly #options: DiskSpaceOptions;
@@ -89,9 +103,20 @@ export class DiskSpace {
     return () => this.#scarceListeners.delete(listener);
   }
 
+  /** The free space that a rewritten copy must leave. */
+  get rewriteFloorBytes(): number {
+    return 2 * this.#floorBytes;
+  }
+
   /** The estimated space for a segment's rewritten copy. Infinity if it is not measured. */
   get rewriteSpaceBytes(): number {
-    return this.#freeBytes - 2 * this.#floorBytes;
+    return this.#freeBytes - this.rewriteFloorBytes;
+  }
+
+  /** Whether a copy that did not fit now has ample space, so that its failure is no longer a problem. */
+  hasOvercome(shortage: { readonly copyBytes: number } | undefined): boolean {
+    if (shortage === undefined || this.isScarce) return false;
+    return Number.isFinite(this.#freeBytes) && this.rewriteSpaceBytes >= shortage.copyBytes;
   }
 
   /** Whether there is enough free space to preallocate. False if it is not measured. */
@@ -131,7 +156,7 @@ export class DiskSpace {
   /** Whether a rewritten copy of `bytes` fits, which may use most of the reserve. Never rejects. */
   async hasSpaceToRewrite(bytes: number): Promise<boolean> {
     const freeBytes = await this.measure();
-    return freeBytes === undefined || freeBytes - bytes >= 2 * this.#floorBytes;
+    return freeBytes === undefined || freeBytes - bytes >= this.rewriteFloorBytes;
   }
 
   recordAppend(bytes: number): void {
@@ -161,9 +186,25 @@ export class DiskSpace {
     if (this.#reserveBytes > 0 && !this.#closed) this.#markRecentAppend();
   }
 
+  /** Notices a shortage while no append causes measurements. With enough space, it starts no timer or maintenance. Never rejects. */
+  async checkWhileIdle(): Promise<void> {
+    if (this.#reserveBytes === 0 || !this.#isIdle) return;
+    const freeBytes = (await this.measure()) ?? Infinity;
+    if (freeBytes < this.#reserveBytes && this.#isIdle) await this.#refreshEstimate();
+  }
+
+  /** Lets internal logs use freed space before the next measurement. */
+  recordFreed(bytes: number): void {
+    this.#freeBytes += bytes;
+  }
+
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();
+  }
+
+  get #isIdle(): boolean {
+    return this.#timer === undefined && !this.#isMeasuring && !this.#closed;
   }
 
   get #isBelowReserve(): boolean {

@@ -70,6 +70,8 @@ export class FileWatch {
     await fence.check();
     // On a shared volume, other nodes move the files, and each epoch has a fence of its own.
     if (fence.error !== undefined || volume !== undefined) return;
+    // Sharing this timer spares an idle hub another wake-up. Pool volumes are measured by their own checks.
+    if (dir === logDirs.main) await dir.disk.checkWhileIdle();
     await this.#idle.checkMounts();
     const allLogs = this.#logs();
     this.#idle.keepOnly(new Set(allLogs.filter((log) => log.isOpen && log.failed === undefined)));

@@ -2,7 +2,8 @@
 import { backOffMs } from '../base/retry-timer.ts';
 import { correctedMs } from '../base/wall-time.ts';
 import { deleteObsoleteFiles } from '../compaction/segment-swap.ts';
-import { StorageError, toStorageError } from '../errors.ts';
+import { toStorageError } from '../errors.ts';
+import { NoSpaceForCopy } from '../files/disk-space.ts';
 import {
   COMPACTION_BACK_OFF,
   MERGE_EAGER_BYTES_MAX,
@@ -28,6 +29,7 @@ interface Backoff {
   readonly failures: number;
   readonly retryAtMs: number;
   readonly reason: string;
+  readonly shortage: NoSpaceForCopy | undefined;
 }
 
 /** Compresses a merged segment if it is eligible. Never rejects. */
@@ -51,7 +53,8 @@ export class Merging {
   /** The logs whose last merge failed. */
   failures(logs: readonly PartitionLog[]): MergeFailure[] {
     return logs.flatMap((log) => {
-      const reason = this.#backoffs.get(log)?.reason;
+      const { reason, shortage } = this.#backoffs.get(log) ?? {};
+      if (log.compacted.disk.hasOvercome(shortage)) return [];
       return reason === undefined ? [] : { topic: log.topic, partition: log.partition, reason };
     });
   }
@@ -177,7 +180,7 @@ export class Merging {
   async #requireSpace({ compacted: { disk } }: PartitionLog, sources: readonly Segment[]): Promise<void> {
     const bytes = sources.reduce((sum, { byteSize }) => sum + byteSize, 0);
     if (await disk.hasSpaceToRewrite(bytes)) return;
-    throw new StorageError('disk-full', `merging needs ${bytes} bytes of temporary disk space`);
+    throw new NoSpaceForCopy('merging', bytes, disk.rewriteFloorBytes);
   }
 
   #onFailure(log: PartitionLog, error: unknown): void {
@@ -187,7 +190,8 @@ export class Merging {
     const failures = this.#backoffs.get(log)?.failures ?? 0;
     const retryInMs = backOffMs(COMPACTION_BACK_OFF, failures);
     const retryAtMs = this.#store.clock.monotonic() + retryInMs;
-    this.#backoffs.set(log, { failures: failures + 1, retryAtMs, reason: failure.message });
+    const shortage = error instanceof NoSpaceForCopy ? error : undefined;
+    this.#backoffs.set(log, { failures: failures + 1, retryAtMs, reason: failure.message, shortage });
     this.#store.counters.merges.failed++;
     this.#store.log.warn('merge.failed', { log: log.name, retryInMs, error: failure });
   }

@@ -4,6 +4,7 @@ import { basename, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { ageMs } from '../base/wall-time.ts';
 import { ignoreMissing, StorageError } from '../errors.ts';
+import { NoSpaceForCopy } from '../files/disk-space.ts';
 import { DAMAGE_FILE, damagedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import { asFields, readJsonFile, writeJsonFile } from '../files/metadata-file.ts';
 import { DAMAGE_KEPT_MS } from '../limits.ts';
@@ -108,9 +109,10 @@ export class DamageExpiry {
       );
     const bytes = segment.byteSize + segment.diskBytes;
     if (!(await log.compacted.disk.hasSpaceFor(bytes)))
-      throw new StorageError(
-        'disk-full',
-        `giving up the damage in ${segment.path} needs ${bytes} free bytes`,
+      throw new NoSpaceForCopy(
+        `giving up the damage in ${segment.path}`,
+        bytes,
+        log.compacted.disk.reserveBytes,
       );
     await store.rewrites.run(log.directory, () =>
       repairSegment({

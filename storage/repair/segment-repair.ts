@@ -7,6 +7,7 @@ import { readCompactionCheckpoint, writeCompactionCheckpoint } from '../compacti
 import { CompactedFile } from '../compaction/compacted-file.ts';
 import { replaceSegments } from '../compaction/segment-swap.ts';
 import { errorCodeOf, StorageError } from '../errors.ts';
+import { NoSpaceForCopy } from '../files/disk-space.ts';
 import { cutFileName, segmentFileName } from '../files/file-names.ts';
 import { BatchCursor } from '../format/batch-cursor.ts';
 import { emptyBatch } from '../format/empty-batch.ts';
@@ -54,7 +55,7 @@ export async function repairSegment(repair: Repair): Promise<readonly OffsetRang
   const trial = newCopier();
   for (const range of ranges) await trial.copy(range, log.logStartOffset, () => ensureCurrent(repair));
   if (!(await log.compacted.disk.hasSpaceFor(segment.byteSize)))
-    throw new StorageError('disk-full', `the repair needs ${segment.byteSize} bytes of temporary disk space`);
+    throw new NoSpaceForCopy('the repair', segment.byteSize, log.compacted.disk.reserveBytes);
   ensureCurrent(repair);
   const rewriting = rewrite(repair, newCopier());
   // Closing the log cancels the rewrite and waits for it.

@@ -146,6 +146,20 @@ it('does not expand a log into the reserve after compression is turned off', asy
   expect([machine.store.compactionFailures, (await machine.latest()).size]).toEqual([[], 45]);
 });
 
+it('stops reporting a compaction that lacked space as soon as space is ample', async () => {
+  const machine = await new SmallDisk(COMPACTED, { checkIntervalMs: 0 }).open();
+  for (const key of 'aab') await machine.put(key, 'value');
+  await machine.log.sealActiveSegment();
+  machine.disk.capacityBytes = machine.disk.usedBytes + 8 * KIB;
+  await machine.store.context.disk.checkWhileIdle();
+  await machine.until(() => machine.store.isDiskSpaceLow);
+  await machine.store.maintain();
+  expect(machine.store.compactionFailures).toHaveLength(1);
+  machine.disk.capacityBytes = 2 ** 30;
+  await machine.untilWritable();
+  expect(machine.store.compactionFailures).toEqual([]);
+});
+
 it('does not refuse appends because a temporary copy uses the reserve', async () => {
   const machine = await new SmallDisk(COMPACTED).open();
   for (let count = 0; count < 20; count++) await machine.put(`key ${count % 15}`, 'value');

@@ -109,6 +109,9 @@ it('reports a compaction that has no space, until it succeeds', async () => {
   const problems = async () => (await fetch(`${hub.adminUrl}/api/v1/problems`)).text();
   freeBytes = 6 * 2 ** 20;
   await expect.poll(problems).toMatch(/compaction-failing/);
+  expect(await problems()).toContain(
+    'needs 8.1 MiB of free disk space, including 8.0 MiB that must stay free',
+  );
   expect(await problems()).toContain('disk-low');
   freeBytes = 2 ** 40;
   await expect.poll(problems).not.toContain('compaction-failing');

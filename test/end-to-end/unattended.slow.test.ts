@@ -38,6 +38,12 @@ async function smallDisk(): Promise<string> {
   return `/proc/${holder.pid}/root${directory}`;
 }
 
+function fill(disk: string): void {
+  expect(() => fs.appendFileSync(join(disk, 'other'), Buffer.alloc(DISK_BYTES))).toThrow('ENOSPC');
+}
+
+const reserveBytesOn = (disk: string) => fs.statSync(join(disk, 'data', 'reserve.bin')).size;
+
 function writeConfig(text: string): string {
   const file = join(temporaryDirectory(), 'polylog.toml');
   fs.writeFileSync(file, text);
@@ -55,9 +61,7 @@ describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
       onTestFinished(() => hub.kill());
       return hub;
     };
-    const fill = () =>
-      expect(() => fs.appendFileSync(join(disk, 'other'), Buffer.alloc(DISK_BYTES))).toThrow('ENOSPC');
-    const reserveBytes = () => fs.statSync(join(disk, 'data', 'reserve.bin')).size;
+    const reserveBytes = () => reserveBytesOn(disk);
     let hub = await start(3_600_000);
     let client = await mqttJsOn(hub.mqttPort, 5);
     for (let index = 0; index < 48; index++)
@@ -67,7 +71,7 @@ describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
     await expect.poll(reserveBytes, PATIENT).toBe(8 * MIB);
     await hub.kill();
 
-    fill();
+    fill(disk);
     hub = await start(3_600_000);
     expect(hub.log()).toContain('disk-reserve-released');
     const records = await fetch(`${hub.adminUrl}/api/v1/topics/kept/records`);
@@ -75,13 +79,69 @@ describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
     await expect.poll(reserveBytes, PATIENT).toBe(2 * MIB);
     await hub.kill();
 
-    fill();
+    fill(disk);
     hub = await start(1);
     client = await mqttJsOn(hub.mqttPort, 5);
     await client.publishAsync('kept/a', 'stored after retention', { qos: 1 });
     await client.endAsync();
     await expect.poll(reserveBytes, PATIENT).toBe(8 * MIB);
   }, 180_000);
+
+  async function startOn(disk: string, reserve: string) {
+    const toml = `[storage]\ndisk_reserve_size = "${reserve}"
+      [[topic]]\nname = "plant"\npartitions = 3\nconfig = { "flush.messages" = 1000 }`;
+    const config = writeConfig(hubConfigText(join(disk, 'data'), withShippedSettings(toml)));
+    const hub = await startConfiguredHub(temporaryDirectory(), config);
+    onTestFinished(() => hub.kill());
+    return hub;
+  }
+
+  it('is reported by an idle hub once it is full, and allows reads and a clean stop', async () => {
+    const disk = await smallDisk();
+    let hub = await startOn(disk, '16MiB');
+    const get = (path: string) => fetch(hub.adminUrl + path);
+    const readiness = async () => (await get('/health/ready')).status;
+    const records = async () => (await get('/api/v1/topics/plant/records')).text();
+    const publish = async (value: string) => {
+      const properties = { sessionExpiryInterval: 3600 };
+      const client = await mqttJsOn(hub.mqttPort, 5, { clientId: 'pump', clean: false, properties });
+      onTestFinished(() => client.endAsync(true));
+      await client.publishAsync('plant/a', value, { qos: 1 });
+    };
+    await expect.poll(() => reserveBytesOn(disk), PATIENT).toBe(8 * MIB);
+    fill(disk);
+    await expect.poll(readiness, PATIENT).toBe(503);
+    const status = spawn(process.execPath, OWN_PROGRAM, 'status', '--admin', hub.adminUrl);
+    expect((await status.finished).code).toBe(1);
+    expect(status.output).toContain('appends are rejected');
+    fs.rmSync(join(disk, 'other'));
+    await expect.poll(readiness, PATIENT).toBe(200);
+
+    await publish('before');
+    await expect.poll(records).toContain('before');
+    fill(disk);
+    await expect.poll(readiness, PATIENT).toBe(503);
+    expect((await get('/health/live')).status).toBe(200);
+    expect(await records()).toContain('before');
+    expect((await hub.stop()).code).toBe(0);
+    expect(hub.log().split('"stopping"')[1]).not.toMatch(/stop-incomplete|ENOSPC|disk-full|low disk space/);
+    expect(reserveBytesOn(disk)).toBeGreaterThan(7 * MIB);
+
+    fill(disk);
+    hub = await startOn(disk, '16MiB');
+    expect(hub.log()).toContain('"previousStopWasClean":true');
+    fs.rmSync(join(disk, 'other'));
+    await publish('after');
+    await expect.poll(records).toMatch(/"offset":1,.*"after"/);
+  }, 180_000);
+
+  it('fails the stop of a hub without a reserve once it is full', async () => {
+    const disk = await smallDisk();
+    const hub = await startOn(disk, '0B');
+    fill(disk);
+    expect((await hub.stop()).code).toBe(1);
+    expect(hub.log()).toContain('stop-incomplete');
+  });
 
   it('gets an edge profile that fits, and check warns of a size that does not', async () => {
     const disk = await smallDisk();

@@ -98,7 +98,7 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   stopSimulation?.();
   await broker.stop();
   log.close();
-  return 'signal' in cause ? EXIT.done : EXIT.failed;
+  return 'signal' in cause && !broker.hasStopFailed ? EXIT.done : EXIT.failed;
 }
 
 async function openReloadSocket(configuration: Configuration, io: Terminal): Promise<boolean> {

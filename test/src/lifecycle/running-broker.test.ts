@@ -235,6 +235,7 @@ test('shutdown completes even if a front end hangs or fails', async () => {
     { what: 'drain a', limitMs: 2000 },
     { what: 'a', limitMs: 3500 },
   ]);
+  expect(broker.hasStopFailed).toBe(false);
   await (await runBroker(configOf(config.dataDirectory, []), new TestLog(), [])).stop();
 });
 

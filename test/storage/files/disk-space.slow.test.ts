@@ -97,6 +97,18 @@ describe('the reserve', () => {
     expect(log.named('disk-space-short').length).toBe(1);
   });
 
+  it('is checked while idle, which starts no measurements while space suffices', async () => {
+    const machine = await openMachine(200_000);
+    const { store, files, measurements } = machine;
+    const before = measurements();
+    await store.context.disk.checkWhileIdle();
+    await nextCheck(machine);
+    expect([store.isDiskSpaceLow, measurements() - before]).toEqual([false, 1]);
+    files.capacityBytes = files.usedBytes;
+    await store.context.disk.checkWhileIdle();
+    expect(store.isDiskSpaceLow).toBe(true);
+  });
+
   it('still allows reads, deletion and close', async () => {
     const machine = await openMachine(200_000);
     const { partition, store } = machine;

@@ -51,3 +51,17 @@ test('is released only on a full disk, and grows back as space allows', async ()
   files.capacityBytes = 24 * MIB;
   expect(await sizeAfter(2000)).toBe(8);
 });
+
+test.each([
+  ['nothing on a disk with space', 50, 0, [8, 8]],
+  ['three quarters on a full disk, and reclaims them', 0, 0, [2, 7.75]],
+  ["none of the next start's share to a program that keeps writing", 0, 6, [2, 2]],
+])('a stop gives up %s', async (_title, freeMib, takenMib, sizes) => {
+  const { files, reserve, sizeAfter } = start(100 * MIB);
+  files.capacityBytes = ((await sizeAfter(0)) + freeMib) * MIB;
+  await reserve.lendToStop();
+  const sizeDuringStop = await sizeAfter(60_000);
+  files.capacityBytes -= takenMib * MIB;
+  await reserve.reclaim();
+  expect([sizeDuringStop, await sizeAfter(0)]).toEqual(sizes);
+});
