@@ -35,7 +35,7 @@ export interface CompressedHeader {
   readonly tableChecksum: number;
 }
 
-type Sizes = Pick<CompressedHeader, 'blockBytes' | 'byteSize'>;
+export type Sizes = Pick<CompressedHeader, 'blockBytes' | 'byteSize'>;
 
 export const blockCount = ({ byteSize, blockBytes }: Sizes): number => Math.ceil(byteSize / blockBytes);
 export const tableBytes = (sizes: Sizes): number => blockCount(sizes) * ENTRY_BYTES;

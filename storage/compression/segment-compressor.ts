@@ -9,26 +9,21 @@ import { join } from 'node:path';
 import { BlockCache } from '../compressed/block-cache.ts';
 import { CompressedFile, readCompressedHeader } from '../compressed/compressed-file.ts';
 import {
-  BlockTable,
-  blockCount,
   type CompressedHeader,
   checksumOf,
-  directoryBytes,
-  encodeDirectories,
   isValidLayout,
+  type Sizes,
 } from '../compressed/compressed-format.ts';
+import { CompressedWriter } from '../compressed/compressed-writer.ts';
 import { statSegment } from '../compressed/either-form.ts';
-import { freeBuffer } from '../compressed/free-buffer.ts';
-import { compress } from '../compressed/zstd.ts';
 import { StorageError } from '../errors.ts';
 import { convertedFileName, segmentFileName } from '../files/file-names.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { removeIfExists } from '../files/metadata-file.ts';
 import { batchLastOffsetAt } from '../format/frame.ts';
-import { COMPACTION_FLUSH_BYTES, COMPRESSION_READ_BYTES, SCAN_BLOCK_CACHE_BYTES_MAX } from '../limits.ts';
+import { COMPRESSION_READ_BYTES, SCAN_BLOCK_CACHE_BYTES_MAX } from '../limits.ts';
 import type { CompactedLog } from '../partition/compacted-log.ts';
 import { BatchScan } from '../segments/batch-scan.ts';
-import { compressedBytesMax } from '../segments/compressed-sizes.ts';
 import { reportCorruptBatch, reportMissingRecords, type Segment } from '../segments/segment.ts';
 import type { StoreContext } from '../store-context.ts';
 import type { Throttle } from '../throttle.ts';
@@ -47,7 +42,7 @@ export class SegmentCompressor {
   readonly #store: StoreContext;
   readonly #job: Job;
   readonly #temporaryPath: string;
-  readonly #table: BlockTable;
+  readonly #sizes: Sizes;
   /** Checksum of the original bytes read so far. */
   #checksum = 0;
   #endOffset = 0;
@@ -60,17 +55,14 @@ export class SegmentCompressor {
       job.log.directory,
       convertedFileName(segmentFileName(job.segment.leaderEpoch, job.segment.baseOffset)),
     );
-    this.#table = new BlockTable({
-      blockBytes: store.compressedSizes.blockBytes,
-      byteSize: job.segment.byteSize,
-    });
+    this.#sizes = { blockBytes: store.compressedSizes.blockBytes, byteSize: job.segment.byteSize };
   }
 
   /** @throws StorageError corrupt, io, or closed if cancelled; file system errors */
   async run(): Promise<Outcome> {
     const { fileSystem, files, compressedSizes, features } = this.#store;
     const { segment, log } = this.#job;
-    if (!isValidLayout(this.#table.sizes)) return 'unsuitable';
+    if (!isValidLayout(this.#sizes)) return 'unsuitable';
     const estimatedBytes = await compressedSizes.estimate(segment, (bytes) => this.#spend(bytes));
     if (estimatedBytes === undefined) return 'unsuitable';
     if (!(await log.disk.hasSpaceToRewrite(estimatedBytes))) return 'no-space';
@@ -92,49 +84,40 @@ export class SegmentCompressor {
 
   async #convert(): Promise<Outcome> {
     const { log, segment } = this.#job;
-    const outcome = await this.#writeBlocks();
-    if (outcome !== undefined) return outcome;
-    const header = await this.#writeDirectories();
+    const writer = new CompressedWriter(this.#sizes, {
+      write: (bytes, position) => this.#write(bytes, position),
+      flush: () => this.#store.files.with(this.#temporaryPath, (file) => file.datasync()),
+      hasSpaceFor: (bytes, totalBytes) => this.#hasSpaceFor(bytes, totalBytes),
+    });
+    const outcome = await writer.writeBlocks(this.#meteredBlocks());
+    if (outcome !== 'written') return outcome;
+    const { mtimeMs } = await this.#store.fileSystem.stat(segment.path);
+    const header = await writer.finish(this.#endOffset, mtimeMs);
     await this.#store.files.with(this.#temporaryPath, (file) => this.#verify(file, header));
     await this.#store.journal.releaseBelow(log.partition, segment.baseOffset + 1);
     await log.exclusively(() => this.#swap(header));
     return 'compressed';
   }
 
-  /** Returns an outcome if it gives up. */
-  async #writeBlocks(): Promise<Outcome | undefined> {
-    const table = this.#table;
-    let frames: Buffer[] = [];
-    let writtenEnd = table.startOf(0);
-    let block = 0;
+  async #hasSpaceFor(bytes: number, totalBytes: number): Promise<boolean> {
+    if (await this.#job.log.disk.hasSpaceToRewrite(bytes)) return true;
+    this.#store.compressedSizes.raiseEstimate(this.#job.segment, totalBytes);
+    return false;
+  }
+
+  /** Adds each block to the checksum, and charges it to the throttle. */
+  async *#meteredBlocks(): AsyncGenerator<Buffer, void> {
     for await (const content of this.#verifiedBlocks()) {
       this.#checksum = checksumOf(content, this.#checksum);
-      const frame = await compress(content);
-      frames.push(frame);
-      table.add(block++, frame);
       await this.#spend(content.length);
-      const end = table.startOf(block);
-      if (end + directoryBytes(table.sizes) > compressedBytesMax(this.#job.segment)) return 'unsuitable';
-      if (block < blockCount(table.sizes) && end - writtenEnd < COMPACTION_FLUSH_BYTES) continue;
-      if (!(await this.#job.log.disk.hasSpaceToRewrite(end - writtenEnd))) {
-        this.#store.compressedSizes.raiseEstimate(this.#job.segment, end - table.startOf(0));
-        return 'no-space';
-      }
-      // Flushing in parts keeps an append's flush from waiting for much data.
-      if (writtenEnd > table.startOf(0)) await this.#flush();
-      const bytes = Buffer.concat(frames);
-      await this.#write(bytes, writtenEnd);
-      for (const written of [bytes, ...frames]) freeBuffer(written);
-      writtenEnd = end;
-      frames = [];
+      yield content;
     }
-    return block === blockCount(table.sizes) ? undefined : 'unsuitable';
   }
 
   /** Yields the segment in blocks, each valid until the next. Ends early at a batch that overlaps the next segment. */
   async *#verifiedBlocks(): AsyncGenerator<Buffer, void> {
     const { log, segment } = this.#job;
-    const { blockBytes } = this.#table.sizes;
+    const { blockBytes } = this.#sizes;
     const scan = new BatchScan(0, segment.byteSize, COMPRESSION_READ_BYTES);
     const block = Buffer.allocUnsafeSlow(blockBytes);
     let filledBytes = 0;
@@ -158,24 +141,6 @@ export class SegmentCompressor {
     }
     if (this.#endOffset < segment.endOffset) throw reportMissingRecords(log.partition, segment);
     if (filledBytes > 0) yield block.subarray(0, filledBytes);
-  }
-
-  /** Completes the file and flushes it. */
-  async #writeDirectories(): Promise<CompressedHeader> {
-    const { sizes, bytes } = this.#table;
-    const blocksEnd = this.#table.startOf(blockCount(sizes));
-    const header = {
-      ...sizes,
-      fileBytes: blocksEnd + directoryBytes(sizes),
-      endOffset: this.#endOffset,
-      mtimeMs: Math.floor((await this.#store.fileSystem.stat(this.#job.segment.path)).mtimeMs),
-      tableChecksum: checksumOf(bytes),
-    };
-    const [first, last] = encodeDirectories(header, bytes);
-    await this.#write(first, 0);
-    await this.#write(last, blocksEnd);
-    await this.#flush();
-    return header;
   }
 
   async #verify(stored: OpenFile, { fileBytes, byteSize }: CompressedHeader): Promise<void> {
@@ -214,10 +179,6 @@ export class SegmentCompressor {
     this.#job.log.disk.borrow(bytes.length);
     this.#borrowedBytes += bytes.length;
     await this.#store.files.with(this.#temporaryPath, (file) => file.write(bytes, 0, bytes.length, position));
-  }
-
-  #flush(): Promise<void> {
-    return this.#store.files.with(this.#temporaryPath, (file) => file.datasync());
   }
 
   async #spend(bytes: number): Promise<void> {

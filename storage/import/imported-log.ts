@@ -20,7 +20,7 @@ import { COMPRESSED_SEGMENT_BYTES_MAX } from '../limits.ts';
 import type { LogConfig } from '../log-config.ts';
 import type { StateRecord } from '../state/state-table.ts';
 import { IMPORT_LEADER_EPOCH, ImportEncoder, type ImportedBatch, type ImportedRecords } from './batches.ts';
-import { compressSegment } from './compression.ts';
+import { compressSegment } from './compress-segment.ts';
 
 const WRITE_BYTES = 1024 * 1024;
 /** A short `segment.ms` would otherwise give each batch of a compacted topic its own file. */

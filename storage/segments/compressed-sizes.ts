@@ -1,9 +1,10 @@
 // Predicts the compressed size of a segment from a few evenly spaced blocks, so that data that does not shrink costs
 // little, and size limits need not wait for compression.
 import { blockCount, directoryBytes } from '../compressed/compressed-format.ts';
+import { compressedBytesMax } from '../compressed/compressed-writer.ts';
 import { compress } from '../compressed/zstd.ts';
 import type { OpenFile } from '../files/file-system.ts';
-import { COMPRESSION_SAMPLES, COMPRESSION_SAVING_MIN } from '../limits.ts';
+import { COMPRESSION_SAMPLES } from '../limits.ts';
 import type { Segment } from './segment.ts';
 import type { SegmentFiles } from './segment-files.ts';
 
@@ -14,11 +15,6 @@ export interface CompressionSizes {
 
 /** A sample of a growing segment is renewed once the segment is this many times as large. */
 const RESAMPLE_GROWTH = 1.125;
-
-/** The size above which a compressed copy is discarded. */
-export function compressedBytesMax({ byteSize }: Segment): number {
-  return byteSize * (1 - COMPRESSION_SAVING_MIN);
-}
 
 export class CompressedSizes {
   readonly blockBytes: number;
