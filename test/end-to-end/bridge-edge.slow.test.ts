@@ -1,5 +1,7 @@
 // A gateway's bridge to a central hub: outages, missing rules, clones, resets and the size on the wire.
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { LocalSession } from '../../protocols/mqtt/bridge/local-session.ts';
+import { nodeFileSystem } from '../../storage/index.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { type MockBehaviour, startMockBroker } from '../helpers/mock-broker.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
@@ -54,6 +56,45 @@ it('counts the QoS 0 messages of an outage as dropped', async () => {
   await publishReadings(edge, 100, 0);
   link.isDown = false;
   await reaches(edge, { state: 'connected', sent: 0, dropped: 100, droppedOffline: 100 });
+});
+
+it('counts the QoS 0 messages that it had yet to read when the link failed', async () => {
+  const { remote, edge } = await mocked({ publish: () => 'ignore' }, `${OUT}inflight_max = 1`);
+  await reaches(edge, { state: 'connected' });
+  await (await clientOf(edge)).publish('plant/boiler/temperature', 'fills the window');
+  await publishReadings(edge, 6000, 0);
+  remote.connections[0]!.socket.destroy();
+  await reaches(edge, { sent: 0, dropped: 6000 });
+});
+
+it('counts the QoS 0 messages that arrive while a reset holds its session', async () => {
+  const { link, edge } = await linked(OUT);
+  await publishReadings(edge, 1, 0);
+  const { positions } = LocalSession.prototype;
+  const spy = vi.spyOn(LocalSession.prototype, 'positions').mockImplementation(async function () {
+    const connected = await positions.call(this);
+    if (connected === undefined) return undefined;
+    spy.mockRestore();
+    await publishReadings(edge, 100, 0);
+    return connected;
+  });
+  onTestFinished(() => spy.mockRestore());
+  await reset(edge, '--to earliest --dry-run');
+  link.isDown = false;
+  await reaches(edge, { state: 'connected', sent: 0, droppedOffline: 101 });
+});
+
+it('counts the inbound QoS 0 messages that a full disk refuses', async () => {
+  const freeBytes = vi.spyOn(nodeFileSystem, 'freeBytes').mockResolvedValue(6 * 2 ** 20);
+  onTestFinished(() => freeBytes.mockRestore());
+  const settings = 'in = ["plant/#"]\nretained_check = false\n[[topic]]\nname = "plant"';
+  const { remote, edge } = await mocked({}, settings);
+  await reaches(edge, { state: 'connected' });
+  const { socket, send } = remote.connections[0]!;
+  socket.cork();
+  for (const qos of [0, 1, 0]) send({ cmd: 'publish', topic: 'plant/a', payload: '1', qos, messageId: 1 });
+  socket.uncork();
+  await reaches(edge, { received: 0, dropped: 2 });
 });
 
 it('forwards queued and live QoS 0 messages with their times, in 103 bytes each', async () => {

@@ -213,7 +213,13 @@ export class Bridge {
     if (this.#isStopped) return;
     const remote = new RemoteConnection(context, this.options, this.#queue.cuts);
     this.#endConnection = remote.fail;
-    const inbound = new Inbound({ context, author: this.#session, crossing: this.#incoming, remote });
+    const inbound = new Inbound({
+      context,
+      author: this.#session,
+      crossing: this.#incoming,
+      remote,
+      onQos0Lost: () => this.#incoming.dropped.offline++,
+    });
     remote.onMessage = (message, oversizeBytes) => {
       this.#retainedCheck.note(message);
       return inbound.receive(message, oversizeBytes);
@@ -250,6 +256,7 @@ export class Bridge {
       remote,
       capabilities,
       window,
+      onQos0Read: () => this.#session.onQos0Read(),
       onFinished: ({ isSkipped, isSuspect }) => {
         // This message caused the reconnections, and repeating the retained messages might include it again.
         if (isSkipped && isSuspect) this.#mustRepeatRetained = false;

@@ -19,6 +19,8 @@ interface InboundOptions {
   readonly author: Author;
   readonly crossing: Crossing;
   readonly remote: RemoteConnection;
+  /** Called for a QoS 0 message that a stop or a temporary fault keeps from being stored. The broker does not resend it. */
+  onQos0Lost?(): void;
 }
 
 interface Appended {
@@ -52,8 +54,9 @@ export class Inbound {
 
   /** Resolves when the next message may be passed in. A failure to store ends the connection. */
   async receive(packet: Message, oversizeBytes: number | undefined): Promise<void> {
-    if (this.#isStopped) return;
     const { context, crossing, remote } = this.#options;
+    const onLost = packet.qos === 0 ? this.#options.onQos0Lost : undefined;
+    if (this.#isStopped) return onLost?.();
     const appending = this.#append(packet, oversizeBytes).catch((error: unknown) => {
       if (error instanceof MqttError) return crossing.refuse(packet, error.message);
       this.#isStopped = true;
@@ -64,7 +67,11 @@ export class Inbound {
     this.#lastAcknowledgement = this.#lastAcknowledgement.then(async () =>
       this.#acknowledge(packet, await appending),
     );
-    const acknowledged = this.#lastAcknowledgement.catch(remote.fail);
+    const acknowledged = this.#lastAcknowledgement.catch((error: unknown) => {
+      remote.fail(error);
+      // The failure may be that of an earlier message.
+      if (onLost) void isUnstored(appending).then((isLost) => isLost && onLost());
+    });
     await appending.catch(remote.fail);
     const { receiveMaximum, unstoredBytesMax } = context.options;
     if (this.#unstoredCount >= receiveMaximum || this.#unstoredBytes >= unstoredBytesMax) await acknowledged;
@@ -114,6 +121,15 @@ export class Inbound {
     // QoS 2 comes only from a session inherited from another client.
     if (packet.packetId !== 0)
       remote.send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId: packet.packetId });
+  }
+}
+
+async function isUnstored(appending: Promise<Appended | undefined>): Promise<boolean> {
+  try {
+    const appended = await appending;
+    return !appended?.isRefused && (await appended?.allWritten)?.refused !== undefined;
+  } catch {
+    return true;
   }
 }
 

@@ -44,6 +44,9 @@ export class LocalSession {
   readonly #host: BridgeHost;
   readonly #outboundFilters: readonly string[];
   readonly #qos: 0 | 1;
+  readonly #dropped: Crossing['dropped'];
+  /** The QoS 0 messages between the session and the relay. Undefined without a relay, since other clients discard them. */
+  #unreadQos0Count: number | undefined;
   #retainedPendingFilters: readonly string[] = [];
   #hasBeenConnected = false;
   #hasPrefixedId: boolean | undefined;
@@ -58,10 +61,15 @@ export class LocalSession {
     this.#host = host;
     this.#outboundFilters = filters;
     this.#qos = qos;
+    this.#dropped = dropped;
     host.context.forwarders.set(this.clientId, {
       storeAndForward,
       onDropped(reason, count) {
         if (filters.length > 0) dropped[reason] += count;
+      },
+      onSentAtQos0: () => {
+        if (this.#unreadQos0Count === undefined) dropped.offline++;
+        else this.#unreadQos0Count++;
       },
     });
   }
@@ -128,10 +136,16 @@ export class LocalSession {
 
   /** Starts delivery, including the retained messages of new filters. */
   resume(receiveMaximum: number): LocalClient {
+    this.#unreadQos0Count = 0;
     const client = this.#connect(receiveMaximum);
     if (this.#retainedPendingFilters.length > 0)
       this.#subscribe(client, this.#retainedPendingFilters, RETAIN_HANDLING.SEND);
     return client;
+  }
+
+  /** The relay has read a QoS 0 message, and will count its outcome. */
+  onQos0Read(): void {
+    if (this.#unreadQos0Count) this.#unreadQos0Count--;
   }
 
   /** Delivers the retained messages of the filters that {@link resume} left out. */
@@ -142,6 +156,8 @@ export class LocalSession {
 
   /** Resolves when the session's position is on disk. */
   async disconnect(client: LocalClient): Promise<void> {
+    this.#dropped.offline += this.#unreadQos0Count ?? 0;
+    this.#unreadQos0Count = undefined;
     const stream = client.brokerStream;
     if (!stream.destroyed) await new Promise((resolve) => stream.once('close', resolve).destroy());
     await this.#host.context.sessions.settled(this.clientId);
@@ -252,7 +268,7 @@ function rejectRefusal(packet: Packet | undefined): asserts packet is Packet {
     throw sessionFailure(packet);
 }
 
-/** Skipped messages are not acknowledged, so the session delivers them again. */
+/** Skipped messages are not acknowledged, so the session delivers those of QoS 1 again. */
 async function skipUntil(client: LocalClient, command: Packet['cmd']): Promise<void> {
   for (;;) {
     const packet = await client.receive();

@@ -79,6 +79,8 @@ interface OutboundOptions {
   readonly capabilities: NonNullable<IConnackPacket['properties']>;
   /** Maximum messages in flight to the remote broker. */
   readonly window: number;
+  /** Not called after a stop, because the local session counts the remaining messages as dropped. */
+  onQos0Read(): void;
   /** Called whenever a message has left the queue. */
   onFinished(entry: Entry): void;
 }
@@ -179,17 +181,15 @@ export class Outbound {
   }
 
   async #read(): Promise<void> {
-    const { local, queue, crossing } = this.#options;
+    const { local, queue, crossing, onQos0Read } = this.#options;
     for await (const packet of localPackets(local)) {
       if (packet.type !== PACKET_TYPE.PUBLISH) continue;
       const source = decodeMessage(packet, 5);
       const isWaitingForProbe = () => queue.oldest?.step === 'probe';
       while (!this.#isStopped && (queue.isFull || (queue.isFullOfQos0 && !isWaitingForProbe())))
         await this.#progress();
-      if (this.#isStopped) {
-        if (source.qos === 0) crossing.dropped.offline++;
-        continue;
-      }
+      if (this.#isStopped) continue;
+      if (source.qos === 0) onQos0Read();
       // QoS 0 has no window, and must not keep a probe out of the queue.
       if (source.qos === 0 && queue.isFullOfQos0) {
         crossing.dropped.congested++;

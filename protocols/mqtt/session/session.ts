@@ -431,6 +431,7 @@ export class Session implements Recipient {
     this.#counters.publishBytesSent += message.payloadEnd - message.payloadStart;
     const packetId = qos === 0 ? 0 : this.inFlight.allocate(qos === 1 ? AWAIT.PUBACK : AWAIT.PUBREC);
     this.#outcomes.record(this, 'sent', message, origin, packetId);
+    if (qos === 0) this.forwarder?.onSentAtQos0();
     const { durable } = this;
     if (perClient.length > 0) {
       this.perClient.noteSent(message, perClient);
