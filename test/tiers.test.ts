@@ -35,6 +35,10 @@ it('isolates the files that measure their own process', () => {
   expect(shared.map(([file]) => file)).toEqual([]);
 });
 
+it('has no test whose random choices cannot be repeated', () => {
+  expect(sources.filter(([, text]) => /Math\.random/.test(text)).map(([file]) => file)).toEqual([]);
+});
+
 it.each(['test/a.slwo.test.ts', 'test/src/a.cluster.ts', 'test/a.spec.ts'])('gives %s no tier', (file) => {
   expect(tiersOf(file)).toEqual([]);
 });

@@ -4,6 +4,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { BatchCursor } from '../../storage/format/batch-cursor.ts';
 import { DEFAULT_LOG_CONFIG, type LogStore, type PartitionLog } from '../../storage/index.ts';
 import type { PartitionOptions } from '../../storage/store-partitions.ts';
+import { SeededRandom } from '../simulation/random.ts';
 
 const MIB = 1024 * 1024;
 const RECORD_BYTES = 100;
@@ -117,12 +118,15 @@ export async function logReads(log: PartitionLog, maxBytes: number, withRecords:
   return performance.now() - startedMs;
 }
 
+/** Shared by all calls, so that a later one does not repeat cached reads. */
+const random = new SeededRandom(1);
+
 /** Returns the sorted latencies, in milliseconds, of `count` serial reads at random offsets. */
 export async function randomReads(log: PartitionLog, count: number): Promise<number[]> {
   const end = log.flushedOffset;
   const timesMs: number[] = [];
   for (let read = 0; read < count; read++) {
-    const offset = Math.floor(Math.random() * end);
+    const offset = random.below(end);
     const startedMs = performance.now();
     const range = await log.read(offset, 1, end);
     timesMs.push(performance.now() - startedMs);

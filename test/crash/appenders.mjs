@@ -3,11 +3,12 @@
 //   a LOG OFFSET VALUE KEY   the record was flushed
 //   D OFFSET                 deleteRecords is about to be called
 //   d OFFSET                 deleteRecords has completed
-import { randomUUID } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { openLogStore } from '../../dist/storage/index.js';
 
-const [directory = '', round = '0'] = process.argv.slice(2);
+const [directory = '', round = '0', seededUuid = ''] = process.argv.slice(2);
+let uuidCount = 0;
+const uuid = () => (uuidCount++).toString(16).padStart(8, '0') + seededUuid.slice(8);
 const clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
@@ -45,7 +46,7 @@ const store = await openLogStore({
   nodeId: 1,
   clock,
   log,
-  random: { uuid: randomUUID },
+  random: { uuid },
   checkIntervalMs: 0,
   checkpointBytes: 20_000,
   indexIntervalBytes: 500,

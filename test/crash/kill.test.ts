@@ -7,6 +7,7 @@ import { kafkajsOn } from '../helpers/kafka-clients.ts';
 import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { Bytes, Cursor, type FetchedRecord, RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
+import { testRandom } from '../helpers/test-random.ts';
 
 const ROUNDS = Number(process.env['POLYLOG_HUB_KILLS'] ?? 4);
 const TOPIC = 'crash';
@@ -50,6 +51,7 @@ class ClientHistory {
 it(`no acknowledged record is lost or duplicated across ${ROUNDS} kills`, {
   timeout: 180_000,
 }, async () => {
+  const random = testRandom();
   const history = new ClientHistory();
   let checked = 0;
   for (let round = 0; round < ROUNDS; round += 1) {
@@ -57,7 +59,7 @@ it(`no acknowledged record is lost or duplicated across ${ROUNDS} kills`, {
     checked = await checkLog(hub, history, checked);
     await checkCommitted(hub, history);
     // Kill at a random point.
-    const acknowledgements = 10 + Math.floor(Math.random() * 1_000);
+    const acknowledgements = 10 + random.below(1_000);
     const reached = history.afterAcknowledgements(acknowledgements);
     const writers = await startWriters(hub, history, `${round}`);
     // Also stop waiting if a writer fails.

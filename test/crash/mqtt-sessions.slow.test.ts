@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, inject, it } from 'vitest';
 import { type HubProcess, startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
+import { testRandom } from '../helpers/test-random.ts';
 import { ChaosClient } from './mqtt-chaos-client.ts';
 
 const CLIENTS = Number(process.env['POLYLOG_CHAOS_CLIENTS'] ?? 10);
@@ -60,6 +61,7 @@ class Model {
 it('delivers QoS 1 at least once and QoS 2 exactly once, in order, across disconnects and kills', {
   timeout: (2 * SECONDS + 150) * 1000,
 }, async () => {
+  const random = testRandom();
   const model = new Model();
   let hub: HubProcess = await startHubProcess(directory.path, withShippedSettings(), ['mqtt']);
   let ready: Promise<unknown> = Promise.resolve();
@@ -117,18 +119,18 @@ it('delivers QoS 1 at least once and QoS 2 exactly once, in order, across discon
   const allClients = [...clients, ...members];
   const publishSome = (index: number): void => {
     for (let count = 0; count < 10; count++) {
-      const qos = Math.random() < 0.5 ? 1 : 2;
+      const qos = random.chance(0.5) ? 1 : 2;
       const topic = `chaos/qos${qos}/${index}`;
       const payload = String(model.next(topic));
-      const retain = Math.random() < 0.2;
+      const retain = random.chance(0.2);
       if (retain) model.retained.set(topic, payload);
       clients[index]?.publish(topic, payload, qos, retain);
     }
   };
   /** Occasionally drops a connection or takes over a session. */
   const disturb = (): void => {
-    const chance = Math.random();
-    const client = allClients[Math.floor(Math.random() * allClients.length)];
+    const chance = random.next();
+    const client = random.pick(allClients);
     if (chance < 0.01) client?.disconnect();
     else if (chance < 0.02) client?.connect();
   };

@@ -4,6 +4,7 @@ import { beforeAll, expect, inject, it } from 'vitest';
 import type { PartitionLog } from '../../storage/partition/partition-log.ts';
 import { Child } from '../helpers/child.ts';
 import { logConfig, openStore, type ReadRecord, withDirectory } from '../helpers/store-fixture.ts';
+import { testRandom } from '../helpers/test-random.ts';
 import { readTo } from './tracked-log.ts';
 
 const ROUNDS = Number(process.env['POLYLOG_STORE_KILLS'] ?? 8);
@@ -38,12 +39,13 @@ class AckHistory {
 
 it(`every flushed record survives ${ROUNDS} kills under load`, { timeout: 180_000 }, () =>
   withDirectory(async (parent) => {
+    const random = testRandom();
     const directory = join(parent, 'data');
     const history = new AckHistory();
     for (let round = 0; round < ROUNDS; round++) {
-      const child = new Child(process.execPath, [APPENDERS, directory, `${round}`]);
+      const child = new Child(process.execPath, [APPENDERS, directory, `${round}`, random.uuid()]);
       // Kill at a random point.
-      const lines = 20 + Math.floor(Math.random() * 250);
+      const lines = 20 + random.below(250);
       await child.waitForLines(lines);
       // At least one deletion must complete, however few rounds there are.
       if (round === ROUNDS - 1) await child.waitFor(/^d [1-9]\d*\n/m);

@@ -29,7 +29,7 @@ it('a quarantined topic directory survives a power failure', async () => {
   const { store } = await open(files);
   const log = await store.openPartition({ ...PARTITION, topicId: 'incarnation-2', logId: 2 });
   await append(log, [record('new')]).flushed;
-  files.crash('nothing', Math.random);
+  files.crash('nothing', seededRandom(1));
   const quarantined = files.paths().filter((path) => path.startsWith('/data/set-aside/incarnation-1/0/'));
   expect(quarantined.some((path) => path.endsWith('.log'))).toBe(true);
 });

@@ -8,6 +8,7 @@ import { errorName } from '../../protocols/kafka/error-codes.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { KafkaSocket } from '../helpers/kafka-socket.ts';
 import { withShippedSettings } from '../helpers/shipped-config.ts';
+import { testRandom } from '../helpers/test-random.ts';
 import { api, fetchOf } from '../protocols/kafka/kafka-requests.ts';
 import { rawBatch, simpleRecord } from '../protocols/kafka/records/raw-batch.ts';
 import { TransactionalClient } from '../protocols/kafka/transactions/transaction-client.ts';
@@ -106,6 +107,7 @@ class PersistentSession {
 }
 
 it(`transactions stay atomic across ${ROUNDS} kills`, { timeout: 180_000 }, async () => {
+  const random = testRandom();
   const workers = Array.from({ length: WORKERS }, (_, index) => new Worker(index));
   const session = new PersistentSession();
   const committed: string[] = [];
@@ -128,7 +130,7 @@ it(`transactions stay atomic across ${ROUNDS} kills`, { timeout: 180_000 }, asyn
       await hub.stop();
       break;
     }
-    let remaining = 1 + Math.floor(Math.random() * 25);
+    let remaining = 1 + random.below(25);
     await new Promise<void>((resolve, reject) => {
       const work = workers.map((worker, index) =>
         worker.run(clients[index]!, () => {

@@ -6,7 +6,9 @@ import { equal, ok } from 'node:assert/strict';
 import { connectAsync } from 'mqtt';
 import { Child } from '../helpers/child.ts';
 import { RawKafka } from '../helpers/raw-kafka.ts';
+import { REPEAT_HINT, RUN_SEED } from '../helpers/run-seed.ts';
 import { until } from '../helpers/wait.ts';
+import { SeededRandom } from '../simulation/random.ts';
 import { freshTopic, type InteropCase } from './case.ts';
 import { readValues } from './committed-view.ts';
 import { type DedicatedHub, withDedicatedHub } from './dedicated-hub.ts';
@@ -85,8 +87,12 @@ async function bank(hub: DedicatedHub): Promise<string> {
     const topicArgs = ['--bootstrap-server', `127.0.0.1:${hub.kafkaPort}`, '--topic', topic];
     await kafkaTool(TOPICS, [...topicArgs, '--create', '--partitions', `${PARTITIONS}`]);
   }
+  const seeds = new SeededRandom(RUN_SEED + 1);
   const program = (mode: string, ...args: string[]): Child =>
-    new Child(goProgram('bank'), [mode, `${hub.kafkaPort}`, name, ...args], { timeoutMs: 900_000 });
+    new Child(goProgram('bank'), [mode, `${hub.kafkaPort}`, name, ...args], {
+      timeoutMs: 900_000,
+      environment: { BANK_SEED: `${seeds.below(2 ** 31)}` },
+    });
   const [read, delivered] = [new Ledger(), new Ledger()];
   const unsubscribe = await subscribe(hub, `${name}-ledger`, delivered);
   const reader = program('reader');
@@ -128,19 +134,20 @@ async function killRandomly(
   workers: readonly Worker[],
   requests: Child,
 ): Promise<{ hub: number; workers: number }> {
+  const random = new SeededRandom(RUN_SEED);
   const kills = { hub: 0, workers: 0 };
   let hubInMs = 10_000;
   while (!requests.ended) {
-    const pauseMs = 500 + Math.random() * 3_000;
+    const pauseMs = 500 + random.next() * 3_000;
     hubInMs -= pauseMs;
     // Randomise the time of each kill.
     await Promise.race([requests.finished, new Promise((resolve) => setTimeout(resolve, pauseMs))]);
     if (hubInMs < 0) {
       await hub.killAndStart();
       kills.hub += 1;
-      hubInMs = 10_000 + Math.random() * 10_000;
+      hubInMs = 10_000 + random.next() * 10_000;
     } else {
-      workers[Math.floor(Math.random() * workers.length)]?.kill();
+      random.pick(workers).kill();
       kills.workers += 1;
     }
   }
@@ -177,5 +184,8 @@ export const bankTransfer: InteropCase = {
   name: `bank transfers: the total balance is constant for read_committed and MQTT consumers while ${WORKERS} workers and the hub are killed for ${SECONDS} s`,
   needs: ['go', 'kafka-tools', 'java-clients'],
   timeoutMs: (SECONDS + 400) * 1_000,
-  run: () => withDedicatedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', bank),
+  run: () =>
+    withDedicatedHub('[kafka]\ngroup_initial_rebalance_delay = "0s"\n', bank).catch((error: Error) => {
+      throw new Error(`${REPEAT_HINT}: ${error.stack}`);
+    }),
 };

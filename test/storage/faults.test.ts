@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { type FileSystem, nodeFileSystem } from '../../storage/files/file-system.ts';
-import { type Fault, FaultyFileSystem } from '../helpers/faulty-file-system.ts';
+import { type Fault, FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import {
   append,
   codeOf,
@@ -84,7 +84,7 @@ describe('a write or flush that fails', () => {
     await store.closePartition(partition);
     const again = await store.openPartition({ ...PARTITION, leaderEpoch: 2 });
     await append(again, [record('second')]).flushed;
-    files.crash('nothing', Math.random);
+    files.crash('nothing', seededRandom(1));
     const fixture = await openStore({
       directory: '/data',
       fileSystem: files.process(),

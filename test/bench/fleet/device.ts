@@ -4,6 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { connect as connectTls, type SecureContext } from 'node:tls';
 import { generate, type Packet, parser } from 'mqtt-packet';
 import { LOOPBACK } from '../../helpers/ports.ts';
+import { SeededRandom } from '../../simulation/random.ts';
 import type { Ledger } from './ledger.ts';
 
 export const BROADCAST_TOPIC = 'commands/all';
@@ -41,6 +42,7 @@ export class Device {
   readonly #unacknowledged = new Map<number, number>();
   /** The replies that this connection needs before the device is online. */
   readonly #awaited = new Set<keyof typeof SETUP_IDS>();
+  readonly #random: SeededRandom;
   #hasBeenOnline = false;
   #socket: Socket | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -48,6 +50,7 @@ export class Device {
   constructor(number: number, options: DeviceOptions) {
     this.name = `unit-${number}`;
     this.#number = number;
+    this.#random = new SeededRandom(number);
     this.#options = options;
   }
 
@@ -56,7 +59,7 @@ export class Device {
   }
 
   start(delayMs = 0): void {
-    this.#timer = setTimeout(() => this.#connect(), delayMs + Math.random() * this.#options.retryMs);
+    this.#timer = setTimeout(() => this.#connect(), delayMs + this.#random.next() * this.#options.retryMs);
   }
 
   /** Closes the socket without DISCONNECT, and stays away until {@link start}. */

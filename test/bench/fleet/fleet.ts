@@ -1,6 +1,7 @@
 // The devices, their backend and the traffic between them.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../../helpers/wait.ts';
+import { SeededRandom } from '../../simulation/random.ts';
 import { BROADCAST_TOPIC, Device, type DeviceOptions } from './device.ts';
 import { Ledger } from './ledger.ts';
 import type { Backend, FleetTarget } from './target.ts';
@@ -24,6 +25,7 @@ export class Fleet {
   readonly commands = new Ledger();
   /** The status topics whose latest message is "online". A will that follows its device's return removes one. */
   readonly reportedOnline = new Set<string>();
+  readonly #random = new SeededRandom(1);
   readonly #options: FleetOptions;
   /** Set by {@link open}. */
   #backend!: Backend;
@@ -120,6 +122,6 @@ export class Fleet {
   }
 
   #anyDevice(): Device {
-    return this.devices[Math.floor(Math.random() * this.devices.length)]!;
+    return this.#random.pick(this.devices);
   }
 }

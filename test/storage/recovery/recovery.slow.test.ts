@@ -6,7 +6,7 @@ import { encodeJsonFile } from '../../../storage/files/metadata-file.ts';
 import { batchByteLengthAt, batchChecksum, viewOf } from '../../../storage/format/frame.ts';
 import { CUT_ZEROS_MAX } from '../../../storage/limits.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
-import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
+import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
   codeOf,
@@ -125,7 +125,7 @@ describe('a torn tail', () => {
     machine.change(FIRST, (bytes) => bytes.subarray(0, bytes.length - 5));
     const torn = machine.files.bytesOf(FIRST).subarray(5 * batchLength(machine.files.bytesOf(FIRST)));
     await machine.open();
-    machine.files.crash('nothing', Math.random);
+    machine.files.crash('nothing', seededRandom(1));
     const [kept = ''] = machine.files.paths().filter((path) => path.endsWith('.cut'));
     expect(machine.files.bytesOf(kept).equals(torn)).toBe(true);
   });
@@ -209,7 +209,7 @@ describe('a process that was killed', () => {
     await untilTrue(() => machine.files.isHanging);
     machine.files.kill();
     expect((await machine.open()).partition.flushedOffset).toBe(2);
-    machine.files.crash('nothing', Math.random);
+    machine.files.crash('nothing', seededRandom(1));
     expect(valuesOf(await readAll((await machine.open()).partition))).toEqual(['a', 'b']);
   });
 });
@@ -225,7 +225,7 @@ describe('a process killed after a failed flush', () => {
       expect((await append(partition, [record('b')]).flushed)?.code).toBe('io');
       machine.files.kill();
       const seen = valuesOf(await readAll((await machine.open()).partition));
-      machine.files.crash('nothing', Math.random);
+      machine.files.crash('nothing', seededRandom(1));
       expect(valuesOf(await readAll((await machine.open()).partition))).toEqual(seen);
     },
   );
@@ -261,7 +261,7 @@ describe('a rollback whose flush failed', () => {
           ? await store.openPartition({ ...PARTITION, leaderEpoch: 2 })
           : (await machine.open()).partition;
       expect(await append(reopened, [record('anew')]).flushed).toBeUndefined();
-      machine.files.crash('nothing', Math.random);
+      machine.files.crash('nothing', seededRandom(1));
       expect(valuesOf(await readAll((await machine.open()).partition))).toEqual(['kept', 'anew']);
       expect(machine.files.bytesOf(FIRST)).toEqual(kept);
     },
@@ -300,7 +300,7 @@ describe('a clean stop', () => {
     async (keep) => {
       const machine = new Machine();
       await machine.stoppedAfterSix(300);
-      machine.files.crash(keep, Math.random);
+      machine.files.crash(keep, seededRandom(1));
       const { partition, store } = await machine.open();
       expect([partition.failed, store.counters.cutBytes]).toEqual([undefined, 0]);
       expect(valuesOf(await readAll(partition))).toEqual(ALL);

@@ -123,7 +123,7 @@ describe('preallocated space', () => {
     const { files, fixture, log } = await openPreallocated(5000);
     await appendEach(log, 10);
     expect(files.paths().filter((path) => path.endsWith('.log')).length).toBe(2);
-    files.crash('nothing', Math.random);
+    files.crash('nothing', seededRandom(1));
     expect(sizeOf(files)).toBe(batchesEnd(files));
     expect(sizeOf(files)).toBeLessThanOrEqual(5000);
     const again = await (await openOn(files)).store.openPartition({ ...PARTITION, leaderEpoch: 2 });
@@ -355,7 +355,7 @@ describe('preallocated space', () => {
     expect(fixture.store.counters.totalPreallocatedBytes).toBe(before);
     log.setConfig(logConfig({ segmentBytes: 20_000 }));
     await appendEach(log, 40);
-    files.crash('nothing', Math.random);
+    files.crash('nothing', seededRandom(1));
     expect(sizeOf(files)).toBe(batchesEnd(files));
     const again = await (await openOn(files)).store.openPartition({ ...PARTITION, leaderEpoch: 2 });
     expect((await readAll(again)).length).toBe(70);

@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { PartitionLog } from '../../../storage/partition/partition-log.ts';
-import { FaultyFileSystem } from '../../helpers/faulty-file-system.ts';
+import { FaultyFileSystem, seededRandom } from '../../helpers/faulty-file-system.ts';
 import {
   append,
   codeOf,
@@ -210,7 +210,7 @@ describe('a second concurrent flush', () => {
     const { files, log } = await hanging();
     append(log, [record('second')]);
     await untilWritten(files, 'second');
-    files.crash('nothing', Math.random);
+    files.crash('nothing', seededRandom(1));
     expect(files.bytesOf(FIRST).includes('second')).toBe(true);
     const { store } = await openOn(files);
     const again = await store.openPartition({ ...PARTITION, leaderEpoch: 2 });

@@ -8,6 +8,7 @@ import { ERROR_CODES } from '../../../../protocols/kafka/error-codes.ts';
 import { SYSTEM_CLOCK } from '../../../../src/hub/clock.ts';
 import { startHubProcess, temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { KafkaSocket } from '../../../helpers/kafka-socket.ts';
+import { testRandom } from '../../../helpers/test-random.ts';
 import { openKafka, type TestKafka } from '../kafka-fixture.ts';
 import { api, fetchOf, produceOf } from '../kafka-requests.ts';
 import { type RawBatch, rawBatch, simpleRecord } from '../records/raw-batch.ts';
@@ -352,6 +353,7 @@ class RetryingProducer {
 }
 
 test('each record is stored once and in order across kills under load', { timeout: 60_000 }, async () => {
+  const random = testRandom();
   expect(inject('buildError')).toBe('');
   const directory = temporaryDirectory();
   onTestFinished(() => directory.remove());
@@ -367,7 +369,7 @@ test('each record is stored once and in order across kills under load', { timeou
   ];
   for (let round = 0; round < 3; round++) {
     const hub = await startHubProcess(directory.path, options, ['kafka']);
-    let left = 30 + Math.floor(Math.random() * 300);
+    let left = 30 + random.below(300);
     let killing: Promise<void> | undefined;
     const count = (): void => {
       left--;

@@ -31,6 +31,15 @@ const (
 
 var ctx = context.Background()
 
+// BANK_SEED selects the transfers and the aborts. An ATTEMPT is not seeded, because it must be unique across restarts.
+var choices = func() *rand.Rand {
+	seed, err := strconv.ParseUint(os.Getenv("BANK_SEED"), 10, 64)
+	if err != nil {
+		seed = 1
+	}
+	return rand.New(rand.NewPCG(seed, 0))
+}()
+
 func main() {
 	report.Expect(len(os.Args) >= 4, "arguments MODE PORTS NAME")
 	var brokers []string
@@ -76,8 +85,8 @@ func request(brokers []string, name string, duration, interval time.Duration) {
 	defer stop()
 	count := 0
 	for end := time.Now().Add(duration); time.Now().Before(end) && running.Err() == nil; time.Sleep(interval) {
-		from, amount := rand.IntN(accounts), 1+rand.IntN(100)
-		to := (from + 1 + rand.IntN(accounts-1)) % accounts
+		from, amount := choices.IntN(accounts), 1+choices.IntN(100)
+		to := (from + 1 + choices.IntN(accounts-1)) % accounts
 		value := fmt.Sprintf("%d %d %d %d", count, from, to, amount)
 		record := &kgo.Record{Partition: int32(count % partitions), Value: []byte(value)}
 		producer.Produce(ctx, record, func(_ *kgo.Record, err error) { report.Check(err, "request") })
@@ -111,7 +120,7 @@ func work(brokers []string, name, number string) {
 			}
 		}
 		// Abort one transaction in 20. Its requests are polled again.
-		commit := kgo.TransactionEndTry(failure.Err() == nil && rand.IntN(20) != 0)
+		commit := kgo.TransactionEndTry(failure.Err() == nil && choices.IntN(20) != 0)
 		// Exit if fenced or timed out; the test starts a replacement.
 		_, err := session.End(ctx, commit)
 		report.Check(err, "end")
