@@ -334,7 +334,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'Small segments could not be merged. Their records are unchanged, and the merge is retried.',
     'compression.done': 'A segment was compressed, or skipped for the reason in `outcome`.',
     'compression.failed': 'A segment could not be compressed. It is unchanged, and is retried.',
-    'disk-reserve-released': 'The disk was full at a start or stop, so the hub freed space from `reserve.bin`.',
+    'disk-reserve-released':
+      'The disk was full at a start or stop, so the hub freed space from `reserve.bin`.',
     'disk-space-back': 'Free disk space is above the reserve again. Appends are accepted.',
     'disk-space-short': 'Free disk space is below the reserve. Appends are rejected; reads continue.',
     'retention-shortened': 'A setting keeps less data than in the previous configuration.',

@@ -3,6 +3,7 @@ import fs from 'node:fs/promises';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { nodeFileSystem } from '../../../storage/files/file-system.ts';
 import { PinnedDirectory } from '../../../storage/files/pinned-directory.ts';
 import { FileWatch } from '../../../storage/log-dirs/file-watch.ts';
 import { PARTITIONS, Site } from '../../end-to-end/data-directory/site.ts';
@@ -38,6 +39,18 @@ it('raises no alarm during rolls, retention, compaction and compression', async 
   expect(site.log('deleted').logStartOffset).toBeGreaterThan(0);
   expect(logs.filter((log) => log.failed || log.losses.mayHaveDamage).map(({ name }) => name)).toEqual([]);
 });
+
+it('reports the disk once it is full, without any append', () =>
+  withDirectory(async (root) => {
+    let freeBytes = 2 ** 40;
+    const fileSystem = { ...nodeFileSystem, freeBytes: async () => freeBytes };
+    const { store } = await openStore({ directory: join(root, 'data'), fileSystem, diskReserveBytes: 1000 });
+    const watch = new FileWatch(store.context, () => []);
+    watch.stop();
+    freeBytes = 0;
+    await watch.check().finally(() => store.close());
+    expect(store.isDiskSpaceLow).toBe(true);
+  }));
 
 describe.runIf(process.platform === 'linux')('idle logs (Linux only)', () => {
   afterEach(() => {
