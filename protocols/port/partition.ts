@@ -175,11 +175,11 @@ export interface Partition {
   /** Defined while a single node switches the log to another volume. Writers that cannot retry wait for it. Never rejects. */
   readonly reopening?: Promise<void> | undefined;
   /**
-   * Defined while a cluster node has reserved the next append. An append that does not wait for it can reorder that node's
-   * pipelined publishes. Never rejects.
+   * Defined while a batch with reserved arrival stamps is overdue. An append that does not wait for it can get a stamp
+   * below those of earlier records in other partitions. Never rejects.
    * @internal
    */
-  readonly reservation?: Promise<void> | undefined;
+  readonly reservation?: Promise<unknown> | undefined;
   /** @internal A batch that starts below this offset ends the flush linger of all partitions. Set by MQTT delivery. */
   expeditedEnd?: number;
   /** @internal The end of the local records that are committed or still may be. */

@@ -47,6 +47,16 @@ interface UnavailableRejection {
   readonly message: string;
 }
 
+/** @internal A range of arrival stamps that is kept for one batch. Until it ends, no other batch gets a stamp above `firstStamp`. */
+export interface StampReservation {
+  readonly nodeId: number;
+  readonly lockId: number;
+  readonly firstStamp: number;
+  readonly endStamp: number;
+  readonly ended: Promise<void>;
+}
+
+const NO_RESERVATIONS: readonly StampReservation[] = [];
 const PUBLISHED: Published = {};
 const ALREADY_PUBLISHED: Promise<Published> = Promise.resolve(PUBLISHED);
 /** After this, a reopen that hangs stops holding up the connections that publish to the partition. */
@@ -60,8 +70,8 @@ export class HubPartition implements Partition {
   /** Set in a cluster, until the topic is deleted. */
   proxy: LeaderProxy | undefined = undefined;
   reopening: Promise<void> | undefined = undefined;
-  /** @internal Any append or change of role ends it. */
-  reservation: Promise<void> | undefined = undefined;
+  /** @internal In the order of their stamps. A change of role ends them. */
+  reservations: readonly StampReservation[] = NO_RESERVATIONS;
   /** @internal */
   expeditedEnd = 0;
   readonly #clock: Clock;
@@ -172,7 +182,7 @@ export class HubPartition implements Partition {
     if (this.#isInternal && log !== undefined) this.#rejectAsInternal();
     else if (!keepsOpenError)
       this.#unavailableRejection = { refused: 'not-leader', message: `this node does not lead ${this.name}` };
-    this.reservation = undefined;
+    this.reservations = NO_RESERVATIONS;
     this.#notifyArrival(undefined);
     this.#advanceListeners.notify();
   }
@@ -337,11 +347,19 @@ export class HubPartition implements Partition {
     return this.#log?.segmentCount ?? 0;
   }
 
+  /** @internal */
+  get reservation(): Promise<unknown> | undefined {
+    if (this.reservations.length === 0) return undefined;
+    const stamp = this.#log?.arrivals.next() ?? 0;
+    const due = this.reservations.filter(({ firstStamp }) => firstStamp <= stamp);
+    return due.length === 0 ? undefined : Promise.all(due.map(({ ended }) => ended));
+  }
+
   append(options: BatchOptions, fill: (writer: RecordWriter) => void): Appended | AppendRejected {
     return this.appendAt(undefined, options, fill);
   }
 
-  /** @internal @param reservedStamp the first record's arrival stamp, if the caller holds the {@link reservation} */
+  /** @internal @param reservedStamp the first record's arrival stamp, which must respect the {@link reservations} */
   appendAt(
     reservedStamp: number | undefined,
     options: BatchOptions,
@@ -357,13 +375,14 @@ export class HubPartition implements Partition {
     if (rejection !== undefined) return rejection;
     const logAppendTimeMs = options.logAppendTime === true ? this.#clock.now() : -1;
     try {
-      const stamp = reservedStamp ?? log.arrivals.next();
+      const stamp =
+        reservedStamp ??
+        Math.min(log.arrivals.next(), this.reservations[0]?.firstStamp ?? Number.POSITIVE_INFINITY);
       const offset = log.logEndOffset;
       if (offset < this.expeditedEnd) log.endLinger();
       if (options.acks === 'written') this.proxy?.noteEarlyAcknowledgement(stamp);
       const append = log.append(options, fill, stamp);
       if (append.repeats === undefined) {
-        this.reservation = undefined;
         this.#notifyArrival({ offset, stamp });
         return this.#describeAppend(log, append, options, logAppendTimeMs);
       }

@@ -152,6 +152,16 @@ export const MQTT_RULES = {
     schedule: 'contended-order',
     edits: [['src/cluster/forwarding/leader-service.ts', 'request.isDependent !== false', 'false']],
   },
+  'write-follows-overdue-round': {
+    schedule: 'order-with-late-rounds',
+    edits: [
+      ['src/cluster/forwarding/ordering/reservations.ts', 'first.firstStamp <= receivedStamp', 'false'],
+    ],
+  },
+  'write-is-stamped-below-round': {
+    schedule: 'order-with-late-rounds',
+    edits: [['src/cluster/forwarding/ordering/reservations.ts', 'first?.firstStamp ?? stamp', 'stamp']],
+  },
   'delivery-doubts-stale-isr': {
     schedule: 'order-after-unnoticed-removal',
     edits: [

@@ -24,6 +24,7 @@ import {
   PAUSE_COMMITS_MIN,
   PRODUCER_EPOCH_MAX,
   QUEUED_BYTES_MAX,
+  ROUNDS_IN_FLIGHT_MAX,
   retryDelayMs,
 } from './limits.ts';
 import { type AppendReply, type AppendRequest, METHOD } from './messages.ts';
@@ -71,6 +72,8 @@ export interface QueuedBatch extends PendingRecords {
   progress: 'queued' | 'sent' | 'confirming' | 'appended';
   /** See {@link AppendRequest.isDependent}. */
   isDependent: boolean;
+  /** Set if a round's batch must not overtake this one, because it could have later writes of the same connection. */
+  keepsPlace: boolean;
   /** Assigned when the batch is first sent. */
   baseSequence: number | undefined;
   sentAtMs: number;
@@ -80,15 +83,27 @@ export interface QueuedBatch extends PendingRecords {
   reply: AppendReply | undefined;
 }
 
+/** A round's claim on a partition. Its batch stays outside the queue until it is sent, so other writes overtake it. */
+export interface Booking {
+  readonly lockId: number;
+  readonly firstStamp: number;
+  readonly attempt: number;
+  /** See {@link AppendRequest.round}. */
+  readonly stamps: number[];
+  batch: QueuedBatch | undefined;
+  /** Makes the round call {@link Forwarder.sendBooked} now. */
+  settle(): void;
+}
+
 const RETRIABLE: readonly AppendRejection[] = ['not-leader', 'timeout', 'gap'];
 
 export class Forwarder {
   /** Set when a sender has stopped waiting for the partition, until it commits a batch or gets another leader. */
   isStalled = false;
-  /** Set while a round for the partition takes its locks. Held writes join that round. */
-  isLocking = false;
-  /** Set once that round has asked for the partition's next append. Nothing else is sent meanwhile. */
-  isReserved = false;
+  /** At most one per sender. */
+  #bookings: readonly Booking[] = [];
+  /** The first stamp of the latest round that has sent a batch. */
+  #roundStamp = 0;
   readonly #senders: HeldWrites;
   readonly #held = new Set<HeldWrite>();
   readonly #context: ForwardingContext;
@@ -126,10 +141,6 @@ export class Forwarder {
 
   get route(): LeaderRoute {
     return this.#route;
-  }
-
-  get commitMs(): number {
-    return this.#commitMs;
   }
 
   get lastBatch(): QueuedBatch | undefined {
@@ -182,11 +193,10 @@ export class Forwarder {
     return write.result;
   }
 
-  /** Moves a held write to the end of the queue, and returns its batch. */
-  release(write: HeldWrite): QueuedBatch {
+  /** Moves a held write to a batch, by default at the end of the queue, and returns that batch. */
+  release(write: HeldWrite, batch: QueuedBatch = this.openBatch()): QueuedBatch {
     const wasHeld = this.#held.delete(write);
     assert(wasHeld, 'a write is released once, and not after it has failed');
-    const batch = this.openBatch();
     relayResult(batch.result, batch.records.recordCount - write.start, write.resolve);
     write.records.copyTo(batch.records, write.start, write.end);
     batch.isDependent = true;
@@ -197,15 +207,80 @@ export class Forwarder {
   }
 
   /** Whether {@link openBatch} could be sent at once. */
-  get canJoinRound(): boolean {
+  get canJoinGroup(): boolean {
     const next = this.#queue[this.#sentCount];
+    return this.#canSend && (next === undefined || (next === this.lastBatch && next.records.hasRoom));
+  }
+
+  get #canSend(): boolean {
     return (
-      this.#sentCount < BATCHES_IN_FLIGHT_MAX &&
+      this.#sentCount + this.#bookedCount < BATCHES_IN_FLIGHT_MAX &&
       this.#route.leader !== NO_LEADER &&
       this.#producerEpoch <= PRODUCER_EPOCH_MAX &&
-      (next === undefined || (next === this.lastBatch && next.records.hasRoom)) &&
       this.#isHealthy
     );
+  }
+
+  get #bookedCount(): number {
+    return this.#bookings.reduce((count, { batch }) => count + (batch === undefined ? 0 : 1), 0);
+  }
+
+  /** The earliest place in the queue for a round's batch. */
+  get #roundIndex(): number {
+    return this.#queue.findLastIndex((batch) => batch.keepsPlace || batch.baseSequence !== undefined) + 1;
+  }
+
+  get isBooked(): boolean {
+    return this.#bookings.length > 0;
+  }
+
+  /** Whether one more round's batch could be sent at once. */
+  get canBook(): boolean {
+    return (
+      this.#canSend &&
+      this.#roundIndex === this.#sentCount &&
+      this.#queue.filter(({ keepsPlace }) => keepsPlace).length + this.#bookedCount < ROUNDS_IN_FLIGHT_MAX
+    );
+  }
+
+  book(lockId: number, firstStamp: number, settle: () => void): Booking {
+    const booking = { lockId, firstStamp, attempt: this.#attempt, stamps: [], batch: undefined, settle };
+    this.#bookings = [...this.#bookings, booking];
+    this.#sendSoon();
+    return booking;
+  }
+
+  /** Whether all batches sent so far will get stamps below the round's records. */
+  isValid({ attempt, firstStamp }: Booking): boolean {
+    return attempt === this.#attempt && this.#isHealthy && this.#roundStamp < firstStamp;
+  }
+
+  /** Returns the booking's batch, if there is a place for it. A new batch must get a write synchronously. */
+  batchOf(booking: Booking): QueuedBatch | undefined {
+    if (booking.batch === undefined && this.canBook) booking.batch = this.#createBatch(new DetachedBatch());
+    return booking.batch;
+  }
+
+  /** Ends a booking, and returns whether it has used its reservation. After a failure, its batch is queued without stamps. */
+  sendBooked(booking: Booking): boolean {
+    const { batch, lockId, stamps, firstStamp } = booking;
+    if (batch !== undefined) this.#settleBookingsUpTo(firstStamp - 1);
+    this.#bookings = this.#bookings.filter((other) => other !== booking);
+    if (batch === undefined) return false;
+    const index = this.#roundIndex;
+    batch.keepsPlace = true;
+    this.#queue.splice(index, 0, batch);
+    const isUsed = index === this.#sentCount && this.#canSend && this.isValid(booking);
+    if (isUsed) {
+      this.#roundStamp = firstStamp;
+      this.sendNext(batch, { round: { lockId, stamps } });
+    }
+    this.#sendSoon();
+    return isUsed;
+  }
+
+  #settleBookingsUpTo(stamp: number): void {
+    for (const booking of this.#bookings) if (booking.firstStamp <= stamp) booking.settle();
   }
 
   /** Returns the batch at the end of the queue that takes the next released write, which must follow synchronously. */
@@ -214,7 +289,7 @@ export class Forwarder {
     return last?.records.hasRoom ? last : this.#enqueue(new DetachedBatch());
   }
 
-  sendInRound(batch: QueuedBatch, fields: Pick<AppendRequest, 'round' | 'group'>): void {
+  sendNext(batch: QueuedBatch, fields: Pick<AppendRequest, 'round' | 'group'>): void {
     assert(batch === this.#queue[this.#sentCount], 'batches are sent in the order of #queue');
     this.#sentCount++;
     this.#send(batch, fields);
@@ -222,16 +297,15 @@ export class Forwarder {
 
   /**
    * Call it before a lock request, and the returned function after the reply. That marks the batches sent so far as
-   * appended and returns true, unless one of them was refused or the leader has changed.
+   * appended, unless one of them was refused or the leader has changed.
    */
-  prepareConfirmation(): () => boolean {
+  prepareConfirmation(): () => void {
     const attempt = this.#attempt;
     const sent = this.#queue.slice(0, this.#sentCount);
     return () => {
-      if (attempt !== this.#attempt || !this.#isHealthy) return false;
+      if (attempt !== this.#attempt || !this.#isHealthy) return;
       for (const batch of sent) batch.progress = 'appended';
       this.#senders.notify();
-      return true;
     };
   }
 
@@ -250,6 +324,10 @@ export class Forwarder {
     if (this.#queue[0]?.baseSequence !== undefined) {
       this.#producerEpoch++;
       this.#nextSequence = 0;
+    }
+    for (const booking of this.#bookings) {
+      if (booking.batch !== undefined) this.#queue.push(booking.batch);
+      booking.batch = undefined;
     }
     this.#context.counters.refusals += this.#queue.length + this.#held.size;
     const uncertain: AppendRejected = { ...rejection, isUncertain: true };
@@ -297,13 +375,20 @@ export class Forwarder {
   }
 
   #enqueue(records: DetachedBatch, atomic?: AtomicBatchOptions): QueuedBatch {
+    const batch = this.#createBatch(records, atomic);
+    this.#queue.push(batch);
+    return batch;
+  }
+
+  #createBatch(records: DetachedBatch, atomic?: AtomicBatchOptions): QueuedBatch {
     const { clock } = this.#context;
     const { result, resolve } = pendingResult();
-    const batch: QueuedBatch = {
+    return {
       records,
       countedBytes: 0,
       progress: 'queued',
       isDependent: false,
+      keepsPlace: false,
       logAppendTime: atomic?.logAppendTime ?? false,
       deadlineMs: clock.monotonic() + FORWARD_TIMEOUT_MS,
       result,
@@ -313,8 +398,6 @@ export class Forwarder {
       possibleAppends: 0,
       reply: undefined,
     };
-    this.#queue.push(batch);
-    return batch;
   }
 
   #sendSoon(): void {
@@ -324,6 +407,8 @@ export class Forwarder {
   /** A batch of sporadic messages stays open until the earlier batches are committed, as in Nagle's algorithm. */
   get #isCollecting(): boolean {
     if (this.#sentCount === 0 || this.#sentCount !== this.#queue.length - 1) return false;
+    // Rounds overtake an open batch, and could keep it waiting indefinitely.
+    if (this.isBooked || this.#queue.some(({ keepsPlace }) => keepsPlace)) return false;
     const { hasRoom, clientPauseMs } = this.#queue[this.#sentCount]!.records;
     return (
       hasRoom &&
@@ -333,7 +418,9 @@ export class Forwarder {
   }
 
   sendQueued(): void {
-    if (this.isReserved || this.#retryTimer !== undefined || this.#queue.length === 0) return;
+    // The queued records may have to follow a round that is due.
+    if (this.isBooked) this.#settleBookingsUpTo(this.#context.arrivals.next());
+    if (this.#retryTimer !== undefined || this.#queue.length === 0) return;
     if (this.#route.leader === NO_LEADER) this.#onRefused(this.#noLeader());
     else if (this.#producerEpoch > PRODUCER_EPOCH_MAX) {
       void this.#replaceProducerId();
@@ -343,7 +430,7 @@ export class Forwarder {
       });
     } else {
       // A round needs a free place in all its partitions at once.
-      const sentMax = BATCHES_IN_FLIGHT_MAX - (this.#held.size > 0 ? 1 : 0);
+      const sentMax = BATCHES_IN_FLIGHT_MAX - Math.max(this.#bookedCount, this.#held.size > 0 ? 1 : 0);
       while (this.#sentCount < Math.min(this.#queue.length, sentMax))
         this.#send(this.#queue[this.#sentCount++]!);
     }
@@ -368,7 +455,7 @@ export class Forwarder {
       baseSequence: batch.baseSequence,
       logAppendTime: batch.logAppendTime,
       isPipelined: batch !== this.#queue[0],
-      // A lingering leader would append the batch after the lock has ended.
+      // A lingering leader would append the batch after its stamps are due.
       clientPauseMs: roundFields === undefined ? batch.records.clientPauseMs : 0,
       bytes,
       recordCount,

@@ -2,6 +2,7 @@
 
 import { RequestFence } from '../../../protocols/cluster/request-fence.ts';
 import type { PeerIdentity } from '../../../protocols/port/index.ts';
+import { nextTurn } from '../../../storage/base/event-loop.ts';
 import { copyBatch, STAMP_BYTES_MAX } from '../../../storage/index.ts';
 import type { LeaderQuery } from '../../hub/leader-proxy.ts';
 import type { HubPartition } from '../../hub/partition.ts';
@@ -20,16 +21,17 @@ import {
   type Reported,
 } from './messages.ts';
 import { reportOf } from './offset-feed.ts';
-import { AppendLock } from './ordering/append-lock.ts';
 import type { ArrivalFeed } from './ordering/arrival-feed.ts';
+import { stampsOf } from './ordering/group.ts';
 import {
   type LockRequest,
   ORDER_METHOD,
   type ReportReply,
   type ReportRequest,
+  type ReserveRequest,
   type UnlockRequest,
 } from './ordering/messages.ts';
-import { stampsOf } from './ordering/round.ts';
+import { Reservations } from './ordering/reservations.ts';
 
 interface PendingAppend {
   readonly request: AppendRequest;
@@ -49,7 +51,7 @@ export class LeaderService {
   readonly #find: (key: string) => HubPartition | undefined;
   readonly #feed: ArrivalFeed;
   readonly #fence = new RequestFence();
-  readonly #lock: AppendLock;
+  readonly #reservations: Reservations;
   /** The first requests of an incomplete group, by node. */
   readonly #groups = new Map<number, PendingAppend[]>();
 
@@ -61,22 +63,30 @@ export class LeaderService {
     this.#context = context;
     this.#feed = feed;
     this.#find = find;
-    this.#lock = new AppendLock(context, (address) => this.#ledPartition(address));
+    this.#reservations = new Reservations(context, find, (address) => this.#ledPartition(address));
   }
 
   /** Returns the functions that stop serving. */
   serve(): (() => void)[] {
     const { peers, linger } = this.#context;
-    const lock = this.#lock;
+    const reservations = this.#reservations;
     return [
-      () => lock.close(),
+      () => reservations.close(),
+      peers.handle(ORDER_METHOD.RESERVE, async (request: ReserveRequest, { nodeId }) => {
+        linger.end();
+        this.#abandonGroup(nodeId);
+        const reply = reservations.reserve(nodeId, request);
+        // The refusals of earlier batches are sent first.
+        await nextTurn();
+        return reply;
+      }),
       peers.handle(ORDER_METHOD.LOCK, (request: LockRequest, { nodeId }) => {
         linger.end();
         this.#abandonGroup(nodeId);
-        return lock.acquire(nodeId, request);
+        return reservations.lock(nodeId, request);
       }),
-      peers.handle(ORDER_METHOD.UNLOCK, ({ lockId }: UnlockRequest, { nodeId }) =>
-        lock.release(nodeId, lockId),
+      peers.handle(ORDER_METHOD.UNLOCK, (request: UnlockRequest, { nodeId }) =>
+        reservations.release(nodeId, request),
       ),
       peers.handle(ORDER_METHOD.REPORT, (request: ReportRequest) => this.report(request)),
       peers.handle(
@@ -90,7 +100,7 @@ export class LeaderService {
         this.#abandonGroup(nodeId);
         const isAdmitted = this.#admit(request, from);
         return new Promise((answer) =>
-          lock.whenFree({
+          reservations.submit({
             nodeId,
             keys: [request.key],
             run: () => answer(this.#commitTail(request, isAdmitted)),
@@ -102,9 +112,9 @@ export class LeaderService {
     ];
   }
 
-  /** The lock's lease bounds the wait. */
+  /** The reservations' leases bound the wait. */
   async report({ after, topicIds }: ReportRequest): Promise<ReportReply> {
-    await this.#lock.whenReleased(topicIds);
+    await this.#reservations.whenSettled(topicIds);
     return { ...this.#feed.reportAfter(after), catalogRevision: this.#context.catalogRevision };
   }
 
@@ -138,11 +148,12 @@ export class LeaderService {
   /** Appends a batch once its group is complete and their partitions are free. */
   #collect(append: PendingAppend, from: PeerIdentity): void {
     const { nodeId } = from;
-    const { group, brokerEpoch } = append.request;
+    const { key, group, round, brokerEpoch } = append.request;
     const first = this.#groups.get(nodeId)?.[0]?.request;
     if (first?.group?.id !== group?.id || first?.brokerEpoch !== brokerEpoch) this.#abandonGroup(nodeId);
     if (!this.#admit(append.request, from)) {
       this.#abandonGroup(nodeId);
+      if (round !== undefined) this.#reservations.release(nodeId, { lockId: round.lockId, keys: [key] });
       append.answer(undefined);
       return;
     }
@@ -152,22 +163,17 @@ export class LeaderService {
       return;
     }
     this.#groups.delete(nodeId);
-    this.#lock.whenFree({
+    this.#reservations.submit({
       nodeId,
       keys: appends.map(({ request }) => request.key),
-      after: appends[0]!.request.group?.after ?? [],
-      run: () => {
-        const firstStamp = group === undefined ? 0 : this.#context.arrivals.next(group.stampCount);
+      group: appends[0]!.request.group,
+      lockId: round?.lockId,
+      run: (firstStamp, isReserved) => {
         for (const { request, answer } of appends) {
-          const { key, round, group: part } = request;
-          const isReserved = round !== undefined && this.#lock.isReserved(key, nodeId, round.lockId);
-          answer(
-            this.#append(
-              request,
-              nodeId,
-              isReserved ? round.stamps : part && stampsOf(part.ranks, firstStamp),
-            ),
-          );
+          const stamps = isReserved
+            ? round?.stamps
+            : request.group && stampsOf(request.group.ranks, firstStamp);
+          answer(this.#append(request, nodeId, stamps?.[1] ?? firstStamp, stamps));
         }
       },
     });
@@ -182,6 +188,7 @@ export class LeaderService {
   async #append(
     request: AppendRequest,
     nodeId: number,
+    firstStamp: number,
     stamps: readonly number[] | undefined,
   ): Promise<AppendReply | undefined> {
     const context = this.#context;
@@ -195,8 +202,9 @@ export class LeaderService {
       return undefined;
     context.catalogRevision = Math.max(context.catalogRevision, request.catalogRevision ?? 0);
     context.isrRevision = Math.max(context.isrRevision, request.isrRevision ?? 0);
-    const firstStamp = stamps?.[1] ?? context.arrivals.next();
-    if (request.isDependent !== false) handle.proxy!.noteDependent(stamps?.at(-1) ?? firstStamp);
+    const lastStamp = stamps?.at(-1) ?? firstStamp;
+    context.arrivals.observe(lastStamp);
+    if (request.isDependent !== false) handle.proxy!.noteDependent(lastStamp);
     const appended = handle.appendAt(
       firstStamp,
       {

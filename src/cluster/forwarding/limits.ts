@@ -3,6 +3,8 @@ import { backOffMs } from '../../../storage/base/retry-timer.ts';
 
 /** A log recognises a producer's last five batches as duplicates. */
 export const BATCHES_IN_FLIGHT_MAX = 5;
+/** Rounds leave the other places to ordinary batches. */
+export const ROUNDS_IN_FLIGHT_MAX = 3;
 /** A client that pauses for fewer commit times may only be waiting for its acknowledgements, so its batch is not held. */
 export const PAUSE_COMMITS_MIN = 4;
 /** Unacknowledged bytes on one node. The front ends apply backpressure below this; beyond it, writes are refused. */

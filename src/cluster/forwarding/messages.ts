@@ -39,7 +39,7 @@ export interface AppendRequest extends Numbered, EncodedBatch {
   readonly isPipelined: boolean;
   /** Decides whether the leader may linger. Absent in older releases. */
   readonly clientPauseMs?: number;
-  /** Set for a batch of a locked round. `stamps` has pairs of a record's index and the arrival stamp from that record on. */
+  /** Set for a batch of a round. `stamps` has pairs of a record's index and the arrival stamp from that record on. */
   readonly round?: { readonly lockId: number; readonly stamps: readonly number[] };
   readonly group?: GroupPart;
   /** Whether a record may follow an uncommitted one in another partition. Assumed up to release 0.6.0, which omits it. */

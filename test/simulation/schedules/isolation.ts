@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { api } from '../../protocols/kafka/kafka-requests.ts';
 import { RoamingClient } from '../../roaming/client.ts';
+import { SKEW_MAX_MS } from '../config.ts';
 import { cutFromPeers, freezeCache } from '../faults.ts';
 import { startMqtt } from '../mqtt-environment.ts';
 import { SimulatedNode } from '../node.ts';
@@ -183,15 +184,23 @@ const pipelinedPublishes: Schedule = async (world) => {
 
 const SPREAD = { a: [1, 2, 3], b: [2, 3, 1], c: [3, 1, 2] };
 
-/** With several leaders, the order costs one round trip. */
+/** With several leaders, the order costs one round trip if their clocks agree. */
 const severalLeaders: Schedule = async (world) => {
+  for (const { actor } of world.nodes) actor!.skewMs = SKEW_MAX_MS;
   const { connect } = await arrange(world, SPREAD);
   const subscriber = await connect(3, '#');
   const sender = await connect(1);
   await sender.publish('a', 'b', 'c');
   const limitMs = PUBLISH_MS + ROUND_TRIP_MS;
   expectWithin(world, 'a sensor', await sender.publish('b', 'c'), limitMs);
-  expectWithin(world, 'a gateway', await sender.publish(...'abc'.repeat(10)), limitMs);
+  const burst = [...'abc'.repeat(10)];
+  expectWithin(
+    world,
+    'a burst that measures the links',
+    await sender.publish(...burst),
+    limitMs + ROUND_TRIP_MS,
+  );
+  expectWithin(world, 'a gateway', await sender.publish(...burst), limitMs);
   await subscriber.expectInOrder(sender.sent);
 };
 
@@ -208,6 +217,7 @@ const independentSenders: Schedule = async (world) => {
   const [sensor, gateway, other] = [await connect(1), await connect(1), await connect(1)];
   const subscriber = await connect(2, '#');
   await other.publish('a', 'b', 'c', 'd', 'far', 'near');
+  await other.publish(...'cd'.repeat(5));
   moveThirdNodeAway(world);
   const slow = [
     sensor.publish('a', 'far', 'b'),
@@ -252,6 +262,25 @@ const contendedOrder: Schedule = async (world) => {
     await everything.expectInOrder(sender.sent);
     for (const subscriber of replicated)
       await subscriber.expectInOrder(sender.sent.filter((_, index) => 'acd'.includes(topics[index]!)));
+  };
+  await Promise.all(senders.map(run));
+};
+
+/** Links stall and clocks jump at random, so batches arrive after their rounds' stamps are due. */
+const lateRounds: Schedule = async (world) => {
+  const { random, network, clock } = world;
+  const { connect } = await arrange(world, { ...SPREAD, d: [1, 2, 3] });
+  const subscriber = await connect(3, '#');
+  const senders = await Promise.all(numbers(9).map((index) => connect(1 + (index % 3))));
+  network.delayMsOf = () => (random.below(40) === 0 ? 60 : 5);
+  const run = async (sender: typeof subscriber, index: number): Promise<void> => {
+    const [burstCount, length] = index < 4 ? [10, 16] : [20, 2];
+    for (const _ of numbers(burstCount)) {
+      if (random.below(20) === 0) world.node(1 + random.below(3)).actor!.skewMs += random.pick([-3000, 3000]);
+      await sender.publish(...numbers(length).map(() => random.pick([...'abcd'])));
+      await clock.sleep(random.between(0, 10));
+    }
+    await subscriber.expectInOrder(sender.sent);
   };
   await Promise.all(senders.map(run));
 };
@@ -305,23 +334,78 @@ const earlyAcknowledgement: Schedule = async (world) => {
   }
 };
 
-/** A gateway's rounds include a distant leader. The other writers to its near partition do not wait for that one. */
-const commandsBesideRounds: Schedule = async (world) => {
-  const { connect } = await arrange(world, { near: [2, 1], far: [3] });
-  const [gateway, ...backends] = [await connect(1), await connect(1), await connect(2)];
-  const subscriber = await connect(2, '#');
-  const burst = numbers(5).flatMap(() => ['near', 'far']);
-  moveThirdNodeAway(world);
-  for (const _ of numbers(2)) await gateway.publish(...burst);
-  for (const index of numbers(12)) {
-    const round = gateway.publish(...burst);
-    await world.clock.sleep(30 * index);
-    for (const elapsedMs of await Promise.all(backends.map((backend) => backend.publish('near'))))
-      expectWithin(world, 'a command', elapsedMs, PUBLISH_MS + ROUND_TRIP_MS);
-    await round;
-  }
-  await subscriber.expectInOrder(gateway.sent);
-};
+/**
+ * A gateway's rounds include node 3. The other writers to its near partition, on its own node and on the leader, are as
+ * fast as without it. So are their deliveries.
+ * @param disturb called before each burst; returns the function that ends the fault
+ */
+const commandsBesideRounds =
+  (disturb: (world: World) => (() => void) | undefined): Schedule =>
+  async (world) => {
+    const { clock } = world;
+    const { connect } = await arrange(world, { near: [2, 1], other: [2, 1], far: [3] });
+    const [gateway, neighbour, backend] = [await connect(1), await connect(1), await connect(2)];
+    const [subscriber, device] = [await connect(2, '#'), await connect(2, 'near/#', 'other/#')];
+    const producer = await new Producer(world).init();
+    const target = { topic: 'near', partition: 0 };
+    const produce = async (value: string): Promise<number> => {
+      const startMs = clock.monotonic();
+      await producer.send(target, { value });
+      await device.expectInOrder([value]);
+      return device.received.get(value)! - startMs;
+    };
+    await produce('first');
+    const burst = numbers(5).flatMap(() => ['near', 'far']);
+    for (const index of numbers(16)) {
+      for (const _ of numbers(2)) await gateway.publish(...burst);
+      const endFault = disturb(world);
+      const round = gateway.publish(...burst);
+      await clock.sleep(2 * index ** 2);
+      const timesMs = await Promise.all([
+        neighbour.publish('near'),
+        backend.publish('near'),
+        produce(`${index}`),
+      ]);
+      expectWithin(world, "a command from the gateway's node", timesMs[0], PUBLISH_MS);
+      expectWithin(world, 'a command from the leader', timesMs[1], ROUND_TRIP_MS + LOCAL_MS);
+      expectWithin(world, 'a delivery from Kafka', timesMs[2], ROUND_TRIP_MS + LOCAL_MS);
+      endFault?.();
+      await round;
+    }
+    await subscriber.expectInOrder(gateway.sent);
+  };
+
+/** Each node has a gateway and a device, which all write to the same partitions. */
+const gatewaysBesideTraffic =
+  (clockErrorMs: number): Schedule =>
+  async (world) => {
+    const { clock, random } = world;
+    const { connect } = await arrange(world, SPREAD);
+    const subscriber = await connect(3, '#');
+    const connectToAll = () => Promise.all([1, 2, 3].map((nodeId) => connect(nodeId)));
+    const [gateways, devices] = [await connectToAll(), await connectToAll()];
+    const burst = [...'abc'.repeat(10)];
+    world.node(2).actor!.skewMs += clockErrorMs;
+    for (const gateway of gateways) for (const _ of numbers(2)) await gateway.publish(...burst);
+    const repeat = async (count: number, publish: () => Promise<number>): Promise<number[]> => {
+      const timesMs: number[] = [];
+      while (timesMs.length < count) {
+        await clock.sleep(random.between(0, 10));
+        timesMs.push(await publish());
+      }
+      return timesMs;
+    };
+    const bursts = Promise.all(gateways.map((gateway) => repeat(10, () => gateway.publish(...burst))));
+    const readings = Promise.all(
+      devices.map((device) => repeat(20, () => device.publish(random.pick(burst)))),
+    );
+    expectWithin(world, 'the slowest reading', Math.max(...(await readings).flat()), PUBLISH_MS);
+    const burstsMs = (await bursts).flat();
+    const meanMs = burstsMs.reduce((sum, timeMs) => sum + timeMs) / burstsMs.length;
+    // Locking two other leaders in turn takes that long without any contention.
+    expectWithin(world, 'the mean burst', meanMs, 4 * ROUND_TRIP_MS);
+    for (const { sent } of [...gateways, ...devices]) await subscriber.expectInOrder(sent);
+  };
 
 /** A record with a new redirect is acknowledged once the healthy nodes know of it. */
 const redirectsBesideFirewalledNode: Schedule = async (world) => {
@@ -365,6 +449,10 @@ export const ISOLATION_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'order-after-unknown-topic': unknownTopic,
   'order-after-unnoticed-removal': unnoticedRemoval,
   'order-after-acks-1': earlyAcknowledgement,
-  'commands-beside-distant-rounds': commandsBesideRounds,
+  'commands-beside-distant-rounds': commandsBesideRounds(moveThirdNodeAway),
+  'commands-beside-rounds-with-silent-leader': commandsBesideRounds(pauseThirdNode),
+  'gateways-beside-traffic': gatewaysBesideTraffic(0),
+  'gateways-with-wrong-clock': gatewaysBesideTraffic(50_000),
+  'order-with-late-rounds': lateRounds,
   'redirects-beside-firewalled-node': redirectsBesideFirewalledNode,
 };

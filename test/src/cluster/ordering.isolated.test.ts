@@ -185,12 +185,12 @@ it('orders the first publishes after a silent link has failed and returned', asy
     1,
     (to, method) =>
       to === 3 &&
-      method === ORDER_METHOD.LOCK &&
+      (method === ORDER_METHOD.RESERVE || method === ORDER_METHOD.LOCK) &&
       new Promise((resolve) => {
         failures.push(resolve);
       }),
   );
-  // The round gets no lock, so each publish waits for the one before it.
+  // The round gets no reservation, so each publish waits for the one before it.
   await Promise.all(numbers(12).map((index) => publish(2 + (index % 2), `${index}`)));
   expect(await take(12)).toEqual(numbers(12).map(String));
   vi.restoreAllMocks();

@@ -1,91 +1,163 @@
-// A round: at most one batch per partition. The batches are sent together, and their records are stamped by rank.
-import type { Forwarder, HeldWrite, QueuedBatch } from '../forwarder.ts';
+// A round: one batch per partition, which several leaders append at an agreed future stamp. See README.md in this folder.
+import type { Timer } from '../../../../protocols/port/index.ts';
+import { STAMPS_PER_MS } from '../../../../storage/index.ts';
+import type { ForwardingContext } from '../context.ts';
+import type { Booking, Forwarder } from '../forwarder.ts';
+import { releaseNext, type Sender } from './group.ts';
+import type { LeaderLinks, LinkTiming } from './leader-links.ts';
+import { ROUND_MARGIN_MS, ROUND_STAMPS_MAX, ROUND_STAMPS_MIN, ROUND_WAIT_MS } from './limits.ts';
 
-/** A connection with writes that must wait for an earlier one in another partition. */
-export interface Sender {
-  readonly held: HeldWrite[];
-  /** The batch with the preceding write. Once it is appended, all earlier writes have their stamps. */
-  last: QueuedBatch;
-  lastForwarder: Forwarder;
-  waitingSinceMs: number;
-  /** Cleared by a locked round, until the sender has made progress. */
-  mayLock: boolean;
-}
+const MARGIN_STAMPS = ROUND_MARGIN_MS * STAMPS_PER_MS;
 
-/** Moves a sender's first held write to its forwarder's queue. */
-export function releaseNext(sender: Sender, nowMs: number): void {
-  const write = sender.held.shift()!;
-  sender.last = write.forwarder.release(write);
-  sender.lastForwarder = write.forwarder;
-  sender.waitingSinceMs = nowMs;
-  sender.mayLock = true;
+/** One leader's partitions. */
+interface Part {
+  readonly nodeId: number;
+  readonly members: readonly Forwarder[];
+  isAnswered: boolean;
+  timer: Timer | undefined;
 }
 
 export class Round {
-  /** `ranks` has pairs of a record's index and the rank from that record on. */
-  readonly #parts = new Map<Forwarder, { readonly batch: QueuedBatch; readonly ranks: number[] }>();
-  /** The keys of the partitions with unconfirmed batches that the round must follow. */
-  readonly #after = new Set<string>();
-  readonly #accepts: (forwarder: Forwarder) => boolean;
-  #rank = 0;
+  readonly #context: ForwardingContext;
+  readonly #links: LeaderLinks;
+  /** By leader. */
+  readonly #timings: ReadonlyMap<number, LinkTiming>;
+  readonly #onEnded: () => void;
+  readonly #senders: Sender[] = [];
+  readonly #members = new Set<Forwarder>();
+  readonly #bookings = new Map<Forwarder, Booking>();
+  /** Those that have been neither sent nor released. */
+  readonly #parts = new Set<Part>();
+  #state: 'planned' | 'reserving' | 'decided' = 'planned';
+  #lockId = 0;
+  #firstStamp = 0;
+  #endStamp = 0;
 
-  constructor(accepts: (forwarder: Forwarder) => boolean) {
-    this.#accepts = accepts;
+  constructor(
+    context: ForwardingContext,
+    links: LeaderLinks,
+    timings: ReadonlyMap<number, LinkTiming>,
+    onEnded: () => void,
+  ) {
+    this.#context = context;
+    this.#links = links;
+    this.#timings = timings;
+    this.#onEnded = onEnded;
   }
 
-  get stampCount(): number {
-    return this.#rank + 1;
+  /** Adds a sender that needs the same leaders, unless it is too late for that. */
+  join(sender: Sender, members: ReadonlySet<Forwarder>): boolean {
+    if (this.#state === 'decided') return false;
+    // The replies do not show a refusal of the batches that were sent after the requests.
+    const isCovered = (member: Forwarder) => this.#members.has(member) && member.isEstablished;
+    if (this.#state === 'reserving' && ![...members].every(isCovered)) return false;
+    for (const member of members) this.#members.add(member);
+    this.#senders.push(sender);
+    sender.isInRound = true;
+    sender.mayReserve = false;
+    return true;
   }
 
-  /** Takes as many of the sender's writes as fit, provided that the round is sure to follow its last batch. */
-  add(sender: Sender, nowMs: number): void {
-    const { last, lastForwarder, held } = sender;
-    if (held.length === 0 || !this.#hasRoom(held[0]!.forwarder)) return;
-    if (last.progress !== 'appended') {
-      if (!this.#accepts(lastForwarder)) return;
-      if (last.progress !== 'queued') this.#after.add(lastForwarder.route.key);
-      else if (this.#hasRoom(lastForwarder)) this.#partOf(lastForwarder);
-      else return;
+  /** Asks the leaders for the stamps. Further calls have no effect. */
+  start(): void {
+    if (this.#state !== 'planned') return;
+    this.#state = 'reserving';
+    this.#lockId = ++this.#context.lastRequestNumber;
+    this.#chooseStamps();
+    for (const [nodeId, timing] of this.#timings) {
+      const members = [...this.#members].filter(({ route }) => route.leader === nodeId);
+      const part: Part = { nodeId, members, isAnswered: false, timer: undefined };
+      this.#parts.add(part);
+      for (const member of members)
+        this.#bookings.set(
+          member,
+          member.book(this.#lockId, this.#firstStamp, () => this.#settle(part)),
+        );
+      this.#schedule(part, timing);
+      void this.#reserve(part);
     }
-    while (held.length > 0 && this.#hasRoom(held[0]!.forwarder)) {
-      const { batch, ranks } = this.#partOf(held[0]!.forwarder);
-      ranks.push(batch.records.recordCount, ++this.#rank);
-      releaseNext(sender, nowMs);
+  }
+
+  /** Leaves time for the slowest reply, and then for the slowest batch. */
+  #chooseStamps(): void {
+    const { arrivals, nodeId } = this.#context;
+    const timings = [...this.#timings.values()];
+    const lead =
+      Math.max(...timings.map(({ roundTrip, deviation }) => roundTrip + 2 * deviation)) +
+      Math.max(...timings.map(({ transit }) => transit)) +
+      3 * MARGIN_STAMPS;
+    // Rounds that start in the same millisecond should not ask for the same range.
+    const offset = ((nodeId + this.#lockId) * ROUND_STAMPS_MIN) % STAMPS_PER_MS;
+    const writeCount = this.#senders.reduce((sum, { held }) => sum + held.length, 0);
+    this.#firstStamp = arrivals.next() + Math.min(Math.ceil(lead), ROUND_WAIT_MS * STAMPS_PER_MS) + offset;
+    this.#endStamp =
+      this.#firstStamp + Math.min(Math.max(2 * writeCount, ROUND_STAMPS_MIN), ROUND_STAMPS_MAX);
+  }
+
+  async #reserve(part: Part): Promise<void> {
+    const timing = await this.#links.reserve(part.nodeId, {
+      lockId: this.#lockId,
+      partitions: part.members.map(({ route: { key, leaderEpoch } }) => ({ key, leaderEpoch })),
+      firstStamp: this.#firstStamp,
+      endStamp: this.#endStamp,
+    });
+    part.isAnswered = true;
+    if (this.#state === 'decided') return;
+    if (timing === undefined || this.#context.arrivals.next() >= this.#firstStamp) return this.#cancel();
+    this.#schedule(part, timing);
+    if ([...this.#parts].every(({ isAnswered }) => isAnswered)) this.#fill();
+  }
+
+  /** Settles the part just in time, because the node's later batches cannot overtake one that has been sent. */
+  #schedule(part: Part, timing: LinkTiming): void {
+    const { arrivals, clock } = this.#context;
+    const remainingMs = () =>
+      Math.round((this.#firstStamp - timing.transit - MARGIN_STAMPS - arrivals.next()) / STAMPS_PER_MS);
+    part.timer?.cancel();
+    part.timer = clock.setTimer(Math.max(0, remainingMs()), () =>
+      remainingMs() > 0 ? this.#schedule(part, timing) : this.#settle(part),
+    );
+  }
+
+  /** Moves as many held writes as fit to the round's batches. The first stamp is left to the batches ahead of them. */
+  #fill(): void {
+    if (![...this.#bookings].every(([member, booking]) => member.isValid(booking))) {
+      this.#cancel();
+      return;
+    }
+    this.#state = 'decided';
+    const nowMs = this.#context.clock.monotonic();
+    let stamp = this.#firstStamp + 1;
+    for (const sender of this.#senders)
+      while (sender.held.length > 0 && stamp < this.#endStamp) {
+        const { forwarder } = sender.held[0]!;
+        const booking = this.#bookings.get(forwarder);
+        const batch = booking && forwarder.batchOf(booking);
+        if (booking === undefined || !batch?.records.hasRoom) break;
+        booking.stamps.push(batch.records.recordCount, stamp++);
+        releaseNext(sender, nowMs, batch);
+      }
+  }
+
+  /** The writes stay held, and so keep their order. */
+  #cancel(): void {
+    this.#state = 'decided';
+    for (const part of this.#parts) {
+      if (!part.isAnswered) this.#links.skipUntilReply(part.nodeId);
+      this.#settle(part);
     }
   }
 
-  /** For partitions with one leader, which chooses the stamps. */
-  sendAsGroup(id: number): void {
-    const { size } = this.#parts;
-    let after = [...this.#after];
-    for (const [forwarder, { batch, ranks }] of this.#parts) {
-      forwarder.sendInRound(batch, { group: { id, size, stampCount: this.stampCount, after, ranks } });
-      after = [];
-    }
+  #settle(part: Part): void {
+    if (this.#state !== 'decided') this.#cancel();
+    if (!this.#parts.delete(part)) return;
+    part.timer?.cancel();
+    const keys: string[] = [];
+    for (const member of part.members)
+      if (!member.sendBooked(this.#bookings.get(member)!)) keys.push(member.route.key);
+    if (keys.length > 0) this.#links.release(part.nodeId, { lockId: this.#lockId, keys });
+    if (this.#parts.size > 0) return;
+    for (const sender of this.#senders) sender.isInRound = false;
+    this.#onEnded();
   }
-
-  sendLocked(lockId: number, firstStamp: number): void {
-    for (const [forwarder, { batch, ranks }] of this.#parts)
-      forwarder.sendInRound(batch, { round: { lockId, stamps: stampsOf(ranks, firstStamp) } });
-  }
-
-  #hasRoom(forwarder: Forwarder): boolean {
-    const part = this.#parts.get(forwarder);
-    return part?.batch.records.hasRoom ?? (this.#accepts(forwarder) && forwarder.canJoinRound);
-  }
-
-  #partOf(forwarder: Forwarder): { readonly batch: QueuedBatch; readonly ranks: number[] } {
-    let part = this.#parts.get(forwarder);
-    if (part === undefined) {
-      const batch = forwarder.openBatch();
-      part = { batch, ranks: batch.records.recordCount > 0 ? [0, 0] : [] };
-      this.#parts.set(forwarder, part);
-    }
-    return part;
-  }
-}
-
-/** Converts pairs of an index and a rank to pairs of an index and a stamp. */
-export function stampsOf(ranks: readonly number[], firstStamp: number): number[] {
-  return ranks.map((value, at) => (at % 2 === 0 ? value : firstStamp + value));
 }

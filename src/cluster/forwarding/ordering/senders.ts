@@ -2,10 +2,11 @@
 import type { AppendRejected, Published, Timer } from '../../../../protocols/port/index.ts';
 import type { ForwardingContext } from '../context.ts';
 import type { Fill, Forwarder } from '../forwarder.ts';
-import { LeaderLocks } from './leader-locks.ts';
-import { LOOKAHEAD_WRITES, ROUND_WAIT_MS, UNLOCKED_ROUND_TRIPS_MAX } from './limits.ts';
+import { Group, releaseNext, type Sender } from './group.ts';
+import { LeaderLinks, type LinkTiming } from './leader-links.ts';
+import { LOOKAHEAD_WRITES, ROUND_WAIT_MS, SINGLE_ROUND_TRIPS_MAX } from './limits.ts';
 import { orderProtocolOf } from './messages.ts';
-import { Round, releaseNext, type Sender } from './round.ts';
+import { Round } from './round.ts';
 
 /** Describes the next publish to `target`. `previous` has the connection's last one, which may be uncommitted. */
 export interface NextPublish {
@@ -14,16 +15,13 @@ export interface NextPublish {
   readonly previous: Forwarder | undefined;
 }
 
-interface LockPlan {
-  readonly members: Set<Forwarder>;
-  readonly predecessors: Set<Forwarder>;
-}
-
 export class Senders {
   readonly #context: ForwardingContext;
-  readonly #locks: LeaderLocks;
+  readonly #links: LeaderLinks;
   /** By connection. Bounded by the forwarders' queues. */
   readonly #senders = new Map<object, Sender>();
+  /** The latest round that has not ended, by its leaders' IDs. */
+  readonly #rounds = new Map<string, Round>();
   #next: NextPublish | undefined;
   #isForgetting = false;
   #lastGroupId = 0;
@@ -31,7 +29,7 @@ export class Senders {
 
   constructor(context: ForwardingContext) {
     this.#context = context;
-    this.#locks = new LeaderLocks(context);
+    this.#links = new LeaderLinks(context);
   }
 
   /** The publish may be refused before it is written, so this lapses at the end of the tick. */
@@ -56,7 +54,14 @@ export class Senders {
       // The connection's publishes before the last one may still be uncommitted.
       if (previous === undefined || last === undefined) return forwarder.write(fill, undefined, true);
       const waitingSinceMs = this.#context.clock.monotonic();
-      sender = { held: [], last, lastForwarder: previous, waitingSinceMs, mayLock: true };
+      sender = {
+        held: [],
+        last,
+        lastForwarder: previous,
+        waitingSinceMs,
+        mayReserve: true,
+        isInRound: false,
+      };
       this.#senders.set(connection, sender);
     }
     this.notify();
@@ -78,12 +83,14 @@ export class Senders {
   sendQueued(): void {
     const { clock } = this.#context;
     const nowMs = clock.monotonic();
-    const senders = this.#longestWaitingFirst();
-    const plans = new Map<Forwarder, LockPlan>();
-    for (const sender of senders) this.#planLock(sender, plans);
-    for (const plan of new Set(plans.values())) void this.#sendLocked(plan);
+    const senders = [...this.#senders.values()]
+      .filter(({ isInRound }) => !isInRound)
+      .sort((left, right) => left.waitingSinceMs - right.waitingSinceMs);
+    for (const sender of senders) this.#planRound(sender);
+    for (const round of this.#rounds.values()) round.start();
     this.#sendGroups(senders, nowMs);
     for (const [connection, sender] of this.#senders) {
+      if (sender.isInRound) continue;
       this.#sendSingly(sender, nowMs);
       if (sender.held.length === 0) this.#senders.delete(connection);
     }
@@ -97,28 +104,26 @@ export class Senders {
       });
   }
 
-  #longestWaitingFirst(): Sender[] {
-    return [...this.#senders.values()].sort((left, right) => left.waitingSinceMs - right.waitingSinceMs);
-  }
-
-  /** Sends one round to each leader, with the writes that follow others to the same leader. */
+  /** Sends one group to each leader, with the writes that follow others to the same leader. */
   #sendGroups(senders: readonly Sender[], nowMs: number): void {
-    const rounds = new Map<number, Round>();
+    const groups = new Map<number, Group>();
     for (const sender of senders) {
       const leader = sender.held[0]?.forwarder.route.leader;
-      if (leader === undefined) continue;
-      const round =
-        rounds.get(leader) ??
-        new Round((forwarder) => !forwarder.isLocking && this.#isGroupable(forwarder, leader));
-      rounds.set(leader, round);
-      round.add(sender, nowMs);
+      if (leader === undefined || sender.isInRound) continue;
+      const group = groups.get(leader) ?? new Group((forwarder) => this.#isGroupable(forwarder, leader));
+      groups.set(leader, group);
+      group.add(sender, nowMs);
     }
-    for (const round of rounds.values()) round.sendAsGroup(++this.#lastGroupId);
+    for (const group of groups.values()) group.send(++this.#lastGroupId);
   }
 
-  /** A leader that has not opened the partition yet would refuse that batch of a group, and append the others. */
+  /**
+   * A leader that has not opened the partition yet would refuse that batch of a group, and append the others. A group
+   * ahead of this node's own round might arrive too late for stamps below the round's.
+   */
   #isGroupable(forwarder: Forwarder, leader: number): boolean {
     return (
+      !forwarder.isBooked &&
       forwarder.route.leader === leader &&
       forwarder.isEstablished &&
       orderProtocolOf(this.#context.view, leader) === 'current'
@@ -135,15 +140,15 @@ export class Senders {
     while (sender.held.length > 0) {
       const { last, lastForwarder } = sender;
       const { forwarder } = sender.held[0]!;
-      const isFree =
-        last.progress === 'appended' || forwarder === lastForwarder || this.#isUnordered(lastForwarder);
-      if (forwarder.isLocking && (isFree || !sender.mayLock)) return;
-      if (isFree) releaseNext(sender, nowMs);
-      else if (nowMs - sender.waitingSinceMs >= ROUND_WAIT_MS) this.#giveUpOnLeader(sender);
+      if (last.progress === 'appended' || forwarder === lastForwarder) releaseNext(sender, nowMs);
+      else if (this.#isUnordered(lastForwarder)) {
+        last.keepsPlace = true;
+        releaseNext(sender, nowMs);
+      } else if (nowMs - sender.waitingSinceMs >= ROUND_WAIT_MS) this.#giveUpOnLeader(sender);
       else {
         // A batch that collects sporadic messages must not wait for more.
         lastForwarder.sendQueued();
-        if (!this.#canShareGroup(lastForwarder, forwarder)) void this.#locks.confirm(lastForwarder, last);
+        if (!this.#canShareGroup(lastForwarder, forwarder)) void this.#links.confirm(lastForwarder, last);
         return;
       }
     }
@@ -160,59 +165,45 @@ export class Senders {
       if (forwarder.route.leader === lastForwarder.route.leader) forwarder.isStalled = true;
   }
 
-  /** Plans a locked round for a sender that changes leaders often. Senders share a round only if they share a partition. */
-  #planLock(sender: Sender, plans: Map<Forwarder, LockPlan>): void {
-    const { held, last, lastForwarder } = sender;
-    if (!sender.mayLock || held.length <= UNLOCKED_ROUND_TRIPS_MAX) return;
-    const members = new Set<Forwarder>();
-    let plan: LockPlan | undefined;
-    const include = (forwarder: Forwarder): boolean => {
-      if (members.has(forwarder)) return true;
-      if (forwarder.isLocking || !forwarder.canJoinRound || !this.#isPrompt(forwarder)) return false;
-      plan ??= plans.get(forwarder);
-      if ((plans.get(forwarder) ?? plan) !== plan) return false;
-      members.add(forwarder);
-      return true;
-    };
-    if (last.progress !== 'appended' && !this.#isPrompt(lastForwarder)) return;
-    if (last.progress === 'queued' && !include(lastForwarder)) return;
-    let roundTrips = 0;
+  /** Senders share a round only if they need the same leaders, so that none waits for another's leader. */
+  #planRound(sender: Sender): void {
+    const members = this.#membersFor(sender);
+    if (members === undefined) return;
+    const leaders = [...new Set([...members].map(({ route }) => route.leader))].sort();
+    const timings = new Map<number, LinkTiming>();
+    for (const leader of leaders) {
+      const timing = this.#links.timingOf(leader);
+      if (timing !== undefined) timings.set(leader, timing);
+    }
+    if (sender.last.progress === 'queued') sender.lastForwarder.sendQueued();
+    if (sender.last.progress === 'queued' || timings.size < leaders.length) return;
+    const key = leaders.join();
+    if (this.#rounds.get(key)?.join(sender, members)) return;
+    const round = new Round(this.#context, this.#links, timings, () => {
+      if (this.#rounds.get(key) === round) this.#rounds.delete(key);
+      this.notify();
+    });
+    this.#rounds.set(key, round);
+    round.join(sender, members);
+  }
+
+  /** The partitions to reserve, if the sender changes leaders often. Reserving a predecessor's bounds its stamp. */
+  #membersFor({ held, last, lastForwarder, mayReserve }: Sender): Set<Forwarder> | undefined {
+    if (!mayReserve || held.length <= SINGLE_ROUND_TRIPS_MAX) return undefined;
     let previous = last.progress === 'appended' ? held[0]!.forwarder : lastForwarder;
+    if (!this.#isReservable(previous)) return undefined;
+    const members = new Set([previous]);
+    let roundTrips = 0;
     for (const { forwarder } of held.slice(0, LOOKAHEAD_WRITES)) {
-      if (!include(forwarder)) break;
+      if (!members.has(forwarder) && !this.#isReservable(forwarder)) break;
+      members.add(forwarder);
       if (forwarder !== previous && !this.#canShareGroup(previous, forwarder)) roundTrips++;
       previous = forwarder;
     }
-    if (roundTrips <= UNLOCKED_ROUND_TRIPS_MAX) return;
-    sender.mayLock = false;
-    plan ??= { members: new Set(), predecessors: new Set() };
-    if (last.progress !== 'appended') plan.predecessors.add(lastForwarder);
-    for (const member of members) {
-      plan.members.add(member);
-      plans.set(member, plan);
-    }
+    return roundTrips > SINGLE_ROUND_TRIPS_MAX ? members : undefined;
   }
 
-  #isPrompt(forwarder: Forwarder): boolean {
-    return !this.#isUnordered(forwarder) && !this.#locks.isLate(forwarder.route.leader);
-  }
-
-  /** If the locks cannot be had, the writes stay held, and so keep their order. */
-  async #sendLocked({ members, predecessors }: LockPlan): Promise<void> {
-    const { arrivals, clock } = this.#context;
-    for (const member of members) member.isLocking = true;
-    await this.#locks.whileLocked(members, predecessors, (lockId) => {
-      const round = new Round((forwarder) => members.has(forwarder));
-      const nowMs = clock.monotonic();
-      for (const sender of this.#longestWaitingFirst()) round.add(sender, nowMs);
-      // The replies have raised the clock above every stamp in the reserved partitions.
-      round.sendLocked(lockId, arrivals.next(round.stampCount));
-    });
-    for (const member of members) {
-      member.isLocking = member.isReserved = false;
-      // The writes that have waited for this round go before the next one.
-      member.sendQueued();
-    }
-    this.notify();
+  #isReservable({ canBook, isStalled, route }: Forwarder): boolean {
+    return canBook && !isStalled && orderProtocolOf(this.#context.view, route.leader) === 'current';
   }
 }
