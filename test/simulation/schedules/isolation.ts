@@ -285,6 +285,25 @@ const lateRounds: Schedule = async (world) => {
   await Promise.all(senders.map(run));
 };
 
+/** A leader changes at each stage of a round. Every publish is stored once, and each partition keeps its order. */
+const electionsDuringRounds: Schedule = async (world) => {
+  const { connect } = await arrange(world, SPREAD);
+  const [subscriber, gateway] = [await connect(3, 'b/#'), await connect(1)];
+  const burst = [...'abc'.repeat(4)];
+  for (const index of numbers(10)) {
+    await gateway.publish(...burst);
+    const round = gateway.publish(...burst);
+    await world.clock.sleep(10 * index);
+    elect(world, { topic: 'b', partition: 0 }, 3 - (index % 2));
+    await Promise.all([round, gateway.publish(...burst)]);
+    await world.recovered();
+  }
+  const expected = gateway.sent.filter((_, index) => index % 3 === 1);
+  await subscriber.expectInOrder(expected);
+  const { topics } = world.node(2).process!.member.hub;
+  assert.equal(topics.get('b')!.partitions[0]!.highWatermark, expected.length);
+};
+
 /** The subscriber's node has no replica of a new topic, and has not heard of it when the next message arrives. */
 const unknownTopic: Schedule = async (world) => {
   const { connect, create } = await arrange(world, { a: [1, 2] });
@@ -453,6 +472,7 @@ export const ISOLATION_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'commands-beside-rounds-with-silent-leader': commandsBesideRounds(pauseThirdNode),
   'gateways-beside-traffic': gatewaysBesideTraffic(0),
   'gateways-with-wrong-clock': gatewaysBesideTraffic(50_000),
+  'elections-during-rounds': electionsDuringRounds,
   'order-with-late-rounds': lateRounds,
   'redirects-beside-firewalled-node': redirectsBesideFirewalledNode,
 };
