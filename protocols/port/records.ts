@@ -84,6 +84,8 @@ export type SourceAttributes = Uint8Array;
  */
 export interface RecordCursor {
   readonly bytes: Buffer;
+  /** @internal A view of all of `bytes`. */
+  readonly view: DataView;
 
   /** Advances to the next batch. In a `committedOnly` range, skips control batches and aborted batches. */
   nextBatch(): boolean;

@@ -1,4 +1,5 @@
 // The index of a range of offsets while it is being collected in memory.
+import type { KeyMemo } from '../../protocols/mapping/key-memo.ts';
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { GAP_TOPIC, KIND, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
 import {
@@ -47,6 +48,8 @@ export class OpenSpan {
   queuedCount = 0;
   /** The read or write in progress, which all lookups that need it share. Never rejects. */
   work: Promise<void> | undefined;
+  /** The IDs of topics that are not abridged. */
+  idsByKey: KeyMemo | undefined;
   #lastId = 0;
   readonly #tables: Entry[] = [];
   readonly #ids = new Map<string, number>();

@@ -1,6 +1,7 @@
 // Adds the records of a range to an open span.
 import { ATTRIBUTE, nameIs } from '../../protocols/mapping/attribute-names.ts';
 import type { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
+import { KeyMemo } from '../../protocols/mapping/key-memo.ts';
 import { RECEIPT_HEADER } from '../../protocols/mapping/receipts.ts';
 import { RecordTopic } from '../../protocols/mapping/record-topic.ts';
 import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts';
@@ -31,6 +32,7 @@ export class RangeIndexer {
   readonly #name: KafkaTopicName;
   readonly #record: RecordTopic;
   readonly #scopes: Scopes;
+  readonly #idsByKey: KeyMemo;
   readonly #cursor = new BatchCursor();
   #uncheckedRecords = 0;
 
@@ -39,6 +41,8 @@ export class RangeIndexer {
     this.#name = name;
     this.#scopes = scopes;
     this.#record = new RecordTopic(mappings);
+    span.idsByKey ??= new KeyMemo(mappings, name);
+    this.#idsByKey = span.idsByKey;
   }
 
   /**
@@ -93,29 +97,39 @@ export class RangeIndexer {
   #addRecords(end: number, flags: number): boolean {
     const span = this.#span;
     const cursor = this.#cursor;
+    const hasLegacyName = this.#name.legacy !== undefined;
     while (cursor.nextRecord() && cursor.offset < end) {
       if (cursor.offset < span.to) continue;
-      const record = this.#record.read(cursor, this.#name);
-      const isPublish = record.by === 'publish';
-      if (!isPublish) span.usesRouting = true;
-      const { nextId } = span;
-      const id = this.#idOf(record);
-      if (id === nextId)
-        this.#scopes.observe(this.#name.text, record.text, record.copy === 'followed' ? 'copy' : 'record');
-      const isWhole = record.end - record.start <= WHOLE_TOPIC_BYTES_MAX;
-      const legacyId = isPublish ? id : (this.#legacyId() ?? id);
-      span.add(
-        id,
-        cursor.offset,
-        1,
-        isWhole && legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
-      );
-      if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
+      const id = hasLegacyName && cursor.arrivalStamp === 0 ? -1 : this.#idsByKey.get(cursor);
+      if (id < 0) this.#mapAndAdd(flags);
+      else span.add(id, cursor.offset, 1, flags | KIND.RULE_QOS);
       if (++this.#uncheckedRecords < RECORDS_PER_CHECK) continue;
       this.#uncheckedRecords = 0;
       return false;
     }
     return true;
+  }
+
+  #mapAndAdd(flags: number): void {
+    const span = this.#span;
+    const cursor = this.#cursor;
+    const record = this.#record.read(cursor, this.#name);
+    const isPublish = record.by === 'publish';
+    if (!isPublish) span.usesRouting = true;
+    const { nextId } = span;
+    const id = this.#idOf(record);
+    if (id === nextId)
+      this.#scopes.observe(this.#name.text, record.text, record.copy === 'followed' ? 'copy' : 'record');
+    const isWhole = record.end - record.start <= WHOLE_TOPIC_BYTES_MAX;
+    const legacyId = isPublish ? id : (this.#legacyId() ?? id);
+    span.add(
+      id,
+      cursor.offset,
+      1,
+      isWhole && legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
+    );
+    if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
+    else if (isWhole) this.#idsByKey.set(cursor, id);
   }
 
   /** Defined if the record is from release 0.5.0 or earlier, which may have given it another MQTT topic. */

@@ -126,6 +126,11 @@ export class BatchCursor {
   #attributesLeft = 0;
   #nextAttributeAt = 0;
 
+  /** @internal */
+  get view(): DataView {
+    return this.#view;
+  }
+
   reset(range: RecordRange): void {
     if (range.bytes !== this.bytes) {
       this.bytes = range.bytes;

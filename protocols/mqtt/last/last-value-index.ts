@@ -70,8 +70,7 @@ export class LastValueIndex {
   /** Starts the partition without any rows. */
   addSource(partition: Partition): Source {
     this.removeSource(partition);
-    const name = this.#options.mappings.createTopicName(partition.topic, partition);
-    const source = new Source(++this.#lastSourceId, partition, name);
+    const source = new Source(++this.#lastSourceId, partition, this.#options.mappings);
     this.sources.set(partition, source);
     this.#sourceById.set(source.id, source);
     return source;
@@ -101,10 +100,8 @@ export class LastValueIndex {
     for (let count = 0; count < countMax; count++) {
       if (!cursor.nextRecord()) return true;
       if (cursor.offset < fromOffset) continue;
-      const record = this.#record.read(cursor, source.name);
-      const { bytes, start, end } = record;
-      let row = table.find(source.id, bytes, start, end);
-      if (row === 0 && !record.isImitation(record.text)) row = this.#add(source, cursor, bytes, start, end);
+      let row = source.rowsByKey.get(cursor);
+      if (row < 0) row = this.#findOrAdd(source, cursor);
       if (row === 0) continue;
       if (cuts.openCount > 0) cuts.beforeChange(table, row, source, cursor.offset);
       if (cursor.valueEnd < 0) this.newTombstones++;
@@ -208,6 +205,16 @@ export class LastValueIndex {
     return isAhead === otherMs > limitMs ? timestampMs < otherMs : isAhead;
   }
 
+  /** Returns 0 if the record gets no row. */
+  #findOrAdd(source: Source, cursor: RecordCursor): number {
+    const record = this.#record.read(cursor, source.name);
+    const { bytes, start, end } = record;
+    let row = this.table.find(source.id, bytes, start, end);
+    if (row === 0 && !record.isImitation(record.text)) row = this.#add(source, cursor, bytes, start, end);
+    if (row !== 0) source.rowsByKey.set(cursor, row);
+    return row;
+  }
+
   /** Returns 0 if there is no room for the topic. */
   #add(source: Source, cursor: RecordCursor, bytes: Buffer, start: number, end: number): number {
     const freeBytes = this.bytesMax - this.bytes;
@@ -234,6 +241,7 @@ export class LastValueIndex {
   #remove(row: number): void {
     this.reserve.release(row, this.table.nameEndOf(row) - this.table.nameStartOf(row));
     this.cuts.forget(row);
+    this.#sourceById.get(this.table.sourceOf(row))?.rowsByKey.clear();
     this.table.remove(row);
   }
 }

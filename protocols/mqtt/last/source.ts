@@ -1,5 +1,7 @@
 // A partition as the last-value index sees it.
 
+import { KeyMemo } from '../../mapping/key-memo.ts';
+import type { Mappings } from '../../mapping/mappings.ts';
 import type { KafkaTopicName } from '../../mapping/reverse-mapping.ts';
 import type { Partition } from '../../port/index.ts';
 
@@ -8,6 +10,8 @@ export class Source {
   readonly id: number;
   readonly partition: Partition;
   readonly name: KafkaTopicName;
+  /** Must be cleared when one of the source's rows is removed. */
+  readonly rowsByKey: KeyMemo;
   /** The next offset to index. */
   position = 0;
   /** The leader epoch of the batch before `position`, by which a truncation is detected. */
@@ -21,10 +25,11 @@ export class Source {
   /** The partition's `compactionCount` when the source was created. */
   readonly compactionCount: number;
 
-  constructor(id: number, partition: Partition, name: KafkaTopicName) {
+  constructor(id: number, partition: Partition, mappings: Mappings) {
     this.id = id;
     this.partition = partition;
-    this.name = name;
+    this.name = mappings.createTopicName(partition.topic, partition);
+    this.rowsByKey = new KeyMemo(mappings, this.name);
     this.compactionCount = partition.compactionCount;
   }
 
