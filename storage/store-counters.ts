@@ -28,6 +28,8 @@ export interface StoreCounters {
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
+  /** @internal Bytes appended to compacted logs. */
+  dirtiedBytes: number;
   /** Attempts to compress a segment, by outcome. */
   readonly compressions: Record<'compressed' | 'unsuitable' | 'no-space' | 'failed', number>;
   /** Attempts to merge segments by outcome, the segments that they replaced, and the bytes that they wrote. */
@@ -66,6 +68,7 @@ export function newCounters(): StoreCounters {
     compactions: 0,
     compactedRecords: 0,
     compactedBytes: 0,
+    dirtiedBytes: 0,
     compressions: { compressed: 0, unsuitable: 0, 'no-space': 0, failed: 0 },
     merges: { merged: 0, failed: 0 },
     mergedSegments: 0,

@@ -11,6 +11,8 @@ export class Throttle {
   /** Token bucket balance in bytes. Negative when overdrawn. */
   #creditBytes: number;
   #refilledAtMs: number;
+  #extraBytes = (): number => 0;
+  #usedExtraBytes = 0;
 
   /** @param bytesPerSecond `Infinity` disables the rate limit */
   constructor(clock: Clock, bytesPerSecond: number) {
@@ -21,8 +23,16 @@ export class Throttle {
     this.#creditBytes = bytesPerSecond * THROTTLE_BURST_SECONDS;
   }
 
+  /** Allows as many bytes on top of the rate as `total` rises from now on. */
+  allowExtra(total: () => number): void {
+    this.#extraBytes = total;
+    this.#usedExtraBytes = total();
+  }
+
   spend(bytes: number): void {
-    this.#creditBytes -= bytes;
+    const extraBytes = Math.min(bytes, this.#extraBytes() - this.#usedExtraBytes);
+    this.#usedExtraBytes += extraBytes;
+    this.#creditBytes -= bytes - extraBytes;
   }
 
   /** Whether more bytes have been spent than the rate allows so far. */

@@ -25,11 +25,14 @@ import { CompactionPass } from './pass.ts';
 import { type CompactionPlan, isUrgent, planCompaction } from './plan.ts';
 import { deleteObsoleteFiles } from './segment-swap.ts';
 
+/** A pass reads a new byte twice, and writes it once at most. */
+const IO_PER_DIRTY_BYTE = 3;
+
 export interface CompactionOptions {
   readonly random: Random;
   /** Memory limit of the key-to-offset map. */
   readonly mapBytes: number;
-  /** Combined read and write limit. */
+  /** Combined read and write limit, on top of the I/O that keeps up with concurrent appends. */
   readonly bytesPerSecond: number;
 }
 
@@ -78,6 +81,7 @@ export class Compaction {
 
   /** Compacts eligible logs, overdue ones first and then the dirtiest. Never rejects. */
   async run(logs: readonly PartitionLog[], stopped: () => boolean): Promise<void> {
+    this.#throttle.allowExtra(() => IO_PER_DIRTY_BYTE * this.#context.counters.dirtiedBytes);
     const dueLogs: { readonly partition: PartitionLog; readonly plan: CompactionPlan }[] = [];
     for (const candidate of logs) {
       if (stopped()) return;
@@ -159,6 +163,7 @@ export class Compaction {
     const startedAtMs = clock.monotonic();
     let passes = 0;
     let map: KeyOffsetMap | undefined;
+    let firstPlannedEnd: number | undefined;
     for (;;) {
       // Plan again: the log may have changed, and the previous pass may have filled the map.
       const plan = await this.#plan(log);
@@ -166,6 +171,9 @@ export class Compaction {
       const plannedEnd = plan.segments.at(-1)?.endOffset ?? 0;
       if ((await removalGuards.limit(log.partition, plannedEnd)) < plannedEnd) break;
       const previousCheckpoint = await this.#loadCheckpoint(log);
+      firstPlannedEnd ??= plannedEnd;
+      // Segments that have closed meanwhile wait for the next run, or a busy log would starve all others.
+      if (plannedEnd > firstPlannedEnd && previousCheckpoint.cleanedOffset >= firstPlannedEnd) break;
       const bytesBefore = plan.segments.reduce((bytes, { byteSize }) => bytes + byteSize, 0);
       map ??= new KeyOffsetMap(this.#options.mapBytes, plan.dirtyOffsets, this.#newHashKey());
       map.clear();

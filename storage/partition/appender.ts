@@ -448,6 +448,7 @@ export class LogAppender {
     const { counters } = this.#store;
     counters.unflushedBytes += byteLength;
     counters.appendedBytes += byteLength;
+    if (this.config.compacts) counters.dirtiedBytes += byteLength;
     this.#store.disk.recordAppend(byteLength);
     counters.appendedRecords += recordCount;
     group.batchCount++;
