@@ -35,6 +35,7 @@ import type { StoreCounters } from './store-counters.ts';
 import { type MaintenanceSettings, StoreMaintenance } from './store-maintenance.ts';
 import { type PartitionOptions, StorePartitions } from './store-partitions.ts';
 import { TopicDeletion } from './topic-deletion.ts';
+import { DraftBatch } from './write/draft-batch.ts';
 
 /** Buffer memory and its limit, for one purpose. */
 export interface BufferUse {
@@ -174,6 +175,11 @@ export class LogStore {
       { use: 'blocks', bytes: segmentFiles.cachedBytes, bytesMax: BLOCK_CACHE_BYTES_MAX },
       { use: 'free', bytes: pool.bytes, bytesMax: POOL_BYTES_MAX },
     ];
+  }
+
+  /** @internal */
+  draft(byteLengthHint: number, stagedBytes: number): DraftBatch {
+    return new DraftBatch(this.#store.pool, byteLengthHint, stagedBytes);
   }
 
   /** Charges another cache's change in size against `tailCacheBytes`. The tail cache keeps at least a quarter. */

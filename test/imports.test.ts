@@ -87,7 +87,7 @@ const WRITER_PARTS = {
 /** The port and its implementation, which forward records and write the internal topics. */
 const BELOW_THE_RULES = /^(storage|protocols\/port|src\/hub|src\/cluster)\//;
 const WRITES_RECORDS =
-  /\b(PublishRecordWriter|startRecord|repeatRecord|writePlainRecord|writeRecords|writeDelayRecord)\b|\bhub\.publish\(|\b(partition|dataPlane)\??\.append\(/;
+  /\b(PublishRecordWriter|startRecord|repeatRecord|writePlainRecord|writeRecords(InParts)?|writeDelayRecord)\b|\bhub\.publish\(|\b(partition|dataPlane)\??\.append\(/;
 /** The names that only protocols/writes/ reads or calls on a writer's behalf. */
 const RULE_INPUTS =
   /\b(clientEventsTopic|cleanupPolicy|maxMessageBytes|messageTimestamp\w+)\b|\bconfig\.validation\b|\bvalidation\.check\(/;

@@ -22,7 +22,7 @@ import type {
 } from './partition.ts';
 import type { Queues } from './queues.ts';
 import type { Quotas } from './quotas.ts';
-import type { RecordCursor, RecordWriter } from './records.ts';
+import type { RecordCursor, RecordDraft, RecordWriter } from './records.ts';
 import type { Schemas } from './schemas.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
@@ -113,6 +113,9 @@ export interface Hub extends Security {
   };
 
   cursor(): RecordCursor;
+
+  /** @internal Allocates room for the encoded records and for their staged source. */
+  draft(byteLengthHint: number, stagedBytes: number): RecordDraft;
 
   /** Creates a histogram of durations in seconds, cheap enough for hot paths. */
   histogram(): Histogram;

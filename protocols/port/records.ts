@@ -71,6 +71,15 @@ export interface RecordWriter {
   readonly nextOffset: number;
 }
 
+/** @internal Records that are encoded outside any log, so that the work can pause. */
+export interface RecordDraft {
+  readonly writer: RecordWriter;
+  /** Fills the empty batch of an append. @param logAppendTimeMs replaces the records' timestamps, unless it is −1 */
+  copyTo(target: RecordWriter, logAppendTimeMs: number): void;
+  /** Call once, after the last use. */
+  release(): void;
+}
+
 /**
  * Protocol-specific record metadata, stored as `protocol_data`. Encoded like headers: a MessagePack array `[name,
  * value, …]` with str names and bin or nil values, or zero bytes if empty. Other protocols expose attributes as headers

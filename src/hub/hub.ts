@@ -19,6 +19,7 @@ import type {
   Published,
   Random,
   RecordCursor,
+  RecordDraft,
   RecordWriter,
   Security,
   StateTable,
@@ -287,6 +288,11 @@ export class LocalHub implements Hub {
 
   histogram(): Histogram {
     return new Histogram();
+  }
+
+  /** @internal */
+  draft(byteLengthHint: number, stagedBytes: number): RecordDraft {
+    return this.#store.draft(byteLengthHint, stagedBytes);
   }
 
   cursor(): RecordCursor {

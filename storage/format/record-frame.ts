@@ -61,6 +61,21 @@ export function writeRecordLengths(
   view.setUint32(metadataEnd + 4 + attributesLength, valueLength);
 }
 
+/** Gives the records in `[start, end)` consecutive offsets, and the timestamp unless that is −1. */
+export function renumberRecords(
+  view: DataView,
+  start: number,
+  end: number,
+  firstOffset: number,
+  timestampMs: number,
+): void {
+  let offset = firstOffset;
+  for (let at = start; at < end; at += FRAME_FIXED_BYTES + view.getUint32(at + FRAME_TOTAL_LEN_AT)) {
+    writeInt64(view, at, offset++);
+    if (timestampMs >= 0) writeInt64(view, at + RECORD_TIMESTAMP_AT, timestampMs);
+  }
+}
+
 /** Only this flag distinguishes a null value from an empty one. */
 export function markNullValue(view: DataView, at: number): void {
   view.setUint8(at + RECORD_FLAGS_AT, RECORD_FLAG_NULL_VALUE);

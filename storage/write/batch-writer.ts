@@ -17,7 +17,7 @@ import type { Chunk } from '../cache/tail-cache.ts';
 import { StorageError } from '../errors.ts';
 import { appendStamp, STAMP_BYTES_MAX } from '../format/arrival-stamp.ts';
 import { NO_OPTIONS, writeBatchFrame } from '../format/batch-frame.ts';
-import { BATCH_FRAME_BYTES, MSGPACK_NIL } from '../format/frame.ts';
+import { BATCH_FRAME_BYTES, FRAME_METADATA_AT, FRAME_METADATA_LEN_AT, MSGPACK_NIL } from '../format/frame.ts';
 import {
   PREFIX_BYTES_MAX,
   writeArrayPrefix,
@@ -28,6 +28,7 @@ import {
   markNullValue,
   patchRecordHead,
   RECORD_FIXED_BYTES_MAX,
+  renumberRecords,
   writeRecordHead,
   writeRecordLengths,
 } from '../format/record-frame.ts';
@@ -312,6 +313,34 @@ export class BatchWriter {
     return appendStamp(this.#bytes, this.#view, at, at + length, this.stamp) - at;
   }
 
+  /** @internal Fills an empty batch with the records of another open one. @param timestampMs replaces theirs, unless it is −1 */
+  copyFrom(draft: BatchWriter, timestampMs: number): void {
+    assert(this.#recordCount === 0 && this.#recordAt < 0, 'a draft is copied into an empty batch');
+    assert(
+      draft.#recordCount > 0 && draft.#recordAt < 0 && draft.stamp === 0,
+      'a draft has whole records without stamps',
+    );
+    const start = draft.#batchAt + BATCH_FRAME_BYTES;
+    const requiredBytes = draft.#at - start + STAMP_BYTES_MAX;
+    if (this.#at + requiredBytes > this.#limit) this.#grow(requiredBytes);
+    // The stamp is inserted after the first record's attributes.
+    const headBytes = FRAME_METADATA_AT + draft.#view.getUint32(start + FRAME_METADATA_LEN_AT);
+    const givenLength = draft.#view.getUint32(start + headBytes);
+    const restStart = start + headBytes + 4 + givenLength;
+    const recordAt = this.#at;
+    const metadataEnd = recordAt + headBytes;
+    draft.#bytes.copy(this.#bytes, recordAt, start, restStart);
+    const attributesLength = this.#addStamp(metadataEnd + 4, givenLength);
+    const restAt = metadataEnd + 4 + attributesLength;
+    this.#at = restAt + draft.#bytes.copy(this.#bytes, restAt, restStart, draft.#at);
+    writeRecordLengths(this.#view, recordAt, metadataEnd, attributesLength, draft.#view.getUint32(restStart));
+    renumberRecords(this.#view, recordAt, this.#at, this.#baseOffset, timestampMs);
+    this.#recordCount = draft.#recordCount;
+    this.#firstTimestampMs = timestampMs < 0 ? draft.#firstTimestampMs : timestampMs;
+    this.#maxTimestampMs = timestampMs < 0 ? draft.#maxTimestampMs : timestampMs;
+    this.isMarked ||= draft.isMarked;
+  }
+
   get chunk(): Chunk {
     return this.#chunk;
   }
@@ -473,7 +502,9 @@ export class BatchWriter {
     assert(start >= 0 && start <= end && end <= source.length, 'a slice lies within its source');
     const bytes = this.#bytes;
     const length = end - start;
-    if (length < LOOP_COPY_BYTES_MAX) {
+    if (source === bytes && length >= 4 && length < LOOP_COPY_BYTES_MAX) {
+      copyWords(this.#view, start, length, to);
+    } else if (length < LOOP_COPY_BYTES_MAX) {
       // The slice was checked above, so every index is inside.
       for (let index = 0; index < length; index++) bytes[to + index] = source[start + index]!;
     } else if (source === bytes) {
@@ -482,6 +513,13 @@ export class BatchWriter {
       bytes.set(length === source.length ? source : source.subarray(start, end), to);
     }
   }
+}
+
+/** Copies at least four bytes between disjoint ranges. The last word may overlap the one before it. */
+function copyWords(view: DataView, from: number, length: number, to: number): void {
+  const last = length - 4;
+  for (let at = 0; at < last; at += 4) view.setInt32(to + at, view.getInt32(from + at, true), true);
+  view.setInt32(to + last, view.getInt32(from + last, true), true);
 }
 
 /** Avoids a property lookup per call. */

@@ -18,6 +18,7 @@ import type {
   DelayAdmission,
   Partition,
   Published,
+  RecordDraft,
   TopicView,
 } from '../../port/index.ts';
 import { DELAY_TOPIC } from '../../records/delay-topic.ts';
@@ -61,10 +62,12 @@ import {
 } from '../records/record-batch.ts';
 import {
   decompressBatch,
+  estimateStoredBytes,
   toBatchOptions,
   validateBatch,
   type WriteOptions,
   writeRecords,
+  writeRecordsInParts,
 } from '../records/record-mapping.ts';
 import { indexRedirects, mayRedirect } from '../records/redirects.ts';
 import { SchemaCheck } from '../records/schema-check.ts';
@@ -97,6 +100,8 @@ const UNCHARGED_BYTES_MAX = 1024 * 1024;
 const ITEMS_PER_YIELD_CHECK = 16;
 /** A request that has appended more than this checks after every item. */
 const UNCHECKED_BYTES_MAX = 128 * 1024;
+/** A batch with this many records takes about a millisecond to decode, so that is done in slices before its append. */
+const DRAFT_RECORDS_MIN = 4096;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];
@@ -133,6 +138,8 @@ interface CheckedItem {
   readonly batch: RecordBatch;
   /** Set once the values have been validated. */
   schemaCheck: SchemaCheck | undefined;
+  /** Set if the records have been decoded ahead of the append. */
+  draft: { readonly records: RecordDraft; readonly hasLogAppendTime: boolean } | undefined;
   hasAwaitedRedirects: boolean;
 }
 
@@ -316,7 +323,7 @@ function createItem(topic: string | undefined, data: PartitionData): ProduceItem
   };
 }
 
-/** Processes items in order. Returns a promise only to wait for decompression, verification or backpressure. */
+/** Processes items in order. Returns a promise only to wait for decoding, verification or backpressure. */
 function processItems(state: ProduceState, startIndex: number): Promise<void> | undefined {
   const { items } = state;
   for (let index = startIndex; index < items.length; index++) {
@@ -367,6 +374,7 @@ function processItem(state: ProduceState, item: ProduceItem): Promise<void> | un
       partition,
       batch,
       schemaCheck: undefined,
+      draft: undefined,
       hasAwaitedRedirects: false,
     };
     const pending =
@@ -386,7 +394,7 @@ function validateAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promi
     rules.isValidated ||
     destination.hasTargets ||
     (rules.validatesRedirects && mayRedirect(state.call.kafka.hub, rules.topic, recordBytes));
-  return needsCheck ? appendValidated(checkedItem, recordBytes) : verifyAndAppend(checkedItem, recordBytes);
+  return needsCheck ? appendValidated(checkedItem, recordBytes) : decodeAndAppend(checkedItem, recordBytes);
 }
 
 function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
@@ -404,12 +412,54 @@ function appendValidated(checkedItem: CheckedItem, recordBytes: Buffer): Promise
   const store = (): Promise<void> | undefined => {
     checkedItem.schemaCheck = schemaCheck;
     try {
-      return verifyAndAppend(checkedItem, recordBytes)?.catch(fail);
+      return decodeAndAppend(checkedItem, recordBytes)?.catch(fail);
     } catch (error) {
       return fail(error);
     }
   };
   return schemaCheck.run()?.then(store) ?? store();
+}
+
+function decodeAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
+  const { state, destination, batch } = checkedItem;
+  const usesDraft =
+    batch.recordCount >= DRAFT_RECORDS_MIN &&
+    destination === ORDINARY &&
+    estimateStoredBytes(batch, recordBytes) + recordBytes.length <= state.call.resources.room();
+  return usesDraft ? draftAndAppend(checkedItem, recordBytes) : verifyAndAppend(checkedItem, recordBytes);
+}
+
+/** The connection's next request waits for this one, and the checks of access and sequence still run with the append. */
+async function draftAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> {
+  const { kafka, resources } = checkedItem.state.call;
+  const storedBytes = estimateStoredBytes(checkedItem.batch, recordBytes);
+  const records = kafka.hub.draft(storedBytes, recordBytes.length);
+  resources.hold(storedBytes + recordBytes.length);
+  try {
+    await fillDraft(checkedItem, recordBytes, records);
+    await verifyAndAppend(checkedItem, recordBytes);
+  } finally {
+    records.release();
+    resources.hold(0);
+  }
+}
+
+async function fillDraft(checkedItem: CheckedItem, recordBytes: Buffer, records: RecordDraft): Promise<void> {
+  const { state, rules, batch } = checkedItem;
+  const timestamps = timestampRules(rules, state.call.kafka.hub.clock);
+  const parts = writeRecordsInParts(
+    records.writer,
+    batch,
+    recordBytes,
+    toWriteOptions(checkedItem, timestamps),
+  );
+  try {
+    while (!parts.next().done) await state.call.resources.yieldIfDue();
+    checkedItem.draft = { records, hasLogAppendTime: timestamps.logAppendTimeMs >= 0 };
+  } catch (error) {
+    // The append reports invalid records, unless it finds that the batch is a duplicate or is not authorized.
+    if (!(error instanceof RecordsError)) throw error;
+  }
 }
 
 function verifyAndAppend(checkedItem: CheckedItem, recordBytes: Buffer): Promise<void> | undefined {
@@ -572,14 +622,12 @@ function append(checkedItem: CheckedItem, recordBytes: Buffer): void {
   if (appended.settled !== undefined) pushUnlessLast(state.visibilityWaits, appended.settled);
 }
 
-function appendOrdinary(
-  { state, rules, partition, batch, schemaCheck, hasAwaitedRedirects }: CheckedItem,
-  recordBytes: Buffer,
-  options: BatchOptions,
+function toWriteOptions(
+  { rules, schemaCheck }: CheckedItem,
   timestamps: TimestampRules,
-  verdict: GuardVerdict | undefined,
-): Appended | AppendRejected {
-  const writeOptions: WriteOptions = {
+  verdict?: GuardVerdict,
+): WriteOptions {
+  return {
     logAppendTimeMs: timestamps.logAppendTimeMs,
     earliestTimestampMs: timestamps.earliestTimestampMs,
     latestTimestampMs: timestamps.latestTimestampMs,
@@ -587,11 +635,25 @@ function appendOrdinary(
     confinedIndexes: verdict?.confinedIndexes,
     schemaIds: schemaCheck?.schemaIds,
   };
+}
+
+function appendOrdinary(
+  checkedItem: CheckedItem,
+  recordBytes: Buffer,
+  options: BatchOptions,
+  timestamps: TimestampRules,
+  verdict: GuardVerdict | undefined,
+): Appended | AppendRejected {
+  const { state, rules, partition, batch, schemaCheck, draft, hasAwaitedRedirects } = checkedItem;
+  const { logAppendTimeMs } = timestamps;
+  const isDraftCurrent =
+    draft?.hasLogAppendTime === logAppendTimeMs >= 0 && verdict?.confinedIndexes === undefined;
   const { hub } = state.call.kafka;
   const at = { partition, offset: partition.highWatermark };
   let mayHaveHeaders = false;
   const appended = partition.append(options, (writer) => {
-    writeRecords(writer, batch, recordBytes, writeOptions);
+    if (isDraftCurrent) draft.records.copyTo(writer, logAppendTimeMs);
+    else writeRecords(writer, batch, recordBytes, toWriteOptions(checkedItem, timestamps, verdict));
     mayHaveHeaders = writer.isMarked;
     if (schemaCheck?.hasPassed !== false) {
       const stored = indexRedirects(

@@ -24,7 +24,7 @@ import {
 /** Upper bounds on the bytes that storage adds per record and per batch, used to compute `byteLengthHint`. */
 const STORED_RECORD_BYTES = 48;
 const STORED_BATCH_BYTES = 256;
-/** A batch is written without yielding, and millions of empty headers compress to a few kilobytes. */
+/** A batch can be written without yielding, and millions of empty headers compress to a few kilobytes. */
 const COMPRESSED_HEADERS_MAX = 1_000_000;
 /** Limit on record errors reported per batch. */
 export const RECORD_ERRORS_MAX = 100;
@@ -77,6 +77,12 @@ export function decompressBatch(
   return decompress(batch.compression, section, outputBytesMax, gate);
 }
 
+export function estimateStoredBytes(batch: RecordBatch, section: Buffer): number {
+  // The count is not validated yet, so cap it at one record per byte.
+  const recordCount = Math.min(batch.recordCount, section.length);
+  return STORED_BATCH_BYTES + section.length + recordCount * STORED_RECORD_BYTES;
+}
+
 export function toBatchOptions(
   batch: RecordBatch,
   section: Buffer,
@@ -84,9 +90,7 @@ export function toBatchOptions(
   logAppendTime: boolean,
   user?: string,
 ): BatchOptions {
-  // The count is not validated yet, so cap it at one record per byte.
-  const recordCount = Math.min(batch.recordCount, section.length);
-  const byteLengthHint = STORED_BATCH_BYTES + section.length + recordCount * STORED_RECORD_BYTES;
+  const byteLengthHint = estimateStoredBytes(batch, section);
   if (batch.producerId < 0) return { acks, logAppendTime, byteLengthHint };
   return {
     acks,
@@ -101,7 +105,7 @@ export function toBatchOptions(
   };
 }
 
-/** Safe to share, because a batch is always read synchronously. */
+/** Safe to share, because they are used only synchronously. */
 const recordReader = new RecordReader();
 const plainRecords = new PlainRecords();
 const NO_ERRORS: readonly InvalidRecord[] = [];
@@ -139,6 +143,35 @@ export function writeRecords(
   section: Buffer,
   options: WriteOptions = {},
 ): void {
+  const reader = resetRecordReader(batch, section);
+  writePart(writer, batch, reader, writer.stage(section), options, 0, batch.recordCount + 1);
+}
+
+/** Like {@link writeRecords}, but yields where it can pause. An error lists only some of the invalid records. */
+export function* writeRecordsInParts(
+  writer: RecordWriter,
+  batch: RecordBatch,
+  section: Buffer,
+  options: WriteOptions,
+): Generator<void> {
+  const reader = resetRecordReader(batch, section, new RecordReader());
+  const sourceBase = writer.stage(section);
+  for (let start = 0; start <= batch.recordCount; start += PLAIN_RECORDS_MAX) {
+    writePart(writer, batch, reader, sourceBase, options, start, start + PLAIN_RECORDS_MAX);
+    yield;
+  }
+}
+
+/** Writes the records `[start, end)`. The last part must end beyond the record count, so that trailing bytes are found. */
+function writePart(
+  writer: RecordWriter,
+  batch: RecordBatch,
+  reader: RecordReader,
+  sourceBase: number,
+  options: WriteOptions,
+  start: number,
+  end: number,
+): void {
   const { baseTimestampMs } = batch;
   const logAppendTimeMs = options.logAppendTimeMs ?? -1;
   const earliestTimestampMs = options.earliestTimestampMs ?? Number.NEGATIVE_INFINITY;
@@ -147,8 +180,6 @@ export function writeRecords(
   const hasAttributes = confinedIndexes !== undefined || schemaIds !== undefined;
   // As in Kafka, a producer's LogAppendTime flag is an error on a LogAppendTime topic and is otherwise ignored.
   const hasIllegalTimestampType = batch.isLogAppendTime && logAppendTimeMs >= 0;
-  const reader = resetRecordReader(batch, section);
-  const sourceBase = writer.stage(section);
   const source = writer.staged;
   let keyErrors: readonly InvalidRecord[] = NO_ERRORS;
   let timestampErrors: readonly InvalidRecord[] = NO_ERRORS;
@@ -156,11 +187,11 @@ export function writeRecords(
     logAppendTimeMs < 0 &&
     baseTimestampMs >= Math.max(0, earliestTimestampMs) &&
     baseTimestampMs + PLAIN_LIMIT <= Math.min(latestTimestampMs, Number.MAX_SAFE_INTEGER);
-  const plainCount =
+  const plainEnd =
     acceptsPlainTimes && !hasAttributes
-      ? writePlainRecords(writer, reader, baseTimestampMs, sourceBase, requireKeys)
-      : 0;
-  for (let index = plainCount; reader.next(); index++) {
+      ? writePlainRecords(writer, reader, baseTimestampMs, sourceBase, requireKeys, start, end)
+      : start;
+  for (let index = plainEnd; index < end && reader.next(); index++) {
     if (reader.offsetDelta !== index)
       throw invalidRecord(`Record ${index} has invalid offset delta ${reader.offsetDelta}`);
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : baseTimestampMs + reader.timestampDelta;
@@ -214,20 +245,22 @@ export function writeRecords(
     });
 }
 
-/** Writes the plain records at the start of a staged batch, which usually has no others. Returns their number. */
+/** Writes the plain records at the start of a part, which usually has no others. Returns the next index. */
 function writePlainRecords(
   writer: RecordWriter,
   reader: RecordReader,
   baseTimestampMs: number,
   sourceBase: number,
   requiresKey: boolean,
+  start: number,
+  end: number,
 ): number {
   plainRecords.baseTimestampMs = baseTimestampMs;
-  for (let total = 0; ; ) {
+  for (let total = start; ; ) {
     const count = reader.nextPlainRecords(plainRecords, total, requiresKey);
     if (count > 0) writer.plainRecords(plainRecords, count, sourceBase);
     total += count;
-    if (count < PLAIN_RECORDS_MAX) return total;
+    if (count < PLAIN_RECORDS_MAX || total >= end) return total;
   }
 }
 

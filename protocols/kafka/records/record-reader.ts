@@ -117,10 +117,11 @@ export class RecordReader {
 
   /**
    * Reads a run of plain records into the table, and returns their number. Stops before any other record, including an
-   * invalid one, which `next` then reports. Valid only if `next` has not been called.
+   * invalid one, which `next` then reports.
    * @param index the offset delta that the first must have; the table gets no offsets
    */
   nextPlainRecords({ entries }: PlainRecords, index: number, requiresKey: boolean): number {
+    if (this.#headersLeft > 0 || this.#position !== this.#recordEnd) return 0;
     const bytes = this.#bytes;
     const end = this.#end | 0;
     const countMax = Math.min(this.#recordsLeft, PLAIN_RECORDS_MAX) | 0;
