@@ -70,7 +70,7 @@ export class StoreMaintenance {
         await damageExpiry.run(logs, stopped);
       },
       merge: (logs, stopped) => this.#merging.run(logs, stopped),
-      compress: (logs, stopped) => compression.run(logs, stopped),
+      compress: (logs, stopped) => compression.run(logs, stopped, settings.checkIntervalMs),
     });
     this.#maintenance.start();
     this.#scrubber = new Scrubber(store, directory, settings, logs);

@@ -29,12 +29,12 @@ export class Compression {
     this.#throttle = new Throttle(store.clock, bytesPerSecond);
   }
 
-  /** Compresses for about COMPRESSION_ROUND_MS, and returns whether work is left. Never rejects. */
-  async run(logs: readonly PartitionLog[], stopped: () => boolean): Promise<boolean> {
+  /** Compresses for about COMPRESSION_ROUND_MS, or one check interval if that is shorter. Returns whether work is left. Never rejects. */
+  async run(logs: readonly PartitionLog[], stopped: () => boolean, checkIntervalMs = 0): Promise<boolean> {
     const { clock } = this.#store;
-    const endMs = clock.monotonic() + COMPRESSION_ROUND_MS;
     for (const log of logs) if (log.isCompressing) this.#queue.add(log);
     const fillingDisks = this.#findFillingDisks();
+    const endMs = clock.monotonic() + Math.min(COMPRESSION_ROUND_MS, checkIntervalMs || COMPRESSION_ROUND_MS);
     for (const log of this.#queue) {
       if (stopped()) return false;
       if (clock.monotonic() >= endMs) return true;

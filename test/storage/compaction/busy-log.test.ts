@@ -1,5 +1,6 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { CompactionPass } from '../../../storage/compaction/pass.ts';
+import { Compression } from '../../../storage/compression/compression.ts';
 import { Throttle } from '../../../storage/throttle.ts';
 import { CompactedDisk } from './compaction-fixture.ts';
 
@@ -44,4 +45,18 @@ it('gives no credit for the writes before a run', () => {
   expect(throttle.isOverdrawn).toBe(false);
   throttle.spend(1);
   expect(throttle.isOverdrawn).toBe(true);
+});
+
+it('interrupts endless compression after one check interval, so that compaction can run', async () => {
+  let nowMs = 0;
+  const rewrites = {
+    async run() {
+      nowMs += 1000;
+      return true;
+    },
+  };
+  const compression = new Compression({ clock: { monotonic: () => nowMs }, rewrites }, 1);
+  const log = { isCompressing: true, segments: [], compacted: { disk: {} } };
+  expect(await compression.run([log], () => false, 2000)).toBe(true);
+  expect(nowMs).toBe(2000);
 });
