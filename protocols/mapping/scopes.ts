@@ -17,6 +17,7 @@ const FILTERS_MAX = 256;
 const FILTER_CHARACTERS_MAX = 16_384;
 /** An evicted scope stays valid, but is no longer shared. */
 const CACHE_BYTES = 4 * 1024 * 1024;
+const LATEST_FILTERS_MAX = 16;
 const SCOPE_BYTES = 1024;
 const BYTES_PER_CHARACTER = 16;
 
@@ -32,6 +33,8 @@ export class Scopes {
   /** The present and the earlier rules. */
   #rules: readonly CompiledRule[] | undefined;
   #inputs: ScopeInputs | undefined;
+  /** One SUBSCRIBE asks for the same filters three times. */
+  #latest: { readonly filters: readonly string[]; readonly scope: Scope } | undefined;
   #wasCurrent = true;
   #redirectsVersion = 0;
   #version = 0;
@@ -58,7 +61,13 @@ export class Scopes {
 
   /** The scope of valid filters. It follows later changes of topics, rules and redirects. */
   of(filters: Iterable<string>): Scope {
-    return this.#extend(new Set(), filters);
+    const given = [...filters];
+    const latest = this.#latest;
+    if (latest?.filters.length === given.length && given.every((each, at) => each === latest.filters[at]))
+      return latest.scope;
+    const scope = this.#extend(new Set(), given);
+    this.#latest = given.length <= LATEST_FILTERS_MAX ? { filters: given, scope } : undefined;
+    return scope;
   }
 
   /** The union of a scope and that of further filters. */
@@ -105,6 +114,7 @@ export class Scopes {
 
   clearCache(): void {
     this.#shared.clear();
+    this.#latest = undefined;
   }
 
   #checkRedirects(): void {
@@ -116,7 +126,7 @@ export class Scopes {
   }
 
   #invalidate(): void {
-    this.#inputs = this.#rules = undefined;
+    this.#inputs = this.#rules = this.#latest = undefined;
     this.#version++;
   }
 
