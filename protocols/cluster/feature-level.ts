@@ -27,6 +27,8 @@ export const FEATURE_LEVELS = {
   'mapping-user-keys': 6,
   /** Segments that hold several leader epochs, in a node's data directory or on a shared volume. */
   'merged-epochs': 4,
+  /** Version 3 of a session's record of inbound QoS 2 publishes. */
+  'packet-id-bitmaps': 7,
   queues: 3,
   'queue-dismissal': 4,
   /** An older node would write no receipts, and let clients write to their topic. */

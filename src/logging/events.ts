@@ -116,8 +116,6 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-receipts-lost': 'A session gave up its queue during a fault, so receipts may be missing.',
     'mqtt-publish-failed': 'A publish through the admin API failed with an internal error.',
     'mqtt-publish-refused': 'A publish was rejected.',
-    'mqtt-exchanges-forgotten':
-      'A client skipped the PUBREL of too many QoS 2 messages. The hub forgot the oldest packet IDs.',
     'mqtt-publish-waiting':
       'A publish met a temporary fault. The hub retries it, and later publishes of the client wait.',
     'mqtt-queue-limit': 'Queued messages were skipped because a queue limit was exceeded.',

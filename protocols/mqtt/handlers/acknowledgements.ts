@@ -1,5 +1,5 @@
 // PUBACK, PUBREC, PUBREL and PUBCOMP from a client (sections 3.4 to 3.7).
-import type { ConnectedClient, PacketHandler } from '../client.ts';
+import type { PacketHandler } from '../client.ts';
 import { readAcknowledgement } from '../packets/acknowledgement.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { Session } from '../session/session.ts';
@@ -15,27 +15,21 @@ export const pubrecHandler = createAckHandler(PACKET_TYPE.PUBREC, 'PUBREC', (ses
   session.pubrec(fields.packetId, fields.reasonCode),
 );
 
-export const pubrelHandler = createAckHandler(PACKET_TYPE.PUBREL, 'PUBREL', (session, client) => {
-  client.publishes.notePubrel(fields.packetId);
-  session.pubrel(fields.packetId);
-});
+export const pubrelHandler = createAckHandler(PACKET_TYPE.PUBREL, 'PUBREL', (session) =>
+  session.pubrel(fields.packetId),
+);
 
 export const pubcompHandler = createAckHandler(PACKET_TYPE.PUBCOMP, 'PUBCOMP', (session) =>
   session.pubcomp(fields.packetId),
 );
 
-function createAckHandler(
-  type: number,
-  name: string,
-  applyAck: (session: Session, client: ConnectedClient) => void,
-): PacketHandler {
+function createAckHandler(type: number, name: string, applyAck: (session: Session) => void): PacketHandler {
   return {
     type,
     name,
-    handle(client, _firstByte, bytes, start, end) {
-      const { session } = client;
+    handle({ session }, _firstByte, bytes, start, end) {
       readAcknowledgement(fields, type, bytes, start, end, session.version);
-      applyAck(session, client);
+      applyAck(session);
       return undefined;
     },
   };

@@ -15,11 +15,17 @@ export interface ReceivedState extends ReceivedTracker {
   snapshot(): StoredReceived;
 }
 
+/**
+ * Every state write repeats the open exchanges, so those beyond this number are kept in a bitmap, without their positions.
+ * They cannot be refused, because a Mosquitto bridge sends its whole backlog before its first PUBREL.
+ */
+export const LISTED_EXCHANGES_MAX = 1024;
+/** Only a cluster lists so many: before its upgrade, or after a scan has recovered them. */
 const UNPACED_EXCHANGES_MAX = 4096;
 /** About 700 KB a second. */
 const WRITTEN_EXCHANGES_PER_MS = 30;
 
-/** The pause after a write of this many open exchanges, in which a backlog's further releases gather. */
+/** The pause after a write that lists this many open exchanges, in which a backlog's further releases gather. */
 export function writePauseMs(openCount: number): number {
   return Math.max(0, openCount - UNPACED_EXCHANGES_MAX) / WRITTEN_EXCHANGES_PER_MS;
 }

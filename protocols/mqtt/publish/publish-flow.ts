@@ -8,7 +8,6 @@ import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
 import { hasLoopMarker } from './old-bridges.ts';
-import { OpenExchanges } from './open-exchanges.ts';
 import type { PublishRejection } from './routes.ts';
 import {
   type Answer,
@@ -138,7 +137,6 @@ export class PublishFlow {
   #lastBatch: PublishBatch | undefined;
   /** Set from a temporary failure until its publishes are answered. */
   #waiting: WaitingPublishes | undefined;
-  #openExchanges: OpenExchanges | undefined;
   #count = 0;
   #bytes = 0;
   #isCompleting = false;
@@ -354,12 +352,6 @@ export class PublishFlow {
     if (confirmation === undefined) this.#decide(batch, STORED);
   }
 
-  /** @internal */
-  notePubrel(packetId: number): void {
-    this.#openExchanges?.notePubrel(packetId);
-    if (this.#openExchanges?.isEmpty) this.#openExchanges = undefined;
-  }
-
   /** Stops acknowledging. Pending bytes stay counted until their writes finish. */
   close(): void {
     this.#closed = true;
@@ -452,10 +444,6 @@ export class PublishFlow {
   }
 
   #answer({ qos, packetId }: InboundPublish, { reasonCode, message }: Answer): void {
-    if (qos === 2 && !isFailure(reasonCode) && this.#session.received.get(packetId) === 'stored') {
-      this.#openExchanges ??= new OpenExchanges(this.#session, this.#context.hub.log);
-      this.#openExchanges.notePubrec(packetId);
-    }
     if (!isFailure(reasonCode))
       this.#session.acknowledge(
         qos === 1 ? ACKNOWLEDGEMENT.PUBACK : ACKNOWLEDGEMENT.PUBREC,

@@ -37,6 +37,7 @@ import {
   SESSION_NUMBER_LIMIT,
   type StoredReceived,
   type StoredSession,
+  withoutBitmap,
 } from '../state-records/session-records.ts';
 import type { WillContext } from '../system/will.ts';
 import { Qos2Recovery } from './qos2-recovery.ts';
@@ -398,7 +399,7 @@ export class LocalSessions implements Sessions {
               received: this.#finalReceived(clientId, durable),
             });
       if (failure === undefined) return;
-      const received = durable.hasReceivedQos2 ? durable.received.snapshot() : undefined;
+      const received = durable.hasReceivedQos2 ? withoutBitmap(durable.received.snapshot()) : undefined;
       // The final changes always include the session record.
       this.#keepUnstored(clientId, { session: changes.session!, received }, failure);
     };
@@ -411,7 +412,8 @@ export class LocalSessions implements Sessions {
 
   /** A session that does not publish at QoS 2 needs no record of that state. Releases up to 0.5.0 stored an empty one. */
   #finalReceived(clientId: string, durable: DurableSession): SessionChanges['received'] {
-    const received = durable.received.snapshot();
+    // A clean stop must leave records that 0.6.0 can read.
+    const received = withoutBitmap(durable.received.snapshot());
     if (durable.hasReceivedQos2 || received.publishes.length + received.completeUpTo.length > 0)
       return received;
     return this.store.index.get(clientId)?.receivedOffset === -1 ? undefined : null;

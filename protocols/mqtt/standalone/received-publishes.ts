@@ -2,9 +2,10 @@
 
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import type { Partition } from '../../port/index.ts';
-import type { ReceivedState } from '../persistence/received-state.ts';
+import { LISTED_EXCHANGES_MAX, type ReceivedState } from '../persistence/received-state.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
+import { PacketIdSet } from '../state-records/packet-id-set.ts';
 import type { ReceivedPublish, StoredReceived } from '../state-records/session-records.ts';
 import type { Qos2Recovery } from './qos2-recovery.ts';
 
@@ -18,12 +19,16 @@ export class ReceivedPublishes implements ReceivedState {
   readonly #publishes = new LazyMap<number, Publish>();
   /** One past the last publish of this session, in each partition that it publishes to. */
   readonly #nextPositions = new LazyMap<string, LogPosition>();
+  /** See {@link LISTED_EXCHANGES_MAX}. */
+  #unlisted: PacketIdSet | undefined;
 
   constructor(stored: StoredReceived, sessionNumber: number, checkpoints: Checkpoints) {
     this.nextNumber = sessionNumber;
     this.#checkpoints = checkpoints;
-    for (const publish of stored.publishes)
-      this.#publishes.set(publish.packetId, { ...publish, isStored: true });
+    for (const publish of stored.publishes) {
+      if (stored.publishes.length > LISTED_EXCHANGES_MAX) this.#addToBitmap(publish.packetId);
+      else this.#publishes.set(publish.packetId, { ...publish, isStored: true });
+    }
     for (const position of stored.completeUpTo)
       this.#nextPositions.set(topicPartitionKey(position), position);
   }
@@ -44,14 +49,23 @@ export class ReceivedPublishes implements ReceivedState {
   /** Records that the publish's append is durable. */
   stored(packetId: number): void {
     const publish = this.#publishes.get(packetId);
-    if (publish !== undefined) publish.isStored = true;
+    if (publish === undefined) return;
+    publish.isStored = true;
+    if (this.#publishes.size + (this.#unlisted?.size ?? 0) <= LISTED_EXCHANGES_MAX) return;
+    this.#publishes.delete(packetId);
+    this.#addToBitmap(packetId);
+  }
+
+  #addToBitmap(packetId: number): void {
+    this.#unlisted ??= new PacketIdSet();
+    this.#unlisted.add(packetId);
   }
 
   /** The append failed, so its offset will be reused for another record. */
   refused(packetId: number): void {
     const publish = this.#publishes.get(packetId);
+    this.release(packetId);
     if (publish === undefined) return;
-    this.#publishes.delete(packetId);
     const nextPosition = this.#nextPositions.get(topicPartitionKey(publish));
     if (nextPosition !== undefined && nextPosition.offset > publish.offset) {
       this.#nextPositions.set(topicPartitionKey(publish), { ...nextPosition, offset: publish.offset });
@@ -60,6 +74,8 @@ export class ReceivedPublishes implements ReceivedState {
 
   release(packetId: number): void {
     this.#publishes.delete(packetId);
+    this.#unlisted?.delete(packetId);
+    if (this.#unlisted?.size === 0) this.#unlisted = undefined;
   }
 
   /** Positions of appends that may still fail. */
@@ -88,6 +104,6 @@ export class ReceivedPublishes implements ReceivedState {
       if (position.offset <= scanStartOffset) completeUpTo.delete(key);
       if (scanStartOffset === Number.POSITIVE_INFINITY) this.#nextPositions.delete(key);
     }
-    return { completeUpTo: [...completeUpTo.values()], publishes };
+    return { completeUpTo: [...completeUpTo.values()], publishes, bitmap: this.#unlisted?.toBitmap() };
   }
 }

@@ -21,6 +21,7 @@ import type { Principal } from '../../port/index.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { LogPosition } from './log-positions.ts';
 import { openRecord, readList, readPositions, writePositions } from './log-positions.ts';
+import { packetIdsOf } from './packet-id-set.ts';
 import type { RecordParser } from './record-bytes.ts';
 import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 import type { StoredSubscription } from './subscription-record.ts';
@@ -52,6 +53,10 @@ const SESSION_VERSION = 2;
 const RECEIVED_VERSION = 1;
 /** Adds {@link StoredReceived.scan}. Only cluster members write it. */
 const RECEIVED_SCAN_VERSION = 2;
+/** Starts with a byte that is 1 if the record has a scan, and a bitmap of further packet IDs. */
+const RECEIVED_BITMAP_VERSION = 3;
+/** Stands for the position of a publish that was stored in a bitmap. No topic has this ID. */
+const NO_POSITION: LogPosition = { topicId: '-', partition: 0, offset: 0 };
 export const SESSION_NUMBER_LIMIT = 2 ** 47;
 /** Session Expiry Interval of a session that never expires (section 3.1.2.11.2). */
 export const NEVER_EXPIRES = 0xffff_ffff;
@@ -83,6 +88,8 @@ export interface StoredReceived {
   /** Every publish of the session below these positions has been released or is listed in `publishes`. */
   readonly completeUpTo: readonly LogPosition[];
   readonly publishes: readonly ReceivedPublish[];
+  /** @internal The packet IDs of further publishes; see packet-id-set.ts. Decoding moves them to `publishes`. */
+  readonly bitmap?: Uint8Array | undefined;
   /** In a cluster, set while the logs may hold publishes that are missing from `publishes`. */
   readonly scan?: PublishScan;
 }
@@ -282,7 +289,13 @@ function readPrincipal(parser: RecordParser): Principal | undefined {
 
 export function encodeReceived(received: StoredReceived): Buffer {
   const writer = new RecordWriter();
-  writer.byte(received.scan === undefined ? RECEIVED_VERSION : RECEIVED_SCAN_VERSION);
+  if (received.bitmap === undefined) {
+    writer.byte(received.scan === undefined ? RECEIVED_VERSION : RECEIVED_SCAN_VERSION);
+  } else {
+    writer.byte(RECEIVED_BITMAP_VERSION);
+    writer.byte(Number(received.scan !== undefined));
+    writer.bytes(received.bitmap);
+  }
   writePositions(writer, received.completeUpTo);
   writer.integer(received.publishes.length);
   for (const { packetId, topicId, partition, offset } of received.publishes) {
@@ -299,7 +312,12 @@ export function encodeReceived(received: StoredReceived): Buffer {
 }
 
 export function decodeReceived(value: Buffer): StoredReceived {
-  const { parser } = openRecord(value, RECEIVED_SCAN_VERSION);
+  const { parser, version } = openRecord(value, RECEIVED_BITMAP_VERSION);
+  let bitmap: Buffer | undefined;
+  if (version === RECEIVED_BITMAP_VERSION) {
+    parser.byte(); // read by hasPublishScan
+    bitmap = parser.bytes();
+  }
   const completeUpTo = readPositions(parser);
   const publishes = readList(parser, 5, () => ({
     packetId: parser.integer(),
@@ -307,10 +325,23 @@ export function decodeReceived(value: Buffer): StoredReceived {
     partition: parser.integer(),
     offset: parser.integer(),
   }));
-  if (!hasPublishScan(value)) return { completeUpTo, publishes };
-  return { completeUpTo, publishes, scan: { firstNumber: parser.integer(), starts: readPositions(parser) } };
+  const received = withoutBitmap({ completeUpTo, publishes, bitmap });
+  if (!hasPublishScan(value)) return received;
+  return { ...received, scan: { firstNumber: parser.integer(), starts: readPositions(parser) } };
+}
+
+/** Lists every publish, which is the form that releases before 0.7.0 can read. */
+export function withoutBitmap({ bitmap, ...received }: StoredReceived): StoredReceived {
+  if (bitmap === undefined) return received;
+  const unlisted = packetIdsOf(bitmap).map((packetId) => ({ packetId, ...NO_POSITION }));
+  return { ...received, publishes: [...unlisted, ...received.publishes] };
+}
+
+export function hasPosition({ topicId }: ReceivedPublish): boolean {
+  return topicId !== NO_POSITION.topicId;
 }
 
 export function hasPublishScan(receivedValue: Buffer): boolean {
-  return receivedValue[0] === RECEIVED_SCAN_VERSION;
+  const version = receivedValue[0];
+  return version === RECEIVED_BITMAP_VERSION ? receivedValue[1] === 1 : version === RECEIVED_SCAN_VERSION;
 }

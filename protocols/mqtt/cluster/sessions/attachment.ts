@@ -2,6 +2,7 @@
 // one at a time and repeated until a coordinator answers, so the connection survives a failover.
 
 import { assert } from '../../../../storage/base/assert.ts';
+import { allowsFeature } from '../../../cluster/feature-level.ts';
 import type { AppendRejected, Partition, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import { MqttError, unavailableError } from '../../errors.ts';
@@ -20,7 +21,7 @@ import type { PublishFlow } from '../../publish/publish-flow.ts';
 import { REASON } from '../../reason-codes.ts';
 import type { Session } from '../../session/session.ts';
 import type { CursorBase, CursorBases } from '../../state-records/cursor-base.ts';
-import { SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
+import { hasPosition, SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
 import { fromAttachedRecords } from './attached-records.ts';
 import { type CoordinatorClient, REQUEST_TIMEOUT_MS } from './coordinator-client.ts';
 import type { ConnectionRef, Ending, RevocationCause } from './messages.ts';
@@ -116,7 +117,7 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
       ...ownCursors(delivery),
       ...delivery.inFlight,
       ...starts,
-      ...records.received.publishes,
+      ...records.received.publishes.filter(hasPosition),
     ];
     // A position in a topic that this node has not yet seen would be dropped, and the topic delivered again.
     if (!(await resolveTopics(coordinator.hub, positions)))
@@ -167,6 +168,10 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
     const result = await write();
     this.#gatingWriteCount--;
     return result;
+  }
+
+  allowsBitmap(): boolean {
+    return allowsFeature(this.#host.options.hub.cluster, 'packet-id-bitmaps');
   }
 
   /** Limits the part of the log that a QoS 2 recovery would scan. */

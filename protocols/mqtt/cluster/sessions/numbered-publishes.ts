@@ -3,9 +3,14 @@
 // that may hold such records, so that the coordinator can complete it (publish-scanner.ts).
 import { assert } from '../../../../storage/base/assert.ts';
 import type { Partition } from '../../../port/index.ts';
-import type { ReceivedState } from '../../persistence/received-state.ts';
+import { LISTED_EXCHANGES_MAX, type ReceivedState } from '../../persistence/received-state.ts';
 import type { LogPosition } from '../../state-records/log-positions.ts';
-import type { ReceivedPublish, StoredReceived } from '../../state-records/session-records.ts';
+import { PacketIdSet } from '../../state-records/packet-id-set.ts';
+import {
+  hasPosition,
+  type ReceivedPublish,
+  type StoredReceived,
+} from '../../state-records/session-records.ts';
 
 interface PendingPublish {
   readonly number: number;
@@ -19,12 +24,16 @@ export interface PublishGate {
   isRegistered(): boolean;
   /** Commits a snapshot and registers the broker epoch. False if the connection has lost its session. */
   commitReceived(): Promise<boolean>;
+  /** Whether every node can read a snapshot that has a bitmap. */
+  allowsBitmap(): boolean;
 }
 
 export class NumberedPublishes implements ReceivedState {
   nextNumber: number;
   readonly #gate: PublishGate;
-  readonly #stored: Map<number, ReceivedPublish>;
+  readonly #stored = new Map<number, ReceivedPublish>();
+  /** See {@link LISTED_EXCHANGES_MAX}. */
+  #unlisted: PacketIdSet | undefined;
   /** By packet ID, in publish order. Publishes whose outcome is uncertain stay here. */
   readonly #pending = new Map<number, PendingPublish>();
   /** The partitions to which the session may append. `opening` ones are not yet in the stored state. */
@@ -32,7 +41,12 @@ export class NumberedPublishes implements ReceivedState {
 
   /** @param firstNumber random, so that a scan does not select the records of earlier connections */
   constructor({ publishes }: StoredReceived, firstNumber: number, gate: PublishGate) {
-    this.#stored = new Map(publishes.map((publish) => [publish.packetId, publish]));
+    const usesBitmap = publishes.length > LISTED_EXCHANGES_MAX && gate.allowsBitmap();
+    for (const publish of publishes) {
+      // A publish that a scan has found may not be retained yet, so its duplicate needs the position.
+      if (usesBitmap && !hasPosition(publish)) this.#addToBitmap(publish.packetId);
+      else this.#stored.set(publish.packetId, publish);
+    }
     this.nextNumber = firstNumber;
     this.#gate = gate;
   }
@@ -59,7 +73,14 @@ export class NumberedPublishes implements ReceivedState {
     const publish = this.#pending.get(packetId);
     if (publish === undefined) return;
     this.#pending.delete(packetId);
-    this.#stored.set(packetId, { packetId, ...toPosition(publish.partition, publish.offset) });
+    const openCount = this.#stored.size + (this.#unlisted?.size ?? 0);
+    if (openCount >= LISTED_EXCHANGES_MAX && this.#gate.allowsBitmap()) this.#addToBitmap(packetId);
+    else this.#stored.set(packetId, { packetId, ...toPosition(publish.partition, publish.offset) });
+  }
+
+  #addToBitmap(packetId: number): void {
+    this.#unlisted ??= new PacketIdSet();
+    this.#unlisted.add(packetId);
   }
 
   refused(packetId: number): void {
@@ -73,6 +94,8 @@ export class NumberedPublishes implements ReceivedState {
   release(packetId: number): void {
     this.#pending.delete(packetId);
     this.#stored.delete(packetId);
+    this.#unlisted?.delete(packetId);
+    if (this.#unlisted?.size === 0) this.#unlisted = undefined;
   }
 
   pendingAppends(): LogPosition[] {
@@ -98,7 +121,11 @@ export class NumberedPublishes implements ReceivedState {
   }
 
   snapshot(): StoredReceived {
-    const received = { completeUpTo: [], publishes: [...this.#stored.values()] };
+    const received = {
+      completeUpTo: [],
+      publishes: [...this.#stored.values()],
+      bitmap: this.#unlisted?.toBitmap(),
+    };
     const offsets = new Map([...this.#partitions.keys()].map((handle) => [handle, handle.highWatermark]));
     let firstNumber = this.nextNumber;
     for (const { number, partition, offset } of this.#pending.values()) {

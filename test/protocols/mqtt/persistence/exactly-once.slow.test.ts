@@ -1,8 +1,5 @@
 // Inbound and outbound QoS 2 across reconnects and crashes.
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { writePauseMs } from '../../../../protocols/mqtt/persistence/received-state.ts';
-import { SKIPPED_EXCHANGES_MAX } from '../../../../protocols/mqtt/publish/open-exchanges.ts';
-import { ReceivedPublishes } from '../../../../protocols/mqtt/standalone/received-publishes.ts';
+import { describe, expect, it } from 'vitest';
 import { publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { serve } from '../front-end-fixture.ts';
@@ -19,6 +16,9 @@ describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (ver
     const reconnect = async () => {
       client = await connect();
     };
+    const restart = async () => {
+      client = await (await crash(broker))('p');
+    };
     const ids = Array.from({ length: count }, (_, index) => index + 1);
     const send = async (messageIds: number[], dup = false) => {
       client.send(...messageIds.map((messageId) => publishPacket('t', { qos: 2, messageId, dup })));
@@ -29,22 +29,18 @@ describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (ver
       for (const _ of messageIds) expect((await client.expect('pubcomp')).reasonCode ?? 0).toBe(0);
     };
     await send(ids);
-    return { broker, ids, send, release, reconnect };
+    return { broker, ids, send, release, reconnect, restart };
   }
 
-  it('store only the newest of those that the client has skipped', async () => {
-    const { broker, ids, send, release } = await leaveOpen(30_000);
-    const snapshot = vi.spyOn(ReceivedPublishes.prototype, 'snapshot');
-    onTestFinished(() => snapshot.mockRestore());
-    await send([40_000, 40_001]);
-    await release([40_000]);
-    const kept = ids.slice(-SKIPPED_EXCHANGES_MAX);
-    expect(snapshot.mock.results.at(-1)!.value.publishes.map(({ packetId }) => packetId)).toEqual([
-      ...kept,
-      40_001,
-    ]);
-    await send(kept, true);
-    expect(recordCount(broker, 't')).toBe(30_002);
+  it('survive a crash, whether they were stored in the bitmap or only in the log', async () => {
+    const { broker, ids, send, release, restart } = await leaveOpen(3000);
+    await release([1, 2000]);
+    await send([65_535]);
+    await restart();
+    await send([...ids.filter((id) => id !== 1 && id !== 2000), 65_535], true);
+    expect(recordCount(broker, 't')).toBe(3001);
+    await send([1, 2000]);
+    expect(recordCount(broker, 't')).toBe(3003);
   });
 
   it("keep all of a bridge's backlog, also if new publishes precede its resends", async () => {
@@ -59,14 +55,21 @@ describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (ver
     expect(recordCount(broker, 't')).toBe(3002);
   });
 
-  it('are written at a limited rate', async () => {
-    const { broker, release } = await leaveOpen(5001);
-    const setTimer = vi.spyOn(broker.hub.clock, 'setTimer');
-    onTestFinished(() => setTimer.mockRestore());
-    const released = release([1]);
-    await expect.poll(() => setTimer).toHaveBeenCalledWith(writePauseMs(5000), expect.anything());
-    broker.hub.clock.advance(1000);
-    await released;
+  it('need the record version of 0.7.0 only while a connection has more than 1,024', async () => {
+    const { broker, ids, send, release, reconnect } = await leaveOpen(1024);
+    const storedVersion = () =>
+      stateLogOf(broker)
+        .partitions.flat()
+        .findLast(({ key }) => String(key) === 'rp')!.value![0];
+    await release([1]);
+    expect(storedVersion()).toBe(1);
+    await send([2001, 2002, 2003]);
+    await release([2]);
+    expect(storedVersion()).toBe(3);
+    await reconnect();
+    expect(storedVersion()).toBe(1);
+    await release([...ids.slice(2), 2001, 2002, 2003]);
+    expect(storedVersion()).toBe(1);
   });
 });
 

@@ -1,5 +1,6 @@
 // One suite for both implementations of `Sessions`. MODES pins the differences that protocols/mqtt/README.md lists.
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { writePauseMs } from '../../../../protocols/mqtt/persistence/received-state.ts';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { TimerHeap } from '../../../../protocols/mqtt/persistence/timer-heap.ts';
 import { RECORD_KIND, SESSIONS_TOPIC } from '../../../../protocols/mqtt/state-records/session-records.ts';
@@ -68,6 +69,7 @@ const MODES = [
   },
 ];
 
+const packetIds = (count: number) => Array.from({ length: count }, (_, index) => index + 1);
 const expiringIn = (seconds: number) => ({ clean: false, properties: { sessionExpiryInterval: seconds } });
 
 describe.each(MODES)('a session on $name', (mode) => {
@@ -256,4 +258,51 @@ describe.each(MODES)('a session on $name', (mode) => {
     expect(cursor.nextBatch() && cursor.nextRecord()).toBe(true);
     expect(cursor.arrivalStamp).toBeGreaterThan(0);
   });
+
+  async function openExchanges(client: Connected, messageIds: number[]): Promise<void> {
+    client.send(...messageIds.map((messageId) => publishPacket('t/open', { qos: 2, messageId })));
+    for (const _ of messageIds) await client.expect('pubrec');
+  }
+
+  /** Returns the bytes of session state that the release has stored. */
+  async function release(client: Connected, messageId: number): Promise<number> {
+    const { partitions } = node.broker.hub.topics.get(SESSIONS_TOPIC)!;
+    const storedBytes = () => partitions.reduce((sum, { byteSize }) => sum + byteSize, 0);
+    const before = storedBytes();
+    client.send({ cmd: 'pubrel', messageId });
+    expect(await client.expect('pubcomp')).toMatchObject({ reasonCode: 0 });
+    return storedBytes() - before;
+  }
+
+  it('stores a bounded state for 30,000 open QoS 2 exchanges, and forgets none', async () => {
+    const partition = node.broker.hub.topics.get('t')!.partitions[0]!;
+    const startOffset = partition.highWatermark;
+    const ids = packetIds(30_000);
+    for (const [round, released] of [
+      [1, 2, 30_000],
+      [3, 4, 20_000],
+    ].entries()) {
+      const client = await connect('backlog');
+      await openExchanges(client, ids);
+      // The second connection repeats every publish. Only the three released IDs are new messages.
+      expect(partition.highWatermark - startOffset).toBe(30_000 + 3 * round);
+      const sizes: number[] = [];
+      for (const id of released) sizes.push(await release(client, id));
+      // A periodic checkpoint can coincide with one release.
+      expect(sizes.sort((a, b) => a - b)[1]).toBeLessThan(40_000);
+      await drop('backlog');
+    }
+  });
+
+  if (mode.name === 'a cluster')
+    it('lists every open QoS 2 exchange below feature level 7, at a limited rate', async () => {
+      const { cluster, clock } = node.broker.hub;
+      vi.spyOn(cluster.multiNode!, 'featureLevel').mockReturnValue(6);
+      const client = await connect('listed');
+      await openExchanges(client, packetIds(5001));
+      const setTimer = vi.spyOn(clock, 'setTimer');
+      expect(await release(client, 1)).toBeGreaterThan(100_000);
+      expect(setTimer).toHaveBeenCalledWith(writePauseMs(5000), expect.anything());
+      await drop('listed');
+    });
 });
