@@ -2,7 +2,7 @@
 // hashes rather than keys; see key-hash.ts for the collision probability.
 //
 //   slot   hash 16 bytes | offset + 1, high u32, low u32; an all-zero slot is free
-import { freeBuffer } from '../compressed/free-buffer.ts';
+import { freeBuffer } from '../base/free-buffer.ts';
 import { KeyHash } from './key-hash.ts';
 
 const HASH_WORDS = 4;

@@ -1,8 +1,8 @@
 // Keeps the recently used tables and decompressed blocks of compressed files, so that memory does not grow with the log.
 
+import { freeBuffer } from '../base/free-buffer.ts';
 import { SizedCache } from '../base/sized-cache.ts';
 import type { BlockTable } from './compressed-format.ts';
-import { freeBuffer } from './free-buffer.ts';
 
 /** Approximate memory of an entry besides its bytes. */
 export const ENTRY_OVERHEAD_BYTES = 256;

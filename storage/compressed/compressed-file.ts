@@ -1,5 +1,7 @@
 // Reads a compressed segment at the positions of its uncompressed form. A damaged block reads as filler, so the batches
 // in it fail their checksums, and readers, the scrubber and repairs treat them like any other damage.
+
+import { freeBuffer } from '../base/free-buffer.ts';
 import { ignoreBadSector } from '../errors.ts';
 import type { OpenFile } from '../files/file-system.ts';
 import { BATCH_MARK, BATCH_MARK_AT } from '../format/frame.ts';
@@ -13,7 +15,6 @@ import {
   tableBytes,
   tablePositions,
 } from './compressed-format.ts';
-import { freeBuffer } from './free-buffer.ts';
 import { decompress } from './zstd.ts';
 
 /** Not zero, which could pass for preallocated space. */

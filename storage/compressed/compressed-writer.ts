@@ -1,5 +1,6 @@
 // Writes the compressed form of a segment. The caller supplies the content, and owns the file.
 import { assert } from '../base/assert.ts';
+import { freeBuffer } from '../base/free-buffer.ts';
 import { COMPACTION_FLUSH_BYTES, COMPRESSION_SAVING_MIN } from '../limits.ts';
 import {
   BlockTable,
@@ -10,7 +11,6 @@ import {
   encodeDirectories,
   type Sizes,
 } from './compressed-format.ts';
-import { freeBuffer } from './free-buffer.ts';
 import { compress } from './zstd.ts';
 
 interface Target {

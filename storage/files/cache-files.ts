@@ -26,14 +26,14 @@ export class CacheFiles {
     return checksumOf([content]).equals(bytes.subarray(-CHECKSUM_BYTES)) ? content : undefined;
   }
 
-  /** Replaces the file with the concatenated pieces. Writes run in call order. */
+  /** Replaces the file with the concatenated pieces, which must not change meanwhile. Writes run in call order. */
   write(
     name: string,
     pieces: readonly Buffer[],
     durability: 'unsynced' | 'durable' = 'unsynced',
   ): Promise<void> {
-    const bytes = Buffer.concat([...pieces, checksumOf(pieces)]);
-    const write = () => writeWholeFile(this.#fileSystem, this.#pathOf(name), bytes, durability);
+    const content = [...pieces, checksumOf(pieces)];
+    const write = () => writeWholeFile(this.#fileSystem, this.#pathOf(name), content, durability);
     const writing = Promise.resolve(this.#writing).then(write, write);
     this.#writing = writing;
     return writing;

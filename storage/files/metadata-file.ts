@@ -59,7 +59,7 @@ function isCorrupt(text: string): boolean {
 export async function writeWholeFile(
   fileSystem: FileSystem,
   path: string,
-  bytes: Buffer,
+  content: Buffer | readonly Buffer[],
   durability: Durability,
 ): Promise<void> {
   const temporaryPath = `${path}.new`;
@@ -70,7 +70,12 @@ export async function writeWholeFile(
     return fileSystem.open(temporaryPath, 'create');
   });
   try {
-    await new FlushPacer().write(file, bytes, 0);
+    const pacer = new FlushPacer();
+    let position = 0;
+    for (const piece of [content].flat()) {
+      await pacer.write(file, piece, position);
+      position += piece.length;
+    }
     if (durability !== 'unsynced') await file.datasync();
   } finally {
     await file.close();

@@ -3,9 +3,9 @@
 // Decompression costs nearly as much as the rest of a fetch, and a span starts where the previous one ended, so a second
 // thread cannot take it. While one reader has the thread to itself, the thread pool decompresses its next span instead.
 import { readSync } from 'node:fs';
+import { freeBuffer } from '../base/free-buffer.ts';
 import type { FileSpan } from '../base/log-types.ts';
 import { BlockTable, blockCount } from '../compressed/compressed-format.ts';
-import { freeBuffer } from '../compressed/free-buffer.ts';
 import { decompress, decompressSync } from '../compressed/zstd.ts';
 import { DECOMPRESSION_AHEAD_BYTES_MAX } from '../limits.ts';
 

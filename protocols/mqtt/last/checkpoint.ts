@@ -16,6 +16,8 @@ const VERSION = 1;
 /** Follows the routing if the rows have stamps. Releases up to 0.5.0 then see another routing, and index the logs again. */
 const WITH_STAMPS = ' with stamps';
 const ROWS_PER_CHECK = 512;
+/** A longer name becomes a piece of its own, which shares the table's memory. */
+const COPIED_NAME_BYTES_MAX = 1024;
 
 /** No records may be indexed until this resolves. */
 export async function encodeCheckpoint(index: LastValueIndex, routing: string): Promise<Buffer[]> {
@@ -40,7 +42,14 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
     }
     if (index.sourceOf(row) === undefined) continue;
     writer.integer(table.sourceOf(row));
-    writer.bytes(table.nameOf(row));
+    const name = table.nameOf(row);
+    if (name.length <= COPIED_NAME_BYTES_MAX) {
+      writer.bytes(name);
+    } else {
+      writer.integer(name.length);
+      pieces.push(writer.finish(), name);
+      writer = new RecordWriter();
+    }
     writer.integer(table.offsetOf(row));
     writer.integer(Math.min(Math.max(table.timestampOf(row) + 1, 0), Number.MAX_SAFE_INTEGER));
     writer.integer(table.valueBytesOf(row) + 1);

@@ -3,6 +3,7 @@
 // sorted index serves searches.
 
 import { partitionPoint } from '../../../storage/base/binary-search.ts';
+import { freeBuffer } from '../../../storage/base/free-buffer.ts';
 import { compareNames } from './name-order.ts';
 
 /** A row is three doubles followed by six 32-bit integers. Row 0 stands for none. */
@@ -43,6 +44,8 @@ export class PositionTable {
   #buckets = new Int32Array(INITIAL_ROWS);
   #freeRow = 0;
   #namesEnd = 0;
+  /** Whether {@link nameOf} has returned a view of `names`, which only the garbage collector may then free. */
+  #hasViews = false;
   #liveNameBytes = 0;
   /** All rows by name and source, in non-empty chunks. */
   readonly #chunks: number[][] = [];
@@ -85,6 +88,7 @@ export class PositionTable {
 
   /** A view that stays valid, because names are never overwritten. */
   nameOf(row: number): Buffer {
+    this.#hasViews = true;
     return this.names.subarray(this.nameStartOf(row), this.nameEndOf(row));
   }
 
@@ -203,12 +207,14 @@ export class PositionTable {
     this.names = Buffer.allocUnsafeSlow(Math.ceil((this.#liveNameBytes + addedBytes) * GROWTH) + 1024);
     if (this.#liveNameBytes === this.#namesEnd) {
       previous.copy(this.names, 0, 0, this.#namesEnd);
-      return;
+    } else {
+      this.#namesEnd = 0;
+      for (let row = 1; row < this.rowEnd; row++)
+        if (this.sourceOf(row) !== 0)
+          this.#storeName(row, previous, this.nameStartOf(row), this.nameEndOf(row));
     }
-    this.#namesEnd = 0;
-    for (let row = 1; row < this.rowEnd; row++)
-      if (this.sourceOf(row) !== 0)
-        this.#storeName(row, previous, this.nameStartOf(row), this.nameEndOf(row));
+    if (!this.#hasViews) freeBuffer(previous);
+    this.#hasViews = false;
   }
 
   #rehash(): void {

@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { Decoder } from '@toondepauw/node-zstd';
 import { describe, expect, it, vi } from 'vitest';
+import { freeBuffer } from '../../../storage/base/free-buffer.ts';
 import { BlockCache } from '../../../storage/compressed/block-cache.ts';
-import { freeBuffer } from '../../../storage/compressed/free-buffer.ts';
 import { compress, decompressSync } from '../../../storage/compressed/zstd.ts';
 import { COMPACTION_BACK_OFF } from '../../../storage/limits.ts';
 import { seededRandom } from '../../helpers/faulty-file-system.ts';

@@ -50,6 +50,21 @@ test('searches agree with a model through additions, removals and a checkpoint',
   }
 });
 
+test('a checkpoint shares long names with the table, and stays valid while the table grows', async () => {
+  const { index, source } = indexedPartition(1e9);
+  const names = Array.from({ length: 9 }, (_, at) => `${at}/${'x'.repeat(at % 2 ? 5 : 20_000)}`);
+  index.addBatch(source, publishedRecords(names.slice(0, 3), 0), 0);
+  source.position = 3;
+  const pieces = await encodeCheckpoint(index, 'r');
+  expect(pieces.filter(({ buffer }) => buffer === index.table.names.buffer)).toHaveLength(2);
+  index.addBatch(source, publishedRecords(names.slice(3), 3), 3);
+  const restored = indexedPartition(1e9);
+  const topics = { getById: () => ({ partitions: [restored.partition] }) };
+  await restoreCheckpoint(Buffer.concat(pieces), restored.index, 'r', topics);
+  expect(search(restored.index, '#').map(({ topic }) => topic)).toEqual(names.slice(0, 3));
+  expect(search(index, '#').map(({ topic }) => topic)).toEqual(names);
+});
+
 test.each([
   ['a known user in the same branch', 'shared/', 'mallory', 'shared/alice', 'alice'],
   ['a first level', 'flood/', '', 'garden/soil', ''],
