@@ -162,15 +162,18 @@ export class MemoryMonitor implements Service {
   }
 
   /** Freed pages count, because the allocator reuses them only for buffers of the same thread. */
-  #tightLevelOf({ residentBytes }: MemoryUse): number {
+  #anonymousLevelOf(residentBytes: number): number {
     const tightBytes = TIGHT_SHARE * this.#limitBytes;
     const mayBeTight = residentBytes >= RECOVERY_LEVEL * tightBytes;
-    const ownBytes = (mayBeTight ? this.#process?.measureAnonymous?.() : undefined) ?? residentBytes;
+    return ((mayBeTight ? this.#process?.measureAnonymous?.() : undefined) ?? residentBytes) / tightBytes;
+  }
+
+  #tightLevelOf({ residentBytes }: MemoryUse): number {
     const { usedBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
     // A large parent cgroup is tight only when it has as little room as a tight hub.
     const freeBytes = limitBytes - usedBytes;
     return Math.max(
-      ownBytes / tightBytes,
+      this.#anonymousLevelOf(residentBytes),
       (1 - freeBytes / Math.min(limitBytes, this.#limitBytes)) / TIGHT_SHARE,
     );
   }
@@ -178,8 +181,10 @@ export class MemoryMonitor implements Service {
   #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes, threadBytes = 0 }: MemoryUse): number {
     const neededBytes = (heapBytes + bufferBytes + threadBytes) / LIVE_SHARE_MIN;
     const { usedBytes = 0, outsideBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
+    const residentLevel = Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes;
     return Math.max(
-      Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes,
+      // Node's mapped code is a fifth of a small limit, and must not make memory short before it is tight.
+      Math.min(residentLevel, this.#anonymousLevelOf(residentBytes)),
       Math.min(usedBytes / RESIDENT_SHARE_MAX, neededBytes + outsideBytes) / limitBytes,
       heapBytes / HEAP_SHARE_MAX / heapBytesMax,
     );

@@ -40,6 +40,7 @@ it.each([
   ['plenty of memory', {}, false],
   ['a nearly full heap', { heapBytes: 360 }, true],
   ['many buffers', { residentBytes: 910, bufferBytes: 600 }, true],
+  ['mapped files', { residentBytes: 990, anonymousBytes: 800, bufferBytes: 600 }, false],
   ['worker threads', { residentBytes: 910, threadBytes: 600 }, true],
   ['a cgroup that others have filled', { cgroup: { usedBytes: 1980, outsideBytes: 1910 } }, true],
   ['freed pages in a cgroup', { cgroup: { usedBytes: 1980, outsideBytes: 100 } }, false],

@@ -1,0 +1,17 @@
+// Limits the dead buffers that await a garbage collection. The C allocator keeps their peak size afterwards.
+//
+// V8 collects the young generation when its buffers reach four times the value of the flag below, even if the generation
+// itself is smaller. That is 32 MiB up to Node 22, and 128 MiB in Node 24. The flag also sizes a new thread's young generation.
+import { setFlagsFromString } from 'node:v8';
+import { scaleToMemory } from '../../../storage/base/memory-budget.ts';
+
+const FULL_CAPACITY_MIB = 8;
+
+/** Affects the whole process, so an embedded hub must not call it. An explicit flag takes precedence. */
+export function limitBufferGarbage(memoryBytes: number): void {
+  // V8 prints an error for a flag that it does not know.
+  if (!process.versions.v8.startsWith('13.')) return;
+  if (/new[-_]space[-_]capacity/.test(process.execArgv.join(' '))) return;
+  const capacityMiB = Math.max(2, scaleToMemory(FULL_CAPACITY_MIB, memoryBytes));
+  setFlagsFromString(`--scavenger-max-new-space-capacity-mb=${capacityMiB}`);
+}
