@@ -35,6 +35,9 @@ const ACTION_BY_CODE = new Map<ErrorCode, FailureAction>([
 const BACK_OFF = { minMs: 20, maxMs: 2000 };
 /** Most failures in a cluster end with an election, and consumers wait for the next attempt. */
 const CLUSTER_BACK_OFF = { ...BACK_OFF, maxMs: 250 };
+const REPORT_AFTER_MS = 2500;
+/** Longer than an election, or the removal of a lagging follower from the ISR. */
+const CLUSTER_REPORT_AFTER_MS = 30_000;
 
 type Attempt = () => Promise<MarkerResult>;
 
@@ -98,7 +101,9 @@ export class MarkerWriter {
 
   /** Retries with backoff until success or a permanent error. False if the writer closes or `isWanted` fails first. */
   async retry(logFields: object, isWanted: () => boolean, attempt: Attempt): Promise<boolean> {
-    const backOff = this.#hub.cluster.multiNode === undefined ? BACK_OFF : CLUSTER_BACK_OFF;
+    const { clock, cluster } = this.#hub;
+    const isCluster = cluster.multiNode !== undefined;
+    const reportAtMs = clock.monotonic() + (isCluster ? CLUSTER_REPORT_AFTER_MS : REPORT_AFTER_MS);
     let isReported = false;
     for (let retries = 0; ; retries++) {
       if (!isWanted()) return false;
@@ -111,13 +116,12 @@ export class MarkerWriter {
       }
       if (this.#isClosed) return false;
       this.counters.markersRetried++;
-      const delayMs = backOffMs(backOff, retries);
       // Log only once: a full disk or a corrupt log can last a long time.
-      if (delayMs === BACK_OFF.maxMs && !isReported) {
+      if (!isReported && clock.monotonic() >= reportAtMs) {
         isReported = true;
         this.#hub.log.error('transaction-not-ended', { ...logFields, refused: rejection });
       }
-      await this.#backoff(delayMs);
+      await this.#backoff(backOffMs(isCluster ? CLUSTER_BACK_OFF : BACK_OFF, retries));
       if (this.#isClosed) return false;
     }
   }
