@@ -110,8 +110,8 @@ try {
     readingsPerSecond: 200,
     commandsPerSecond: 100,
     unrelatedPerSecond: 0,
-    overlapsCommands: true,
   });
+  fleet.overlapsCommands = true;
   await fleet.connect(TIMEOUT_MS);
   fleet.startTraffic();
   await sleep(WARM_UP_MS);

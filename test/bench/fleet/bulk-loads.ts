@@ -1,5 +1,6 @@
 // The rows of `npm run bench:beside`.
 import { setTimeout as sleep } from 'node:timers/promises';
+import { COMPRESSED_SEGMENT_BYTES_MAX } from '../../../storage/limits.ts';
 import type { BulkClients, Dataset } from './bulk-clients.ts';
 
 export interface BulkLoad {
@@ -36,10 +37,13 @@ const MONITORED = [
 
 const fillTanks = (clients: BulkClients) => clients.fill('tanks', TANKS);
 
-function maintenance(name: string, topic: string, options: string): BulkLoad {
+function maintenance(name: string, topic: string, options: string, initial?: string): BulkLoad {
   return {
     name,
-    prepare: (clients) => clients.fill(topic, INVOICES),
+    async prepare(clients) {
+      if (initial !== undefined) await clients.polylog(`topics create ${topic} ${initial}`);
+      await clients.fill(topic, INVOICES);
+    },
     async work(clients) {
       await clients.polylog(`topics alter ${topic} ${options}`);
       // One maintenance pass closes the segment, and a later one rewrites it.
@@ -122,7 +126,13 @@ export const BULK_LOADS: readonly BulkLoad[] = [
     prepare: fillTanks,
     work: (clients) => clients.polylog('backup hub.tar'),
   },
-  maintenance('2 million records are compressed', 'compressed', '--config segment.ms=1s'),
+  maintenance(
+    '2 million records are compressed',
+    'compressed',
+    '--config segment.ms=1s --config compression.type=producer',
+    // Otherwise all but the last segment would be compressed before the measurement.
+    `--config compression.type=uncompressed --config segment.bytes=${COMPRESSED_SEGMENT_BYTES_MAX}`,
+  ),
   maintenance(
     '2 million records are compacted',
     'compacted',

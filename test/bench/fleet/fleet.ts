@@ -15,8 +15,6 @@ export interface FleetOptions extends Pick<DeviceOptions, 'readsSettings' | 'ret
   readonly readingsPerSecond: number;
   readonly commandsPerSecond: number;
   readonly unrelatedPerSecond: number;
-  /** Sends commands without waiting for earlier acknowledgements, so that a pause counts for every command due in it. */
-  readonly overlapsCommands?: boolean;
 }
 
 export class Fleet {
@@ -25,6 +23,9 @@ export class Fleet {
   readonly commands = new Ledger();
   /** The status topics whose latest message is "online". A will that follows its device's return removes one. */
   readonly reportedOnline = new Set<string>();
+  /** Sends commands without waiting for earlier acknowledgements, so that a pause counts for every command due in it. */
+  overlapsCommands = false;
+  readonly #pendingSends = new Set<Promise<void>>();
   readonly #random = new SeededRandom(1);
   readonly #options: FleetOptions;
   /** Set by {@link open}. */
@@ -85,6 +86,7 @@ export class Fleet {
   async stopTraffic(): Promise<void> {
     this.#isSending = false;
     await this.#traffic;
+    await Promise.all(this.#pendingSends);
   }
 
   /** Resolves to whether the command was acknowledged. */
@@ -116,9 +118,11 @@ export class Fleet {
       topic: `commands/${this.#anyDevice().name}/set`,
     }));
     const sending = this.#backend.send(messages).then((isAcknowledged) => {
+      this.#pendingSends.delete(sending);
       if (isAcknowledged) for (const { id } of messages) this.commands.acknowledge(id);
     });
-    if (!this.#options.overlapsCommands) await sending;
+    this.#pendingSends.add(sending);
+    if (!this.overlapsCommands) await sending;
   }
 
   #anyDevice(): Device {

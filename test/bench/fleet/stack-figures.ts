@@ -51,7 +51,10 @@ export async function measureFigures(
 }
 
 async function measureSteadily(target: FleetTarget, fleet: Fleet, steadyMs: number): Promise<Figures> {
+  // Only here: the crash relies on the order of commands, and the rate search on their batching.
+  fleet.overlapsCommands = true;
   const { cpuShare, memoryMiB, readingsMs, commandsMs } = await runTraffic(target, fleet, 1, steadyMs);
+  fleet.overlapsCommands = false;
   return {
     'Memory (MiB)': memoryMiB,
     'CPU (% of a core)': 100 * cpuShare,
