@@ -162,6 +162,10 @@ export const MQTT_RULES = {
     schedule: 'order-with-late-rounds',
     edits: [['src/cluster/forwarding/ordering/reservations.ts', 'first?.firstStamp ?? stamp', 'stamp']],
   },
+  'round-restarts-wait': {
+    schedule: 'rounds-after-stall',
+    edits: [['src/cluster/forwarding/ordering/round.ts', 'if (sender.mayReserve)', 'if (false)']],
+  },
   'delivery-doubts-stale-isr': {
     schedule: 'order-after-unnoticed-removal',
     edits: [

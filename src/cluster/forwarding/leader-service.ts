@@ -85,9 +85,10 @@ export class LeaderService {
         this.#abandonGroup(nodeId);
         return reservations.lock(nodeId, request);
       }),
-      peers.handle(ORDER_METHOD.UNLOCK, (request: UnlockRequest, { nodeId }) =>
-        reservations.release(nodeId, request),
-      ),
+      peers.handle(ORDER_METHOD.UNLOCK, (request: UnlockRequest, { nodeId }) => {
+        linger.end();
+        reservations.release(nodeId, request);
+      }),
       peers.handle(ORDER_METHOD.REPORT, (request: ReportRequest) => this.report(request)),
       peers.handle(
         METHOD.APPEND,

@@ -184,25 +184,26 @@ const pipelinedPublishes: Schedule = async (world) => {
 
 const SPREAD = { a: [1, 2, 3], b: [2, 3, 1], c: [3, 1, 2] };
 
-/** With several leaders, the order costs one round trip if their clocks agree. */
-const severalLeaders: Schedule = async (world) => {
-  for (const { actor } of world.nodes) actor!.skewMs = SKEW_MAX_MS;
-  const { connect } = await arrange(world, SPREAD);
-  const subscriber = await connect(3, '#');
-  const sender = await connect(1);
-  await sender.publish('a', 'b', 'c');
-  const limitMs = PUBLISH_MS + ROUND_TRIP_MS;
-  expectWithin(world, 'a sensor', await sender.publish('b', 'c'), limitMs);
-  const burst = [...'abc'.repeat(10)];
-  expectWithin(
-    world,
-    'a burst that measures the links',
-    await sender.publish(...burst),
-    limitMs + ROUND_TRIP_MS,
-  );
-  expectWithin(world, 'a gateway', await sender.publish(...burst), limitMs);
-  await subscriber.expectInOrder(sender.sent);
-};
+/** With several leaders, the order costs one round trip. Clocks that disagree add a hop, and unmeasured links a round trip. */
+const severalLeaders =
+  (clocks: 'equal' | 'skewed'): Schedule =>
+  async (world) => {
+    if (clocks === 'equal') for (const { actor } of world.nodes) actor!.skewMs = SKEW_MAX_MS;
+    else world.node(2).actor!.skewMs += 2 * SKEW_MAX_MS;
+    const { connect } = await arrange(world, SPREAD);
+    const subscriber = await connect(3, '#');
+    const burst = [...'abc'.repeat(10)];
+    const sensorMs = PUBLISH_MS + ROUND_TRIP_MS;
+    const gatewayMs = sensorMs + (clocks === 'equal' ? 0 : LINK_MS);
+    for (const nodeId of [1, 2]) {
+      const sender = await connect(nodeId);
+      await sender.publish('a', 'b', 'c');
+      expectWithin(world, 'a sensor', await sender.publish('b', 'c'), sensorMs);
+      expectWithin(world, 'the first burst', await sender.publish(...burst), gatewayMs + ROUND_TRIP_MS);
+      expectWithin(world, 'a gateway', await sender.publish(...burst), gatewayMs);
+      await subscriber.expectInOrder(sender.sent);
+    }
+  };
 
 /** Two senders wait for node 3, which is slow. That delays neither the partitions that they have used, nor others. */
 const independentSenders: Schedule = async (world) => {
@@ -217,7 +218,6 @@ const independentSenders: Schedule = async (world) => {
   const [sensor, gateway, other] = [await connect(1), await connect(1), await connect(1)];
   const subscriber = await connect(2, '#');
   await other.publish('a', 'b', 'c', 'd', 'far', 'near');
-  await other.publish(...'cd'.repeat(5));
   moveThirdNodeAway(world);
   const slow = [
     sensor.publish('a', 'far', 'b'),
@@ -285,10 +285,52 @@ const lateRounds: Schedule = async (world) => {
   await Promise.all(senders.map(run));
 };
 
+/** A burst's first publish waits for another node's overdue round, in a partition that the rest of the burst does not use. */
+const deferredPredecessor: Schedule = async (world) => {
+  const { clock, network } = world;
+  const { connect } = await arrange(world, { a: [1], b: [2], c: [3], p: [2] });
+  const [subscriber, sender, other] = [await connect(1, '#'), await connect(1), await connect(3)];
+  const [burst, otherBurst] = [['p', ...'ab'.repeat(5)], [...'cp'.repeat(5)]];
+  await sender.publish(...burst);
+  await other.publish(...otherBurst);
+  const overdue = other.publish(...otherBurst);
+  await clock.sleep(LINK_MS);
+  network.delayMsOf = (from, to) => (from === 3 && to === 2 ? 400 : LINK_MS);
+  await clock.sleep(2 * ROUND_TRIP_MS);
+  await Promise.all([overdue, sender.publish(...burst)]);
+  network.delayMsOf = () => LINK_MS;
+  await subscriber.expectInOrder(sender.sent);
+};
+
+/** A stall during a link's first measurement delays one round. That costs neither the order nor the speed of later ones. */
+const roundsAfterStall: Schedule = async (world) => {
+  const { clock, network } = world;
+  const { connect } = await arrange(world, { a: [1], b: [2] });
+  const [subscriber, gateway] = [await connect(1, '#'), await connect(1)];
+  const delayRequests = (delayMs: number): void => {
+    network.delayMsOf = (from, to) => (from === 1 && to === 2 ? delayMs : LINK_MS);
+  };
+  const burst = [...'ab'.repeat(5)];
+  await gateway.publish('a', 'b');
+  delayRequests(600);
+  const first = gateway.publish(...burst);
+  await clock.sleep(LINK_MS);
+  delayRequests(LINK_MS);
+  await clock.sleep(1000);
+  delayRequests(300);
+  // These publishes miss the round. The time until the batches are sent must not count as a wait for node 2.
+  await Promise.all([first, gateway.publish('a', 'b', 'a')]);
+  delayRequests(LINK_MS);
+  await subscriber.expectInOrder(gateway.sent);
+  await clock.sleep(1000);
+  expectWithin(world, 'a later burst', await gateway.publish(...burst), PUBLISH_MS + 2 * ROUND_TRIP_MS);
+};
+
 /** A leader changes at each stage of a round. Every publish is stored once, and each partition keeps its order. */
 const electionsDuringRounds: Schedule = async (world) => {
   const { connect } = await arrange(world, SPREAD);
   const [subscriber, gateway] = [await connect(3, 'b/#'), await connect(1)];
+  const dashboard = await connect(1, '#');
   const burst = [...'abc'.repeat(4)];
   for (const index of numbers(10)) {
     await gateway.publish(...burst);
@@ -296,6 +338,15 @@ const electionsDuringRounds: Schedule = async (world) => {
     await world.clock.sleep(10 * index);
     elect(world, { topic: 'b', partition: 0 }, 3 - (index % 2));
     await Promise.all([round, gateway.publish(...burst)]);
+    const acknowledgedMs = world.clock.monotonic();
+    await dashboard.expectInOrder(gateway.sent.slice(-1));
+    // The former leader's reports must not wait for the lease of its reservation.
+    expectWithin(
+      world,
+      'a delivery',
+      dashboard.received.get(gateway.sent.at(-1)!)! - acknowledgedMs,
+      4 * ROUND_TRIP_MS,
+    );
     await world.recovered();
   }
   const expected = gateway.sent.filter((_, index) => index % 3 === 1);
@@ -462,7 +513,10 @@ export const ISOLATION_SCHEDULES: Readonly<Record<string, Schedule>> = {
   'lone-command': loneCommand,
   'commit-notices': commitNotices,
   'pipelined-publishes': pipelinedPublishes,
-  'several-leaders': severalLeaders,
+  'several-leaders': severalLeaders('equal'),
+  'several-leaders-with-skew': severalLeaders('skewed'),
+  'order-after-deferred-predecessor': deferredPredecessor,
+  'rounds-after-stall': roundsAfterStall,
   'independent-senders': independentSenders,
   'contended-order': contendedOrder,
   'order-after-unknown-topic': unknownTopic,

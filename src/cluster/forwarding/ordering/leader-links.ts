@@ -2,7 +2,7 @@
 import { STAMPS_PER_MS } from '../../../../storage/index.ts';
 import type { ForwardingContext } from '../context.ts';
 import type { Forwarder, QueuedBatch } from '../forwarder.ts';
-import { REQUEST_TIMEOUT_MS, ROUND_WAIT_MS } from './limits.ts';
+import { LINK_CHANGE_MS, REQUEST_TIMEOUT_MS, ROUND_WAIT_MS } from './limits.ts';
 import {
   type LockReply,
   type LockRequest,
@@ -29,6 +29,8 @@ export class LeaderLinks {
   readonly #timings = new Map<number, LinkTiming>();
   /** The nodes that have yet to answer a probe, or a request that was given up. */
   readonly #awaited = new Set<number>();
+  /** The number of unanswered reservations and probes, by node. */
+  readonly #pendingCounts = new Map<number, number>();
 
   constructor(context: ForwardingContext) {
     this.#context = context;
@@ -38,22 +40,25 @@ export class LeaderLinks {
   timingOf(nodeId: number): LinkTiming | undefined {
     if (this.#awaited.has(nodeId)) return undefined;
     if (!this.#timings.has(nodeId)) {
-      this.skipUntilReply(nodeId);
       void this.reserve(nodeId, PROBE);
+      this.skipUntilReply(nodeId);
     }
     return this.#timings.get(nodeId);
   }
 
   skipUntilReply(nodeId: number): void {
-    this.#awaited.add(nodeId);
+    // A reply reaches its round a microtask after it has arrived here.
+    if (this.#pendingCounts.get(nodeId)) this.#awaited.add(nodeId);
   }
 
   /** Resolves with the new timing if the stamps were granted. */
   async reserve(nodeId: number, request: ReserveRequest): Promise<LinkTiming | undefined> {
     const { arrivals } = this.#context;
     const sentStamp = arrivals.next();
+    this.#pendingCounts.set(nodeId, (this.#pendingCounts.get(nodeId) ?? 0) + 1);
     const reply = await this.#request<ReserveReply>(nodeId, ORDER_METHOD.RESERVE, request);
     const sample = arrivals.next() - sentStamp;
+    this.#pendingCounts.set(nodeId, this.#pendingCounts.get(nodeId)! - 1);
     this.#awaited.delete(nodeId);
     // An outage or a jump of a clock says nothing about the link.
     if (reply === undefined || sample > ROUND_WAIT_MS * STAMPS_PER_MS) {
@@ -66,7 +71,8 @@ export class LeaderLinks {
       roundTrip: (roundTrip + sample) / 2,
       deviation: (3 * deviation + Math.abs(sample - roundTrip)) / 4,
     };
-    this.#timings.set(nodeId, timing);
+    if (Math.abs(sample - roundTrip) > LINK_CHANGE_MS * STAMPS_PER_MS) this.#timings.delete(nodeId);
+    else this.#timings.set(nodeId, timing);
     return reply.isGranted ? timing : undefined;
   }
 

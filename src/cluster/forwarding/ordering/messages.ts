@@ -20,6 +20,8 @@ export interface UnlockRequest {
   readonly lockId: number;
   /** The partitions to release. Defaults to all. */
   readonly keys?: readonly string[];
+  /** Set if the round goes ahead in other partitions. The sender's earlier batches to `keys` then need stamps below it. */
+  readonly isFilled?: boolean;
 }
 
 export interface ReserveRequest {

@@ -22,8 +22,11 @@ export interface Write {
   readonly group?: { readonly stampCount: number; readonly after: readonly string[] } | undefined;
   /** Set for a round's batch. */
   readonly lockId?: number | undefined;
-  /** @param isReserved whether the batch may use its round's stamps instead */
-  run(firstStamp: number, isReserved: boolean): void;
+  /**
+   * Absent if the write only ends its reservation.
+   * @param isReserved whether the batch may use its round's stamps instead
+   */
+  run?(firstStamp: number, isReserved: boolean): void;
 }
 
 interface Claim extends LockRequest {
@@ -92,8 +95,10 @@ export class Reservations {
     });
   }
 
-  release(nodeId: number, { lockId, keys }: UnlockRequest): void {
-    this.#end(nodeId, lockId, keys);
+  release(nodeId: number, { lockId, keys, isFilled }: UnlockRequest): void {
+    // A cancelled round must not queue: the batch of a round with later stamps may be ahead, and waiting for it.
+    if (!isFilled || keys === undefined) this.#end(nodeId, lockId, keys);
+    else for (const key of keys) this.submit({ nodeId, keys: [key], lockId });
     this.#runDeferred();
   }
 
@@ -111,16 +116,21 @@ export class Reservations {
   }
 
   #runOrDefer(write: Write, receivedStamp: number): void {
-    const { nodeId, keys, group } = write;
+    const { nodeId, keys, group, lockId } = write;
     const deferredKeys = this.#deferredKeys.get(nodeId);
     const isBehind = deferredKeys && [...keys, ...(group?.after ?? [])].some((key) => deferredKeys.has(key));
-    if (!isBehind && this.#tryRun(write, receivedStamp)) return;
+    if (!isBehind && this.#tryRun(write, receivedStamp)) {
+      // Reports also wait for a reservation that the partition has dropped at a change of role.
+      if (lockId !== undefined) this.#end(nodeId, lockId, keys);
+      return;
+    }
     this.#deferred.push({ write, receivedStamp });
     if (deferredKeys === undefined) this.#deferredKeys.set(nodeId, new Set(keys));
     else for (const key of keys) deferredKeys.add(key);
   }
 
   #tryRun({ nodeId, keys, group, lockId, run }: Write, receivedStamp: number): boolean {
+    if (run === undefined) return true;
     const { arrivals, clock } = this.#context;
     const stamp = arrivals.next(group?.stampCount);
     const reservations = keys.flatMap((key) => this.#find(key)?.reservations ?? []);
@@ -141,7 +151,6 @@ export class Reservations {
         return false;
       }
       run(stamp, true);
-      this.#end(nodeId, own.lockId, keys);
     }
     return true;
   }

@@ -28,7 +28,7 @@ export class Round {
   readonly #bookings = new Map<Forwarder, Booking>();
   /** Those that have been neither sent nor released. */
   readonly #parts = new Set<Part>();
-  #state: 'planned' | 'reserving' | 'decided' = 'planned';
+  #state: 'planned' | 'reserving' | 'filled' | 'cancelled' = 'planned';
   #lockId = 0;
   #firstStamp = 0;
   #endStamp = 0;
@@ -45,9 +45,13 @@ export class Round {
     this.#onEnded = onEnded;
   }
 
+  get #isDecided(): boolean {
+    return this.#state === 'filled' || this.#state === 'cancelled';
+  }
+
   /** Adds a sender that needs the same leaders, unless it is too late for that. */
   join(sender: Sender, members: ReadonlySet<Forwarder>): boolean {
-    if (this.#state === 'decided') return false;
+    if (this.#isDecided) return false;
     // The replies do not show a refusal of the batches that were sent after the requests.
     const isCovered = (member: Forwarder) => this.#members.has(member) && member.isEstablished;
     if (this.#state === 'reserving' && ![...members].every(isCovered)) return false;
@@ -102,7 +106,7 @@ export class Round {
       endStamp: this.#endStamp,
     });
     part.isAnswered = true;
-    if (this.#state === 'decided') return;
+    if (this.#isDecided) return;
     if (timing === undefined || this.#context.arrivals.next() >= this.#firstStamp) return this.#cancel();
     this.#schedule(part, timing);
     if ([...this.#parts].every(({ isAnswered }) => isAnswered)) this.#fill();
@@ -125,7 +129,7 @@ export class Round {
       this.#cancel();
       return;
     }
-    this.#state = 'decided';
+    this.#state = 'filled';
     const nowMs = this.#context.clock.monotonic();
     let stamp = this.#firstStamp + 1;
     for (const sender of this.#senders)
@@ -141,7 +145,7 @@ export class Round {
 
   /** The writes stay held, and so keep their order. */
   #cancel(): void {
-    this.#state = 'decided';
+    this.#state = 'cancelled';
     for (const part of this.#parts) {
       if (!part.isAnswered) this.#links.skipUntilReply(part.nodeId);
       this.#settle(part);
@@ -149,15 +153,20 @@ export class Round {
   }
 
   #settle(part: Part): void {
-    if (this.#state !== 'decided') this.#cancel();
+    if (!this.#isDecided) this.#cancel();
     if (!this.#parts.delete(part)) return;
     part.timer?.cancel();
     const keys: string[] = [];
     for (const member of part.members)
       if (!member.sendBooked(this.#bookings.get(member)!)) keys.push(member.route.key);
-    if (keys.length > 0) this.#links.release(part.nodeId, { lockId: this.#lockId, keys });
+    if (keys.length > 0)
+      this.#links.release(part.nodeId, { lockId: this.#lockId, keys, isFilled: this.#state === 'filled' });
     if (this.#parts.size > 0) return;
-    for (const sender of this.#senders) sender.isInRound = false;
+    for (const sender of this.#senders) {
+      sender.isInRound = false;
+      // The round's batches have only just been sent, so their leaders are not late.
+      if (sender.mayReserve) sender.waitingSinceMs = this.#context.clock.monotonic();
+    }
     this.#onEnded();
   }
 }
