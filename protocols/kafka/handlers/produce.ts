@@ -100,8 +100,11 @@ const UNCHARGED_BYTES_MAX = 1024 * 1024;
 const ITEMS_PER_YIELD_CHECK = 16;
 /** A request that has appended more than this checks after every item. */
 const UNCHECKED_BYTES_MAX = 128 * 1024;
-/** A batch with this many records takes about a millisecond to decode, so that is done in slices before its append. */
-const DRAFT_RECORDS_MIN = 4096;
+/**
+ * A batch with this many records takes about 10 ms to decode, so that is done in slices before its append. The extra
+ * copy does not pay for librdkafka's default of 10,000, but 1 MiB can hold 100,000, and more if it is compressed.
+ */
+const DRAFT_RECORDS_MIN = 32_768;
 const UNCONFIRMED: AppendRejected = { refused: 'not-leader', message: 'This node may have been deposed.' };
 
 type PartitionData = ProduceRequest['topicData'][number]['partitionData'][number];

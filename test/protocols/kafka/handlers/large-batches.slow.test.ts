@@ -11,7 +11,7 @@ import { openTestKafka } from '../kafka-fixture.ts';
 import { api, produceOf } from '../kafka-requests.ts';
 import { rawBatch, rawRecord, simpleRecord, zigzag } from '../records/raw-batch.ts';
 
-const COUNT = 4096;
+const COUNT = 32_768;
 const RECORDS = Array.from({ length: COUNT }, (_, at) => ({
   key: at % 7 === 6 ? null : Buffer.from(`meters/${at}`),
   value: at % 900 === 899 ? null : Buffer.from(`${at}`.repeat(at % 20)),
@@ -23,7 +23,12 @@ const timestampsMs = RECORDS.map((_, at) => 1_700_000_000_000 + (at % 1000));
 async function open(config = {}) {
   const kafka = await openTestKafka();
   const { hub } = kafka;
-  await hub.topics.create({ name: 'meters', partitions: 2, replicationFactor: -1, config });
+  await hub.topics.create({
+    name: 'meters',
+    partitions: 2,
+    replicationFactor: -1,
+    config: { 'max.message.bytes': '4000000', ...config },
+  });
   const partition = hub.topics.partition('meters', 0)!;
   const client = await kafka.connect();
   const drafts = vi.spyOn(hub, 'draft');
@@ -46,7 +51,7 @@ async function open(config = {}) {
     }
     return { records, maxTimestampMs: cursor.batchMaxTimestampMs };
   }
-  return { partition, produce, decoded, copies, readBatch };
+  return { client, partition, produce, decoded, copies, readBatch };
 }
 
 it.each(['CreateTime', 'LogAppendTime'])('keeps a paused batch whole and in order under %s', async (type) => {
@@ -72,6 +77,30 @@ it.each(['CreateTime', 'LogAppendTime'])('keeps a paused batch whole and in orde
     ),
     maxTimestampMs: Math.max(...times),
   });
+});
+
+it('appends a batch of 10,000 records without a draft', async () => {
+  const { partition, produce, decoded } = await open();
+  await produce(recordBatch(RECORDS.slice(0, 10_000)));
+  expect([partition.logEndOffset, decoded()]).toEqual([10_000, 0]);
+});
+
+it('copies the draft again after it has waited for a redirect', async () => {
+  const { partition, produce, copies, readBatch } = await open();
+  const redirected = { ...RECORDS[0], headers: [['mqtt.topic', Buffer.from('valves/1')]] };
+  await produce(recordBatch(RECORDS.with(0, redirected)));
+  expect(copies).toHaveBeenCalledTimes(2);
+  expect(partition.logEndOffset).toBe(COUNT);
+  expect((await readBatch(0)).records[0]).toMatch(/^0 .* valves\/1$/);
+});
+
+it('stores every batch of a producer with acks=0 that disconnects during a pause', async () => {
+  const { client, partition } = await open();
+  for (const records of [RECORDS, RECORDS, RECORDS.slice(0, 1)])
+    client.sendOneWay(api.produce, 8, produceOf('meters', recordBatch(records), { acks: 0 }));
+  client.socket.end();
+  await client.closed;
+  await untilTrue(() => partition.logEndOffset === 2 * COUNT + 1);
 });
 
 it('stores a retried batch once', async () => {
