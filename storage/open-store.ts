@@ -179,6 +179,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       random: options.random,
       mapBytes: options.compactionMapBytes ?? STORE_DEFAULTS.compactionMapBytes,
       bytesPerSecond: options.compactionBytesPerSecond ?? STORE_DEFAULTS.compactionBytesPerSecond,
+      keepsUpWithAppends: options.compactionBytesPerSecond === undefined,
       compressionBytesPerSecond:
         options.compressionBytesPerSecond ?? STORE_DEFAULTS.compressionBytesPerSecond,
       scrubIntervalMs: options.scrubIntervalMs ?? STORE_DEFAULTS.scrubIntervalMs,

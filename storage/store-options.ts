@@ -63,7 +63,7 @@ export interface LogStoreOptions {
   readonly checkIntervalMs?: number;
   /** Size of the key map allocated during compaction, at 32 bytes per key. */
   readonly compactionMapBytes?: number;
-  /** Limit on compaction's combined reads and writes. Appends to compacted logs raise it. `Infinity` disables it. */
+  /** Limit on compaction's combined reads and writes. `Infinity` disables it. Only the default rises with the write rate. */
   readonly compactionBytesPerSecond?: number;
   /** Whether closed segments are compressed. Compressed segments are readable either way. */
   readonly compression?: 'zstd' | 'none';

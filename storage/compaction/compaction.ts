@@ -32,8 +32,10 @@ export interface CompactionOptions {
   readonly random: Random;
   /** Memory limit of the key-to-offset map. */
   readonly mapBytes: number;
-  /** Combined read and write limit, on top of the I/O that keeps up with concurrent appends. */
+  /** Combined read and write limit. */
   readonly bytesPerSecond: number;
+  /** @internal Whether the I/O that keeps up with concurrent appends is exempt from the limit. */
+  readonly keepsUpWithAppends: boolean;
 }
 
 /** Compresses a segment that compaction has written. Never rejects. */
@@ -81,7 +83,8 @@ export class Compaction {
 
   /** Compacts eligible logs, overdue ones first and then the dirtiest. Never rejects. */
   async run(logs: readonly PartitionLog[], stopped: () => boolean): Promise<void> {
-    this.#throttle.allowExtra(() => IO_PER_DIRTY_BYTE * this.#context.counters.dirtiedBytes);
+    if (this.#options.keepsUpWithAppends)
+      this.#throttle.allowExtra(() => IO_PER_DIRTY_BYTE * this.#context.counters.dirtiedBytes);
     const dueLogs: { readonly partition: PartitionLog; readonly plan: CompactionPlan }[] = [];
     for (const candidate of logs) {
       if (stopped()) return;

@@ -1,6 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { CompactionPass } from '../../../storage/compaction/pass.ts';
 import { Compression } from '../../../storage/compression/compression.ts';
+import { STORE_DEFAULTS } from '../../../storage/store-options.ts';
 import { Throttle } from '../../../storage/throttle.ts';
 import { CompactedDisk } from './compaction-fixture.ts';
 
@@ -30,10 +31,23 @@ it('leaves the segments that close during a compaction to the next run', async (
   expect(await disk.records()).not.toMatch(/\b10:key/);
 });
 
-it('compacts as fast as the log is written, whatever the rate limit', async () => {
-  const { disk } = await busyLog({ compactionBytesPerSecond: 1 });
+it('exceeds the default rate limit to compact as fast as the log is written', async () => {
+  const rate = vi.spyOn(STORE_DEFAULTS, 'compactionBytesPerSecond', 'get').mockReturnValue(1);
+  onTestFinished(() => rate.mockRestore());
+  const { disk } = await busyLog({ compactionBytesPerSecond: undefined });
   await disk.compact();
   expect(await disk.records()).not.toMatch(/^0:key/);
+});
+
+it('waits for a configured rate limit however fast the log is written', async () => {
+  const { disk } = await busyLog({ compactionBytesPerSecond: 1 });
+  const pause = vi.spyOn(Throttle.prototype, 'pause').mockImplementation(async function () {
+    if (this.isOverdrawn) throw new Error('waits for credit');
+  });
+  onTestFinished(() => pause.mockRestore());
+  await disk.compact();
+  expect(pause.mock.settledResults.map(({ type }) => type)).toContain('rejected');
+  expect(await disk.records()).toMatch(/^0:key/);
 });
 
 it('gives no credit for the writes before a run', () => {
