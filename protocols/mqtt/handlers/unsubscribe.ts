@@ -50,7 +50,7 @@ export const unsubscribeHandler: PacketHandler = {
 
 /** The clients whose deferred UNSUBSCRIBE can now be handled. */
 const preparedClients = new WeakSet<ConnectedClient>();
-/** A client has one scan at a time. */
+/** A client's next UNSUBSCRIBE waits for these, so that it cannot pile up scans. */
 const pendingDrops = new WeakMap<ConnectedClient, Promise<void>>();
 
 /** Records the messages of ended subscriptions as dropped. If there can be any, resolves once their receipts are written. */

@@ -31,6 +31,8 @@ const MESSAGES_MAX = 1000;
 const SCAN_MS = 1000;
 /** Further sessions wait if they may owe receipts, and otherwise end without a scan. */
 const SCANS_MAX = 256;
+/** After UNSUBSCRIBE, this many scans may continue beyond {@link SCAN_MS}. Further ones end there. */
+const BACKGROUND_SCANS_MAX = 1024;
 /** Sessions outlast an unreadable partition for this long, which covers a failover. Damage must not lock devices out. */
 const UNREADABLE_WAIT_MS = 30_000;
 
@@ -70,6 +72,7 @@ interface EndedSessionsOptions {
 export class EndedSessions {
   readonly #options: EndedSessionsOptions;
   #scanCount = 0;
+  #backgroundScanCount = 0;
   readonly #receiptScans = new Semaphore(SCANS_MAX);
   /** Each session's first incomplete scan since its last connection. */
   readonly #failures = new WeakMap<
@@ -108,7 +111,10 @@ export class EndedSessions {
     return problem ?? scan.waitingCount;
   }
 
-  /** Drops the requests for receipts, and then all other messages. Neither promise rejects. */
+  /**
+   * Drops the requests for receipts, and then all other messages. `finished` does not wait for a scan of the others that
+   * continues in the background. Neither promise rejects.
+   */
   dropUnsubscribed(session: Session, backlog: Backlog): { receipts: Promise<void>; finished: Promise<void> } {
     const { hub, devices } = this.#options;
     const { clientId, principal } = session;
@@ -122,8 +128,15 @@ export class EndedSessions {
       if (failure !== undefined) hub.log.error('mqtt-receipts-lost', { clientId });
       count();
     });
-    const dropOthers = () => this.#run(scan, scan.writesReceipts ? 'others' : 'all', () => true);
-    return { receipts, finished: receipts.then(dropOthers).then(count) };
+    const dropOthers = async (): Promise<void> => {
+      let proceeds = true;
+      const run = this.#run(scan, scan.writesReceipts ? 'others' : 'all', () => proceeds).then(count);
+      if ((await withDeadline(hub.clock, SCAN_MS, run)) !== 'deadline') return;
+      proceeds = this.#backgroundScanCount++ < BACKGROUND_SCANS_MAX;
+      const ended = run.then(() => this.#backgroundScanCount--);
+      if (!proceeds) await ended;
+    };
+    return { receipts, finished: receipts.then(dropOthers) };
   }
 
   /** Undefined if there is no session. Rejects if it cannot be read. */

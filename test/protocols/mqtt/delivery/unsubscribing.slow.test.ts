@@ -3,6 +3,7 @@ import { afterEach, describe, expect, it, vi } from 'vitest';
 import { ALL_TOPICS } from '../../../../protocols/mapping/redirects.ts';
 import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
 import { Outcomes } from '../../../../protocols/mqtt/outcomes/outcomes.ts';
+import { Queues } from '../../../../protocols/mqtt/reader/queues.ts';
 import type { FakePartition } from '../../../helpers/fake-mqtt-hub.ts';
 import { subscribe } from '../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
@@ -79,6 +80,30 @@ it('records every message that a slow client gives up, including the undispatche
   await produce(3000);
   await unsubscribe(slow, 'commands');
   await untilTrue(() => dropCount() === 3001);
+});
+
+it('answers the next UNSUBSCRIBE while a long backlog is still being recorded', async () => {
+  const { hub, client } = await serve();
+  const slow = await client(5, ONE_AT_A_TIME);
+  await subscribe(slow, 'commands', 'alarms');
+  for (const value of numbers(3)) await hub.produce('commands', { value });
+  await slow.expect('publish');
+  const dropCount = watchDrops();
+  const { visit } = Queues.prototype;
+  let release: (() => void) | undefined;
+  vi.spyOn(Queues.prototype, 'visit').mockImplementation(async function (this: Queues, ...scan) {
+    await new Promise<void>((resolve) => {
+      release = resolve;
+    });
+    return visit.apply(this, scan);
+  });
+  await unsubscribe(slow, 'commands');
+  await slow.expect('unsuback');
+  await untilTrue(() => release !== undefined);
+  hub.clock.advance(1000);
+  await unsubscribe(slow, 'alarms');
+  release!();
+  await untilTrue(() => dropCount() === 2);
 });
 
 describe("UNSUBSCRIBE behind another topic's flush", () => {
