@@ -51,8 +51,9 @@ export class RedirectWriter {
 
   /** Returns the keys in the local file, and starts to store them. */
   async recover(files: LocalFiles): Promise<string[]> {
-    this.#files = files;
     const bytes = await files.read(FILE_NAME).catch((error: unknown) => this.#onFileError(error));
+    // Set only now, so that no save replaces the file before it has been read.
+    this.#files = files;
     this.#savedText = bytes?.toString() ?? '';
     const keys = this.#savedText.split('\n').filter((key) => key !== '');
     for (const key of keys) this.putInBackground(key, key.split('/').at(-2)!);

@@ -1,7 +1,7 @@
 // Appends an application's records through the same code as the HTTP API.
 import type { Hub, Principal, TopicError, TopicView } from '../../protocols/port/index.ts';
 import { AdminError } from '../admin/http/errors.ts';
-import { acceptRecords, appendRecords } from '../admin/records/append.ts';
+import { type AppendSequence, acceptRecords, appendRecords } from '../admin/records/append.ts';
 import type { RecordInput } from '../admin/records/input.ts';
 import { topicError } from '../admin/topics/errors.ts';
 import { recordsSchema } from './arguments.ts';
@@ -15,6 +15,7 @@ export class Producer {
    * creating the topic.
    */
   readonly #lookups = new Map<string, Promise<TopicView | TopicError>>();
+  readonly #sequence: AppendSequence = {};
 
   constructor(hub: Hub, principal: Principal) {
     this.#hub = hub;
@@ -28,7 +29,7 @@ export class Producer {
     const view = await lookup;
     if ('error' in view) throw fromAdminError(topicError(view));
     const append = async () =>
-      appendRecords(this.#hub, acceptRecords(this.#hub, view, records, this.#principal));
+      appendRecords(this.#hub, acceptRecords(this.#hub, view, records, this.#principal), this.#sequence);
     const outcomes = await append().catch((error: unknown) => {
       throw error instanceof AdminError ? fromAdminError(error) : error;
     });

@@ -1,12 +1,15 @@
 // A pump subscribes only to its own commands. Nothing else in the hub may cost it work, or show in its counts.
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { RedirectWriter } from '../../protocols/mapping/redirect-writer.ts';
 import { Scopes } from '../../protocols/mapping/scopes.ts';
 import { RetainedTailer } from '../../protocols/mqtt/retained/tailer.ts';
+import { Producer, parseRecords } from '../../src/embedded/producer.ts';
 import { openMetaStore } from '../../storage/index.ts';
+import { copyCrashImage } from '../helpers/crash-image.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { type Connected, connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { type SecureHub, startSecureHub } from '../helpers/secure-hub.ts';
@@ -187,6 +190,72 @@ it('finds the first redirected record of a topic, and none from before its subsc
     expect(await acknowledge(client)).toBe(payload);
 });
 
+const REDIRECTED = { value: 'open', headers: [{ name: 'mqtt.topic', value: 'commands/pump/set' }] };
+const post = (record: object) =>
+  fetch(`http://127.0.0.1:${node.port('http')}/api/v1/topics/orders/records`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(record),
+  });
+
+/** Sends while the metadata store fails, and restarts from the files that kill -9 would then leave. */
+async function crashDuringOutage(send: () => Promise<unknown>, whileStopped = () => {}): Promise<void> {
+  const other = await openMetaStore(join(directory.path, 'other'));
+  await other.close();
+  const outage = vi
+    .spyOn(Object.getPrototypeOf(other), 'transact')
+    .mockResolvedValue({ outcome: 'unknown' } as never);
+  await send();
+  const image = `${directory.path}.image`;
+  copyCrashImage(directory.path, image);
+  await restart(OPEN, () => {
+    outage.mockRestore();
+    directory.remove();
+    renameSync(image, directory.path);
+    whileStopped();
+  });
+}
+
+it.each<[string, (path: string) => void]>([
+  ['truncated', (path) => truncateSync(path, 40)],
+  ['zeroed', (path) => writeFileSync(path, Buffer.alloc(100))],
+  ['missing, as after a restore', (path) => rmSync(path)],
+])('delivers a queued redirect if redirects.cache is %s', async (_name, damage) => {
+  await start();
+  await sleep('commands/pump/#');
+  vi.spyOn(Scopes.prototype, 'observe').mockReturnValue(true);
+  await crashDuringOutage(
+    () => post(REDIRECTED),
+    () => damage(join(directory.path, 'data', 'redirects.cache')),
+  );
+  expect(node.hub.mapping.redirects.hasAny(logOf('orders').topicId)).toBe(false);
+  expect(await acknowledge(await pump())).toBe('open');
+});
+
+it("keeps an application's order while its redirect is stored, and delays no other client", async () => {
+  await start();
+  let release!: () => void;
+  const stored = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  vi.spyOn(RedirectWriter.prototype, 'put').mockReturnValue(stored);
+  const additions = vi.spyOn(node.hub.mapping.redirects, 'addAt');
+  const principal = inProcessPrincipal('test');
+  const [first, second] = [new Producer(node.hub, principal), new Producer(node.hub, principal)];
+  const produce = async (producer: Producer, headers = {}) =>
+    (await producer.append('orders', parseRecords('orders', { value: 'x', headers })))[0]!.offset;
+  const offsets = [produce(first, { 'mqtt.topic': 'commands/pump/set' }), produce(first)] as const;
+  const posted = post(REDIRECTED);
+  await expect.poll(() => additions.mock.calls.length, PATIENT).toBe(2);
+  await produce(second);
+  await post({ value: 'x' });
+  await produceTo(node.port('kafka'), { topic: 'orders' }, 'x');
+  expect(logOf('orders').highWatermark).toBe(3);
+  release();
+  expect(await offsets[0]).toBeLessThan(await offsets[1]);
+  expect((await posted).status).toBe(200);
+});
+
 describe.each(['Kafka', 'HTTP'])('the first redirect of a %s producer', (protocol) => {
   const send = () =>
     protocol === 'Kafka'
@@ -195,14 +264,7 @@ describe.each(['Kafka', 'HTTP'])('the first redirect of a %s producer', (protoco
           { topic: 'orders', headers: { 'mqtt.topic': 'commands/pump/set' } },
           'open',
         )
-      : fetch(`http://127.0.0.1:${node.port('http')}/api/v1/topics/orders/records`, {
-          method: 'POST',
-          headers: { 'content-type': 'application/json' },
-          body: JSON.stringify({
-            value: 'open',
-            headers: [{ name: 'mqtt.topic', value: 'commands/pump/set' }],
-          }),
-        });
+      : post(REDIRECTED);
 
   it('is stored before its record reaches the log', async () => {
     await start();
@@ -219,17 +281,11 @@ describe.each(['Kafka', 'HTTP'])('the first redirect of a %s producer', (protoco
     expect([...logEnds, logOf('orders').highWatermark]).toEqual([0, 1]);
   });
 
-  it('is counted and replayed after a restart, although the metadata store never took it', async () => {
+  it('is counted and replayed after a crash, although the metadata store never took it', async () => {
     await start();
     await sleep('commands/pump/#');
     vi.spyOn(Scopes.prototype, 'observe').mockReturnValue(true);
-    const other = await openMetaStore(join(directory.path, 'other'));
-    await other.close();
-    const outage = vi
-      .spyOn(Object.getPrototypeOf(other), 'transact')
-      .mockResolvedValue({ outcome: 'unknown' } as never);
-    await send();
-    await restart(OPEN, () => outage.mockRestore());
+    await crashDuringOutage(send);
     expect(await session()).toMatchObject({ queued: 1 });
     const client = await connect(node.port('mqtt'));
     await subscribe(client, '$replay/earliest/commands/pump/set');

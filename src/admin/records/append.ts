@@ -68,6 +68,11 @@ interface AcceptedRecords {
   readonly byPartition: ReadonlyMap<Partition, readonly SizedRecord[]>;
 }
 
+/** Concurrent appends that share this object keep their order while one of them waits for a redirect. */
+export interface AppendSequence {
+  latestWait?: Promise<unknown> | undefined;
+}
+
 /** @throws AdminError if only the hub writes to the topic, which need not exist */
 export function requireOpenTopic(hub: Hub, name: string, topic: TopicView | undefined): void {
   const closed = closedTopic(hub.settings, name, topic, 'client');
@@ -119,7 +124,11 @@ export function acceptRecords(
  * Resolves with one outcome per record, in order, once all batches are acknowledged.
  * @throws AdminError if any value is invalid; nothing is appended in that case
  */
-export async function appendRecords(hub: Hub, accepted: AcceptedRecords): Promise<RecordOutcome[]> {
+export async function appendRecords(
+  hub: Hub,
+  accepted: AcceptedRecords,
+  sequence: AppendSequence = {},
+): Promise<RecordOutcome[]> {
   const { rules, principal, inputs } = accepted;
   if (rules.isValidated || rules.validatesRedirects) {
     const mismatch = await checkSchemas(hub, rules.topic, principal, inputs);
@@ -131,10 +140,11 @@ export async function appendRecords(hub: Hub, accepted: AcceptedRecords): Promis
   for (const input of inputs) checkHeaders(hub, { principal }, rules.topic.name, input);
   const outcomes = new Array<RecordOutcome>(inputs.length);
   const acknowledgements: Promise<void>[] = [];
-  const indexed = indexRedirects(hub, accepted);
+  const indexed = indexRedirects(hub, accepted, sequence.latestWait);
   if (indexed !== undefined) {
+    sequence.latestWait = indexed;
     await indexed;
-    if (redirectWaits.get(principal) === indexed) redirectWaits.delete(principal);
+    if (sequence.latestWait === indexed) sequence.latestWait = undefined;
   }
   for (const [partition, records] of accepted.byPartition)
     acknowledgements.push(...new PartitionAppender(hub, partition, accepted, outcomes).append(records));
@@ -142,20 +152,17 @@ export async function appendRecords(hub: Hub, accepted: AcceptedRecords): Promis
   return outcomes;
 }
 
-/** The latest wait of each caller. Its later appends follow it, so that they keep their order. */
-const redirectWaits = new WeakMap<Principal, Promise<unknown>>();
-
 /** Returns what the append must wait for, so that no crash separates a record from its redirect. */
 function indexRedirects(
   hub: Hub,
-  { rules, principal, byPartition }: AcceptedRecords,
+  { rules, byPartition }: AcceptedRecords,
+  earlier: Promise<unknown> | undefined,
 ): Promise<unknown> | undefined {
-  const waits = new Set([redirectWaits.get(principal)]);
+  const waits = new Set([earlier]);
   for (const [partition, records] of byPartition)
     for (const { input } of records) waits.add(mappingOf(hub).indexRecord(rules.topic, partition, input));
   waits.delete(undefined);
-  if (waits.size > 0) redirectWaits.set(principal, Promise.all(waits));
-  return redirectWaits.get(principal);
+  return waits.size === 0 ? undefined : Promise.all(waits);
 }
 
 type FieldPath = (name: string) => string;

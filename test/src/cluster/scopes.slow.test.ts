@@ -1,6 +1,7 @@
 // Node 1 leads the commands and the redirecting topics, the device is on node 2, and node 3 leads an unrelated topic.
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
+import { Scopes } from '../../../protocols/mapping/scopes.ts';
 import { acknowledge, PATIENT } from '../../end-to-end/commands-fixture.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 import { connect, subscribe } from '../../helpers/mqtt-operations.ts';
@@ -22,6 +23,7 @@ beforeAll(async () => {
     first: 1,
     second: 1,
     missed: 1,
+    recovered: 1,
     gates: 1,
     orders: 3,
   }))
@@ -110,6 +112,22 @@ it('stores the redirect of a node that cannot write to etcd', async () => {
   const key = `${hubOf(1).topics.get('second')!.topicId}/record:commands`;
   expect(String(await hubOf(1).cacheFiles.read('redirects'))).toContain(key);
   await expect.poll(() => [...cluster.etcd.entries.keys()].join(), PATIENT).toContain(key);
+});
+
+it('recovers a redirect that reached neither etcd nor another node before a crash', async () => {
+  const { topicId } = hubOf(1).topics.get('recovered')!;
+  for (const id of [2, 3]) {
+    vi.spyOn(mappingOf(hubOf(id)).redirects, 'adopt').mockReturnValue();
+  }
+  vi.spyOn(Scopes.prototype, 'observe').mockReturnValue(true);
+  cluster.node(1).etcd.faultOf = () => 'lost-request';
+  expect(await redirect('recovered')).toBe(0);
+  cluster.kill(1);
+  cluster.evict(1);
+  expect([...cluster.etcd.entries.keys()].join()).not.toContain(`${topicId}/record:`);
+  await cluster.start(1);
+  await expect.poll(() => mappingOf(hubOf(2)).redirects.hasAny(topicId), PATIENT).toBe(true);
+  await cluster.settled();
 });
 
 it('has every topic in scope while a node of an older release runs', async () => {
