@@ -28,8 +28,15 @@ export const PACKETS: Record<string, { from: 'client' | 'hub' | 'both'; notes: s
     notes: 'Wildcards, shared subscriptions and replay. For limits, see reason codes 0x8F and 0x97',
   },
   SUBACK: { from: 'hub', notes: 'Sent after a persistent session has stored the subscriptions' },
-  UNSUBSCRIBE: { from: 'client', notes: 'Queued messages are dropped, with the reason `unsubscribed`' },
-  UNSUBACK: { from: 'hub', notes: 'Has reason codes in MQTT 5' },
+  UNSUBSCRIBE: {
+    from: 'client',
+    notes:
+      'A client that keeps up gets the earlier messages, even after UNSUBACK. If it is behind or disconnects, they are dropped with the reason `unsubscribed`',
+  },
+  UNSUBACK: {
+    from: 'hub',
+    notes: 'Has reason codes in MQTT 5. In a cluster, it waits up to 1 s for retained and queued messages',
+  },
   PINGREQ: { from: 'client', notes: 'Resets the keep alive timer' },
   PINGRESP: { from: 'hub', notes: 'Response to PINGREQ' },
   DISCONNECT: {
