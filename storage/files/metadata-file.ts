@@ -8,6 +8,7 @@ import { viewOf } from '../format/frame.ts';
 import type { FileOpener, FileSystem, OpenFile } from './file-system.ts';
 
 const INITIAL_READ_BYTES = 4 * 1024;
+const COALESCED_BYTES_MAX = 1024 * 1024;
 const JSON_FILE_BYTES_MAX = 16 * 1024 * 1024;
 
 /**
@@ -55,6 +56,22 @@ function isCorrupt(text: string): boolean {
   return mismatches <= CHECKSUM_FIELD_MISMATCHES_MAX && withChecksum(head) !== text;
 }
 
+/** Joins small pieces, because every write waits for the event loop. Each result overwrites the previous one. */
+function* coalesce(pieces: readonly Buffer[]): Generator<Buffer> {
+  const totalBytes = pieces.reduce((sum, { length }) => sum + length, 0);
+  const chunk = Buffer.allocUnsafe(Math.min(totalBytes, COALESCED_BYTES_MAX));
+  let end = 0;
+  for (const piece of pieces) {
+    if (end + piece.length > chunk.length) {
+      yield chunk.subarray(0, end);
+      end = 0;
+    }
+    if (piece.length > chunk.length) yield piece;
+    else end += piece.copy(chunk, end);
+  }
+  yield chunk.subarray(0, end);
+}
+
 /** Writes a temporary file and renames it to `path`. */
 export async function writeWholeFile(
   fileSystem: FileSystem,
@@ -72,7 +89,7 @@ export async function writeWholeFile(
   try {
     const pacer = new FlushPacer();
     let position = 0;
-    for (const piece of [content].flat()) {
+    for (const piece of Buffer.isBuffer(content) ? [content] : coalesce(content)) {
       await pacer.write(file, piece, position);
       position += piece.length;
     }
