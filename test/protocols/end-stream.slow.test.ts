@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
-import { endStream } from '../../../protocols/net/end-stream.ts';
+import { endStream } from '../../protocols/net/end-stream.ts';
 
 test.each([
   { bytes: 1000, hasPeerEnded: true, closesAtOnce: true },
