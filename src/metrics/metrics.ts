@@ -1,6 +1,6 @@
 // Renders `/metrics`. prom-client only formats the output and supplies process metrics; the hub's counters are plain
 // numbers, which are cheaper to update.
-import { collectDefaultMetrics, Registry } from 'prom-client';
+import { type Counter, collectDefaultMetrics, Registry } from 'prom-client';
 import type { MetricSink, TopicView } from '../../protocols/port/index.ts';
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
 import { inSlices } from '../../storage/base/scheduler.ts';
@@ -55,6 +55,14 @@ export class Metrics {
 export function processRegistry(): Registry {
   const registry = new Registry();
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: EVENT_LOOP_PRECISION_MS });
+  // prom-client counts CPU time from this call, which waits for the first scrape.
+  const { user, system } = process.cpuUsage();
+  for (const [name, microseconds] of Object.entries({
+    cpu_user: user,
+    cpu_system: system,
+    cpu: user + system,
+  }))
+    (registry.getSingleMetric(`process_${name}_seconds_total`) as Counter).inc(microseconds / 1e6);
   for (const { name } of registry.getMetricsAsArray())
     if (name.startsWith(EVENT_LOOP_PREFIX)) registry.removeSingleMetric(name);
   return registry;

@@ -1,9 +1,16 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { logLongTurns, MainThreadTime } from '../../../src/metrics/main-thread.ts';
+import { processRegistry } from '../../../src/metrics/metrics.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { turns } from '../../helpers/turns.ts';
 import { useWorkClock } from '../../helpers/work-turns.ts';
+
+it('includes the CPU time from before the first scrape', async () => {
+  const { user, system } = process.cpuUsage();
+  const [, seconds] = /^process_cpu_seconds_total (.+)$/m.exec(await processRegistry().metrics());
+  expect(Number(seconds)).toBeGreaterThanOrEqual((user + system) / 1e6);
+});
 
 it('counts time under documented kinds, and logs long turns at a limited rate', async () => {
   let nowMs = 0;
