@@ -131,6 +131,7 @@ describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
     hub = await startOn(disk, '16MiB');
     expect(hub.log()).toContain('"previousStopWasClean":true');
     fs.rmSync(join(disk, 'other'));
+    await expect.poll(readiness, PATIENT).toBe(200);
     await publish('after');
     await expect.poll(records).toMatch(/"offset":1,.*"after"/);
   }, 180_000);
