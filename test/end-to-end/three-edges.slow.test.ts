@@ -82,7 +82,8 @@ it('gives the centre every reading at its original time, and the last values of 
   for (const [site, edge] of edges.entries()) {
     const values = await lastValues(edge, '');
     expect(values).toHaveLength(SENSORS);
-    expect(await lastValues(centre, `site/${site}/`)).toEqual(values);
+    // The copies of retained messages and their newer last values follow the backlog. The lag omits them until they are sent.
+    await expect.poll(() => lastValues(centre, `site/${site}/`), POLL).toEqual(values);
   }
   expect(link.connections).toBeGreaterThan(9);
 }, 180_000);
