@@ -13,13 +13,7 @@ import { MetadataRevisionFile } from './files/metadata-revision.ts';
 import type { TopicDirectories } from './files/topic-directories.ts';
 import { IndexRemoval } from './indexes/removal.ts';
 import type { DirectoryLock } from './leveldb/directory-lock.ts';
-import {
-  BLOCK_CACHE_BYTES_MAX,
-  FILE_READS_BYTES_MAX,
-  MAINTENANCE_STOP_WAIT_MS,
-  POOL_BYTES_MAX,
-  READ_AHEAD_BYTES_MAX,
-} from './limits.ts';
+import { BLOCK_CACHE_BYTES_MAX, FILE_READS_BYTES_MAX, MAINTENANCE_STOP_WAIT_MS } from './limits.ts';
 import { FileWatch } from './log-dirs/file-watch.ts';
 import type { LocalPlacement } from './log-dirs/local-placement.ts';
 import { DEFAULT_LOG_DIR } from './log-dirs/log-dir.ts';
@@ -171,9 +165,9 @@ export class LogStore {
     return [
       { use: 'tail', bytes: cache.bytes, bytesMax: cache.bytesMax },
       { use: 'file_reads', bytes: reads.bytes, bytesMax: FILE_READS_BYTES_MAX },
-      { use: 'read_ahead', bytes: readAhead.bytes, bytesMax: READ_AHEAD_BYTES_MAX },
+      { use: 'read_ahead', bytes: readAhead.bytes, bytesMax: readAhead.bytesMax },
       { use: 'blocks', bytes: segmentFiles.cachedBytes, bytesMax: BLOCK_CACHE_BYTES_MAX },
-      { use: 'free', bytes: pool.bytes, bytesMax: POOL_BYTES_MAX },
+      { use: 'free', bytes: pool.bytes, bytesMax: pool.bytesMax },
     ];
   }
 

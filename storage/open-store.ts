@@ -5,6 +5,7 @@ import { BufferPool } from './base/buffer-pool.ts';
 import { processDescriptors } from './base/descriptors.ts';
 import { KeyedMutex } from './base/keyed-mutex.ts';
 import { LruList } from './base/lru-list.ts';
+import { scaleToMemory } from './base/memory-budget.ts';
 import { Semaphore } from './base/semaphore.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';
@@ -34,6 +35,7 @@ import {
   METADATA_WRITES_MAX,
   OPEN_FILES_MAX,
   POOL_BYTES_MAX,
+  READ_AHEAD_BYTES_MAX,
   SCANS_MAX,
   VOLUME_CHECKPOINT_BYTES_MAX,
 } from './limits.ts';
@@ -94,7 +96,8 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
   let openedPlacement: LocalPlacement | undefined;
   try {
     if (lock !== undefined) await fence.pin('.');
-    const pool = new BufferPool(POOL_BYTES_MAX);
+    const { memoryBytes = Infinity } = options;
+    const pool = new BufferPool(scaleToMemory(POOL_BYTES_MAX, memoryBytes));
     const files = new OpenFiles(rawFileSystem, OPEN_FILES_MAX);
     const segmentFiles = new SegmentFiles(files);
     const cache = new TailCache(options.tailCacheBytes ?? STORE_DEFAULTS.tailCacheBytes, pool);
@@ -210,6 +213,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       gatheredWrites: new GatheredWrites(pool),
       reads: new Semaphore(FILE_READS_MAX, FILE_READS_BYTES_MAX),
       readAhead: new ReadAheadBudget({
+        bytesMax: scaleToMemory(READ_AHEAD_BYTES_MAX, memoryBytes),
         files: segmentFiles,
         pool,
         clock: options.clock,

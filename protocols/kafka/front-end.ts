@@ -104,7 +104,7 @@ export class KafkaFrontEnd implements FrontEnd {
   readonly transactions: TransactionAdmin;
   readonly #kafka: KafkaContext;
   readonly #apis: ApiIndex;
-  readonly #framePool = new BufferPool(FRAME_POOL_BYTES_MAX);
+  readonly #framePool: BufferPool;
   readonly #writer = new WireWriter();
   readonly #addresses: AddressCounts;
   readonly #source: SocketSource | undefined;
@@ -122,6 +122,7 @@ export class KafkaFrontEnd implements FrontEnd {
     this.counters = kafka.counters;
     this.#apis = new ApiIndex(kafka.apis);
     kafka.hub.memory.buffers.requestBytesMax = kafka.settings.requestBytesMax;
+    this.#framePool = new BufferPool(kafka.hub.memory.scale(FRAME_POOL_BYTES_MAX));
     kafka.hub.memory.pressure.caches.add(() => kafka.rangeCache.clear());
     this.#addresses = new AddressCounts(() => kafka.settings.connectionsPerAddressMax);
     this.groups = createGroupAdmin({
@@ -211,7 +212,7 @@ export class KafkaFrontEnd implements FrontEnd {
       {
         kafka_encoded: this.#kafka.rangeCache,
         kafka_connections: this.#kafka.hub.memory.buffers,
-        kafka_free: { byteLength: this.#framePool.bytes, bytesMax: FRAME_POOL_BYTES_MAX },
+        kafka_free: { byteLength: this.#framePool.bytes, bytesMax: this.#framePool.bytesMax },
       },
       sink,
     );

@@ -123,6 +123,7 @@ export function resolveStorage(storage: z.output<typeof storageSchema>, memory: 
     checkpointBytes: storage.checkpoint_size,
     indexIntervalBytes: storage.index_interval_size,
     tailCacheBytes: storage.tail_cache_size ?? defaultTailCacheBytes(memory),
+    memoryBytes: memory.totalBytes,
     compactionMapBytes: scaleToMemory(FULL_COMPACTION_MAP_BYTES, memory.totalBytes),
   };
 }

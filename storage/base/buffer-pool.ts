@@ -17,7 +17,8 @@ interface SizeClass {
 export class BufferPool {
   /** Serializes the reads of batches that are too large for the pool. Most readers cannot budget for them in advance. */
   readonly oversizedReads = new Semaphore(1);
-  readonly #bytesMax: number;
+  /** @internal */
+  readonly bytesMax: number;
   /** Keyed by size, a power of two. */
   readonly #classes = new Map<number, SizeClass>();
   #takeCount = 0;
@@ -25,7 +26,7 @@ export class BufferPool {
 
   /** @param bytesMax limit on the total size of free buffers */
   constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
   }
 
   /** Total size of free buffers. */
@@ -65,7 +66,7 @@ export class BufferPool {
 
   /** Makes room for one buffer of this class. Evicts only from size classes used less recently than this one. Returns false if that frees too little. */
   #evictFor({ size, lastUsed }: SizeClass): boolean {
-    while (this.#bytes + size > this.#bytesMax) {
+    while (this.#bytes + size > this.bytesMax) {
       let victim: SizeClass | undefined;
       for (const candidate of this.#classes.values()) {
         if (candidate.free.length > 0 && candidate.lastUsed < (victim?.lastUsed ?? lastUsed))

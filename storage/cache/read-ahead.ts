@@ -19,6 +19,8 @@ import { FileBlock } from './file-block.ts';
 
 interface ReadAheadOptions {
   readonly files: SegmentFiles;
+  /** @internal */
+  readonly bytesMax?: number;
   readonly pool: BufferPool;
   readonly clock: Clock;
   readonly counters: StoreCounters;
@@ -41,17 +43,22 @@ export class ReadAheadBudget {
     return this.#bytes;
   }
 
+  /** @internal */
+  get bytesMax(): number {
+    return this.options.bytesMax ?? READ_AHEAD_BYTES_MAX;
+  }
+
   get canStartRead(): boolean {
     return this.#readsInFlight < READ_AHEADS_MAX;
   }
 
   /** Evicts consumed and idle blocks until `bytes` more fit. Returns whether they do. */
   ensureCapacity(bytes: number): boolean {
-    if (this.#bytes + bytes <= READ_AHEAD_BYTES_MAX) return true;
+    if (this.#bytes + bytes <= this.bytesMax) return true;
     for (const entry of this.#entries) {
       if (!this.#isEvictable(entry)) continue;
       entry.owner.drop(entry);
-      if (this.#bytes + bytes <= READ_AHEAD_BYTES_MAX) return true;
+      if (this.#bytes + bytes <= this.bytesMax) return true;
     }
     return false;
   }

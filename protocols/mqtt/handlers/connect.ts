@@ -444,7 +444,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     counters,
     inflightMax: Math.min(packet.receiveMaximum, options.inflightMax),
     packetBytesMax: packet.packetBytesMax,
-    outputBytesMax: options.outputBytesMax,
+    outputBytesMax: hub.memory.scale(options.outputBytesMax),
     wantsProblemInformation: packet.wantsProblemInformation ?? true,
     topicAliasMaximum: Math.min(
       packet.topicAliasMaximum,

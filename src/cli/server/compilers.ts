@@ -3,13 +3,11 @@ import { setFlagsFromString } from 'node:v8';
 
 /** The paths of a request and of a publish consist of many small functions, which exhaust the default of 920 bytes. */
 const INLINED_BYTECODE_BYTES_MAX = 2000;
-/** The C allocator keeps each compiler thread's peak. With Maglev and more inlining, that adds 15 to 30 MiB. */
-const FULL_SPEED_MEMORY_BYTES_MIN = 384 * 1024 * 1024;
 
 /** Affects the whole process, so an embedded hub must not call it. An explicit flag takes precedence. */
-export function tuneCompilers(memoryBytes: number): void {
+export function tuneCompilers(isMemorySmall: boolean): void {
   if (/max[-_]inlined[-_]bytecode|maglev/.test(process.execArgv.join(' '))) return;
-  if (memoryBytes >= FULL_SPEED_MEMORY_BYTES_MIN)
-    setFlagsFromString(`--max-inlined-bytecode-size-cumulative=${INLINED_BYTECODE_BYTES_MAX}`);
-  else setFlagsFromString('--no-maglev');
+  // The C allocator keeps each compiler thread's peak. With Maglev and more inlining, that adds 15 to 30 MiB.
+  if (isMemorySmall) setFlagsFromString('--no-maglev');
+  else setFlagsFromString(`--max-inlined-bytecode-size-cumulative=${INLINED_BYTECODE_BYTES_MAX}`);
 }

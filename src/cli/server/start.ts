@@ -14,6 +14,7 @@ import { standardError } from '../../logging/standard-error.ts';
 import { logLongTurns } from '../../metrics/main-thread.ts';
 import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import { restartWithFixedMmapThreshold } from './allocator.ts';
 import { banner } from './banner.ts';
 import { limitBufferGarbage } from './buffer-garbage.ts';
 import { enableBufferTransfer } from './buffer-transfer.ts';
@@ -26,6 +27,9 @@ import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
 import { limitYoungGeneration } from './young-generation.ts';
+
+/** With less memory, the process spends CPU time to save it. */
+const SMALL_MEMORY_BYTES = 384 * 1024 * 1024;
 
 type Terminal = Pick<CliIo, 'environment' | 'out' | 'err'>;
 
@@ -41,6 +45,10 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   const options = toLoadOptions(flags, cli);
   const config = await configFromOptions(options, cli);
   if (!config) return EXIT.failed;
+  const { totalBytes } = config.broker.memory ?? availableMemory();
+  const isMemorySmall = totalBytes < SMALL_MEMORY_BYTES;
+  // The demo has already created its directory.
+  if (isMemorySmall && demo === undefined) restartWithFixedMmapThreshold(options.file);
   const output = new LogWriter(standardError());
   process.on('exit', () => output.finish());
   const log = await createLogger({
@@ -57,10 +65,9 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   };
   exitOnUncaughtError(log);
   limitYoungGeneration();
-  limitOldGenerationGrowth();
-  const { totalBytes } = config.broker.memory ?? availableMemory();
   limitBufferGarbage(totalBytes);
-  tuneCompilers(totalBytes);
+  limitOldGenerationGrowth(isMemorySmall);
+  tuneCompilers(isMemorySmall);
   enableBufferTransfer();
   retainEventLoopClasses();
   for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });

@@ -1,0 +1,34 @@
+// Makes glibc return large buffers to the kernel when they are freed. By default it raises its mmap threshold as such
+// buffers come and go, and then keeps their peak, which is about 50 MiB more after bulk loads.
+//
+// glibc reads the setting only when a process starts, so the process replaces itself. It keeps its ID and standard streams.
+import { statSync } from 'node:fs';
+
+const VARIABLE = 'MALLOC_MMAP_THRESHOLD_';
+/** glibc removes its own variable from a program with capabilities, which must not restart again. */
+const RESTARTED = '_POLYLOG_RESTARTED';
+/** The initial threshold. Setting it turns the adjustment off. */
+const THRESHOLD_BYTES = 128 * 1024;
+/** Paths that can name a descriptor, which the new process would not have. */
+const DESCRIPTOR_PATH = /^\/(dev\/(fd\/|stdin)|proc\/[^/]+\/fd\/)/;
+
+type Process = Pick<NodeJS.Process, 'platform' | 'env' | 'execPath' | 'execArgv' | 'argv' | 'send'> & {
+  readonly permission?: unknown;
+  /** Since Node 22.15. */
+  execve?(file: string, args: readonly string[], environment: NodeJS.ProcessEnv): void;
+};
+
+/** Call before the hub opens anything. Returns only if the process stays. An explicit threshold takes precedence. */
+export function restartWithFixedMmapThreshold(configFile: string | undefined, self: Process = process): void {
+  if (self.platform !== 'linux' || self.execve === undefined) return;
+  if (VARIABLE in self.env || RESTARTED in self.env) return;
+  // A supervisor's IPC channel would be closed, and Node's permission model can forbid the call.
+  if (self.send !== undefined || self.permission !== undefined) return;
+  if (configFile !== undefined && !canBeReadAgain(configFile)) return;
+  const args = [self.execPath, ...self.execArgv, ...self.argv.slice(1)];
+  self.execve(self.execPath, args, { ...self.env, [VARIABLE]: String(THRESHOLD_BYTES), [RESTARTED]: '1' });
+}
+
+function canBeReadAgain(file: string): boolean {
+  return !DESCRIPTOR_PATH.test(file) && statSync(file, { throwIfNoEntry: false })?.isFile() === true;
+}
