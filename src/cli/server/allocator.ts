@@ -2,7 +2,8 @@
 // buffers come and go, and then keeps their peak, which is about 50 MiB more after bulk loads.
 //
 // glibc reads the setting only when a process starts, so the process replaces itself. It keeps its ID and standard streams.
-import { statSync } from 'node:fs';
+import { readFileSync, statSync } from 'node:fs';
+import { expandHome } from '../../config/data-directory.ts';
 
 const VARIABLE = 'MALLOC_MMAP_THRESHOLD_';
 /** glibc removes its own variable from a program with capabilities, which must not restart again. */
@@ -10,7 +11,7 @@ const RESTARTED = '_POLYLOG_RESTARTED';
 /** The initial threshold. Setting it turns the adjustment off. */
 const THRESHOLD_BYTES = 128 * 1024;
 /** Paths that can name a descriptor, which the new process would not have. */
-const DESCRIPTOR_PATH = /^\/(dev\/(fd\/|stdin)|proc\/[^/]+\/fd\/)/;
+const DESCRIPTOR_PATH = /\/(dev\/(fd\/|stdin)|proc\/[^/]+\/fd\/)/;
 
 type Process = Pick<NodeJS.Process, 'platform' | 'env' | 'execPath' | 'execArgv' | 'argv' | 'send'> & {
   readonly permission?: unknown;
@@ -24,11 +25,21 @@ export function restartWithFixedMmapThreshold(configFile: string | undefined, se
   if (VARIABLE in self.env || RESTARTED in self.env) return;
   // A supervisor's IPC channel would be closed, and Node's permission model can forbid the call.
   if (self.send !== undefined || self.permission !== undefined) return;
-  if (configFile !== undefined && !canBeReadAgain(configFile)) return;
+  if (!canReadInputsAgain(configFile, self)) return;
   const args = [self.execPath, ...self.execArgv, ...self.argv.slice(1)];
   self.execve(self.execPath, args, { ...self.env, [VARIABLE]: String(THRESHOLD_BYTES), [RESTARTED]: '1' });
 }
 
-function canBeReadAgain(file: string): boolean {
-  return !DESCRIPTOR_PATH.test(file) && statSync(file, { throwIfNoEntry: false })?.isFile() === true;
+/** False if the configuration, a secret or a key may come from a pipe or an inherited descriptor. */
+function canReadInputsAgain(configFile: string | undefined, { env, execArgv, argv }: Process): boolean {
+  const names = Object.keys(env).filter((name) => name.startsWith('POLYLOG_'));
+  const files = [configFile, ...names.filter((name) => name.endsWith('_FILE')).map((name) => env[name])];
+  const texts = [configFile, ...execArgv, ...argv, ...names.map((name) => env[name])];
+  if (DESCRIPTOR_PATH.test(texts.join(' '))) return false;
+  try {
+    if (files.some((file) => file && !statSync(expandHome(file)).isFile())) return false;
+    return !configFile || !DESCRIPTOR_PATH.test(readFileSync(expandHome(configFile), 'utf8'));
+  } catch {
+    return false;
+  }
 }

@@ -6,7 +6,7 @@ import { Child } from '../../../helpers/child.ts';
 import { hubConfigText, OWN_PROGRAM } from '../../../helpers/hub-process.ts';
 import { temporaryDirectory } from '../../hub/hub-fixture.ts';
 
-const FILE = import.meta.filename;
+const FILE = join(import.meta.dirname, '../../../../config/polylog.toml');
 const fakeProcess = (fields = {}) => ({
   platform: 'linux',
   env: { HOME: '/home' },
@@ -34,6 +34,10 @@ it.each([
   ['the permission model', FILE, { permission: {} }],
   ['another platform', FILE, { platform: 'darwin' }],
   ['a configuration from a descriptor', '/dev/stdin', {}],
+  ['a secret from a descriptor', FILE, { env: { POLYLOG_CLUSTER_SECRET_FILE: '/dev/fd/63' } }],
+  ['a secret from a device', FILE, { env: { POLYLOG_CLUSTER_SECRET_FILE: '/dev/null' } }],
+  ['an option that names a descriptor', FILE, { execArgv: ['--env-file=/proc/self/fd/11'] }],
+  ['a configuration that names a descriptor, as this file does', import.meta.filename, {}],
   ['a configuration from a device', '/dev/null', {}],
 ])('leaves a process with %s alone', (_, file, fields) => {
   const self = fakeProcess(fields);
