@@ -301,7 +301,9 @@ export class CatchUp implements Lag, QueueConsumer {
   }
 
   sendQueueFirst(): Promise<void> | undefined {
-    if (!this.queueCursors().some(({ offset, offlineEnd }) => offset < offlineEnd)) return undefined;
+    const hasQueue = this.queueCursors().some(({ offset, offlineEnd }) => offset < offlineEnd);
+    // A resent message is also older than the retained message or last value of its topic.
+    if (!hasQueue && this.#state !== 'paused') return undefined;
     return new Promise((resolve) => {
       this.#onQueueSent = resolve;
       this.resume();
@@ -315,7 +317,7 @@ export class CatchUp implements Lag, QueueConsumer {
 
   resume(): void {
     if (!this.#reader?.hasWork) {
-      this.#yieldToRetained();
+      if (this.#state !== 'paused') this.#yieldToRetained();
       this.checkProgress();
       return;
     }
