@@ -14,7 +14,7 @@ export const EARLY_ACKNOWLEDGEMENT_MS = 3_600_000;
 
 /** A round's batch should reach its leader this long before its stamps are due. */
 export const ROUND_MARGIN_MS = 1;
-/** A link is measured anew if a round trip differs from the average by more, so that one stall does not slow many rounds. */
+/** A larger deviation from the average round trip resets the estimate, so that one stall does not slow many rounds. */
 export const LINK_CHANGE_MS = 250;
 /** The size of a round's range. Each write takes one stamp. */
 export const ROUND_STAMPS_MIN = 256;
