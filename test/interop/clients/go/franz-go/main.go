@@ -67,6 +67,8 @@ func (m *member) read() {
 			return
 		}
 		report.Check(fetches.Err(), "fetch")
+		// Commit first, because the member may leave as soon as the records are counted.
+		report.Check(m.client.CommitUncommittedOffsets(ctx), "commit")
 		m.lock.Lock()
 		for _, item := range fetches.Records() {
 			record := report.Record{Key: item.Key, Value: item.Value}
@@ -76,7 +78,6 @@ func (m *member) read() {
 			m.records = append(m.records, record)
 		}
 		m.lock.Unlock()
-		report.Check(m.client.CommitUncommittedOffsets(ctx), "commit")
 	}
 }
 
