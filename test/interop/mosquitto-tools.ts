@@ -35,7 +35,11 @@ export async function runMosquittoTools(
   };
 
   const atEachQos = await subscribed('qos/#', '-q', '2', '-C', '3', '-F', SHORT_FORMAT);
-  for (const qos of [0, 1, 2]) await publish(`qos/${qos}`, `at ${qos}`, '-q', `${qos}`);
+  for (const qos of [0, 1, 2]) {
+    await publish(`qos/${qos}`, `at ${qos}`, '-q', `${qos}`);
+    // Each publish has its own connection, and QoS 0 has no acknowledgement to order it before the next.
+    await atEachQos.waitFor(new RegExp(`^message ${qos} `, 'm'));
+  }
   deepEqual(
     await messagesOf(atEachQos, topic),
     [0, 1, 2].map((qos) => `${qos} 0 qos/${qos} at ${qos}`),
