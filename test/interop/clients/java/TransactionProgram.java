@@ -77,6 +77,8 @@ public final class TransactionProgram {
       producer.beginTransaction();
       producer.commitTransaction();
     }
+    // EndTxn responds before the markers advance the last stable offset, which the next step reads.
+    Report.waitFor("markers are written", () -> describe("plain").state() == TransactionState.COMPLETE_COMMIT);
     Report.reportStep("committed and aborted");
   }
 

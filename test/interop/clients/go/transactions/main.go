@@ -108,6 +108,14 @@ func main() {
 	report.Expect(len(described) == 2 && described[topic+"-1"].Err == nil, "two transactional ids")
 	report.Step("described transactions")
 
+	// EndTxn responds before the markers advance the last stable offset.
+	for id := range described {
+		report.WaitFor("the markers of "+id+" are written", func() bool {
+			current, err := admin.DescribeTransactions(ctx, id)
+			report.Check(err, "describe transactions")
+			return current[id].State != "PrepareCommit" && current[id].State != "PrepareAbort"
+		})
+	}
 	reader := client(kgo.SeedBrokers(address), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	ends, err := admin.ListCommittedOffsets(ctx, topic)
