@@ -79,6 +79,8 @@ export class CatchUp implements Lag, QueueConsumer {
   #retryTimer: Timer | undefined;
   /** Set while retained messages wait for the offline queue. */
   #onQueueSent: (() => void) | undefined;
+  /** Ends the wait of {@link awaitResends}. */
+  #onResent: (() => void) | undefined;
   /** Ends the latest wait of {@link awaitSent}. */
   #onSent: (() => void) | undefined;
 
@@ -290,6 +292,7 @@ export class CatchUp implements Lag, QueueConsumer {
   }
 
   start(held?: ReadonlySet<Partition>): void {
+    this.#onResent?.();
     if (this.#hasEnded()) return;
     if (this.#held !== undefined && this.#held.size !== held?.size) this.#reader?.retryUnreadable();
     this.#held = held;
@@ -298,6 +301,13 @@ export class CatchUp implements Lag, QueueConsumer {
     this.#reader?.seekAll();
     this.#goLiveIfDone();
     this.resume();
+  }
+
+  awaitResends(): Promise<void> | undefined {
+    if (this.#state !== 'paused') return undefined;
+    return new Promise((resolve) => {
+      this.#onResent = resolve;
+    });
   }
 
   sendQueueFirst(): Promise<void> | undefined {
@@ -334,6 +344,7 @@ export class CatchUp implements Lag, QueueConsumer {
     this.#yieldToRetained();
     this.#session.remainders = NO_REMAINDERS;
     this.#onSent?.();
+    this.#onResent?.();
     this.#retryTimer?.cancel();
     this.#closeReader();
   }

@@ -178,6 +178,8 @@ export class RetainedDelivery implements RetainedSender {
   }
 
   async #sendMatches(progress: RetainedFilterProgress): Promise<void> {
+    // The snapshot of an interrupted filter is newer than the resent messages, but older than the offline queue.
+    if (progress.cursor !== undefined) await this.#options.session.lag?.awaitResends();
     progress.unsent = progress.unsent.filter(({ topic, version }) => topic.version === version);
     const cursor = progress.cursor ?? (await this.#openCursor(progress));
     while ((progress.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(progress)) {

@@ -74,6 +74,8 @@ export interface Lag {
   moveCursor(source: LogSource, offset: number): void;
   /** Ends the pause. The messages of the `held` partitions stay in the log until a later call omits them. */
   start(held?: ReadonlySet<Partition>): void;
+  /** Resolves when paused delivery starts or closes. Returns undefined unless it is paused. Calls must not overlap. */
+  awaitResends(): Promise<void> | undefined;
   /**
    * Lets the messages queued while the client was offline precede retained messages, and resolves when they have been
    * sent. Returns undefined if there are none. Calls must not overlap.

@@ -12,6 +12,7 @@ import { TopicIndex } from '../../../../protocols/mqtt/retained/topic-index.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
+import { DeliveryFixture } from '../delivery/delivery-fixture.ts';
 
 const TOPICS = Array.from({ length: 100 }, (_, number) => `a/${number}`);
 const SOURCE = { topicId: 'id', partition: 0 };
@@ -156,4 +157,23 @@ it('skips messages replaced since the disconnect', async () => {
   delivery.resume(Promise.resolve(remaining));
   await untilTrue(() => sent.length === TOPICS.length - 11);
   expect(sent).not.toContain(TOPICS[50]);
+});
+
+it.each(['start', 'close'])('holds an interrupted filter behind the resends, until %s', async (end) => {
+  const { retained } = fakeRetained({ isCached: true });
+  const remaining = await interruptDelivery(retained);
+  const { delivery, sent, session } = deliveryTo(retained, { capacity: TOPICS.length });
+  const { lag } = new DeliveryFixture().client('pump').session;
+  Object.assign(session, { lag });
+  lag.pause();
+  delivery.resume(Promise.resolve(remaining));
+  // Another client's delivery takes as many turns as this one would need.
+  const other = deliveryTo(retained, { capacity: TOPICS.length }).delivery;
+  other.add([REQUEST]);
+  await other.remainingWork();
+  expect(sent).toEqual([]);
+  session.closed = end === 'close';
+  lag[end]();
+  await delivery.remainingWork();
+  expect(sent).toEqual(session.closed ? [] : TOPICS.slice(10));
 });
