@@ -156,18 +156,17 @@ export class RetainedDelivery implements RetainedSender {
   /** Sends the retained messages for each queued filter in turn. Never rejects. */
   async #sendQueuedFilters(): Promise<void> {
     const { session, log } = this.#options;
+    const onError = (error: unknown) =>
+      log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
     for (
       let progress = this.#filterQueue[0];
       progress !== undefined && !session.closed;
       progress = this.#filterQueue[0]
     ) {
-      try {
-        if (!progress.request.isLast) await this.#sendMatches(progress);
-        if (progress.last !== undefined) await progress.last.send(toDelivery(session, progress.request));
-      } catch (error) {
-        // The table is unreadable. Skip the rest of this filter and continue with the next.
-        log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
-      }
+      if (!progress.request.isLast) await this.#sendMatches(progress).catch(onError);
+      // Last values also follow a failure, because some older retained messages may have been sent.
+      if (progress.last !== undefined)
+        await progress.last.send(toDelivery(session, progress.request)).catch(onError);
       if (session.closed) return;
       this.#filterQueue.shift();
       this.#pendingFilters = undefined;

@@ -1,6 +1,6 @@
 // RetainedDelivery, and the work it hands over when a connection closes.
 
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import {
   RetainedDelivery,
   type RetainedDeliveryOptions,
@@ -85,7 +85,7 @@ function fakeRetained({ isCached }: { isCached: boolean }) {
 }
 
 /** Creates a delivery to a client that accepts `capacity` messages and disconnects if offered more. */
-function deliveryTo(retained: object, { capacity }: { capacity: number }) {
+function deliveryTo(retained: object, { capacity, log }: { capacity: number; log?: object }) {
   const sent: string[] = [];
   const session = {
     closed: false,
@@ -110,7 +110,7 @@ function deliveryTo(retained: object, { capacity }: { capacity: number }) {
     routes: {},
     topics: { getById: () => ({ name: 't' }) },
     clock: new TestClock(),
-    log: { error: (_event: string, fields: { error: unknown }) => expect.fail(String(fields.error)) },
+    log: log ?? { error: (_event: string, fields: { error: unknown }) => expect.fail(String(fields.error)) },
     counters: {},
     // Only the members that RetainedDelivery uses.
   } as unknown as RetainedDeliveryOptions);
@@ -176,4 +176,17 @@ it.each(['start', 'close'])('holds an interrupted filter behind the resends, unt
   lag[end]();
   await delivery.remainingWork();
   expect(sent).toEqual(session.closed ? [] : TOPICS.slice(10));
+});
+
+it("sends a bridge's last values although the retained table becomes unreadable", async () => {
+  const { retained } = fakeRetained({ isCached: true });
+  const [work] = await interruptDelivery(retained);
+  retained.read = () => Promise.reject(new Error('unreadable'));
+  const log = { error: vi.fn() };
+  const last = { reopen() {}, close() {}, send: vi.fn(async () => {}) };
+  const { delivery } = deliveryTo(retained, { capacity: TOPICS.length, log });
+  delivery.resume(Promise.resolve([{ ...work, last }]));
+  await untilTrue(() => !delivery.isSending);
+  expect(log.error).toHaveBeenCalledOnce();
+  expect(last.send).toHaveBeenCalledOnce();
 });
