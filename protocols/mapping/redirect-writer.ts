@@ -13,7 +13,7 @@ const RETRY_MS = 1000;
 const FILE_NAME = 'redirects';
 
 export interface LocalFiles {
-  read(name: string): Promise<Buffer | undefined>;
+  read(name: string, onDamaged?: () => void): Promise<Buffer | undefined>;
   write(name: string, pieces: readonly Buffer[], durability: 'durable'): Promise<void>;
 }
 
@@ -37,7 +37,8 @@ export class RedirectWriter {
   readonly #pending = new Map<string, Change>();
   readonly #saves = new CoalescedWork(() => this.#save());
   #files: LocalFiles | undefined;
-  #savedText = '';
+  /** Undefined while the file is damaged. */
+  #savedText: string | undefined = '';
   #retry: Timer | undefined;
   #isWriting = false;
   /** True from a failure or timeout until the next success. Producers wait only for the local file during that time. */
@@ -51,9 +52,20 @@ export class RedirectWriter {
 
   /** Returns the keys in the local file, and starts to store them. */
   async recover(files: LocalFiles): Promise<string[]> {
-    const bytes = await files.read(FILE_NAME).catch((error: unknown) => this.#onFileError(error));
+    let isDamaged = false;
+    const onDamaged = () => {
+      isDamaged = true;
+    };
+    const bytes = await files.read(FILE_NAME, onDamaged).catch((error: unknown) => this.#onFileError(error));
     // Set only now, so that no save replaces the file before it has been read.
     this.#files = files;
+    if (isDamaged) {
+      this.#host.log.warn('mapping-redirect-cache-damaged');
+      // Replace the file, or every start would report it again.
+      this.#savedText = undefined;
+      await this.#saves.run();
+      return [];
+    }
     this.#savedText = bytes?.toString() ?? '';
     const keys = this.#savedText.split('\n').filter((key) => key !== '');
     for (const key of keys) this.putInBackground(key, key.split('/').at(-2)!);

@@ -79,6 +79,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mapping-history-full': 'The hub forgot replaced mapping rules whose records are still stored.',
     'mapping-history-incomplete':
       'A partition was offline when its mapping rule was replaced, so its records follow only the new rules.',
+    'mapping-redirect-cache-damaged':
+      'redirects.cache failed its checksum and was discarded. Readers can miss records that were redirected while the metadata store was unavailable.',
     'mapping-redirect-not-stored':
       'The metadata store did not confirm that a topic holds redirected records. The node retries.',
     'mapping-redirects-not-indexed':

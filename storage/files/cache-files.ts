@@ -19,11 +19,13 @@ export class CacheFiles {
   }
 
   /** Undefined if the file is missing or damaged. */
-  async read(name: string): Promise<Buffer | undefined> {
+  async read(name: string, onDamaged?: () => void): Promise<Buffer | undefined> {
     const bytes = await readWholeFile(this.#fileSystem, this.#pathOf(name), FILE_BYTES_MAX);
-    if (bytes === undefined || bytes.length < CHECKSUM_BYTES) return undefined;
+    if (bytes === undefined) return undefined;
     const content = bytes.subarray(0, -CHECKSUM_BYTES);
-    return checksumOf([content]).equals(bytes.subarray(-CHECKSUM_BYTES)) ? content : undefined;
+    if (checksumOf([content]).equals(bytes.subarray(-CHECKSUM_BYTES))) return content;
+    onDamaged?.();
+    return undefined;
   }
 
   /** Replaces the file with the concatenated pieces, which must not change meanwhile. Writes run in call order. */
