@@ -55,6 +55,12 @@ export class LastDelivery {
     this.#giveUpAtMs = undefined;
   }
 
+  /** Makes the next {@link send} repeat the values that have been sent. */
+  rewind(): void {
+    this.#after = undefined;
+    this.#sent.clear();
+  }
+
   close(): void {
     this.#cut?.close();
     this.#cut = undefined;

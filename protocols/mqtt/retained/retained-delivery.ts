@@ -183,7 +183,10 @@ export class RetainedDelivery implements RetainedSender {
     const cursor = progress.cursor ?? (await this.#openCursor(progress));
     while ((progress.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(progress)) {
       const batch = await this.#readInSlice(cursor, progress);
-      if (batch.length > 0) await this.#send(progress, batch);
+      if (batch.length === 0) continue;
+      // After a failed read, the previous connection may have sent last values that are newer than these messages.
+      progress.last?.rewind();
+      await this.#send(progress, batch);
     }
   }
 

@@ -190,3 +190,25 @@ it("sends a bridge's last values although the retained table becomes unreadable"
   expect(log.error).toHaveBeenCalledOnce();
   expect(last.send).toHaveBeenCalledOnce();
 });
+
+it.each([true, false])(
+  "repeats a bridge's last values only if retained messages follow them (%s)",
+  async (hasFailed) => {
+    const { retained } = fakeRetained({ isCached: true });
+    const [work] = await interruptDelivery(retained);
+    const table = hasFailed ? { ...retained, read: () => Promise.reject(new Error('unreadable')) } : retained;
+    const first = deliveryTo(table, { capacity: TOPICS.length, log: { error() {} } });
+    const send = async () => {
+      first.session.closed = true;
+    };
+    const last = { reopen() {}, close() {}, rewind: vi.fn(), send };
+    first.delivery.resume(Promise.resolve([{ ...work, last }]));
+    await untilTrue(() => first.session.closed);
+    last.rewind.mockClear();
+    const second = deliveryTo(retained, { capacity: TOPICS.length });
+    second.delivery.resume(first.delivery.remainingWork());
+    await untilTrue(() => !second.delivery.isSending);
+    expect(second.sent).toEqual(hasFailed ? TOPICS.slice(10) : []);
+    expect(last.rewind.mock.calls.length > 0).toBe(hasFailed);
+  },
+);
