@@ -1,8 +1,9 @@
 // Twin test events that widen the devices' scopes, happen beside the devices, or make their commands expire.
-import { rmSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
+import { removeAtOnce } from '../helpers/remove-at-once.ts';
 import { until } from '../helpers/wait.ts';
 import { EXPIRY_SECONDS } from './senders.ts';
 import type { Event } from './twins.ts';
@@ -64,8 +65,8 @@ export const failedPartition: Event = async (twins) => {
   await site.createTopic('orders', 1, 1);
   await (await site.producer()).send({ topic: 'orders', messages: [{ value: 'order' }] });
   const producer = await site.producer({ retry: { retries: 0 } });
-  for (const directory of site.nodes.dataDirectories())
-    rmSync(join(directory, 'topics', 'orders', '0'), { recursive: true, force: true });
+  const paths = site.nodes.dataDirectories().map((directory) => join(directory, 'topics', 'orders', '0'));
+  for (const path of paths.filter(existsSync)) removeAtOnce(path);
   const isRefused = () =>
     producer.send({ topic: 'orders', messages: [{ value: 'order' }] }).then(
       () => false,

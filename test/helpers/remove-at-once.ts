@@ -1,0 +1,11 @@
+// Removes a directory under a running hub. Node 24's rmSync silently leaves it behind if the hub renames one of its files meanwhile.
+import { renameSync } from 'node:fs';
+import { join } from 'node:path';
+import { temporaryDirectory } from './hub-process.ts';
+
+/** @param path must be on the file system of the temporary directories */
+export function removeAtOnce(path: string): void {
+  const trash = temporaryDirectory();
+  renameSync(path, join(trash.path, 'removed'));
+  trash.remove();
+}
