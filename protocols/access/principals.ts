@@ -3,6 +3,8 @@ import type { Principal, UserAdmin } from '../port/index.ts';
 
 /** The user name of unauthenticated clients; `User:ANONYMOUS` in Kafka's notation. */
 export const ANONYMOUS = 'ANONYMOUS';
+/** In place of a user name, selects every user that was added as a device. */
+export const ALL_DEVICES = '@devices';
 
 export function anonymousPrincipal(listener: string, remoteAddress: string): Principal {
   return { name: ANONYMOUS, listener, remoteAddress };
