@@ -16,8 +16,9 @@ const ALGORITHMS = {
 };
 const DAY_MS = 86_400_000;
 const CA_VALIDITY_DAYS = 3650;
-/** Apple's platforms reject server certificates that are valid for more than 825 days. */
 const CERTIFICATE_VALIDITY_DAYS = 730;
+/** Apple's platforms reject server certificates that are valid for longer. */
+const APPLE_VALIDITY_DAYS_MAX = 825;
 
 /** A certificate and its private key, in PEM format. */
 export interface KeyPair {
@@ -127,9 +128,12 @@ async function sign(
   });
 }
 
-/** Backdated for clients whose clocks are behind. */
+/**
+ * Backdates a certificate for clients whose clocks are behind. Clients check the CA's dates too, so it starts as early.
+ * A validity period includes its last second (RFC 5280 §4.1.2.5), which counts as a further day.
+ */
 function validFrom(nowMs: number): Date {
-  return new Date(nowMs - DAY_MS);
+  return new Date(nowMs - (APPLE_VALIDITY_DAYS_MAX - CERTIFICATE_VALIDITY_DAYS - 1) * DAY_MS);
 }
 
 function toPem(certificate: x509.X509Certificate, { privateKey }: webcrypto.CryptoKeyPair): KeyPair {
