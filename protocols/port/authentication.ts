@@ -1,4 +1,5 @@
 // Authentication and user administration.
+import type { DeviceMarks } from './device-logins.ts';
 import type { Principal, Role, SecurityError } from './security.ts';
 
 export type ScramMechanism = 'scram-sha-256' | 'scram-sha-512';
@@ -49,8 +50,11 @@ export interface Authenticator {
   serviceFailure?(): string | undefined;
   /** Whether the last attempt to load the JWT keys failed. */
   hasJwksFailure?(): boolean;
-  /** Calls the listener when a login may have been revoked. Returns a function that unsubscribes. */
-  onRevocation(listener: () => void): () => void;
+  /**
+   * Calls the listener when a login of these users, or of any user if they are undefined, may have been revoked.
+   * Returns a function that unsubscribes.
+   */
+  onRevocation(listener: (users?: readonly string[]) => void): () => void;
 }
 
 export interface UserView {
@@ -76,6 +80,8 @@ export interface UserChange {
   /** An already hashed password, in Polylog's or Mosquitto's format. */
   readonly passwordHash?: string;
   readonly scram?: Partial<Record<ScramMechanism, SaltedPassword | null>>;
+  /** Marks the user as a device. @internal */
+  readonly isDevice?: true;
 }
 
 /** A credential as AlterUserScramCredentials sends it. */
@@ -92,6 +98,8 @@ export type UserDeletion = readonly [name: string, generation: number];
  * caller must check its permissions.
  */
 export interface UserAdmin {
+  /** @internal */
+  readonly devices: DeviceMarks;
   list(): readonly UserView[];
   get(name: string): UserView | undefined;
   /** Rises whenever a user of this name is deleted, from 0. Infinity while a deletion is being stored, and 0 once it is forgotten. */
@@ -102,7 +110,7 @@ export interface UserAdmin {
    */
   generationForNewState(name: string): number;
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
-  onDeletion(listener: () => void): () => void;
+  onDeletion(listener: (users: readonly string[]) => void): () => void;
   deletions(): UserDeletion[];
   /** Whether the deletion is its name's latest, no user has that name, and this node holds no login from before it. */
   isSettled(deletion: UserDeletion): boolean;

@@ -25,6 +25,7 @@ export type * from './cluster-operations.ts';
 export type * from './data-plane.ts';
 export type * from './decoding.ts';
 export type * from './delayed.ts';
+export type * from './device-logins.ts';
 export type * from './devices.ts';
 export type * from './front-end.ts';
 export type * from './hub.ts';

@@ -109,6 +109,16 @@ export const securitySchema = z
       description:
         'Longest delay after repeated wrong passwords for one user name from one address. "0s": failed logins are not slowed at all.',
     }),
+    mark_devices: z.boolean().prefault(false).meta({
+      restart: true,
+      description:
+        'Whether `polylog devices add` marks its users as devices. Rules and quotas can select the mark, and a marked device is listed before it connects.',
+    }),
+    device_password_hash: z.enum(['scram', 'sha-512']).prefault('scram').meta({
+      restart: true,
+      description:
+        'Hash for the passwords that `polylog devices` generates. "sha-512" makes their `plain` logins fast, but does not support SCRAM. Chosen passwords always get "scram".',
+    }),
     consumer_quota_scope: z.enum(['kafka', 'all']).prefault('kafka').meta({
       description:
         'The reads that `consumer_byte_rate` limits: Kafka fetches, or also MQTT deliveries and HTTP reads.',
@@ -191,6 +201,8 @@ export function resolveAuthentication(
     })),
     iterations: security.password_iterations,
     backoffMaxMs: security.login_backoff_max,
+    /** @internal */
+    devices: { isMarked: security.mark_devices, passwordHash: security.device_password_hash },
     http: http && resolveHttpLogins(http, workingDirectory),
     jwt: jwt && {
       issuer: jwt.issuer,

@@ -44,6 +44,7 @@ export const SECURITY_DISABLED: Security = {
     onRevocation: () => ignore,
   },
   users: {
+    devices: { added: new Map(), removed: new Map(), onChange: () => ignore },
     list: () => [],
     get: () => undefined,
     generationOf: () => 0,

@@ -1,7 +1,7 @@
 // The interface between security.ts and the services that it runs: users, rules and quotas.
 import type { Feature } from '../../protocols/cluster/feature-level.ts';
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
-import type { Clock, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
+import type { Clock, DeviceMarks, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
 import type { MetaStore } from '../../storage/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import type { Audit } from './audit.ts';
@@ -29,6 +29,7 @@ export interface SecurityService {
 }
 
 export interface Roles {
+  readonly devices: DeviceMarks;
   roleOf(user: string): Role | undefined;
   /** Calls the listener after a user's role has changed. */
   onRoleChange(listener: () => void): void;

@@ -2,6 +2,10 @@
 // Make any other new member private, or mark it `@internal`.
 export const ADDITIONS = {
   'package entries': [],
-  'declared types': ['polylog type PolylogConfig.mqtt.receipts_for'],
+  'declared types': [
+    'polylog type PolylogConfig.security.device_password_hash',
+    'polylog type PolylogConfig.security.mark_devices',
+    'polylog type PolylogConfig.mqtt.receipts_for',
+  ],
   'runtime members': [],
 };

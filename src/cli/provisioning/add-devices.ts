@@ -1,19 +1,16 @@
 // `polylog devices add`: creates a user for each device. It never changes an existing user.
 import { randomBytes } from 'node:crypto';
-import path from 'node:path';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
-import type { DecisionItem } from '../../admin/security/rules.ts';
 import type { UserItem } from '../../admin/security/users.ts';
-import { readImportFile } from '../admin/import-file.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
-import { deviceTopics } from '../init/fleet.ts';
-import { type CliIo, EXIT } from '../terminal/cli-io.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 import { table } from '../terminal/table.ts';
 import { DeviceFile, type DeviceRow } from './device-file.ts';
-import { deviceNameProblem, namesIn } from './device-names.ts';
-import { type Endpoint, findEndpoint } from './endpoint.ts';
+import { newRow, warnOfMissingRules } from './device-row.ts';
+import { findEndpoint } from './endpoint.ts';
+import { requestedNames, shortList } from './requested-names.ts';
 
 export interface AddOptions extends AdminOptions {
   readonly from?: string;
@@ -27,7 +24,6 @@ const USERS_PATH = '/api/v1/users';
 const PASSWORD_BYTES = 16;
 const CONCURRENCY = 4;
 const DEVICES_PER_PROGRESS_LINE = 1000;
-const NAMES_SHOWN_MAX = 5;
 
 export async function addDevices(
   admin: AdminClient,
@@ -51,7 +47,8 @@ export async function addDevices(
 
     const missing = [...names].filter((name) => !users.has(name));
     for (const name of missing)
-      if (!earlier.has(name) && !pending.has(name)) pending.set(name, newRow(name, endpoint, file.path));
+      if (!earlier.has(name) && !pending.has(name))
+        pending.set(name, newRow(name, randomBytes(PASSWORD_BYTES).toString('hex'), endpoint, file.path));
     // A user may have been deleted because its device was stolen.
     const deleted = missing.flatMap((name) => earlier.get(name) ?? []);
     // A device that an interrupted run did not reach is added only if it is named again. Its row stays pending, because
@@ -90,45 +87,8 @@ export async function addDevices(
   }
 }
 
-async function requestedNames(
-  operands: readonly string[],
-  { from, column }: AddOptions,
-  io: CliIo,
-): Promise<Set<string>> {
-  if (from === undefined && (operands.length === 0 || column !== undefined))
-    throw new CommandError('Name a device, or a file of them with --from.', EXIT.usage);
-  for (const name of operands) {
-    if (/\.(?:csv|tsv|txt)$/i.test(name))
-      throw new CommandError(`"${name}" looks like a file. To read it, use --from ${name}.`, EXIT.usage);
-    const problem = deviceNameProblem(name);
-    if (problem !== undefined) throw new CommandError(`The ${problem}.`, EXIT.usage);
-  }
-  const listed = from === undefined ? [] : namesIn(from, await readImportFile(from, io), column);
-  const names = new Set<string>();
-  const repeated = new Set<string>();
-  for (const name of [...operands, ...listed]) (names.has(name) ? repeated : names).add(name);
-  if (repeated.size > 0)
-    io.err(`warning: named more than once: ${shortList([...repeated])}. Two devices cannot share a name.\n`);
-  return names;
-}
-
 function byName(rows: readonly DeviceRow[]): Map<string, DeviceRow> {
   return new Map(rows.map((row) => [row.username, row]));
-}
-
-function newRow(name: string, { host, port, caFile }: Endpoint, outputFile: string): DeviceRow {
-  const { readings, status, commands } = deviceTopics(name);
-  return {
-    client_id: name,
-    username: name,
-    password: randomBytes(PASSWORD_BYTES).toString('hex'),
-    host,
-    port,
-    ca_file: caFile === undefined ? '' : path.relative(path.dirname(outputFile), caFile),
-    readings_topic: readings,
-    status_topic: status,
-    commands_topic: commands,
-  };
 }
 
 /**
@@ -194,21 +154,4 @@ async function printResult(
 
 function warnOfSkipped(io: CliIo, names: readonly string[], reason: string): void {
   if (names.length > 0) io.err(`warning: skipped ${shortList(names)}. ${reason}.\n`);
-}
-
-function shortList(names: readonly string[]): string {
-  const rest = names.length - NAMES_SHOWN_MAX;
-  return names.slice(0, NAMES_SHOWN_MAX).join(', ') + (rest > 0 ? ` and ${rest} more` : '');
-}
-
-/** The hub may have other rules than those of `init --fleet`. */
-async function warnOfMissingRules(admin: AdminClient, user: string, io: CliIo): Promise<void> {
-  for (const [purpose, name] of Object.entries(deviceTopics(user))) {
-    const operation = purpose === 'commands' ? 'read' : 'write';
-    const body = { user, clientId: user, operation, kind: 'mqtt', name };
-    if ((await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body })).allowed) continue;
-    io.err(
-      `warning: ${user} may not ${operation} ${name}. To allow it: polylog access allow '*' ${operation} --mqtt '${purpose}/{user}/#'\n`,
-    );
-  }
 }

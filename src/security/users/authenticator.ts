@@ -42,7 +42,7 @@ interface AuthenticatorParts extends SecurityContext {
   readonly jwtKeys: JwtKeys;
   /** Undefined without `[security.http]`. */
   loginService(): LoginService | undefined;
-  readonly revocationListeners: Set<() => void>;
+  readonly revocationListeners: Set<(users?: readonly string[]) => void>;
 }
 
 interface ScramState {
@@ -187,7 +187,7 @@ export class HubAuthenticator implements Authenticator {
     return this.#parts.jwtKeys.isFailing;
   }
 
-  onRevocation(listener: () => void): () => void {
+  onRevocation(listener: (users?: readonly string[]) => void): () => void {
     this.#parts.revocationListeners.add(listener);
     return () => void this.#parts.revocationListeners.delete(listener);
   }
@@ -295,6 +295,8 @@ export class HubAuthenticator implements Authenticator {
     const isNameless = mechanism === 'http' && name === ANONYMOUS;
     if (!isNameless && userNameProblem(name) !== undefined)
       return this.#reject(origin, mechanism, 'invalid-name');
+    if (this.#parts.directory.devices.removed.has(name))
+      return this.#reject(origin, mechanism, 'removed', name);
     if (isExpired()) return this.#reject(origin, mechanism, 'expired', name);
     // The credential may have changed during the verification.
     if (!isCurrent()) return this.#reject(origin, mechanism, 'revoked', name);

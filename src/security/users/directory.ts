@@ -5,6 +5,7 @@ import type { DeclaredUser } from '../../config/users.ts';
 import type { Roles } from '../service.ts';
 import type { StoredMap } from '../stored-map.ts';
 import type { Credential, CredentialFactory } from './credentials.ts';
+import { DeviceMarkIndex } from './device-marks.ts';
 import type { StoredToken, StoredUser } from './stored-user.ts';
 
 export interface User {
@@ -21,15 +22,20 @@ export interface User {
 export class UserDirectory implements Roles {
   /** Set while a login service is configured, because a new local user ends the service's logins of that name. */
   revokesOnCreation = false;
+  readonly devices = new DeviceMarkIndex();
   readonly #stored: StoredMap<StoredUser>;
   readonly #factory: CredentialFactory;
-  readonly #onRevocation: () => void;
+  readonly #onRevocation: (names: readonly string[]) => void;
   readonly #users = new Map<string, User>();
   readonly #tokensByHash = new Map<string, StoredToken & { readonly user: string }>();
   readonly #roleListeners: (() => void)[] = [];
   #declared: ReadonlyMap<string, DeclaredUser> = new Map();
 
-  constructor(stored: StoredMap<StoredUser>, factory: CredentialFactory, onRevocation: () => void) {
+  constructor(
+    stored: StoredMap<StoredUser>,
+    factory: CredentialFactory,
+    onRevocation: (names: readonly string[]) => void,
+  ) {
     this.#stored = stored;
     this.#factory = factory;
     this.#onRevocation = onRevocation;
@@ -64,7 +70,8 @@ export class UserDirectory implements Roles {
 
   #refresh(names: Iterable<string>): void {
     let hasRoleChanged = false;
-    let mayRevoke = false;
+    const revoked: string[] = [];
+    const changedDevices: string[] = [];
     for (const name of names) {
       const before = this.#users.get(name);
       const after = this.#build(name, before);
@@ -73,9 +80,11 @@ export class UserDirectory implements Roles {
       if (after === undefined) this.#users.delete(name);
       else this.#users.set(name, after);
       hasRoleChanged ||= before?.role !== after?.role;
-      mayRevoke ||= before !== undefined || this.revokesOnCreation;
+      if (before !== undefined || this.revokesOnCreation) revoked.push(name);
+      if (this.devices.update(name, this.#stored.entries.get(name))) changedDevices.push(name);
     }
-    if (mayRevoke) this.#onRevocation();
+    if (revoked.length > 0) this.#onRevocation(revoked);
+    if (changedDevices.length > 0) this.devices.notify(changedDevices);
     if (hasRoleChanged) for (const listener of this.#roleListeners) listener();
   }
 
@@ -85,7 +94,7 @@ export class UserDirectory implements Roles {
     const entry = this.#stored.entries.get(name);
     const stored = entry?.source === source ? entry : undefined;
     const definition = declared ?? stored;
-    if (definition === undefined) return undefined;
+    if (definition === undefined || stored?.removedAtMs !== undefined) return undefined;
     const current =
       declared?.password === undefined
         ? this.#factory.fromHashes(definition.passwordHash ?? '')

@@ -40,7 +40,7 @@ export class UserGenerations {
   /** The monotonic times of the deletions since then. */
   readonly #seenAtMs = new Map<string, number>();
   #isUser: (name: string) => boolean = () => true;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Set<(names: readonly string[]) => void>();
   #storing = Promise.resolve();
   #retry: Timer | undefined;
   #isClosed = false;
@@ -63,7 +63,7 @@ export class UserGenerations {
       for (const name of names) this.#seenAtMs.delete(name);
       const risen = names.filter((name) => name !== FORGOTTEN && generations.entries.has(name));
       for (const name of risen) this.#seenAtMs.set(name, context.clock.monotonic());
-      if (risen.length > 0) this.#notify();
+      if (risen.length > 0) this.#notify(risen);
       if (this.#hasExcess) this.#store();
     });
   }
@@ -100,7 +100,7 @@ export class UserGenerations {
   }
 
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
-  onChange(listener: () => void): () => void {
+  onChange(listener: (names: readonly string[]) => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
@@ -211,7 +211,7 @@ export class UserGenerations {
         this.#pending.add(name);
         auditChange(log, undefined, 'user-removed', { name });
       }
-      this.#notify();
+      this.#notify(deleted);
     }
     return removed.filter((name) => elsewhere.has(name));
   }
@@ -229,8 +229,8 @@ export class UserGenerations {
     return Math.max(Math.floor(this.#context.clock.now()), previous + 1);
   }
 
-  #notify(): void {
-    for (const listener of [...this.#listeners]) listener();
+  #notify(names: readonly string[]): void {
+    for (const listener of [...this.#listeners]) listener(names);
   }
 
   #store(): void {

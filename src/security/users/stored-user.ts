@@ -20,6 +20,10 @@ export const storedUserSchema = z.object({
     .refine((text) => parseHashes(text) !== undefined)
     .optional(),
   tokens: z.array(storedTokenSchema),
+  /** Marks the user as a device. */
+  addedAtMs: z.number().optional(),
+  /** Makes the entry the tombstone of a removed device. Releases before 0.8.0 read it as a user without a password. */
+  removedAtMs: z.number().optional(),
 });
 
 export type StoredToken = z.output<typeof storedTokenSchema>;

@@ -1,6 +1,7 @@
 // Creates, changes and deletes users and API tokens at run time.
 import { randomBytes } from 'node:crypto';
 import type {
+  DeviceMarks,
   Principal,
   SecurityError,
   TokenView,
@@ -42,6 +43,11 @@ export class HubUserAdmin implements UserAdmin {
     this.#parts = parts;
   }
 
+  /** @internal */
+  get devices(): DeviceMarks {
+    return this.#parts.directory.devices;
+  }
+
   list(): readonly UserView[] {
     return [...this.#parts.directory.users.values()]
       .map(userView)
@@ -61,7 +67,7 @@ export class HubUserAdmin implements UserAdmin {
     return this.#parts.generations.forNewState(name);
   }
 
-  onDeletion(listener: () => void): () => void {
+  onDeletion(listener: (users: readonly string[]) => void): () => void {
     return this.#parts.generations.onChange(listener);
   }
 
@@ -99,7 +105,8 @@ export class HubUserAdmin implements UserAdmin {
       if (before !== undefined && mode === 'create')
         return { error: 'exists', message: `User "${name}" already exists.` };
       if (before !== undefined) action = 'user-changed';
-      return withChange(before, change, newHash);
+      const addedAtMs = before?.addedAtMs ?? (change.isDevice && Math.floor(this.#parts.clock.now()));
+      return { ...withChange(before, change, newHash), addedAtMs };
     });
     if (error !== undefined) return error;
     audit.changed(actor, action, {
@@ -122,6 +129,8 @@ export class HubUserAdmin implements UserAdmin {
   async remove(actor: Principal, name: string): Promise<SecurityError | undefined> {
     const error = await this.#update(name, (before) => {
       if (before === undefined) return notFound(name, this.#parts.hasLoginService() ? EXTERNAL_HINT : '');
+      if (before.addedAtMs !== undefined)
+        return { source: 'runtime', tokens: [], removedAtMs: Math.floor(this.#parts.clock.now()) };
       return before.source === 'file' ? declared(name) : undefined;
     });
     if (error === undefined) this.#parts.audit.changed(actor, 'user-removed', { name });
@@ -198,7 +207,8 @@ export class HubUserAdmin implements UserAdmin {
           : user && stored.entries.get(name),
       );
       // A new user must not inherit the sessions of a `[[user]]` whose deletion waits for another node.
-      isDeletion = after === undefined || (user === undefined && generations.isDeclared(name));
+      isDeletion =
+        after === undefined || 'removedAtMs' in after || (user === undefined && generations.isDeclared(name));
       return after !== undefined && 'error' in after ? after : new Map([[name, after]]);
     };
     return stored.update(plan, () => (isDeletion ? generations.deletion(name) : []));

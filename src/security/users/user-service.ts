@@ -38,9 +38,9 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     stored.close();
     throw error;
   });
-  const revocationListeners = new Set<() => void>();
-  const revoke = (): void => {
-    for (const listener of revocationListeners) listener();
+  const revocationListeners = new Set<(users?: readonly string[]) => void>();
+  const revoke = (users?: readonly string[]): void => {
+    for (const listener of revocationListeners) listener(users);
   };
   generations.onChange(revoke);
   const directory = new UserDirectory(stored, factory, revoke);

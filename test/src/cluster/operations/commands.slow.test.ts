@@ -250,9 +250,9 @@ describe('a replicated cluster', () => {
     };
     lowerLevel('cluster', 'cluster');
     lowerLevel('node/3', 'node/7');
-    await expectRefusal('cluster upgrade', 'do not support feature level 7: 7');
+    await expectRefusal('cluster upgrade', 'do not support feature level 8: 7');
     await succeed('nodes remove 7');
-    expect(await succeed('cluster upgrade')).toContain('from 0 to 7');
+    expect(await succeed('cluster upgrade')).toContain('from 0 to 8');
     expect(await succeed('cluster upgrade')).toContain('already');
   });
 });

@@ -60,6 +60,7 @@ describe('run-time rules', () => {
       { mappings, metaStore, log, clock: SYSTEM_CLOCK, audit: new Audit(log) },
       read(READ_ALL).config!.broker,
       {
+        devices: { added: new Map(), removed: new Map(), onChange: () => () => {} },
         roleOf: () => undefined,
         onRoleChange: () => {},
       },

@@ -1,0 +1,40 @@
+// The settings of a new device, and a check that the rules allow their topics.
+import path from 'node:path';
+import type { DecisionItem } from '../../admin/security/rules.ts';
+import type { AdminClient } from '../admin-client.ts';
+import { deviceTopics } from '../init/fleet.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
+import type { DeviceRow } from './device-file.ts';
+import type { Endpoint } from './endpoint.ts';
+
+export function newRow(
+  name: string,
+  password: string,
+  { host, port, caFile }: Endpoint,
+  outputFile: string,
+): DeviceRow {
+  const { readings, status, commands } = deviceTopics(name);
+  return {
+    client_id: name,
+    username: name,
+    password,
+    host,
+    port,
+    ca_file: caFile === undefined ? '' : path.relative(path.dirname(outputFile), caFile),
+    readings_topic: readings,
+    status_topic: status,
+    commands_topic: commands,
+  };
+}
+
+/** The hub may have other rules than those of `init --fleet`. */
+export async function warnOfMissingRules(admin: AdminClient, user: string, io: CliIo): Promise<void> {
+  for (const [purpose, name] of Object.entries(deviceTopics(user))) {
+    const operation = purpose === 'commands' ? 'read' : 'write';
+    const body = { user, clientId: user, operation, kind: 'mqtt', name };
+    if ((await admin.request<DecisionItem>('POST', '/api/v1/access/test', { body })).allowed) continue;
+    io.err(
+      `warning: ${user} may not ${operation} ${name}. To allow it: polylog access allow '*' ${operation} --mqtt '${purpose}/{user}/#'\n`,
+    );
+  }
+}
