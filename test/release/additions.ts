@@ -3,6 +3,8 @@
 export const ADDITIONS = {
   'package entries': [],
   'declared types': [
+    'polylog type Hub.authenticator.onRevocation(0)(0)',
+    'polylog type Hub.users.onDeletion(0)(0)',
     'polylog type PolylogConfig.security.device_password_hash',
     'polylog type PolylogConfig.security.mark_devices',
     'polylog type PolylogConfig.mqtt.receipts_for',
