@@ -139,7 +139,7 @@ export class Listener {
       connections: this.#sockets.size,
       ...(clock.monotonic() - this.#refusedAtMs < RECENT_REFUSAL_MS && { refusals: this.#refusals }),
       ...(this.#tls.error && { certificateError: this.#tls.error.message }),
-      ...(files && { certificateExpiresAtMs: files.expiresAtMs }),
+      ...(files && { certificateExpiresAtMs: files.expiresAtMs, certificateChain: files.pem.cert }),
       ...(files && Number.isFinite(files.crlExpiresAtMs) && { crlExpiresAtMs: files.crlExpiresAtMs }),
     };
   }

@@ -104,7 +104,7 @@ function readPemFile<T>(setting: Setting, file: string, parse: (text: string, by
   }
 }
 
-function parseCertificates(text: string): X509Certificate[] {
+export function parseCertificates(text: string): X509Certificate[] {
   const blocks = pemBlocks(text, 'CERTIFICATE');
   if (blocks.length === 0)
     throw new Error('contains no PEM certificate; convert DER or PKCS #12 files with openssl');

@@ -54,6 +54,8 @@ export interface ListenerView {
   readonly refusals?: { readonly count: number; readonly lastReason: string };
   /** Set on TLS listeners. */
   readonly certificateExpiresAtMs?: number;
+  /** The certificates that a TLS listener presents, in PEM format. @internal */
+  readonly certificateChain?: string;
   /** Set while the TLS files cannot be loaded. Any previous certificate stays in use. */
   readonly certificateError?: string;
   /** The earliest next update of the listener's revocation lists. */

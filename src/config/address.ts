@@ -35,6 +35,11 @@ export function isWildcard(host: string): boolean {
   return host === '*' || /^0+(?:\.0+){0,3}$/.test(host) || /^[0:]+$/.test(host) || host === '::ffff:0.0.0.0';
 }
 
+/** Matches a host name or an IP address that a client can connect to. */
+export function isHost(text: string): boolean {
+  return !isWildcard(text) && (isIP(text) !== 0 || /^\w[\w.-]{0,252}$/.test(text));
+}
+
 /** Matches an IP address or a CIDR range such as `10.0.0.0/8`. */
 export function isNetwork(text: string): boolean {
   const [address = '', prefix, ...extra] = text.split('/');

@@ -5,12 +5,22 @@ import { type ConfigIssue, dottedKey, isTable, type RawConfig, type RawTable, so
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
+/** The directory of the configuration file, unless the environment or the reference's default gives another value. */
+export const CONFIG_DIR_VARIABLE = 'POLYLOG_CONFIG_DIR';
+
+interface SubstituteOptions {
+  readonly keepDash: boolean;
+  readonly holdsSecret?: boolean;
+  readonly configDirectory?: string | undefined;
+}
+
 /** Substitutes in place and converts each changed value to the type of its key. */
 export function interpolate(
   tree: RawConfig,
   schema: SchemaNode,
   environment: Environment,
   publicEnvironment = environment,
+  configDirectory?: string,
 ): ConfigIssue[] {
   const issues: ConfigIssue[] = [];
   const visit = (value: unknown, path: Path): unknown => {
@@ -24,8 +34,8 @@ export function interpolate(
     // would delete the data.
     const keepDash = /retention\.(?:ms|bytes)$/.test(String(path.at(-1))) && /^\$\{\w+:-[12]\}$/.test(text);
     const result = isSecret(nodeAt(schema, path))
-      ? substitute(text, environment, tree.secretVariables, { keepDash, holdsSecret: true })
-      : substitute(text, publicEnvironment, tree.variables, { keepDash });
+      ? substitute(text, environment, tree.secretVariables, { keepDash, configDirectory, holdsSecret: true })
+      : substitute(text, publicEnvironment, tree.variables, { keepDash, configDirectory });
     for (const problem of result.problems) {
       issues.push({ source: sourceOf(tree, path), key: dottedKey(tree.values, path), ...problem });
     }
@@ -43,7 +53,7 @@ export function substitute(
   text: string,
   environment: Environment,
   referencedNames: Set<string>,
-  { keepDash, holdsSecret = false }: { readonly keepDash: boolean; readonly holdsSecret?: boolean },
+  { keepDash, holdsSecret = false, configDirectory }: SubstituteOptions,
 ) {
   const problems: { message: string; hint: string }[] = [];
   const replaced = text.replace(
@@ -60,7 +70,8 @@ export function substitute(
       }
       referencedNames.add(name);
       if (!keepDash && fallback?.startsWith(':-')) return environment[name] || fallback.slice(2);
-      const value = environment[name] ?? fallback?.slice(1);
+      const builtIn = name === CONFIG_DIR_VARIABLE ? configDirectory : undefined;
+      const value = environment[name] ?? fallback?.slice(1) ?? builtIn;
       if (value === undefined) {
         problems.push({
           message: `environment variable ${name} is not set`,

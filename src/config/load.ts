@@ -33,6 +33,8 @@ import { overlappingVolumes } from './volumes.ts';
 
 export interface LoadedConfig {
   readonly file: string;
+  /** The absolute path of the file's directory. Undefined for an embedded hub. @internal */
+  readonly directory: string | undefined;
   readonly broker: BrokerConfig;
   readonly log: LogConfig;
   /** The validated values from which `broker` and `log` were resolved. */
@@ -88,7 +90,9 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   const { tree, issues } = normalizeKeys(document, schema);
   if (options.isEmbedded !== true && options.requiresListener !== true) addDefaultListeners(tree);
   const dataDirTemplate = valueAt(tree.values, DATA_DIR_PATH);
-  issues.push(...interpolate(tree, schema, options.environment, options.publicEnvironment));
+  issues.push(
+    ...interpolate(tree, schema, options.environment, options.publicEnvironment, directoryOf(options)),
+  );
   const fromEnvironment = overrideFromEnvironment(tree, schema, options.environment);
   issues.push(...fromEnvironment.issues);
   issues.push(...overrideFromFlags(tree, schema, options.settings));
@@ -118,6 +122,11 @@ export function readConfig(text: string, options: LoadOptions): ConfigResult {
   return issues.length > 0 ? { issues } : { config };
 }
 
+/** Symbolic links are not resolved, because Kubernetes deletes their targets whenever it updates a mounted Secret. */
+function directoryOf({ file, workingDirectory, isEmbedded }: LoadOptions): string | undefined {
+  return isEmbedded === true ? undefined : path.dirname(path.resolve(workingDirectory, expandHome(file)));
+}
+
 /** A quoted value that contains a no-break space looks valid in the message. */
 function hintAtNoBreakSpace(issue: ConfigIssue): ConfigIssue {
   if (!NO_BREAK_SPACE.test(issue.key + issue.message)) return issue;
@@ -140,6 +149,7 @@ function resolve(
   const broker = resolveBroker(validated, options.workingDirectory, locate);
   return {
     file: options.file,
+    directory: directoryOf(options),
     broker,
     log: validated.log,
     validated,

@@ -1,7 +1,9 @@
 // Checks that the directories and the certificates are usable before startup, so that errors can cite their lines.
-import { access, constants, readFile, realpath, stat } from 'node:fs/promises';
+import { access, constants, readdir, readFile, realpath, stat } from 'node:fs/promises';
 import path from 'node:path';
 import { certificateErrors } from './certificate-checks.ts';
+import { DATA_DIR_PATH } from './data-directory.ts';
+import { CONFIG_DIR_VARIABLE } from './interpolation.ts';
 import type { LoadedConfig } from './load.ts';
 import { mountProblems } from './mounts.ts';
 import { type ConfigIssue, type Source, sourceOf } from './sources.ts';
@@ -74,12 +76,31 @@ async function unsafeMountOptions(directory: string, responds: boolean): Promise
 
 async function checkDataDirectory(config: LoadedConfig): Promise<ConfigIssue[]> {
   const directory = config.broker.dataDirectory;
-  const problem = await directoryProblem(directory);
+  const problem = (await abandonedDataProblem(config)) ?? (await directoryProblem(directory));
   if (problem === undefined) return [];
-  const key = ['server', 'data_dir'];
+  const key = DATA_DIR_PATH;
   const isSet = config.raw.values['server'] !== undefined;
   const source: Source = isSet ? sourceOf(config.raw, key) : { kind: 'default' };
   return [{ source, key: key.join('.'), message: `${directory} ${problem}` }];
+}
+
+/**
+ * The directory of `polylog init` holds its data, until a service or a container runs it from another working directory.
+ * A new hub there would know none of the devices. Files without the variable are not meant to move with their data.
+ */
+async function abandonedDataProblem({ directory, raw, broker }: LoadedConfig): Promise<string | undefined> {
+  if (directory === undefined || !raw.variables.has(CONFIG_DIR_VARIABLE)) return undefined;
+  if (sourceOf(raw, DATA_DIR_PATH).kind !== 'file') return undefined;
+  const beside = path.join(directory, 'data');
+  if ((await mayHoldData(broker.dataDirectory)) || !(await mayHoldData(beside))) return undefined;
+  return `would start a new, empty hub, but ${beside} has data; move that directory there, or start the hub in ${directory}`;
+}
+
+function mayHoldData(directory: string): Promise<boolean> {
+  return readdir(directory).then(
+    (names) => names.includes('node.json'),
+    (error: NodeJS.ErrnoException) => error.code === 'EACCES',
+  );
 }
 
 /** Returns undefined if the directory is writable or can be created. */

@@ -3,6 +3,7 @@
 
 import * as z from 'zod';
 import { accessListSchema } from './access.ts';
+import { isHost } from './address.ts';
 import { backupSchema } from './backup.ts';
 import { bridgeSchema } from './bridges.ts';
 import { clusterSchema } from './cluster.ts';
@@ -119,6 +120,17 @@ export const configSchema = z.strictObject({
         restart: true,
         description: 'Rack or zone reported to Kafka clients.',
       }),
+      public_host: z
+        .string()
+        .refine(
+          isHost,
+          'must be a host name or an IP address that devices connect to, without a scheme or port',
+        )
+        .optional()
+        .meta({
+          description:
+            'Name or IP address under which devices reach the hub or the whole cluster. `polylog devices add` writes it into new rows. Unset: taken from the advertised Kafka address or the certificate.',
+        }),
       memory_limit: size(128 * MIB, 64 * 1024 * GIB)
         .optional()
         .meta({

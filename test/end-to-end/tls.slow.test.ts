@@ -32,7 +32,7 @@ const directory = temporaryDirectory();
 const pathOf = (name: string) => join(directory.path, name);
 const read = (name: string) => readFileSync(pathOf(name), 'utf8');
 const place = { environment: {}, workingDirectory: directory.path };
-const parse = (toml: string) => readConfig(toml, { ...place, file: 'polylog.toml', settings: [] });
+const parse = (toml: string, file = 'polylog.toml') => readConfig(toml, { ...place, file, settings: [] });
 
 async function polylog(...argv: string[]) {
   const output: string[] = [];
@@ -150,10 +150,12 @@ describe('polylog init', () => {
     expect(profile.storage).toMatchObject({ flush_interval: '10s', retention_size: '2GiB' });
     for (const flags of [[], ['--secure']]) {
       const name = `edge${flags.length}`;
-      expect((await polylog('init', '--edge', ...flags, name)).output).toContain('a power loss can lose');
+      expect((await polylog('init', '--edge', ...flags, name)).output).toContain(
+        'a power loss or a failed flush can lose',
+      );
       const toml = read(`${name}/polylog.toml`);
       expect(storageOf(toml)).toEqual(profile);
-      expect(toml).toContain('# - A power loss can lose');
+      expect(toml).toContain('# - A power loss or a failed flush can lose');
       expect(parse(toml).config?.broker.listeners.some(({ tls }) => tls !== undefined)).toBe(
         flags.length > 0,
       );
@@ -257,7 +259,9 @@ describe('polylog init', () => {
   test('--host opens the listeners and names the certificate', async () => {
     const target = `a "b" \${c}`;
     await polylog('init', '--secure', '--host', 'Hub.Example, 192.0.2.7', target);
-    expect(parse(read(`${target}/polylog.toml`)).config?.broker.listeners[0]).toMatchObject({
+    expect(
+      parse(read(`${target}/polylog.toml`), `${target}/polylog.toml`).config?.broker.listeners[0],
+    ).toMatchObject({
       host: '0.0.0.0',
       advertised: { host: 'hub.example' },
       tls: { cert: pathOf(`${target}/hub.pem`) },

@@ -38,6 +38,9 @@ const listenerSchema = z
     port: z.int().min(0).max(65_535).meta({ description: 'The bound port.' }),
     connections: count,
     tls: z.boolean(),
+    certificateChain: z.string().optional().meta({
+      description: 'The certificates that a TLS listener presents, in PEM format, starting with its own.',
+    }),
   })
   .meta({
     id: 'Listener',
@@ -80,8 +83,16 @@ export function infoRoutes(server: HttpServer, target: AdminTarget, version: str
       response: { 200: listenerPage, ...errorResponses },
     },
     handler: () => ({
-      items: target.listeners().map(({ name, protocol, host, port, connections, certificateExpiresAtMs }) => {
-        return { name, protocol, host, port, connections, tls: certificateExpiresAtMs !== undefined };
+      items: target.listeners().map(({ name, protocol, host, port, connections, certificateChain }) => {
+        return {
+          name,
+          protocol,
+          host,
+          port,
+          connections,
+          tls: certificateChain !== undefined,
+          certificateChain,
+        };
       }),
       next: null,
     }),

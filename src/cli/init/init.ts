@@ -27,7 +27,6 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
     : undefined;
   const { files, instructions } = options.secure
     ? await secureSetup(
-        directory,
         options.host ?? [],
         options.rsa ? 'rsa' : 'ecdsa',
         resize ? resize(await edgeSections()) : '',
@@ -60,7 +59,7 @@ function localSetup(content: string): Setup {
   };
 }
 
-async function writeAll(directory: string, files: readonly NewFile[]): Promise<void> {
+export async function writeAll(directory: string, files: readonly NewFile[]): Promise<void> {
   await mkdir(directory, { recursive: true });
   const createdFiles: string[] = [];
   try {

@@ -10,7 +10,7 @@ export const EDGE_OFFER = `The hub flushes before every acknowledgement, which w
 For an SD card or eMMC, raise storage.flush_linger, or consider polylog init --edge.
 `;
 
-export const EDGE_NOTICE = `To reduce flash wear, the hub flushes every 10 seconds: a power loss can lose the messages acknowledged since then.
+export const EDGE_NOTICE = `To reduce flash wear, the hub flushes every 10 seconds: a power loss or a failed flush can lose the messages acknowledged since then.
 Above 2 GiB, it deletes the oldest records, even unread ones. Both settings are under [storage].
 `;
 

@@ -1,7 +1,7 @@
 // Generates the files and client commands of `polylog init --secure`.
 import { randomBytes } from 'node:crypto';
-import path from 'node:path';
 import { formatAddress, isLoopback } from '../../config/address.ts';
+import { CONFIG_DIR_VARIABLE } from '../../config/interpolation.ts';
 import { hashPassword } from '../../security/users/hashing.ts';
 import { FLEET_INSTRUCTIONS, FLEET_RECEIPTS_SETTING, fleetTables } from './fleet.ts';
 import { createLocalCa, type KeyType, serverRequest } from './local-ca.ts';
@@ -19,8 +19,8 @@ export interface Setup {
   readonly instructions: string;
 }
 
-const PORTS = { kafka: 9093, mqtt: 8883, 'mqtt-ws': 8084, http: 9643 } as const;
-const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
+export const PORTS = { kafka: 9093, mqtt: 8883, 'mqtt-ws': 8084, http: 9643 } as const;
+export const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
 const PASSWORD_BYTES = 16;
 const EXAMPLE_RULE = `# Users without a role can do nothing until a rule allows it:
 # [[access]]
@@ -34,7 +34,6 @@ const EXAMPLE_RULE = `# Users without a role can do nothing until a rule allows 
  * @param storageSections TOML tables to include, each followed by an empty line
  */
 export async function secureSetup(
-  directory: string,
   hosts: readonly string[],
   keyType: KeyType,
   storageSections: string,
@@ -47,7 +46,9 @@ export async function secureSetup(
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
   const backendPassword = randomBytes(PASSWORD_BYTES).toString('hex');
   const fleet = isFleet ? fleetTables(await hashPassword(backendPassword)) : undefined;
-  const config = configText(directory, remoteHosts, await hashPassword(password), storageSections, fleet);
+  const publicHost = remoteHosts[0] ?? hosts[0];
+  const config = configText(publicHost, remoteHosts, await hashPassword(password), storageSections, fleet);
+  const host = remoteHosts[0] ?? '127.0.0.1';
   return {
     files: [
       { name: 'polylog.toml', content: config, purpose: 'configuration', isSecret: true },
@@ -63,7 +64,10 @@ export async function secureSetup(
       passwordFile('admin', password),
       ...(isFleet ? [passwordFile('backend', backendPassword)] : []),
     ],
-    instructions: isFleet ? FLEET_INSTRUCTIONS : clientCommands(remoteHosts[0] ?? '127.0.0.1'),
+    instructions: `${isFleet ? FLEET_INSTRUCTIONS : clientCommands(host)}
+The dashboard is at https://${formatAddress({ host, port: PORTS.http })}/. A browser warns about its certificate until it trusts ca.pem.
+To run this directory as a service or in a container, see docs/operations/deployment.md.
+`,
   };
 }
 
@@ -76,8 +80,13 @@ function passwordFile(user: string, password: string): NewFile {
   };
 }
 
+/** A TOML string that names a file in the configuration's directory, wherever that directory is moved. */
+export function besideConfig(name: string): string {
+  return `"\${${CONFIG_DIR_VARIABLE}}/${name}"`;
+}
+
 function configText(
-  directory: string,
+  publicHost: string | undefined,
   remoteHosts: readonly string[],
   passwordHash: string,
   storageSections: string,
@@ -86,19 +95,19 @@ function configText(
   const [advertisedHost] = remoteHosts;
   const wildcard = remoteHosts.some((name) => name.includes(':')) ? '::' : '0.0.0.0';
   const host = advertisedHost === undefined ? '127.0.0.1' : wildcard;
-  const file = (name: string) => JSON.stringify(path.join(directory, name)).replaceAll('${', () => '$${');
   const listener = (name: string, protocol: keyof typeof PORTS) => `[[listener]]
 name = "${name}"
 protocol = "${protocol}"
 bind = "${formatAddress({ host, port: PORTS[protocol] })}"
-tls = { cert = ${file('hub.pem')}, key = ${file('hub.key')} }
+tls = { cert = ${besideConfig('hub.pem')}, key = ${besideConfig('hub.key')} }
 auth = ${protocol === 'http' ? '["plain"]' : '["scram-sha-256", "scram-sha-512", "plain"]'}`;
   return `# Validate changes with \`polylog check\` and apply them with \`polylog reload\`. See docs/operations/security.md.
+# ${CONFIG_DIR_VARIABLE} stands for the directory of this file.
 
 [server]
 # Relative to the working directory.
 data_dir = "data"
-
+${publicHost === undefined ? '' : `# The address in the rows of \`polylog devices add\`.\npublic_host = "${publicHost}"\n`}
 ${listener('kafka', 'kafka')}
 ${advertisedHost === undefined ? '' : `advertised = "${formatAddress({ host: advertisedHost, port: PORTS.kafka })}"\n`}
 ${listener('mqtt', 'mqtt')}

@@ -14,11 +14,7 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
     .option('--from <file>', 'read the names from a list or a CSV file, or - for standard input')
     .option('--column <heading>', 'with --from: the column that has the names')
     .option('--out <file>', 'the .csv or .json file to create or extend', 'devices.csv')
-    .option(
-      '--host <name>',
-      'the address for new devices (default: the host that Kafka advertises)',
-      parseHost,
-    )
+    .option('--host <name>', 'the address for new devices (default: the --host of polylog init)', parseHost)
     .option('--restore', 'create deleted users again, with their passwords from the --out file')
     .action(
       adminAction(cli, async (admin, options: AddOptions, names: string[]) => {

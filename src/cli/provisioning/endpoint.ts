@@ -1,6 +1,8 @@
 // Finds the address and the CA with which devices reach a running hub.
-import { existsSync } from 'node:fs';
+import { X509Certificate } from 'node:crypto';
 import path from 'node:path';
+import { isIssuedBy } from '../../../protocols/net/client-trust.ts';
+import { parseCertificates, readClientTlsFiles, TlsFileError } from '../../../protocols/net/tls-files.ts';
 import { isLoopback, isWildcard, parseAddress } from '../../config/address.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -18,7 +20,11 @@ interface Listener {
   readonly host: string;
   readonly port: number;
   readonly tls: boolean;
+  /** Absent without TLS, and before version 0.8.0. */
+  readonly certificateChain?: string;
 }
+
+type Settings = ReadonlyMap<string, string>;
 
 export async function findEndpoint(
   admin: AdminClient,
@@ -33,8 +39,11 @@ export async function findEndpoint(
   if (mqtt === undefined)
     throw new CommandError('The hub has no listener with protocol = "mqtt". Add one first.');
   const settings = await readSettings(admin);
-  const advertised = parseAddress(settings.get(`listener.${best('kafka')?.name}.advertised`) ?? '');
-  const host = options.host ?? advertised?.host ?? mqtt.host;
+  const chain = mqtt.certificateChain === undefined ? [] : parseCertificates(mqtt.certificateChain);
+  const host =
+    options.host ??
+    settings.get('server.public_host') ??
+    (await inferHost(mqtt, best('kafka'), chain[0], settings));
   if (isWildcard(host))
     throw new CommandError(
       'The hub advertises no host. Name the address for devices with --host.',
@@ -46,18 +55,59 @@ export async function findEndpoint(
     path.dirname(settings.get(`listener.${mqtt.name}.tls.cert`) ?? ''),
     'ca.pem',
   );
-  const caFile = [options.ca ?? io.environment['POLYLOG_CA'], besideCertificate]
+  const caFile = [options.ca ?? io.environment['POLYLOG_CA'], besideCertificate, 'ca.pem']
     .flatMap((file) => (file ? path.resolve(io.workingDirectory, file) : []))
-    .find((file) => existsSync(file));
-  if (caFile === undefined)
+    .find((file) => isAuthorityOf(chain, file));
+  if (caFile === undefined) {
+    const issuer = chain.at(-1)?.issuer.replaceAll('\n', ', ');
+    const name = issuer === undefined ? '' : ` (${JSON.stringify(issuer)})`;
     io.err(
-      "warning: ca.pem was not found, so ca_file is empty. Devices need the CA of the hub's certificate.\n",
+      `warning: ca_file is empty, because no ca.pem has the CA of the hub's certificate${name}. Devices must trust that CA. Save it as ca.pem.\n`,
     );
+  }
   return { host, port: mqtt.port, caFile };
 }
 
+/**
+ * Kafka's advertised host names only one node in a cluster, and defaults to localhost in the image. In both cases, a
+ * certificate from `polylog init` still lists the names of its `--host` option, in order.
+ */
+async function inferHost(
+  mqtt: Listener,
+  kafka: Listener | undefined,
+  certificate: X509Certificate | undefined,
+  settings: Settings,
+): Promise<string> {
+  const advertisedBy = (listener: string | undefined) =>
+    parseAddress(settings.get(`listener.${listener}.advertised`) ?? '')?.host;
+  const host = advertisedBy(kafka?.name) ?? mqtt.host;
+  const isCluster = [...settings.keys()].some((key) => key.startsWith('cluster.'));
+  if (isLoopback(mqtt.host) || !(isCluster || isLoopback(host) || isWildcard(host))) return host;
+  if (!certificate?.issuer.startsWith('CN=Polylog local CA')) return host;
+  const { hostsOf } = await import('../init/local-ca.ts');
+  // Only other containers can resolve the name of the image's second Kafka listener.
+  return (
+    hostsOf(certificate).find((name) => !isLoopback(name) && name !== advertisedBy('kafka-inside')) ?? host
+  );
+}
+
+/** An empty chain is unknown, so any certificate file is accepted. */
+function isAuthorityOf(chain: readonly X509Certificate[], file: string): boolean {
+  try {
+    const { ca = [] } = readClientTlsFiles({ ca: file, cert: undefined, key: undefined });
+    const isTrusted = (authority: X509Certificate) =>
+      chain.some(
+        (certificate) => certificate.raw.equals(authority.raw) || isIssuedBy(certificate, authority),
+      );
+    return chain.length === 0 || ca.some((pem) => isTrusted(new X509Certificate(pem)));
+  } catch (error) {
+    if (error instanceof TlsFileError) return false;
+    throw error;
+  }
+}
+
 /** Empty for an embedded hub, which has no configuration file. */
-async function readSettings(admin: AdminClient): Promise<Map<string, string>> {
+async function readSettings(admin: AdminClient): Promise<Settings> {
   try {
     const { values } = await admin.request<{ values: { key: string; value: unknown }[] }>(
       'GET',

@@ -58,6 +58,10 @@ export const TOPIC_PROBES: Probes = {
     },
   ),
   'metrics.detailed_topics': inReloadTests('reloads metrics.detailed_topics'),
+  'server.public_host': {
+    file: 'end-to-end/moved-fleet.slow.test.ts',
+    title: 'follow a reloaded public_host',
+  },
   'log.level': inReloadTests('reloads the log level'),
   ...each(
     [

@@ -1,0 +1,143 @@
+// Runs the directory of `polylog init --fleet` in other places, and checks the host and CA in its devices' rows.
+import '../helpers/preload.ts';
+import { copyFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { connectAsync } from 'mqtt';
+import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { startAdmin } from '../../src/admin/start-admin.ts';
+import { startBroker } from '../../src/broker.ts';
+import { runCommandLine } from '../../src/cli/program.ts';
+import { Configuration } from '../../src/config/configuration.ts';
+import { loadConfig } from '../../src/config/load.ts';
+import { checkPaths } from '../../src/config/paths.ts';
+import { recordingLogger } from '../helpers/hub.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { certify } from '../helpers/pki.ts';
+
+let root: string;
+const pathOf = (name: string) => join(root, name);
+const read = (name: string) => readFileSync(pathOf(name), 'utf8');
+const edit = (from: string | RegExp, to: string) =>
+  writeFileSync(pathOf('fleet/polylog.toml'), read('fleet/polylog.toml').replace(from, to));
+
+async function polylog(command: string, directory = '.', environment = {}): Promise<string> {
+  let output = '';
+  const out = (text: string | Buffer) => {
+    output += text;
+  };
+  const io = { environment, workingDirectory: pathOf(directory), out, err: out, write: async () => true };
+  expect(await runCommandLine(command.split(' '), io), output).toBe(0);
+  return output;
+}
+
+beforeEach(async () => {
+  const directory = temporaryDirectory();
+  onTestFinished(() => directory.remove());
+  root = directory.path;
+  mkdirSync(pathOf('state'));
+  await polylog('init --fleet --host hub.example,192.0.2.7 fleet');
+  edit(/^(bind = .*):\d+/gm, '$1:0');
+});
+
+async function load(directory: string, workingDirectory: string, settings: string[] = [], environment = {}) {
+  const file = pathOf(`${directory}/polylog.toml`);
+  const options = { file, workingDirectory: pathOf(workingDirectory), settings, environment };
+  const loaded = (await loadConfig(options)).config!;
+  return { options, loaded, problems: (await checkPaths(loaded)).map(({ message }) => message) };
+}
+
+async function start(directory = 'fleet', workingDirectory = directory) {
+  const { options, loaded, problems } = await load(directory, workingDirectory);
+  expect(problems).toEqual([]);
+  const log = recordingLogger([]);
+  const configuration = new Configuration({
+    loaded,
+    options,
+    log,
+    apply: (next) => broker.reconfigure(next),
+  });
+  const broker = await startBroker(loaded.broker, log, {
+    startAdmin: (target, listeners) =>
+      startAdmin({ target, listeners, version: 'test', log, operations: { configuration } }),
+  });
+  onTestFinished(() => broker.stop());
+  const portOf = (listener: string) => broker.listeners().find(({ name }) => name === listener)!.port;
+  const login = {
+    POLYLOG_ADMIN: `127.0.0.1:${portOf('local')}`,
+    POLYLOG_USER: 'admin',
+    POLYLOG_PASSWORD: read(`${directory}/admin.password`).trim(),
+  };
+  const add = async (name: string, from = directory) => {
+    const output = await polylog(`devices add ${name} --out ${name}.json`, from, login);
+    return { output, ...JSON.parse(read(`${from}/${name}.json`))[0] };
+  };
+  return { broker, configuration, portOf, add };
+}
+
+describe('a generated directory', () => {
+  test('moves without an edit, and does not start empty while its data is left behind', async () => {
+    const first = await start();
+    const { username, password, ca_file } = await first.add('pump-7');
+    await first.broker.stop();
+    renameSync(pathOf('fleet'), pathOf('etc'));
+    expect((await load('etc', 'etc')).problems).toEqual([]);
+    expect((await load('etc', 'state')).problems).toEqual([
+      expect.stringContaining(`${pathOf('etc/data')} has data`),
+    ]);
+    expect((await load('etc', 'state', ['server.data_dir=other'])).problems).toEqual([]);
+
+    renameSync(pathOf('etc/data'), pathOf('state/data'));
+    const { portOf, configuration } = await start('etc', 'state');
+    const login = { clientId: username, username, password, ca: read(`etc/${ca_file}`), reconnectPeriod: 0 };
+    const device = await connectAsync(`mqtts://127.0.0.1:${portOf('mqtt')}`, login);
+    await device.endAsync();
+    expect(configuration.check(read('etc/polylog.toml'))).toMatchObject({ applied: [], needsRestart: [] });
+  });
+
+  test('leaves relative paths, defaults and a variable of the same name their meaning', async () => {
+    const certificateOf = async (environment = {}) =>
+      (await load('fleet', 'state', [], environment)).loaded.broker.listeners[0]?.tls?.cert;
+    expect(await certificateOf({ POLYLOG_CONFIG_DIR: root })).toBe(pathOf('hub.pem'));
+    edit(/_DIR\}/g, '_DIR:tls}');
+    expect(await certificateOf()).toBe(pathOf('state/tls/hub.pem'));
+    edit(/\$\{.*?\}\//g, '');
+    expect(await certificateOf()).toBe(pathOf('state/hub.pem'));
+  });
+});
+
+describe('rows', () => {
+  test('follow a reloaded public_host, whatever Kafka advertises', async () => {
+    edit('hub.example:9093', 'hub-1:9093');
+    const { add, configuration } = await start();
+    expect(await add('a')).toMatchObject({ host: 'hub.example', ca_file: 'ca.pem' });
+    edit('"hub.example"', '"192.0.2.7"');
+    await configuration.reload();
+    expect((await add('b')).host).toBe('192.0.2.7');
+    edit('"192.0.2.7"', '"hub.example:8883"');
+    expect((await configuration.reload()).issues).toMatchObject([{ key: 'server.public_host' }]);
+  });
+
+  test("without public_host, name the advertised host, or the certificate's instead of localhost", async () => {
+    edit(/^public_host.*/m, '');
+    edit('hub.example:9093', '192.0.2.7:9093');
+    const { add, configuration } = await start();
+    expect((await add('a')).host).toBe('192.0.2.7');
+    edit('192.0.2.7:9093', 'localhost:9093');
+    await configuration.reload();
+    expect((await add('b')).host).toBe('hub.example');
+  });
+
+  test("name only a CA that issued the hub's certificate", async () => {
+    const authority = await certify('Public root');
+    const intermediate = await certify('Intermediate', { issuer: authority, isAuthority: true });
+    const { cert, key } = await certify('hub.example', { issuer: intermediate });
+    writeFileSync(pathOf('fleet/hub.pem'), cert + intermediate.cert);
+    writeFileSync(pathOf('fleet/hub.key'), key);
+    const { add } = await start();
+    expect(await add('a')).toMatchObject({ ca_file: '', output: expect.stringContaining('CN=Public root') });
+    writeFileSync(pathOf('state/ca.pem'), read('fleet/ca.pem') + authority.cert);
+    expect((await add('b', 'state')).ca_file).toBe('ca.pem');
+    copyFileSync(pathOf('state/ca.pem'), pathOf('fleet/ca.pem'));
+    expect((await add('c', '.')).ca_file).toBe('fleet/ca.pem');
+  });
+});
