@@ -9,6 +9,7 @@ import {
   LEVEL_3_RELEASE,
   LEVEL_4_RELEASE,
   LEVEL_5_RELEASE,
+  LEVEL_6_RELEASE,
   releasedProgram,
 } from './release/released-program.ts';
 
@@ -16,6 +17,7 @@ const results = await Promise.allSettled([
   missingPrograms(),
   installMinio(),
   releasedProgram(LAST_RELEASE)
+    .then(() => releasedProgram(LEVEL_6_RELEASE))
     .then(() => releasedProgram(LEVEL_4_RELEASE))
     .then(() => releasedProgram(LEVEL_5_RELEASE))
     .then(() => releasedProgram(LEVEL_3_RELEASE))

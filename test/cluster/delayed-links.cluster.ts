@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
 import { type OpenSite, type Site, threeProcesses } from '../order/sites.ts';
 import { addPartition, crash, seeds, Twins, traffic } from '../order/twins.ts';
-import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
+import { LEVEL_6_RELEASE, releasedProgram } from '../release/released-program.ts';
 
 /** By sender and recipient. A detour through the third node can overtake the direct link. */
 const DELAYS_MS = [
@@ -55,7 +55,7 @@ describe('with delayed links', { timeout: 900_000 }, () => {
   });
 
   it('the order holds while the nodes are upgraded in turn', async () => {
-    const site = await distantNodes(await releasedProgram(LAST_RELEASE))();
+    const site = await distantNodes(await releasedProgram(LEVEL_6_RELEASE))();
     onTestFinished(() => site.close());
     for (const topic of TOPICS) await site.createTopic(topic, 1);
     for (const node of [1, 0]) {

@@ -14,6 +14,7 @@ import {
   LEVEL_3_RELEASE,
   LEVEL_4_RELEASE,
   LEVEL_5_RELEASE,
+  LEVEL_6_RELEASE,
   releasedProgram,
 } from '../release/released-program.ts';
 import { checkSecuredData, writeSecuredData } from '../release/secured-data.ts';
@@ -57,6 +58,7 @@ const CASES = CLUSTER_MODES.flatMap((mode) => [
   [mode, LEVEL_3_RELEASE, false] as const,
   [mode, LEVEL_4_RELEASE, true] as const,
   [mode, LEVEL_5_RELEASE, true] as const,
+  [mode, LEVEL_6_RELEASE, true] as const,
   [mode, LAST_RELEASE, true] as const,
 ]);
 

@@ -9,6 +9,7 @@ import {
   LEVEL_3_RELEASE,
   LEVEL_4_RELEASE,
   LEVEL_5_RELEASE,
+  LEVEL_6_RELEASE,
   releasedProgram,
 } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
@@ -21,7 +22,7 @@ import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
 const versionOf = async (hub: HubNode) =>
   (await hub.request<{ version: string }>('GET', '/api/v1/info')).version;
 
-/** The placed admin operations that versions 0.4.0 to 0.6.0 lack. */
+/** The placed admin operations that versions 0.4.0 to 0.7.0 lack. */
 const NEW_OPERATIONS: string[] = [];
 /** The same for version 0.3.0. */
 const OPERATIONS_ABOVE_LEVEL_3 = [...NEW_OPERATIONS, 'getClock', 'getBackups'];
@@ -43,6 +44,7 @@ const MISSING_OPERATIONS: Readonly<Record<string, string[]>> = {
   [LEVEL_3_RELEASE]: OPERATIONS_ABOVE_LEVEL_3,
   [LEVEL_4_RELEASE]: NEW_OPERATIONS,
   [LEVEL_5_RELEASE]: NEW_OPERATIONS,
+  [LEVEL_6_RELEASE]: NEW_OPERATIONS,
   [LAST_RELEASE]: NEW_OPERATIONS,
 };
 
@@ -65,6 +67,7 @@ const CASES = withVariants(
     { release: LEVEL_3_RELEASE, mode: 'replicated' },
     { release: LEVEL_4_RELEASE, mode: 'replicated' },
     { release: LEVEL_5_RELEASE, mode: 'replicated' },
+    { release: LEVEL_6_RELEASE, mode: 'replicated' },
     { release: LAST_RELEASE, mode: 'replicated' },
   ],
   [{ release: LEVEL_2_RELEASE, mode: 'shared-volume' }],

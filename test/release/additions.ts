@@ -8,7 +8,6 @@ export const ADDITIONS = {
     'polylog type Hub.users.onDeletion(0)(0)',
     'polylog type PolylogConfig.security.device_password_hash',
     'polylog type PolylogConfig.security.mark_devices',
-    'polylog type PolylogConfig.mqtt.receipts_for',
   ],
   'runtime members': [],
 };

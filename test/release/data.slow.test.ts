@@ -77,6 +77,8 @@ describe.each([
   { release: '94673f31', shutdown: 'clean-stop', starts: 2 },
   { release: '33eefbcc', shutdown: 'killed', starts: 1 },
   { release: '33eefbcc', shutdown: 'clean-stop', starts: 2 },
+  { release: 'cc2b5241', shutdown: 'killed', starts: 1 },
+  { release: 'cc2b5241', shutdown: 'clean-stop', starts: 2 },
 ] as const)('data of release $release: $shutdown, start $starts', ({ release, shutdown, starts }) => {
   let directory: ReturnType<typeof temporaryDirectory>;
 

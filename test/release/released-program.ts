@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '33eefbcc';
+export const LAST_RELEASE = 'cc2b5241';
+/** Version 0.6.0, which has arrival stamps, but not the features of cluster level 7. */
+export const LEVEL_6_RELEASE = '33eefbcc';
 /** Version 0.5.0, which has no arrival stamps. */
 export const LEVEL_5_RELEASE = '94673f31';
 /** Version 0.4.0, which knows neither trials nor the features of cluster level 5. */

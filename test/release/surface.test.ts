@@ -19,7 +19,7 @@ describe('the public surface', () => {
     current = await collectSurface({ polylog, aedes });
   }, 120_000);
 
-  describe.each(['6687b7e', 'a0536218', '9767107f', '20cf921e', '94673f31', '33eefbcc'])(
+  describe.each(['6687b7e', 'a0536218', '9767107f', '20cf921e', '94673f31', '33eefbcc', 'cc2b5241'])(
     'of release %s',
     (release) => {
       it.each(Object.entries(readSnapshot(release)))('keeps its %s', (section, graph) => {
