@@ -39,7 +39,7 @@ export function runInit(flags: InitFlags, io: CliIo): Promise<number> {
     if (dryRun) return `Cluster "${name}" can be created. Nothing was changed.`;
     const created = `Created cluster "${name}" with id ${clusterId}. Start each node with \`polylog start\`.`;
     if (from === undefined || config.cluster.sharedDirectory !== undefined) return created;
-    return `${created}\nExisting topics have one replica until you run \`polylog partitions rebalance --replication-factor 3\`.`;
+    return `${created}\nExisting topics gain their replicas as the nodes join. \`polylog cluster status\` shows the progress.`;
   });
 }
 

@@ -48,7 +48,7 @@ import {
   unchanged,
   VOLUME_KEY,
 } from '../metadata/cluster-records.ts';
-import { initialEntries, readClusterId } from '../metadata/initialize.ts';
+import { initialEntries, type MemberConfig, readClusterId } from '../metadata/initialize.ts';
 import { partitionKey } from '../metadata/records.ts';
 import { type Entry, ExclusiveWriter } from './exclusive-writer.ts';
 import type { OfflineContext } from './offline-context.ts';
@@ -223,11 +223,19 @@ async function convert(
         value: { ...newPartition([nodeId], 1, NO_NODES), leaderEpoch },
       });
     }
-    const grows = record.internal && config.cluster.sharedDirectory === undefined;
+    const factor = replicationFactorOf(config, name, record.internal);
     entries.push({
       key: entry.key,
-      value: { ...record, replication: { factor: grows ? DEFAULT_REPLICATION_FACTOR : 1, grows } },
+      value: { ...record, replication: { factor, grows: factor > 1 } },
     });
   }
   return entries;
+}
+
+/** The number of replicas that the topic would have if the cluster had created it. */
+function replicationFactorOf(config: MemberConfig, name: string, isInternal: boolean): number {
+  if (config.cluster.sharedDirectory !== undefined) return 1;
+  if (isInternal) return DEFAULT_REPLICATION_FACTOR;
+  const declared = config.declaredTopics.find((topic) => topic.name === name);
+  return declared?.replicationFactor ?? config.topics.replicationFactor ?? DEFAULT_REPLICATION_FACTOR;
 }

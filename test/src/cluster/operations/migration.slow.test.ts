@@ -11,6 +11,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, it, vi } from 'vitest';
+import { FEATURE_LEVEL } from '../../../../protocols/cluster/feature-level.ts';
 import { startBroker } from '../../../../src/broker.ts';
 import { migrateToCluster } from '../../../../src/cluster/offline/migration.ts';
 import { journalFileName } from '../../../../storage/files/file-names.ts';
@@ -23,7 +24,7 @@ import { closedAddress } from '../../../helpers/ports.ts';
 import { connectMqtt } from '../../../release/application.ts';
 import { type Shutdown, unpackFixture } from '../../../release/data-archive.ts';
 import { BILLING_OFFSETS, BINARY, COUNTER, MQTT5_SESSION } from '../../../release/sample-data.ts';
-import { captureCommand, runCommand } from '../../cli/run-command.ts';
+import { captureCommand } from '../../cli/run-command.ts';
 import { publish } from '../records.ts';
 import { INTERRUPTED, MQTT_LISTENER, offline } from './fixture.ts';
 
@@ -74,7 +75,6 @@ it.each(['replicated', 'shared-volume'])(
     await migrate();
     const first = await cluster.start(1);
     const [second] = await Promise.all([cluster.start(2), cluster.start(3)]);
-    const run = (command: string) => runCommand({ url: second.adminUrl, broker: second.broker }, command);
     const get = async (path: string) => (await fetch(`${second.adminUrl}/api/v1/${path}`)).json();
     const read = async (topic: string) =>
       (await (await fetch(`${second.adminUrl}/api/v1/topics/${topic}/records?limit=1000`)).text())
@@ -85,7 +85,7 @@ it.each(['replicated', 'shared-volume'])(
         .map((line) => JSON.parse(line));
     const orders = await read('orders');
     if (mode === 'replicated')
-      expect(await run('partitions rebalance --replication-factor 3')).toMatchObject({ exitCode: 0 });
+      await expect.poll(() => get('cluster')).toMatchObject({ singleReplicaTopics: 0 });
     await cluster.settled();
     await first.stop();
     await cluster.settled();
@@ -124,6 +124,18 @@ it.each(['replicated', 'shared-volume'])(
     await client.endAsync(true);
   },
 );
+
+it('gives converted topics the configured number of replicas, at the current feature level', async () => {
+  prepare('clean-stop', ['topics.replication_factor=2']);
+  const config = cluster.configOf(1, { toml: '[[topic]]\nname = "counter"\nreplication_factor = 1' });
+  await offline(cluster, 1, (context) => migrateToCluster({ ...context, config }));
+  await Promise.all([1, 2, 3].map((nodeId) => cluster.start(nodeId)));
+  await cluster.settled();
+  const view = cluster.node(1).broker.hub.cluster;
+  const topics = ['counter', 'orders', '__mqtt_sessions'];
+  expect(topics.map((topic) => view.inSyncReplicasOf(topic, 0).length)).toEqual([1, 2, 3]);
+  expect(view.multiNode!.featureLevel()).toBe(FEATURE_LEVEL);
+});
 
 it('reaches the same result after an interruption at each step, and starts no node before that', async () => {
   prepare();
