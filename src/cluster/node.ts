@@ -15,7 +15,12 @@ import { Controller } from './controller/controller.ts';
 import type { ClusterStore } from './etcd/cluster-store.ts';
 import { ClusterDataPlane } from './forwarding/data-plane.ts';
 import { collectHealth, countCatchingUp, countTransferable } from './health.ts';
-import { checkNodeIdIsFree, checkPeerCredentials, checkPeerEncryption } from './membership/admission.ts';
+import {
+  checkKafkaAddressesAreFree,
+  checkNodeIdIsFree,
+  checkPeerCredentials,
+  checkPeerEncryption,
+} from './membership/admission.ts';
 import { Heartbeats } from './membership/heartbeats.ts';
 import type { MountWatch } from './membership/mount-watch.ts';
 import { NodeHealth } from './membership/node-health.ts';
@@ -232,6 +237,7 @@ class ClusterNode {
     this.#heartbeats = new Heartbeats(context, network, config.cluster, store.context.arrivals);
     const fields = { ...ownRecord(config, diskId, network.address), ...(version && { version }) };
     await checkNodeIdIsFree(context, fields, config.cluster.leaseTtlMs);
+    await checkKafkaAddressesAreFree(context, config.listeners, config.cluster.leaseTtlMs);
     checkPeerEncryption(context, fields);
     await checkPeerCredentials(context, network);
     this.#registration = new Registration(context, {

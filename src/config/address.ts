@@ -47,3 +47,9 @@ export function isNetwork(text: string): boolean {
   if (bits === undefined || extra.length > 0) return false;
   return prefix === undefined || (/^[0-9]{1,3}$/.test(prefix) && Number(prefix) <= bits);
 }
+
+/** Compares host names as DNS does, without resolving them. */
+export function isSameAddress(left: Address, right: Address): boolean {
+  const hostOf = ({ host }: Address) => host.toLowerCase().replace(/\.$/, '');
+  return left.port === right.port && hostOf(left) === hostOf(right);
+}

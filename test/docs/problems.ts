@@ -64,6 +64,7 @@ const CONDITIONS: Record<string, string> = {
     'MQTT messages were dropped in the last minute, other than expired or cancelled ones and QoS 0 messages for offline clients',
   'sessions-overtaken':
     'Deleted records may have held messages for an offline MQTT session, or for one that reached them in the last minute',
+  'kafka-address-shared': 'Two cluster nodes advertise the same Kafka address',
   'node-down': 'A cluster node is down',
   'not-ready': 'A readiness check fails',
   'partitions-offline': 'Partitions have no leader',

@@ -13,6 +13,7 @@ import { formatSource } from '../../config/sources.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { clockProblem } from '../node/clock.ts';
 import { partitionHealth } from '../node/cluster.ts';
+import { sharedAddressProblems } from '../node/shared-addresses.ts';
 import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
@@ -107,13 +108,15 @@ export async function nodeProblems(context: CheckContext): Promise<Problem[]> {
 }
 
 /** Every node finds the same problems here. */
-export function* clusterProblems({ hub }: AdminTarget): Generator<Problem> {
+export function* clusterProblems(target: AdminTarget): Generator<Problem> {
+  const { hub } = target;
   const { multiNode } = hub.cluster;
   if (multiNode === undefined) return;
   const link = pageLink('cluster');
   const members = multiNode.members();
   for (const { nodeId, state } of members)
     if (state === 'down') yield error('node-down', `node ${nodeId} is down`, link);
+  for (const message of sharedAddressProblems(target)) yield error('kafka-address-shared', message, link);
   const { offlinePartitions: offline, underReplicatedPartitions: behind } = partitionHealth(
     hub,
     members,

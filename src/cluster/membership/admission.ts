@@ -1,5 +1,7 @@
 // The checks that a starting node passes before it changes any log or metadata.
 import { isDeepStrictEqual } from 'node:util';
+import { formatAddress, isSameAddress } from '../../config/address.ts';
+import type { BrokerConfig } from '../../config/broker-config.ts';
 import { ClusterError, NODES_MAX, type NodeRecord } from '../metadata/cluster-records.ts';
 import { type NodeContext, waitForMetadata } from '../metadata/context.ts';
 import type { PeerNetwork } from '../peers/peer-network.ts';
@@ -41,6 +43,34 @@ export async function checkNodeIdIsFree(
 
 export function duplicateIdMessage(nodeId: number, { peer }: NodeRecord): string {
   return `node id ${nodeId} is in use by the node at ${peer.host}:${peer.port}; give each node its own server.node_id`;
+}
+
+/**
+ * Refuses only a new node, because a member's replicas are needed even if Kafka clients cannot reach it.
+ * A replacement may take the address of a node that is down, so this waits for the lease of one that has just crashed.
+ * @throws ClusterError if a live node advertises one of this node's Kafka addresses
+ */
+export async function checkKafkaAddressesAreFree(
+  context: NodeContext,
+  listeners: BrokerConfig['listeners'],
+  leaseTtlMs: number,
+): Promise<void> {
+  const { nodeId, view } = context;
+  if (view.nodes.has(nodeId)) return;
+  for (const { name, protocol, advertised } of listeners) {
+    if (protocol !== 'kafka' || advertised === undefined) continue;
+    const findHolder = () =>
+      [...view.live.keys()].find((id) =>
+        view.nodes.get(id)?.value.endpoints.some((endpoint) => isSameAddress(endpoint, advertised)),
+      );
+    const holder = findHolder();
+    if (holder === undefined) continue;
+    if (await waitForMetadata(context, () => findHolder() === undefined, leaseTtlMs + LEASE_EXPIRY_MARGIN_MS))
+      continue;
+    throw new ClusterError(
+      `node ${holder} already advertises the Kafka address ${formatAddress(advertised)}; set listener.${name}.advertised to an address that reaches only this node`,
+    );
+  }
 }
 
 /** @throws ClusterError if a live node rejects this node's credentials and none accepts them */
