@@ -74,3 +74,7 @@ export const levelAllows = (level: number, feature: Feature): boolean => level >
 export function allowsFeature({ multiNode }: Pick<Cluster, 'multiNode'>, feature: Feature): boolean {
   return multiNode === undefined || levelAllows(multiNode.featureLevel(), feature);
 }
+
+/** Ends every message about a feature that needs a higher level. */
+export const UPGRADE_ADVICE =
+  'upgrade every node and run `polylog cluster upgrade`, which prevents a downgrade';

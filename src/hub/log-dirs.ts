@@ -1,4 +1,6 @@
 // Implements the port's `LogDirs`, and closes and reopens partitions as their volumes go offline and return.
+
+import { UPGRADE_ADVICE } from '../../protocols/cluster/feature-level.ts';
 import type {
   Cluster,
   DiskSpace,
@@ -21,7 +23,7 @@ import { PARTITION_OPEN_CONCURRENCY } from './limits.ts';
 import type { HubPartition } from './partition.ts';
 import type { HubTopics } from './topics/topics.ts';
 
-const NEEDS_UPGRADE = 'the volume pool needs feature level 3; run `polylog cluster upgrade`';
+const NEEDS_UPGRADE = `the volume pool needs feature level 3; ${UPGRADE_ADVICE}`;
 
 /** Records where partitions are: in the data directory, or in etcd for a shared-volume cluster. */
 export interface Placements {

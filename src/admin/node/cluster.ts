@@ -1,5 +1,6 @@
 // The route that summarizes the nodes and partitions of the cluster.
 import * as z from 'zod';
+import { FEATURE_LEVEL } from '../../../protocols/cluster/feature-level.ts';
 import type { Hub, Member, Node, Principal } from '../../../protocols/port/index.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { formatAddress } from '../../config/address.ts';
@@ -20,6 +21,13 @@ const statusSchema = z
     etcdOutOfSpace: z
       .boolean()
       .meta({ description: 'True while etcd refuses writes with its NOSPACE alarm.' }),
+    featureLevel: z.int().meta({
+      description:
+        'The level of formats and features in use. A release with a lower level cannot join the cluster.',
+    }),
+    supportedFeatureLevel: z
+      .int()
+      .meta({ description: 'The highest level that the answering node supports.' }),
     partitions: count,
     underReplicatedPartitions: count,
     underMinIsrPartitions: count.meta({ description: 'Partitions with too few in-sync replicas to commit.' }),
@@ -61,6 +69,8 @@ const statusSchema = z
         controller: 1,
         current: true,
         etcdOutOfSpace: false,
+        featureLevel: 7,
+        supportedFeatureLevel: 8,
         partitions: 32,
         underReplicatedPartitions: 0,
         underMinIsrPartitions: 0,
@@ -114,6 +124,8 @@ async function clusterStatus(hub: Hub, principal: Principal, ownVersion: string)
     controller,
     current,
     etcdOutOfSpace: cluster.multiNode?.isMetadataFull() ?? false,
+    featureLevel: cluster.multiNode?.featureLevel() ?? FEATURE_LEVEL,
+    supportedFeatureLevel: FEATURE_LEVEL,
     ...counts,
     singleReplicaTopics: singleReplicaTopics.size,
     singleReplicaTopicNames: [...singleReplicaTopics]

@@ -1,5 +1,6 @@
 // `polylog cluster`.
 import type { Command } from 'commander';
+import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type { ClusterStatus } from '../../admin/node/cluster.ts';
 import type { ClusterUpgrade } from '../../admin/node/operations.ts';
 import type { AdminOptions } from '../admin-client.ts';
@@ -58,10 +59,12 @@ export function addClusterCommands(cli: CommandLine, addConfigOptions: (command:
       const { runRecover } = await import('../server/cluster-offline.ts');
       cli.finish(await runRecover(flags, cli.io));
     });
-  addAdminCommand(group, 'upgrade', 'enable the formats of a new release once all nodes run it', [
-    'cluster upgrade --dry-run',
-    'cluster upgrade',
-  ])
+  addAdminCommand(
+    group,
+    'upgrade',
+    'enable the formats of a new release once all nodes run it; this prevents a downgrade',
+    ['cluster upgrade --dry-run', 'cluster upgrade'],
+  )
     .option(...DRY_RUN)
     .action(
       adminAction(cli, async (admin, options: OperationOptions) => {
@@ -72,7 +75,7 @@ export function addClusterCommands(cli: CommandLine, addConfigOptions: (command:
         print(cli.io, options, levels, ({ from, to }) =>
           from === to
             ? `The cluster already has feature level ${to}.\n`
-            : `The feature level ${dryRun ? 'can be' : 'was'} raised from ${from} to ${to}.\n`,
+            : `The feature level ${dryRun ? 'can be' : 'was'} raised from ${from} to ${to}. This prevents a downgrade to a release with a lower level.\n`,
         );
       }),
     );
@@ -91,6 +94,8 @@ function formatStatus(status: ClusterStatus): string {
   return [
     `cluster     ${status.clusterId}`,
     `controller  ${status.controller ?? 'none'}`,
+    // Hubs before 0.8.0 do not report the level.
+    ...(status.featureLevel === undefined ? [] : [`features    ${describeFeatureLevel(status)}`]),
     `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.underMinIsrPartitions} below minimum ISR, ${status.offlinePartitions} offline)`,
     ...(status.current ? [] : [`warning     node ${status.nodeId} cannot reach etcd, so this may be stale`]),
     ...(status.etcdOutOfSpace ? [`warning     ${OUT_OF_SPACE}`] : []),
@@ -103,6 +108,11 @@ function formatStatus(status: ClusterStatus): string {
     '',
     table(NODE_HEADINGS, status.nodes.map(nodeCells)),
   ].join('\n');
+}
+
+function describeFeatureLevel({ featureLevel, supportedFeatureLevel }: ClusterStatus): string {
+  if (featureLevel >= supportedFeatureLevel) return `level ${featureLevel}`;
+  return `level ${featureLevel}; for level ${supportedFeatureLevel}, ${UPGRADE_ADVICE}`;
 }
 
 function describeSingleReplicas({

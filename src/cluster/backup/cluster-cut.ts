@@ -1,4 +1,6 @@
 // Coordinates one instant of a whole cluster: every leader's log ends, and the metadata in etcd.
+
+import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type { Timer } from '../../../protocols/port/index.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { type MetaEntry, StorageError } from '../../../storage/index.ts';
@@ -193,10 +195,7 @@ export class ClusterCut {
 /** @throws StorageError busy */
 export function requireFeatureLevel(metadata: ClusterStore): void {
   if (!metadataAllows(metadata, 'online-backup'))
-    throw new StorageError(
-      'busy',
-      'upgrade every node and run `polylog cluster upgrade` to back up a cluster',
-    );
+    throw new StorageError('busy', `to back up a cluster, ${UPGRADE_ADVICE}`);
 }
 
 /** Reports an abandoned backup as one to try again, not as a fault of this node's storage. */

@@ -1,4 +1,6 @@
 // Attaches the pool volumes of a shared-volume cluster. etcd holds the ID of each, which names its marker file.
+
+import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { type LogDirConfig, type LogDirIdentities, StorageError } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
 import { metadataAllows, poolVolumeKey } from '../metadata/cluster-records.ts';
@@ -48,7 +50,7 @@ export class SharedPool implements LogDirIdentities {
     const { metadata, random } = this.#context;
     const key = poolVolumeKey(name);
     if (!metadataAllows(metadata, 'volume-pool'))
-      throw new StorageError('offline', 'run `polylog cluster upgrade` to use it');
+      throw new StorageError('offline', `to use it, ${UPGRADE_ADVICE}`);
     if (this.holdsPartitions(name))
       throw new StorageError('offline', `it holds partitions, but the key "${key}" is missing from etcd`);
     await volume.requireUnused();

@@ -27,6 +27,7 @@ interface Status {
   controller: number | null;
   current: boolean;
   etcdOutOfSpace: boolean;
+  featureLevel: number;
   partitions: number;
   underReplicatedPartitions: number;
   underMinIsrPartitions: number;
@@ -103,7 +104,7 @@ function Nodes({ status }: { status: Status }) {
         <Stat
           label="Live nodes"
           value={`${liveCount} of ${status.nodes.length}`}
-          note={`Connected to node ${status.nodeId}`}
+          note={`Connected to node ${status.nodeId}, feature level ${status.featureLevel}`}
         />
         <Stat label="Partitions" value={formatCount(status.partitions)} note="Including internal topics" />
         <Stat

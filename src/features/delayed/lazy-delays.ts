@@ -1,6 +1,6 @@
 // `Hub.delays`. It imports and opens the delay queue on first use, so that a hub without delayed messages loads no more.
 
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
+import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { openWithTopic } from '../../../protocols/cluster/open-with-topic.ts';
 import type {
   DelayLimits,
@@ -17,7 +17,7 @@ import type { Queue } from './queue.ts';
 /** An older node could lead the delay topic without delivering its messages. */
 const NEEDS_UPGRADE: DelayRefusal = {
   refused: 'invalid',
-  message: 'Delayed delivery starts after every node is upgraded and `polylog cluster upgrade` has run.',
+  message: `Delayed delivery starts after you ${UPGRADE_ADVICE}.`,
 };
 const MQTT_NOT_OPEN: DelayRefusal = { refused: 'unavailable', message: 'The MQTT front end is not open.' };
 

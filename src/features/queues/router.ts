@@ -1,6 +1,6 @@
 // Passes each request to its queue's coordinator, on this node or another.
 
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
+import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   FilterMember,
   Hub,
@@ -108,10 +108,7 @@ export class Router {
       if (reply !== undefined) return reply as Reply<Name>;
     }
     if (method === 'dismiss' && !allowsFeature(cluster, 'queue-dismissal'))
-      return queueError(
-        'awaits-upgrade',
-        'Dismissing records needs feature level 4. Upgrade all nodes, then run "polylog cluster upgrade".',
-      );
+      return queueError('awaits-upgrade', `Dismissing records needs feature level 4; ${UPGRADE_ADVICE}.`);
     const coordinator = this.#coordinator ?? (await this.open());
     if (coordinator === undefined) return UNAVAILABLE;
     if (cluster.multiNode === undefined)
@@ -146,10 +143,7 @@ export class Router {
     }
     // An older node could be elected to lead a state partition, which it cannot serve.
     if (allowsFeature(cluster, 'queues')) return undefined;
-    return queueError(
-      'awaits-upgrade',
-      'Queues need feature level 3. Upgrade all nodes, then run "polylog cluster upgrade".',
-    );
+    return queueError('awaits-upgrade', `Queues need feature level 3; ${UPGRADE_ADVICE}.`);
   }
 
   worker(queue: string, member: FilterMember | string): QueueWorker {

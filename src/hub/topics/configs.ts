@@ -1,7 +1,7 @@
 // Validates, alters and resolves topic configs. Unknown names and invalid values are rejected; configs without effect
 // are accepted.
 
-import type { Feature } from '../../../protocols/cluster/feature-level.ts';
+import { type Feature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   TopicBindings,
   TopicConfig,
@@ -178,7 +178,7 @@ const FEATURE_CONFIGS: readonly (readonly [name: string, Feature])[] = [
   [WRITERS_REGISTER_CONFIG, 'schema-bindings'],
 ];
 
-export const AFTER_UPGRADE = 'can be set after every node is upgraded and `polylog cluster upgrade` has run';
+export const AFTER_UPGRADE = `can be set after you ${UPGRADE_ADVICE}`;
 
 /** Returns an error message if a config must wait for `polylog cluster upgrade`. */
 export function checkFeatureConfigs(

@@ -4,6 +4,7 @@
 import { isUtf8 } from 'node:buffer';
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { truncate } from '../../../protocols/access/audit.ts';
+import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { TlsFileError } from '../../../protocols/net/tls-files.ts';
 import type { MetricSink, Origin } from '../../../protocols/port/index.ts';
 import { systemTimeMs } from '../../../storage/base/wall-time.ts';
@@ -134,7 +135,7 @@ export class LoginService {
     if (this.#settings === undefined) return 'busy';
     // An older node would decide wills and shared messages without the login's deny rules, and drop them from its session.
     if (this.#context.allowsFeature?.('login-service') === false)
-      return this.#fail('it is not used until "polylog cluster upgrade" has run');
+      return this.#fail(`it is not used until you ${UPGRADE_ADVICE}`);
     const { queue, protocols, hasQueues } = this.#settings;
     const json = JSON.stringify({
       username: user,

@@ -4,6 +4,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/access/audit.ts';
+import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type { SecurityError, Timer, UserDeletion } from '../../../protocols/port/index.ts';
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
@@ -146,7 +147,7 @@ export class UserGenerations {
     if (this.#context.allowsFeature?.('user-generations') === false)
       return {
         error: 'invalid',
-        message: 'Run "polylog cluster upgrade" before deleting an external user.',
+        message: `To delete an external user, ${UPGRADE_ADVICE}.`,
       };
     return this.#generations.update(() => new Map([[name, this.#next(name)]]));
   }

@@ -2,6 +2,7 @@
 // that one user's slow schemas do not hold up the changes of others.
 
 import type { Owner } from '../../../../protocols/access/owners.ts';
+import { UPGRADE_ADVICE } from '../../../../protocols/cluster/feature-level.ts';
 import type { JobInput, JobName, JobResult, SchemaSource, SchemaTexts } from '../worker/jobs.ts';
 import { invalidSchema, RegistryError } from './errors.ts';
 import { REFERENCES_MAX, SCHEMA_BYTES_MAX } from './limits.ts';
@@ -209,7 +210,7 @@ function requireParsableEverywhere(
     return;
   throw new RegistryError(
     'not-permitted',
-    `A schema with ${extension} can be added after every node is upgraded and \`polylog cluster upgrade\` has run.`,
+    `A schema with ${extension} can be added after you ${UPGRADE_ADVICE}.`,
   );
 }
 
