@@ -207,3 +207,10 @@ export function printSummary(rows: readonly Row[]): void {
     `${targets.length - missed - unmeasured} of ${targets.length} targets met, ${missed} missed, ${unmeasured} not measured`,
   );
 }
+
+/** Prints one line of JSON, with at most two decimals in each number. */
+export function printJson(fields: object): void {
+  printLine(
+    JSON.stringify(fields, (_, value) => (typeof value === 'number' ? Number(value.toFixed(2)) : value)),
+  );
+}

@@ -13,7 +13,7 @@ export interface BulkLoad {
 /** A repeatable value below `limit` that compresses like a random one. */
 const scatter = (index: number, limit: number): number => (Math.imul(index, 0x9e3779b1) >>> 0) % limit;
 
-const INVOICES: Dataset = {
+export const INVOICES: Dataset = {
   name: 'invoices',
   records: 2_000_000,
   key: (index) => `invoice-${index}`,

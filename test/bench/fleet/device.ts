@@ -7,7 +7,7 @@ import { LOOPBACK } from '../../helpers/ports.ts';
 import { SeededRandom } from '../../simulation/random.ts';
 import type { Ledger } from './ledger.ts';
 
-export const BROADCAST_TOPIC = 'commands/all';
+export const BROADCAST_TOPIC = 'commands/@all';
 const LOGIN_TIMEOUT_MS = 30_000;
 const SETUP_IDS = { subscribe: 1, online: 2, settings: 3 } as const;
 const FIRST_READING_ID = 4;
@@ -18,10 +18,14 @@ const DEVICES_PER_ADDRESS = 500;
 const HANDSHAKES_MAX = 500;
 const handshakes = new Set<Socket>();
 
+const nameOf = (number: number): string => `unit-${number}`;
+export const deviceNames = (length: number): string[] =>
+  Array.from({ length }, (_, number) => nameOf(number));
+
 export interface DeviceOptions {
   readonly ports: readonly number[];
   readonly secureContext: SecureContext | undefined;
-  readonly login: { readonly username: string; readonly password: Buffer } | undefined;
+  readonly loginOf: ((name: string) => { readonly username: string; readonly password: Buffer }) | undefined;
   /** The device retains its settings once, and is online only when it has read them. */
   readonly readsSettings: boolean;
   /** A device waits between one and two times this long before it connects again. */
@@ -48,7 +52,7 @@ export class Device {
   #timer: NodeJS.Timeout | undefined;
 
   constructor(number: number, options: DeviceOptions) {
-    this.name = `unit-${number}`;
+    this.name = nameOf(number);
     this.#number = number;
     this.#random = new SeededRandom(number);
     this.#options = options;
@@ -69,6 +73,12 @@ export class Device {
     this.#socket = undefined;
   }
 
+  /** Sends DISCONNECT, which discards the will. */
+  disconnect(): void {
+    this.#socket?.end(generate({ cmd: 'disconnect' }));
+    this.#socket = undefined;
+  }
+
   sendReading(): void {
     if (!this.isOnline) return;
     const { id, payload } = this.#options.readings.create();
@@ -82,7 +92,7 @@ export class Device {
       this.start();
       return;
     }
-    const { ports, secureContext, login, readsSettings, retryMs } = this.#options;
+    const { ports, secureContext, loginOf, readsSettings, retryMs } = this.#options;
     const port = ports[(this.#number + this.attempts++) % ports.length]!;
     const localAddress = `127.0.0.${1 + Math.floor(this.#number / DEVICES_PER_ADDRESS)}`;
     const address = { host: LOOPBACK, port, localAddress };
@@ -110,7 +120,14 @@ export class Device {
       qos: 1,
       retain: true,
     } as const;
-    this.#send({ cmd: 'connect', clientId: this.name, clean: false, keepalive: 3600, will, ...login });
+    this.#send({
+      cmd: 'connect',
+      clientId: this.name,
+      clean: false,
+      keepalive: 3600,
+      will,
+      ...loginOf?.(this.name),
+    });
   }
 
   #handle(packet: Packet): void {

@@ -68,7 +68,7 @@ export async function startHubTarget(
     writeFileSync(config, withShippedSettings(sections.join('\n')));
     return {
       config,
-      start: () => startConfiguredHub(home, config, [`--max-old-space-size=${memoryMiB >> 1}`], program),
+      start: () => startConfiguredHub(home, config, heapOptions(memoryMiB), program),
     };
   };
   const members = await Promise.all(Array.from({ length: nodes }, (_, index) => configure(index + 1)));
@@ -84,20 +84,13 @@ export async function startHubTarget(
     access: {
       ports: hubs.map(({ mqttPort }) => mqttPort),
       secureContext: certificates && createSecureContext({ ca: certificates.ca }),
-      login: usesPasswords ? { username: 'device', password: Buffer.from(secret) } : undefined,
+      loginOf: usesPasswords ? () => ({ username: 'device', password: Buffer.from(secret) }) : undefined,
     },
     get pids() {
       return hubs.map(({ pid }) => pid);
     },
     openBackend: (onMessage) => openKafkaBackend(kafkaPorts, onMessage),
-    async stopNode(signal) {
-      const hub = hubs.shift()!;
-      if (signal === 'SIGKILL') return hub.kill().then(() => false);
-      const { code, stdout, stderr } = await hub.stop();
-      const failures = `${stdout}${stderr}`.match(/^.*"stop-(incomplete|took-too-long)".*$/gm) ?? [];
-      for (const line of failures) process.stderr.write(`${line}\n`);
-      return code === 0 && failures.length === 0;
-    },
+    stopNode: (signal) => stopHub(hubs.shift()!, signal),
     async startNode() {
       // The nodes take turns, because a restarted one has no devices.
       const member = members.shift()!;
@@ -109,6 +102,17 @@ export async function startHubTarget(
       await etcd?.stop();
     },
   };
+}
+
+export const heapOptions = (memoryMiB: number): string[] => [`--max-old-space-size=${memoryMiB >> 1}`];
+
+/** Resolves to whether the hub stopped cleanly. */
+export async function stopHub(hub: HubProcess, signal: 'SIGTERM' | 'SIGKILL'): Promise<boolean> {
+  if (signal === 'SIGKILL') return hub.kill().then(() => false);
+  const { code, stdout, stderr } = await hub.stop();
+  const failures = `${stdout}${stderr}`.match(/^.*"stop-(incomplete|took-too-long)".*$/gm) ?? [];
+  for (const line of failures) process.stderr.write(`${line}\n`);
+  return code === 0 && failures.length === 0;
 }
 
 async function listener(protocol: string, ...keys: string[]): Promise<string> {

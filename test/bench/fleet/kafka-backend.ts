@@ -5,16 +5,23 @@ import type { Backend, Message } from './target.ts';
 
 const RETRY = { initialRetryTime: 200, maxRetryTime: 1000, retries: 300 };
 
+/** @param login makes this the backend of a secured fleet, which asks for a receipt for every command */
 export async function openKafkaBackend(
   ports: readonly number[],
   onMessage: (message: Message) => void,
+  login?: { readonly ca: string; readonly password: string },
 ): Promise<Backend> {
   const kafka = new kafkajs.Kafka({
     brokers: ports.map(addressOf),
     logLevel: kafkajs.logLevel.NOTHING,
     connectionTimeout: 10_000,
     retry: { ...RETRY, retries: 1 },
+    ...(login && {
+      ssl: { ca: login.ca },
+      sasl: { mechanism: 'scram-sha-256', username: 'backend', password: login.password },
+    }),
   });
+  let receipts = 0;
   const createProducer = () => kafka.producer({ createPartitioner: kafkajs.Partitioners.DefaultPartitioner });
   const commands = createProducer();
   const unrelated = createProducer();
@@ -33,7 +40,11 @@ export async function openKafkaBackend(
       succeeds(
         commands.send({
           topic: 'commands',
-          messages: messages.map(({ topic, payload }) => ({ key: topic, value: payload })),
+          messages: messages.map(({ topic, payload }) => ({
+            key: topic,
+            value: payload,
+            headers: login ? { 'polylog.receipt': `${receipts++}` } : {},
+          })),
         }),
       ),
     sendUnrelated: (length) =>

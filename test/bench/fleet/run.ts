@@ -10,10 +10,12 @@ import {
 } from '../../helpers/hub-process.ts';
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { describeMachine } from '../machine.ts';
+import { printJson } from '../report.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
 import { runPhases } from './phases.ts';
+import { startSecuredTarget } from './secured-target.ts';
 
 const { values } = parseArgs({
   options: {
@@ -25,6 +27,7 @@ const { values } = parseArgs({
     steady: { type: 'string', default: '60' },
     outage: { type: 'string', default: '15' },
     timeout: { type: 'string', default: '120' },
+    secure: { type: 'boolean', default: false },
     tls: { type: 'boolean', default: false },
     passwords: { type: 'boolean', default: false },
     settings: { type: 'boolean', default: false },
@@ -43,8 +46,8 @@ const durations = {
   outageMs: 1000 * integer('outage', 0),
   timeoutMs: 1000 * integer('timeout', 1),
 };
-const round = (_key: string, value: unknown) =>
-  typeof value === 'number' ? Number(value.toFixed(2)) : value;
+if (values.secure && (values.settings || values.nodes !== '1' || unrelatedPartitions > 0))
+  throw new Error('--secure runs the generated file, so it excludes --settings, --nodes and --unrelated.');
 
 keepDefaultIoThreads();
 const machine = {
@@ -55,7 +58,8 @@ process.stdout.write(`${JSON.stringify(machine)}\n`);
 const directory = temporaryDirectory();
 let hasPassed = true;
 try {
-  const target = await startHubTarget({
+  const target = await (values.secure ? startSecuredTarget : startHubTarget)({
+    devices,
     directory: directory.path,
     program: programOf(resolve(values.checkout)),
     nodes: integer('nodes', 1),
@@ -65,6 +69,7 @@ try {
     memoryMiB,
     connections: 2 * devices,
   });
+  if ('addSeconds' in target) printJson({ phase: 'devices add', passed: true, seconds: target.addSeconds });
   const fleet = await Fleet.open(target, {
     devices,
     readsSettings: values.settings,
@@ -76,7 +81,7 @@ try {
   for await (const result of runPhases(target, fleet, durations)) {
     const passed = result.passed && result.peakMiB <= memoryMiB;
     hasPassed &&= passed;
-    process.stdout.write(`${JSON.stringify({ ...result, passed }, round)}\n`);
+    printJson({ ...result, passed });
     // The later phases need a complete fleet.
     if (!result.passed && result.phase !== 'clean stop') break;
   }

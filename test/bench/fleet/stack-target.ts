@@ -10,6 +10,7 @@ import { prepareKafkaBroker, startKafkaBroker } from '../../interop/kafka-broker
 import { createTopic } from '../kafka-requests.ts';
 import { JVM_OPTIONS } from '../peers.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
+import { createStackSecurity } from './stack-security.ts';
 import type { FleetTarget } from './target.ts';
 
 const LONG_RUNNING = { timeoutMs: 3_600_000 };
@@ -20,15 +21,26 @@ export async function prepareStack(): Promise<string | undefined> {
   return (await prepareKafkaBroker()) ?? prepareGo();
 }
 
-export async function startStackTarget(directory: string): Promise<FleetTarget> {
-  const kafka = await startKafkaBroker({ 'group.initial.rebalance.delay.ms': 0 }, JVM_OPTIONS);
+export async function startStackTarget(
+  directory: string,
+  devices: number,
+  isSecured: boolean,
+): Promise<FleetTarget> {
+  const security = isSecured ? await createStackSecurity(directory, devices) : undefined;
+  const kafka = await startKafkaBroker(
+    { 'group.initial.rebalance.delay.ms': 0, ...security?.kafkaSettings },
+    JVM_OPTIONS,
+    security?.kafkaLayout,
+  );
+  const kafkaPort = security?.kafkaPort ?? kafka.port;
+  await security?.createKafkaRules();
   for (const topic of ['readings', 'commands', 'status']) await createTopic(kafka.port, topic, 1);
   const port = await freePort();
   const config = join(directory, 'mosquitto.conf');
   const settings = [
     `user ${userInfo().username}`,
     `listener ${port} ${LOOPBACK}`,
-    'allow_anonymous true',
+    ...(security?.mosquittoSettings ?? ['allow_anonymous true']),
     'connection_messages false',
     'set_tcp_nodelay true',
     'persistence true',
@@ -44,14 +56,18 @@ export async function startStackTarget(directory: string): Promise<FleetTarget> 
     return child;
   };
   let mosquitto = await startMosquitto();
-  const connector = new Child(goProgram('connector'), [port, kafka.port].map(addressOf), LONG_RUNNING);
+  const connector = new Child(
+    goProgram('connector'),
+    [addressOf(port), addressOf(kafkaPort), ...(security?.connectorArguments ?? [])],
+    LONG_RUNNING,
+  );
   await connector.waitFor(/subscribed/);
   return {
-    access: { ports: [port], secureContext: undefined, login: undefined },
+    access: { ports: [port], secureContext: security?.secureContext, loginOf: security?.loginOf },
     get pids() {
       return [mosquitto.pid, kafka.pid, connector.pid];
     },
-    openBackend: (onMessage) => openKafkaBackend([kafka.port], onMessage),
+    openBackend: (onMessage) => openKafkaBackend([kafkaPort], onMessage, security?.backendLogin),
     async save() {
       const database = join(directory, 'mosquitto.db');
       rmSync(database, { force: true });

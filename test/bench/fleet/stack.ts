@@ -9,6 +9,7 @@ import { formatNumber, median } from '../statistics.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
+import { startSecuredTarget } from './secured-target.ts';
 import { measureFigures, type System } from './stack-figures.ts';
 import { prepareStack, startStackTarget } from './stack-target.ts';
 import type { FleetTarget } from './target.ts';
@@ -21,6 +22,7 @@ const { values } = parseArgs({
     rate: { type: 'string', default: '1000' },
     steady: { type: 'string', default: '120' },
     rounds: { type: 'string', default: '3' },
+    open: { type: 'boolean', default: false },
   },
 });
 const devices = integerOption(values, 'devices', 1);
@@ -29,8 +31,9 @@ const steadyMs = 1000 * integerOption(values, 'steady', 1);
 const rounds = integerOption(values, 'rounds', 1);
 
 const startHub = (directory: string) =>
-  startHubTarget({
+  (values.open ? startHubTarget : startSecuredTarget)({
     directory,
+    devices,
     program: programOf(OWN_CHECKOUT),
     nodes: 1,
     unrelatedPartitions: 0,
@@ -61,7 +64,12 @@ const directory = temporaryDirectory();
 const systems: System[] = [];
 try {
   systems.push(await openSystem('Polylog', await startHub(directory.path)));
-  systems.push(await openSystem('Mosquitto, Kafka and a connector', await startStackTarget(directory.path)));
+  systems.push(
+    await openSystem(
+      'Mosquitto, Kafka and a connector',
+      await startStackTarget(directory.path, devices, !values.open),
+    ),
+  );
   await measureFigures(systems, steadyMs, rounds);
   for (const { fleet } of systems) await fleet.close();
 } finally {

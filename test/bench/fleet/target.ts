@@ -17,7 +17,7 @@ export interface Backend {
 }
 
 export interface FleetTarget {
-  readonly access: Pick<DeviceOptions, 'ports' | 'secureContext' | 'login'>;
+  readonly access: Pick<DeviceOptions, 'ports' | 'secureContext' | 'loginOf'>;
   /** The running server processes. */
   readonly pids: readonly number[];
   /** @param onMessage receives `readings/#` and `status/#`, in order for each topic */

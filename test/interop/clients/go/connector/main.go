@@ -1,4 +1,4 @@
-// The connector of the stack benchmark: connector MQTT_ADDRESS KAFKA_ADDRESS.
+// The connector of the stack benchmark: connector MQTT_ADDRESS KAFKA_ADDRESS [CA_FILE PASSWORD].
 // It copies readings and states to Kafka, and commands to MQTT. Each side is acknowledged only after the other one has
 // acknowledged. Both directions are batched, and a record's key is its MQTT topic.
 package main
@@ -6,6 +6,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log"
 	"net"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/eclipse/paho.golang/packets"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 const window = 20000
@@ -36,21 +39,33 @@ type link struct {
 
 func main() {
 	// The linger is the default of Kafka's own producer.
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(os.Args[2]), kgo.ProducerLinger(5*time.Millisecond),
+	options := []kgo.Opt{kgo.SeedBrokers(os.Args[2]), kgo.ProducerLinger(5 * time.Millisecond),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(window),
-		kgo.ConsumerGroup("connector"), kgo.ConsumeTopics("commands"))
+		kgo.ConsumerGroup("connector"), kgo.ConsumeTopics("commands")}
+	dial, password := net.Dial, ""
+	if len(os.Args) > 3 {
+		ca, err := os.ReadFile(os.Args[3])
+		if err != nil {
+			log.Fatal(err)
+		}
+		config := &tls.Config{RootCAs: x509.NewCertPool()}
+		config.RootCAs.AppendCertsFromPEM(ca)
+		dial, password = (&tls.Dialer{Config: config}).Dial, os.Args[4]
+		options = append(options, kgo.DialTLSConfig(config), kgo.SASL(scram.Auth{User: "connector", Pass: password}.AsSha256Mechanism()))
+	}
+	kafka, err := kgo.NewClient(options...)
 	if err != nil {
 		log.Fatal(err)
 	}
 	var unacknowledged []*kgo.Record
 	for ; ; time.Sleep(100 * time.Millisecond) {
-		socket, err := net.Dial("tcp", os.Args[1])
+		socket, err := dial("tcp", os.Args[1])
 		if err != nil {
 			continue
 		}
 		l := &link{kafka: kafka, output: bufio.NewWriter(socket), uploads: make(chan upload, window), acks: make(chan struct{}, window)}
 		connected, disconnect := context.WithCancel(context.Background())
-		l.subscribe()
+		l.subscribe(password)
 		go l.acknowledgeUploads()
 		go func() {
 			l.read(bufio.NewReaderSize(socket, 64<<10))
@@ -74,9 +89,10 @@ func (l *link) flush() {
 	l.output.Flush()
 }
 
-func (l *link) subscribe() {
+func (l *link) subscribe(password string) {
 	expiry, receiveMaximum := uint32(86400), uint16(window)
 	l.send(&packets.Connect{ProtocolName: "MQTT", ProtocolVersion: 5, ClientID: "connector", KeepAlive: 3600,
+		UsernameFlag: password != "", Username: "connector", PasswordFlag: password != "", Password: []byte(password),
 		Properties: &packets.Properties{SessionExpiryInterval: &expiry, ReceiveMaximum: &receiveMaximum}})
 	// Retained states are sent only to a new subscription.
 	l.send(&packets.Subscribe{PacketID: window + 1, Properties: &packets.Properties{},
