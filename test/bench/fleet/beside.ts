@@ -1,4 +1,5 @@
 // Entry point of `npm run bench:beside`; see test/bench/README.md. Prints the fleet's latencies beside each bulk load.
+import { writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { killChildrenExcept, runningChildren } from '../../helpers/child.ts';
@@ -34,6 +35,7 @@ const { values } = parseArgs({
     devices: { type: 'string', default: '2000' },
     memory: { type: 'string', default: '4096' },
     only: { type: 'string', default: '' },
+    json: { type: 'string' },
     checkout: { type: 'string', default: OWN_CHECKOUT },
   },
 });
@@ -119,8 +121,13 @@ try {
   await stopAndTakeLatencies(fleet);
   printRow(COLUMNS);
   printRow(COLUMNS.map(() => '---'));
-  for (const load of loads)
-    printRow([load.name, ...(await measure(load, fleet, clients, hub.pid, fleetShare)).map(formatNumber)]);
+  const results: object[] = [];
+  for (const load of loads) {
+    const figures = await measure(load, fleet, clients, hub.pid, fleetShare);
+    printRow([load.name, ...figures.map(formatNumber)]);
+    results.push(Object.fromEntries([load.name, ...figures].map((cell, index) => [COLUMNS[index], cell])));
+  }
+  if (values.json !== undefined) writeFileSync(values.json, JSON.stringify(results));
   await target.close();
 } finally {
   for (const report of takeUnexpectedExits()) process.stderr.write(`${report}\n`);

@@ -103,7 +103,7 @@ async function compareRow(
   printLine(`  CPU time   ${describe(own, others, 'cpuMicroseconds')} µs per operation`);
 }
 
-async function measurePair(
+export async function measurePair(
   row: PairedRow,
   builds: readonly Build[],
   generators: Generators,

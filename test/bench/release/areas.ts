@@ -1,0 +1,139 @@
+// The loads of `npm run bench:release`. Each area runs an existing benchmark on both builds.
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { run } from '../../helpers/child.ts';
+import { programOf } from '../../helpers/hub-process.ts';
+import { Generators } from '../generators.ts';
+import { measurePair } from '../paired/compare-checkouts.ts';
+import { PAIRED_ROWS } from '../paired/rows.ts';
+import type { Row } from './regressions.ts';
+
+const TIMEOUT_MS = 1_200_000;
+
+export type Cost = Pick<Row, 'load' | 'figure' | 'noise'> & { readonly value: number };
+
+export interface Area {
+  readonly name: string;
+  readonly loads: readonly string[];
+  /** Whether a release has the commands that the loads need. */
+  supports?(checkout: string): Promise<boolean>;
+  /** Returns the costs of each checkout. */
+  measure(checkouts: readonly string[], loads: readonly string[], scratch: string): Promise<Cost[][]>;
+}
+
+const cost = (load: string, figure: string, value: number, noise = 0): Cost => ({
+  load,
+  figure,
+  value,
+  noise,
+});
+
+const matching = (names: readonly string[]): string =>
+  `^(${names.map((name) => name.replace(/\W/g, '\\$&')).join('|')})$`;
+
+/** Runs a benchmark's entry point, and returns the lines of its output. */
+async function benchmark(script: string, checkout: string, ...args: string[]): Promise<string[]> {
+  const argv = ['--import', 'tsx', join(import.meta.dirname, '..', script), '--checkout', checkout, ...args];
+  return String(await run(process.execPath, argv, { timeoutMs: TIMEOUT_MS }))
+    .trim()
+    .split('\n');
+}
+
+function inTurn(
+  measure: (checkout: string, loads: readonly string[], scratch: string) => Promise<Cost[]>,
+): Area['measure'] {
+  return async (checkouts, loads, scratch) => {
+    const costs: Cost[][] = [];
+    for (const checkout of checkouts) costs.push(await measure(checkout, loads, scratch));
+    return costs;
+  };
+}
+
+const throughput: Area = {
+  name: 'throughput',
+  loads: PAIRED_ROWS.map(({ name }) => name),
+  async measure(checkouts, loads, scratch) {
+    const generators = await Generators.withoutJava(scratch);
+    const builds = checkouts.map((checkout) => ({ program: programOf(checkout), settings: [] }));
+    const costs = checkouts.map((): Cost[] => []);
+    for (const row of PAIRED_ROWS.filter(({ name }) => loads.includes(name)))
+      for (const [index, sample] of (await measurePair(row, builds, generators)).entries())
+        costs[index]!.push(
+          cost(row.name, 'CPU (µs each)', sample.cpuMicroseconds),
+          cost(row.name, 'Time (µs each)', 1e6 / sample.perSecond),
+        );
+    return costs;
+  },
+};
+
+const fleet: Area = {
+  name: 'secured fleet',
+  loads: ['2,000 devices'],
+  supports: async (checkout) =>
+    (await run(process.execPath, [programOf(checkout), 'init', '--help'])).includes('--fleet'),
+  measure: inTurn(async (checkout, [load]) => {
+    const args = '--secure --devices 2000 --rate 500 --steady 12 --outage 2'.split(' ');
+    const phases = (await benchmark('fleet/run.ts', checkout, ...args)).map((line) => JSON.parse(line));
+    const result = (name: string) => phases.find(({ phase }) => phase === name);
+    return [
+      cost(load!, 'devices add (s)', result('devices add').seconds, 1),
+      ...[
+        'first connection',
+        'steady traffic',
+        'broadcast',
+        'outage',
+        'return from outage',
+        'return from SIGKILL',
+      ].map((phase) => cost(load!, `${phase}, CPU (s)`, result(phase).cpuSeconds, 0.3)),
+      cost(load!, 'return from SIGKILL (s)', result('return from SIGKILL').seconds, 2),
+      cost(load!, 'Peak memory (MiB)', result('return from outage').peakMiB),
+    ];
+  }),
+};
+
+const feeds: Area = {
+  name: 'feeds',
+  loads: ['200-screens-qos0-mqtt', '200-screens-qos1-kafka-4-groups', '1000-screens-qos0-kafka'],
+  measure: inTurn(async (checkout, loads, scratch) => {
+    const file = join(scratch, 'feeds.json');
+    await benchmark('feeds/run.ts', checkout, '--only', matching(loads), '--json', file);
+    return JSON.parse(readFileSync(file, 'utf8')).flatMap((feed) => [
+      cost(feed.row, 'Final lag (ms)', feed.finalLagMs, 500),
+      cost(feed.row, 'Longest silence (ms)', feed.longestSilenceMs, 1000),
+      cost(feed.row, 'CPU per delivery (µs)', feed.cpuMicrosecondsPerDelivery),
+    ]);
+  }),
+};
+
+const beside: Area = {
+  name: 'beside bulk work',
+  loads: [
+    'Nothing',
+    'A Kafka producer writes 2 million records',
+    'A gateway publishes 300,000 messages',
+    '20,000 messages go to 50 subscribers',
+    '2,000 messages go to 1,000 subscribers',
+    '200,000 records go to 20 subscribers at QoS 0',
+    '5,000 more clients connect',
+    'A subscriber replays a million records',
+  ],
+  measure: inTurn(async (checkout, loads, scratch) => {
+    const file = join(scratch, 'beside.json');
+    await benchmark('fleet/beside.ts', checkout, '--only', matching(loads), '--json', file);
+    const noises = { 'Command, p99 (ms)': 20, 'Until idle (s)': 1, 'CPU (s)': 0.3 };
+    return JSON.parse(readFileSync(file, 'utf8')).flatMap((row) =>
+      Object.entries(noises).map(([figure, noise]) => cost(row.Beside, figure, row[figure], noise)),
+    );
+  }),
+};
+
+const smallMemory: Area = {
+  name: 'small memory',
+  loads: ['1.5 million keyed records in 256 MiB'],
+  measure: inTurn(async (checkout, [load]) => {
+    const { cpuSeconds, peakMiB } = JSON.parse((await benchmark('small-memory.ts', checkout)).at(-1)!);
+    return [cost(load!, 'CPU (s)', cpuSeconds), cost(load!, 'Peak memory (MiB)', peakMiB)];
+  }),
+};
+
+export const AREAS: readonly Area[] = [throughput, fleet, feeds, beside, smallMemory];
