@@ -17,6 +17,7 @@ import type {
   Principal,
   Timer,
 } from '../port/index.ts';
+import { AddedDevices } from './added/added-devices.ts';
 import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
@@ -124,6 +125,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   readonly #listeners: MqttListener[] = [];
   readonly #connections: Connections;
   #bridges: Bridges | undefined;
+  #added: AddedDevices | undefined;
   #backfill: RedirectBackfill | undefined;
   #wills: Wills | undefined;
   #stopListening: (() => void)[] | undefined;
@@ -155,7 +157,8 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Creates the admin interface and starts the bridges. */
   #openLocalClients(context: Context): Promise<void> {
     const serve = (principal: Principal, stream: Duplex) => this.#serveLocally(context, principal, stream);
-    const admin = createMqttAdmin(context, (principal, filter, from) =>
+    this.#added = new AddedDevices(context);
+    const admin = createMqttAdmin(context, this.#added, (principal, filter, from) =>
       subscribeLocally((stream) => serve(principal, stream), filter, from),
     );
     this.#bridges = new Bridges({ context, subscribers: admin.subscribers, serve });
@@ -252,6 +255,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
   collect(sink: MetricSink): void {
     collectCounters(this.counters, sink);
     this.#bridges?.collect(sink);
+    sink.add('mqtt_device_changes_pending', this.#added?.pendingCount ?? 0);
     if (this.#context !== undefined) collectGauges(this.#context, sink);
   }
 
@@ -279,6 +283,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     const context = await this.#opening?.catch(() => undefined);
     this.#cacheTimer?.cancel();
     this.#backfill?.close();
+    this.#added?.close();
     await this.#bridges?.close();
     context?.sys.close();
     context?.directory.close();

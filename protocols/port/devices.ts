@@ -69,6 +69,10 @@ export interface DeviceView extends DeviceConnection, QueueSize {
   readonly clientId: string;
   readonly connected: boolean;
   readonly persistent: boolean;
+  /** Set for a device of `polylog devices add`. @internal */
+  readonly addedAtMs: number | undefined;
+  /** @internal */
+  readonly neverConnected: boolean;
   readonly lastSeenMs: number | undefined;
   /** In about the last hour. */
   readonly reconnects: number;
@@ -151,7 +155,7 @@ export interface DeviceQuery {
   readonly user?: string | undefined;
   /** A prefix of the address. */
   readonly address?: string | undefined;
-  readonly state?: 'connected' | 'offline' | 'warning' | DeviceWarning | undefined;
+  readonly state?: 'connected' | 'offline' | 'never-connected' | 'warning' | DeviceWarning | undefined;
   readonly sort: DeviceOrder;
 }
 
@@ -162,7 +166,7 @@ export interface DevicePage {
   /** Whether an order by queue size ran out of time. Repeating the query continues the work. */
   readonly isPartial: boolean;
   /** All devices, whatever the query. */
-  readonly totals: Readonly<Record<'connected' | 'offline' | DeviceWarning, number>>;
+  readonly totals: Readonly<Record<'connected' | 'offline' | 'never-connected' | DeviceWarning, number>>;
 }
 
 export interface MqttDeviceAdmin {
@@ -174,6 +178,14 @@ export interface MqttDeviceAdmin {
   denials(clientId: string): Promise<Denial[]>;
   /** The client IDs of this node's offline sessions that retention has overtaken. @internal */
   overtaken(): Promise<string[]>;
+  /**
+   * Waits until commands queue for those of the devices that are added, and the removed ones have no session or status.
+   * False after 10 s; the work then continues.
+   * @internal
+   */
+  settle(names: readonly string[]): Promise<boolean>;
+  /** The added or removed devices whose sessions this node cannot update, with the cause. @internal */
+  changeProblem(): string | undefined;
   /** Why some of this node's client events cannot be written now. */
   eventProblem(): string | undefined;
   /** @internal */

@@ -71,6 +71,7 @@ export const METRICS = {
   mqtt_deferred_subscriptions: gauge('Subscriptions whose costly filters are matched in their own turns'),
   mqtt_memory_bytes: gauge('Estimated memory that counts towards each MQTT memory limit', 'use'),
   mqtt_device_history_evictions_total: counter('Offline devices removed from the full device history'),
+  mqtt_device_changes_pending: gauge('Added or removed devices whose sessions have yet to be updated'),
   mqtt_client_events_total: counter('Client events that were written, dropped or retried', 'result'),
   mqtt_client_events_pending: gauge('Client events that wait to be written'),
   mqtt_receipts_total: counter('Receipts that were written, dropped or retried', 'result'),

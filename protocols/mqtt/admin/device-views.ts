@@ -9,11 +9,13 @@ import { toDeviceWill } from './live-devices.ts';
 import { type QueueSizes, READ_MAX, type Refresh } from './queue-sizes.ts';
 import { storedSubscriptions } from './subscriptions.ts';
 
-/** At least one of `record` and `entry` is defined. */
+/** At least one of `record`, `entry` and `addedAtMs` is defined. */
 export interface KnownDevice {
   readonly clientId: string;
   readonly record: DeviceRecord | undefined;
   readonly entry: Readonly<IndexEntry> | undefined;
+  readonly addedAtMs: number | undefined;
+  readonly neverConnected: boolean;
 }
 
 const EMPTY_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: false };
@@ -21,13 +23,15 @@ const EMPTY_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: false };
 const UNKNOWN_QUEUE: QueueSize = { queued: 0, queuedIsEstimate: true };
 
 /** Without a connection in the history, a refusal or the stored session describes the device. */
-export function lastConnectionOf({ record, entry }: KnownDevice): DeviceConnection {
-  const connection = record?.connections[0];
+export function lastConnectionOf(device: KnownDevice): DeviceConnection {
+  const { clientId, record, addedAtMs, neverConnected } = device;
+  const entry = neverConnected ? undefined : device.entry;
+  const connection = neverConnected ? undefined : record?.connections[0];
   if (connection !== undefined) return connection;
   const refusal = record?.refusals[0];
   const { owner, disconnectedAtMs = -1 } = entry ?? {};
   return {
-    user: userOf(owner) ?? refusal?.user,
+    user: userOf(owner) ?? (addedAtMs === undefined ? refusal?.user : clientId),
     address: owner?.remoteAddress ?? refusal?.address,
     listener: owner?.listener ?? refusal?.listener,
     protocol: refusal?.protocol,
@@ -100,6 +104,8 @@ function toDeviceView(
     clientId,
     connected,
     persistent: entry !== undefined,
+    addedAtMs: device.addedAtMs,
+    neverConnected: device.neverConnected,
     ...connection,
     lastSeenMs: connected
       ? (live?.lastSeenMs ?? connection.connectedAtMs)

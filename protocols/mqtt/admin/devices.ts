@@ -10,7 +10,9 @@ import type {
   DeviceWarning,
   MqttDeviceAdmin,
 } from '../../port/index.ts';
+import type { AddedDevices } from '../added/added-devices.ts';
 import type { Context } from '../client.ts';
+import { isUnused } from '../state-records/session-records.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
 import { type KnownDevice, lastConnectionOf, readDeviceDetail, readDeviceView } from './device-views.ts';
@@ -23,7 +25,7 @@ import type { QueueSizes, Refresh } from './queue-sizes.ts';
 const DEVICES_PER_CHECK = 256;
 const READ_CONCURRENCY = 16;
 
-export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDeviceAdmin {
+export function createDeviceAdmin(context: Context, sizes: QueueSizes, added: AddedDevices): MqttDeviceAdmin {
   const { hub, options, sessions, devices, directory } = context;
   const { records } = devices.history;
   const ranking = new QueueRanking(context, sizes);
@@ -31,31 +33,47 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
 
   /** The sessions of this hub's own bridges are not devices. */
   function find(clientId: string): KnownDevice | undefined {
-    const device = { clientId, record: records.get(clientId), entry: sessions.entryOf(clientId) };
-    return (device.record ?? device.entry) === undefined || isBridgeSession(options.bridges, clientId)
-      ? undefined
-      : device;
+    const [record, entry] = [records.get(clientId), sessions.entryOf(clientId)];
+    const addedAtMs = hub.users.devices.added.get(clientId);
+    const store = addedAtMs === undefined ? undefined : sessions.storeOf(clientId);
+    if ((record ?? entry ?? store) === undefined || isBridgeSession(options.bridges, clientId))
+      return undefined;
+    const awaitsSession =
+      store !== undefined && (entry ?? record?.connections[0]) === undefined && !store.applied.has(clientId);
+    return { clientId, record, entry, addedAtMs, neverConnected: awaitsSession || isUnused(entry) };
   }
 
   /** A copy of the IDs, because a record that changes during the scan moves to the end of the history. */
   function allClientIds(): string[] {
     const clientIds = [...records.keys()];
     for (const clientId of sessions.clientIds()) if (!records.has(clientId)) clientIds.push(clientId);
+    for (const name of hub.users.devices.added.keys())
+      if (!records.has(name) && sessions.entryOf(name) === undefined) clientIds.push(name);
     return clientIds;
   }
 
   async function select(query: DeviceQuery) {
     const nowMs = hub.clock.now();
     const matches = deviceMatcher(query);
-    const totals = { connected: 0, offline: 0, flapping: 0, 'duplicate-id': 0, refused: 0 };
+    const totals = {
+      connected: 0,
+      offline: 0,
+      'never-connected': 0,
+      flapping: 0,
+      'duplicate-id': 0,
+      refused: 0,
+    };
     const selected: KnownDevice[] = [];
     for (const [index, clientId] of allClientIds().entries()) {
       if (index % DEVICES_PER_CHECK === 0) await yieldIfDue('queries');
       const device = find(clientId);
       if (device === undefined) continue;
       const warnings = device.record?.warnings(nowMs) ?? [];
-      totals[device.record?.isConnected ? 'connected' : 'offline']++;
       for (const warning of warnings) totals[warning]++;
+      // A removed device may keep trying to connect. It is then listed only among the refused ones.
+      const isRemoved = hub.users.devices.removed.has(clientId) && !device.record?.isConnected;
+      if (!isRemoved) totals[stateOf(device)]++;
+      else if (query.state !== 'refused') continue;
       if (matches(device, warnings)) selected.push(device);
     }
     return { selected, totals };
@@ -127,6 +145,8 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
         ? { refused: 'no-session' }
         : cancelForDevice(context, clientId),
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
+    settle: (names) => added.settle(names),
+    changeProblem: () => added.problem,
     overtaken: () => overtaken.clientIds(),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
@@ -134,12 +154,17 @@ export function createDeviceAdmin(context: Context, sizes: QueueSizes): MqttDevi
   };
 }
 
+function stateOf({ record, neverConnected }: KnownDevice) {
+  if (record?.isConnected) return 'connected';
+  return neverConnected ? 'never-connected' : 'offline';
+}
+
 function deviceMatcher({ after, search, user, address, state }: DeviceQuery) {
   const substring = search?.toLowerCase();
-  const hasState = ({ record }: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
+  const hasState = (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {
     if (state === undefined) return true;
-    if (state === 'connected' || state === 'offline')
-      return (state === 'connected') === Boolean(record?.isConnected);
+    if (state === 'connected' || state === 'offline' || state === 'never-connected')
+      return state === stateOf(device);
     return state === 'warning' ? warnings.length > 0 : warnings.includes(state);
   };
   return (device: KnownDevice, warnings: readonly DeviceWarning[]): boolean => {

@@ -1,6 +1,7 @@
 // Assembles the MQTT interface that the admin API uses.
 
 import type { MessagingDirectory } from '../../port/index.ts';
+import type { AddedDevices } from '../added/added-devices.ts';
 import type { Context } from '../client.ts';
 import { resolveDelayed } from '../system/direct-publish.ts';
 import { createClientAdmin } from './clients.ts';
@@ -16,13 +17,14 @@ import { createSubscriptionAdmin } from './subscriptions.ts';
 
 export function createMqttAdmin(
   context: Context,
+  added: AddedDevices,
   subscribe: MessagingDirectory['subscribe'],
 ): Omit<MessagingDirectory, 'bridges'> {
   const mappings = createMappingAdmin(context);
   const sizes = new QueueSizes(context);
   return {
     clients: createClientAdmin(context, sizes),
-    devices: createDeviceAdmin(context, sizes),
+    devices: createDeviceAdmin(context, sizes, added),
     sessions: createSessionAdmin(context, sizes),
     subscriptions: createSubscriptionAdmin(context),
     retained: createRetainedAdmin(context),

@@ -3,6 +3,7 @@ import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { isBridgeSession } from '../../mapping/bridge-names.ts';
 import type { Context } from '../client.ts';
+import { isUnused } from '../state-records/session-records.ts';
 
 /** A longer search continues in the background, and a later request reports its result. */
 const WAIT_MS = 200;
@@ -61,11 +62,12 @@ export class OvertakenSessions {
     return losses !== undefined && (losses.lostToRetention > 0 || losses.hasUnknownLoss === true);
   }
 
-  /** Changes whenever the session's cursors are stored. Undefined unless the session is offline. */
+  /** Changes whenever the session's cursors are stored. Undefined unless a client has left the session. */
   #versionOf(clientId: string): number | undefined {
     const { clients, sessions } = this.#context;
     if (clients.has(clientId) || sessions.connectedNodeOf(clientId) !== undefined) return undefined;
     const entry = sessions.entryOf(clientId);
+    if (isUnused(entry)) return undefined;
     return entry && Math.max(entry.cursorsOffset, entry.deliveryOffset);
   }
 }

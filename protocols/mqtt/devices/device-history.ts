@@ -71,6 +71,11 @@ export class DeviceHistory {
     if (ageMs(this.#clock, changedAtMs) > this.retentionMs) this.#remove(clientId, record);
   }
 
+  removeOffline(clientId: string): void {
+    const record = this.#records.get(clientId);
+    if (record?.isConnected === false) this.#remove(clientId, record);
+  }
+
   /** Drops the devices of a state partition that another node now coordinates. */
   forget(partition: number): void {
     for (const [clientId, record] of this.#records)

@@ -86,6 +86,7 @@ export const subscribeHandler: PacketHandler = {
       else session.sendDurably(buildSuback(session, packetId, progress));
     }
     if (requests.length > 0) sendRetained(client, requests, repeated);
+    session.prepared?.claim(changed.map(({ filter }) => filter));
     return isComplete ? undefined : Promise.resolve();
   },
 };
@@ -112,7 +113,8 @@ function repeatedFilters(
       current.noLocal === noLocal &&
       current.retainAsPublished === retainAsPublished &&
       current.identifier === identifier;
-    if (!isSame || isLast || from !== undefined) repeated.delete(filter);
+    if (!isSame || isLast || from !== undefined || session.prepared?.isUnclaimed(filter))
+      repeated.delete(filter);
   }
   return repeated;
 }
@@ -530,7 +532,9 @@ function retainedRequests(
       // Shared subscriptions receive no retained messages [MQTT-4.8.2].
       if (isFailure(codes[index]!) || retainHandling === 2 || isShared(filter)) return false;
       if (context.queues.isQueue(filter)) return false;
-      return retainHandling === 0 || !session.subscriptions.has(filter);
+      return (
+        retainHandling === 0 || !session.subscriptions.has(filter) || session.prepared?.isUnclaimed(filter)
+      );
     })
     .map(({ filter, qos, noLocal, isLast }) => ({ filter, qos, noLocal, identifier, isLast }));
 }

@@ -310,7 +310,11 @@ export class DurableSession implements SessionPersistence {
     this.#cursors.markPositions(this.#storedStarts);
     const chunks = new Map<number, StoredSubscription[]>();
     for (const [chunkNumber, filters] of this.#chunks.takeChanged()) {
-      const chunk = this.#host.dispatchers.storedSubscriptions(this.#session, filters);
+      const chunk = this.#host.dispatchers
+        .storedSubscriptions(this.#session, filters)
+        .map((each) =>
+          this.#session.prepared?.isUnclaimed(each.filter) ? { ...each, isPrepared: true } : each,
+        );
       chunks.set(chunkNumber, chunk);
       const starts = chunk.flatMap((subscription) => subscription.starts);
       if (starts.length > 0) this.#storedStarts = mergePositions(this.#storedStarts, starts);

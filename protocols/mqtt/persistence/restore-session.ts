@@ -4,6 +4,7 @@ import { assert } from '../../../storage/base/assert.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import type { Hub } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
+import { PreparedSubscriptions } from '../session/prepared-subscriptions.ts';
 import type { Session } from '../session/session.ts';
 import { CursorChanges } from '../state-records/cursor-changes.ts';
 import { DurableSession, type SessionStorage } from './durable-session.ts';
@@ -51,6 +52,13 @@ export function restoreSession(
   const durable = new DurableSession(session, stored, cursors, storage, options);
   session.durable = durable;
   storage.connectedSessions.add(durable);
+  const prepared = stored.subscriptions.filter(({ isPrepared }) => isPrepared).map(({ filter }) => filter);
+  if (prepared.length > 0)
+    session.prepared = new PreparedSubscriptions(session, prepared, options.hub.clock, (filters) => {
+      dispatchers.unsubscribe(session, filters);
+      durable.recordUnsubscribed(filters);
+      storage.connectedSessions.markDirty(durable);
+    });
   for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
   void catchUp(session, delivery.inFlight, options); // never rejects
   return durable;

@@ -19,6 +19,8 @@ export interface IndexEntry extends SessionTimes, CacheSlot {
   deliveryOffset: number;
   receivedOffset: number;
   owner: Principal | undefined;
+  /** @internal */
+  isPrepared: boolean;
   /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount: number;
   /** Subscription records, as flattened triples of chunk number, offset and subscription count. */
@@ -134,12 +136,16 @@ export class SessionIndex {
   }
 
   /** Applies the deadlines of an offline session whose record could not be stored. */
-  noteDisconnected(clientId: string, { disconnectedAtMs, expirySeconds, will }: StoredSession): void {
+  noteDisconnected(
+    clientId: string,
+    { disconnectedAtMs, expirySeconds, will, isPrepared = false }: StoredSession,
+  ): void {
     const entry = this.#entries.get(clientId);
     if (entry === undefined) return;
     entry.disconnectedAtMs = disconnectedAtMs;
     entry.expirySeconds = expirySeconds;
     entry.willDelaySeconds = will?.delaySeconds ?? -1;
+    entry.isPrepared = isPrepared;
   }
 
   applyCursors(clientId: string, value: Buffer | null, offset: number): void {
@@ -162,7 +168,7 @@ export class SessionIndex {
       this.#updateIndexing();
       return;
     }
-    const { expirySeconds, disconnectedAtMs, willDelaySeconds, owner, inlineSubscriptionCount } =
+    const { expirySeconds, disconnectedAtMs, willDelaySeconds, owner, isPrepared, inlineSubscriptionCount } =
       summarizeSession(value);
     const entry = this.#getOrCreateEntry(clientId);
     const changesCounts =
@@ -172,6 +178,7 @@ export class SessionIndex {
       entry.owner?.loginRules !== owner?.loginRules;
     if (changesCounts) this.#count(clientId, entry, -1);
     entry.sessionOffset = offset;
+    entry.isPrepared = isPrepared;
     entry.expirySeconds = expirySeconds;
     entry.disconnectedAtMs = disconnectedAtMs;
     entry.inlineSubscriptionCount = inlineSubscriptionCount;
@@ -254,6 +261,7 @@ export class SessionIndex {
       disconnectedAtMs: -1,
       willDelaySeconds: -1,
       owner: undefined,
+      isPrepared: false,
       inlineSubscriptionCount: 0,
       chunks: [],
       inFlightCount: 0,

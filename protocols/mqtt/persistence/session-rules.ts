@@ -5,7 +5,12 @@ import { ANONYMOUS } from '../../access/principals.ts';
 import type { Principal } from '../../port/index.ts';
 import type { MqttOptions } from '../options.ts';
 import type { ConnectPacket } from '../packets/connect.ts';
-import { NEVER_EXPIRES, type StoredSession, type StoredWill } from '../state-records/session-records.ts';
+import {
+  isUnused,
+  NEVER_EXPIRES,
+  type StoredSession,
+  type StoredWill,
+} from '../state-records/session-records.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -66,7 +71,8 @@ export function connectedSession(
 ): StoredSession {
   const staysUnowned = resumed !== undefined && resumed.owner === undefined && isUnverified(principal);
   const owner = isAccessEnforced && !staysUnowned ? principal : resumed?.owner;
-  return { sessionNumber, expirySeconds, disconnectedAtMs: -1, will, owner };
+  const session = { sessionNumber, expirySeconds, disconnectedAtMs: -1, will, owner };
+  return isUnused(resumed) ? { ...session, isPrepared: true } : session;
 }
 
 /** Whether a will waits after its connection has ended: for its delay or the session's end (section 3.1.3.2.2). */

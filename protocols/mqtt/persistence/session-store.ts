@@ -2,6 +2,7 @@
 
 import { isDeleted } from '../../access/principals.ts';
 import type { AppendRejected, Hub, Logger, StateRecord, StateTable } from '../../port/index.ts';
+import { type AppliedChange, decodeApplied, encodeApplied } from '../state-records/added-record.ts';
 import { type CursorBase, CursorBases } from '../state-records/cursor-base.ts';
 import type { StoredDelivery } from '../state-records/delivery-record.ts';
 import { decodeDelivery, encodeDelivery, snapshotIdOf } from '../state-records/delivery-record.ts';
@@ -53,6 +54,8 @@ export interface SessionChanges {
   readonly sharedSnapshot?: PositionSnapshot | undefined;
   readonly delivery?: StoredDelivery | null | undefined;
   readonly received?: StoredReceived | null | undefined;
+  /** @internal */
+  readonly applied?: AppliedChange | null;
 }
 
 export interface StoredRecords {
@@ -110,6 +113,8 @@ const ONE_BATCH_BYTES = 1;
 
 export class SessionStore {
   readonly index: SessionIndex;
+  /** By device name. @internal */
+  readonly applied = new Map<string, AppliedChange>();
   readonly #log: Logger;
   readonly #cache: RecordCache;
   readonly #bases: CursorBases;
@@ -509,6 +514,10 @@ export class SessionStore {
         this.#loadedDevices?.delete(id);
         if (value !== null) this.#loadedDevices?.set(id, value.toString('latin1'));
         return;
+      case RECORD_KIND.ADDED:
+        if (value === null) this.applied.delete(id);
+        else this.applied.set(id, decodeApplied(value));
+        return;
       case RECORD_KIND.SHARED:
         this.#applyGroup(id, { group: value ? Buffer.from(value) : undefined });
         return;
@@ -566,5 +575,6 @@ export function encodeChanges(clientId: string, changes: SessionChanges): StateR
     });
   add(RECORD_KIND.DELIVERY, changes.delivery, encodeDelivery);
   add(RECORD_KIND.RECEIVED, changes.received, encodeReceived);
+  add(RECORD_KIND.ADDED, changes.applied, encodeApplied);
   return records;
 }

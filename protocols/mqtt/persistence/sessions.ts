@@ -13,7 +13,7 @@ import type { RestoreOptions } from './restore-session.ts';
 import type { IndexEntry, SessionSummary } from './session-index.ts';
 import type { SessionLimits } from './session-limits.ts';
 import type { ConnectFields } from './session-rules.ts';
-import type { SessionContents, StoredRecords } from './session-store.ts';
+import type { SessionContents, SessionStore, StoredRecords } from './session-store.ts';
 
 /** In a cluster, the synchronous queries cover only the sessions that this node coordinates. */
 export interface Sessions {
@@ -36,6 +36,12 @@ export interface Sessions {
   /** Reports most changes of {@link coordinates}. Self-fencing raises no event. Absent if it never changes. */
   onCoordinationChange?(listener: () => void): void;
   clientIds(): Iterable<string>;
+  /** The stores of the sessions that this node manages. */
+  stores(): readonly SessionStore[];
+  /** Undefined unless this node has loaded the client ID's state partition. */
+  storeOf(clientId: string): SessionStore | undefined;
+  /** Runs a task between the other operations on a client ID that this node manages. */
+  serialize(clientId: string, task: () => Promise<void>): Promise<void>;
   summaryOf(clientId: string): SessionSummary | undefined;
   entryOf(clientId: string): Readonly<IndexEntry> | undefined;
   /** The node that has the client's connection; undefined on a single node. */

@@ -190,11 +190,14 @@ export class RecordReader implements Origin {
     const message = this.message;
     if (verdict !== 'send') return verdict === 'own' || this.#drop(session, verdict);
     if (session.retained?.isSending && !precedesRetained) return false;
+    const own = session.prepared?.deliveryOf(message.topicName, delivery) ?? delivery;
+    if (typeof own === 'string') return own !== 'wait' && this.#drop(session, own);
     if (session.version === 5) message.buildProperties(this.#cursor);
-    return session.deliver(message, applyNoLocal(session, delivery, message)!, this);
+    const wanted = applyNoLocal(session, own, message);
+    return wanted === null || session.deliver(message, wanted, this);
   }
 
-  #drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'>): boolean {
+  #drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'> | 'unsubscribed'): boolean {
     if (reason === 'not-authorized' && session.holdsDenied()) return false;
     // Without an origin, the messages of other devices do not displace the session's recent outcomes.
     const isForeign =

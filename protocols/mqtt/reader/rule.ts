@@ -10,6 +10,8 @@ export interface Subscriber {
   readonly clientIdBytes: Buffer;
   /** Messages with a lower QoS are queued and delivered at this one. */
   readonly qosMin: 0 | 1;
+  /** Set if messages were queued for prepared subscriptions, whatever QoS the client has asked for since. */
+  readonly prepared?: object | undefined;
 }
 
 /** How a message has waited in the log. */
@@ -35,7 +37,7 @@ export function verdictOf(
   if (!mayRead) return 'not-authorized';
   if (message.remainingMs <= 0) return 'expired';
   if (wait === undefined) return 'send';
-  const isQueued = deliveredQos(subscriber, matched, message) > 0;
+  const isQueued = (subscriber.prepared ? message.qos : deliveredQos(subscriber, matched, message)) > 0;
   if (wait.wasOffline && !isQueued) return 'offline';
   return wait.isTooOld || (wait.isDisplaced && isQueued) ? 'queue-limit' : 'send';
 }

@@ -105,6 +105,17 @@ export interface SharedListener {
   onDisconnect(): void;
 }
 
+/** See prepared-subscriptions.ts. */
+export interface PreparedListener {
+  /** Whether the session has this filter only because the hub prepared it. */
+  isUnclaimed(filter: string): boolean;
+  /** Call after SUBACK, with the filters that it grants. */
+  claim(granted: readonly string[]): void;
+  /** `Lag.resume` follows a `wait`. */
+  deliveryOf(topic: string, matched: Delivery<Session>): Delivery<Session> | 'wait' | 'unsubscribed';
+  close(): void;
+}
+
 /** `orderly` is UNSUBSCRIBE, or DISCONNECT without an error. With `shutdown`, the node stops or is drained. */
 export type QueueDeparture = 'orderly' | 'abrupt' | 'shutdown';
 
@@ -223,6 +234,8 @@ export class Session implements Recipient {
   /** Set while retained messages are being sent. */
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
+  /** Set until an added device's own subscriptions have replaced the prepared ones. */
+  prepared: PreparedListener | undefined;
   queues: QueueListener | undefined;
   /** Undefined for a session that ends with its connection. */
   durable: SessionPersistence | undefined;
@@ -395,6 +408,7 @@ export class Session implements Recipient {
     this.#resumeTimer?.cancel();
     this.#readQuota?.close();
     this.#accessHold?.close();
+    this.prepared?.close();
     this.lag?.close();
     this.#wakeCapacityWaiters();
     this.shared?.onDisconnect();
@@ -650,7 +664,8 @@ export class Session implements Recipient {
   /** Reports deleted records of which it is unknown whether they held messages for the client. */
   noteUnknownLoss(): void {
     this.hasUnknownLoss = this.perClient.hasUnknownSkips = true;
-    this.#counters.unknownLosses++;
+    // Retention is expected to overtake a device before its first connection.
+    if (this.prepared === undefined) this.#counters.unknownLosses++;
   }
 
   /** Gives up messages whose records were not read. */

@@ -34,6 +34,7 @@ import { checkOwner, inheritsSession } from '../security/session-owner.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import {
+  isUnused,
   SESSION_NUMBER_LIMIT,
   type StoredReceived,
   type StoredSession,
@@ -169,6 +170,18 @@ export class LocalSessions implements Sessions {
     return this.store.index.clientIds();
   }
 
+  stores(): readonly SessionStore[] {
+    return [this.store];
+  }
+
+  storeOf(clientId: string): SessionStore | undefined {
+    return this.store.isServing(clientId) ? this.store : undefined;
+  }
+
+  serialize(clientId: string, task: () => Promise<void>): Promise<void> {
+    return this.#operations.enqueue(clientId, task);
+  }
+
   /** Whether the client ID is known to have no session, or only that of a deleted user. */
   hasEnded(clientId: string): boolean {
     const entry = this.store.index.get(clientId);
@@ -275,7 +288,7 @@ export class LocalSessions implements Sessions {
     const releaseWill = will && !plan.storesSession ? await wills.store(clientId, will) : undefined;
     // Last, because the client of a refused CONNECT may never return.
     if (wills.isDue(clientId) && client.isAwaitingConnect) await wills.supersede(clientId);
-    const isResumed = resumed !== undefined;
+    const isResumed = resumed !== undefined && !isUnused(resumed.session);
     await new Promise<void>((onClaimed) =>
       grant({ attachment: this.#attach(request, releaseWill, onClaimed), records, isResumed }),
     );

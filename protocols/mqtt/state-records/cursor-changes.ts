@@ -13,7 +13,7 @@ import type { PositionSnapshot, PositionSnapshots } from './position-snapshot.ts
 import { toLogPosition } from './position-snapshot.ts';
 
 /** Up to this many cursors are stored without a base snapshot. */
-const OVERRIDES_MIN = 64;
+export const OVERRIDES_MIN = 64;
 /** A new base snapshot is written once more than this fraction of the cursors differ from the current one. */
 const OVERRIDES_FRACTION = 1 / 4;
 /** Stands for a base whose write may have failed. */

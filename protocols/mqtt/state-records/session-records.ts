@@ -11,6 +11,7 @@
 //   o  in a cluster, the connection that holds the client ID (holder-record.ts)
 //   p  the last client event of a client ID (presence-record.ts)
 //   d  the last state of a device (device-state.ts)
+//   a  the applied addition or removal of a device (added-record.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
 //   x  the backlog index of releases up to 0.5.0, with an empty ID; deleted at the start
@@ -41,6 +42,7 @@ export const RECORD_KIND = {
   HOLDER: 0x6f,
   PRESENCE: 0x70,
   DEVICE: 0x64,
+  ADDED: 0x61,
   SHARED: 0x67,
   SHARED_CURSORS: 0x68,
   BACKLOG_INDEX: 0x78,
@@ -70,6 +72,15 @@ export interface StoredSession {
   readonly will: StoredWill | undefined;
   /** The owning user, as last connected. Absent if the session was stored while security was disabled. */
   readonly owner?: Principal | undefined;
+  /** The hub made the session for an added device, and no connection that got a CONNACK has ended since. @internal */
+  readonly isPrepared?: boolean | undefined;
+}
+
+/** Whether no client knows of the session. */
+export function isUnused(
+  session: { readonly isPrepared?: boolean | undefined; readonly disconnectedAtMs: number } | undefined,
+): boolean {
+  return session?.isPrepared === true && session.disconnectedAtMs >= 0;
 }
 
 export interface StoredWill {
@@ -116,14 +127,17 @@ export function idOfKey(key: Buffer): string {
 }
 
 /** Session record flags. OWNER needs no new record version: release 0.1.0 ignores unknown flags and trailing bytes. */
-const FLAG = { WILL: 1, CONNECTED: 2, OWNER: 4 } as const;
+const FLAG = { WILL: 1, CONNECTED: 2, OWNER: 4, PREPARED: 8 } as const;
 
 export function encodeSession(session: StoredSession): Buffer {
   const { will, owner, disconnectedAtMs } = session;
   const writer = new RecordWriter();
   writer.byte(SESSION_VERSION);
   writer.byte(
-    (will ? FLAG.WILL : 0) | (disconnectedAtMs < 0 ? FLAG.CONNECTED : 0) | (owner ? FLAG.OWNER : 0),
+    (will ? FLAG.WILL : 0) |
+      (disconnectedAtMs < 0 ? FLAG.CONNECTED : 0) |
+      (owner ? FLAG.OWNER : 0) |
+      (session.isPrepared ? FLAG.PREPARED : 0),
   );
   writer.integer(session.sessionNumber);
   writer.integer(session.expirySeconds);
@@ -167,6 +181,7 @@ export function withWillIdentity(
 type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disconnectedAtMs'> & {
   readonly hasWill: boolean;
   readonly hasOwner: boolean;
+  readonly isPrepared: boolean;
 };
 
 /** `subscriptions` is defined only for version 1 records, which embed them. */
@@ -175,7 +190,7 @@ export function decodeSession(value: Buffer): {
   readonly subscriptions: readonly StoredSubscription[] | undefined;
 } {
   const { version, parser } = openRecord(value, SESSION_VERSION);
-  const { hasWill, hasOwner, sessionNumber, expirySeconds, disconnectedAtMs } = readHead(parser);
+  const { hasWill, hasOwner, isPrepared, sessionNumber, expirySeconds, disconnectedAtMs } = readHead(parser);
   const will = hasWill ? readWill(parser, version) : undefined;
   const owner = hasOwner ? readOwner(parser) : undefined;
   const session =
@@ -187,6 +202,7 @@ export function decodeSession(value: Buffer): {
           disconnectedAtMs,
           will: will && withWillIdentity(will, owner),
           owner,
+          ...(isPrepared && { isPrepared }),
         };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
@@ -195,12 +211,12 @@ export function decodeSession(value: Buffer): {
 /** Reads the fields that are indexed, without allocating the will. `willDelaySeconds` is −1 if there is none. */
 export function summarizeSession(value: Buffer) {
   const { version, parser } = openRecord(value, SESSION_VERSION);
-  const { hasWill, hasOwner, expirySeconds, disconnectedAtMs } = readHead(parser);
+  const { hasWill, hasOwner, isPrepared, expirySeconds, disconnectedAtMs } = readHead(parser);
   const willDelaySeconds = hasWill ? skipWill(parser, version) : -1;
   const owner = hasOwner ? readOwner(parser) : undefined;
   const inlineSubscriptionCount =
     version > 1 ? 0 : readList(parser, 4, () => readSubscription(parser)).length;
-  return { expirySeconds, disconnectedAtMs, willDelaySeconds, owner, inlineSubscriptionCount };
+  return { expirySeconds, disconnectedAtMs, willDelaySeconds, owner, isPrepared, inlineSubscriptionCount };
 }
 
 function readOwner(parser: RecordParser): Principal {
@@ -236,6 +252,7 @@ function readHead(parser: RecordParser): SessionHead {
     disconnectedAtMs,
     hasWill: (flags & FLAG.WILL) !== 0,
     hasOwner: (flags & FLAG.OWNER) !== 0,
+    isPrepared: (flags & FLAG.PREPARED) !== 0,
   };
 }
 

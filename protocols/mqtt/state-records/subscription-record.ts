@@ -21,6 +21,8 @@ export interface StoredSubscription {
   readonly isRetainedPending?: boolean;
   /** The pending messages are the last values of a `$last/` subscription. */
   readonly isLast?: boolean;
+  /** The hub made the subscription for an added device. @internal */
+  readonly isPrepared?: boolean;
   /** The subscription's first offset in partitions where the session's cursor may be earlier, and its epoch starts. */
   readonly starts: readonly LogPosition[];
 }
@@ -60,10 +62,15 @@ export function countSubscriptions(value: Buffer): number {
 }
 
 function writeSubscription(writer: RecordWriter, subscription: StoredSubscription): void {
-  const { qos, noLocal, retainAsPublished, isRetainedPending, isLast } = subscription;
+  const { qos, noLocal, retainAsPublished, isRetainedPending, isLast, isPrepared } = subscription;
   writer.string(subscription.filter);
   writer.byte(
-    qos | (noLocal ? 4 : 0) | (retainAsPublished ? 8 : 0) | (isRetainedPending ? 16 : 0) | (isLast ? 32 : 0),
+    qos |
+      (noLocal ? 4 : 0) |
+      (retainAsPublished ? 8 : 0) |
+      (isRetainedPending ? 16 : 0) |
+      (isLast ? 32 : 0) |
+      (isPrepared ? 64 : 0),
   );
   writer.integer(subscription.identifier);
   writePositions(writer, subscription.starts);
@@ -83,6 +90,7 @@ export function readSubscription(parser: RecordParser): StoredSubscription {
     starts,
     ...((bits & 16) === 0 ? {} : { isRetainedPending: true }),
     ...((bits & 32) === 0 ? {} : { isLast: true }),
+    ...((bits & 64) === 0 ? {} : { isPrepared: true }),
   };
 }
 

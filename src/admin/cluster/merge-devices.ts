@@ -22,6 +22,6 @@ export function mergeDevices(
     );
   const totals = { ...pages[0]!.totals };
   for (const name of Object.keys(totals) as (keyof typeof totals)[])
-    totals[name] = pages.reduce((sum, other) => sum + other.totals[name], 0);
+    totals[name] = pages.reduce((sum, other) => sum + (other.totals[name] ?? 0), 0);
   return { ...page, totals, partial: pages.some(({ partial }) => partial) };
 }

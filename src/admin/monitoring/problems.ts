@@ -314,6 +314,13 @@ function* clientEvents({ target: { messaging } }: CheckContext): Generator<Probl
   const reason = messaging?.devices.eventProblem();
   if (reason !== undefined)
     yield warning('client-events-delayed', `client events cannot be written: ${reason}`, pageLink('devices'));
+  const devices = messaging?.devices.changeProblem();
+  if (devices !== undefined)
+    yield warning(
+      'device-changes-delayed',
+      `added or removed devices whose sessions are not updated: ${devices}`,
+      pageLink('devices'),
+    );
   const receiptReason = messaging?.devices.receiptProblem();
   if (receiptReason !== undefined)
     yield warning('receipts-delayed', `receipts cannot be written: ${receiptReason}`, pageLink('devices'));

@@ -33,6 +33,13 @@ const itemSchema = z
     clientId: z.string(),
     connected: z.boolean(),
     persistent: z.boolean().meta({ description: 'Whether the device has a persistent session.' }),
+    addedAtMs: milliseconds
+      .optional()
+      .meta({ description: 'When the device was added. Absent for other clients.' }),
+    neverConnected: z
+      .boolean()
+      .optional()
+      .meta({ description: 'Whether an added device has yet to connect. Absent for other clients.' }),
     ...connectionFields,
     lastSeenMs: orNull(milliseconds, 'When the device last sent a packet.'),
     ...queueFields,
@@ -60,6 +67,7 @@ export const devicePageSchema = z
       .strictObject({
         connected: count,
         offline: count,
+        'never-connected': count.optional(),
         flapping: count,
         'duplicate-id': count,
         refused: count,

@@ -25,7 +25,7 @@ const listQuery = pageQuery.extend({
   user: z.string().max(1024).optional().meta({ description: 'The exact user name.' }),
   address: z.string().max(256).optional().meta({ description: 'The start of the address.' }),
   state: z
-    .enum(['connected', 'offline', 'warning', ...WARNINGS])
+    .enum(['connected', 'offline', 'never-connected', 'warning', ...WARNINGS])
     .optional()
     .meta({ description: '`warning` selects the devices with any warning.' }),
   sort: sortQuery('queued', 'reconnects', 'dropped'),
@@ -36,7 +36,8 @@ export function mqttDeviceRoutes(server: HttpServer, target: AdminTarget): void 
     config: { role: 'viewer', errorCodes: ['not_found'] },
     schema: {
       operationId: 'listMqttDevices',
-      summary: 'List connected clients, offline sessions and recently seen or refused client IDs.',
+      summary:
+        'List added devices, connected clients, offline sessions and recently seen or refused client IDs.',
       tags: ['mqtt'],
       querystring: listQuery,
       response: { 200: devicePageSchema, ...errorResponses },
@@ -143,6 +144,7 @@ function toDeviceItem(view: DeviceView): DeviceItem {
     clientId,
     connected,
     persistent,
+    ...(view.addedAtMs !== undefined && { addedAtMs: view.addedAtMs, neverConnected: view.neverConnected }),
     ...toConnectionItem(view),
     lastSeenMs: view.lastSeenMs ?? null,
     queued,

@@ -1,6 +1,7 @@
 // The route that publishes an MQTT message over HTTP.
 
 import * as z from 'zod';
+import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import type { AccessRule, Hub, MessageNotPublished, Principal } from '../../../protocols/port/index.ts';
 import { namesPrincipal } from '../../security/rules/subject-key.ts';
 import { auditDenial } from '../http/access.ts';
@@ -75,11 +76,12 @@ const REJECTION_CODES: Readonly<Record<MessageNotPublished['refused'], ErrorCode
   storage: 'storage',
 };
 
-function mayPublishSomewhere({ access, rules }: Hub, principal: Principal): boolean {
+function mayPublishSomewhere({ access, rules, users }: Hub, principal: Principal): boolean {
   const allowsPublishing = ({ user, kind, effect, operations }: AccessRule): boolean =>
     kind === 'mqtt' &&
     effect === 'allow' &&
-    (user === '*' || namesPrincipal(user, principal)) &&
+    (user === '*' ||
+      (user === ALL_DEVICES ? users.devices.added.has(principal.name) : namesPrincipal(user, principal))) &&
     (operations.includes('write') || operations.includes('all'));
   return access.allowsAny(principal, 'write', 'topic') || rules.list().some(allowsPublishing);
 }

@@ -30,6 +30,8 @@ interface DeviceItem extends Connection, QueueSize {
   readonly clientId: string;
   readonly connected: boolean;
   readonly persistent: boolean;
+  readonly addedAtMs?: number;
+  readonly neverConnected?: boolean;
   readonly lastSeenMs: number | null;
   readonly reconnects: number;
   readonly lastRefusal: { readonly reason: string } | null;
@@ -101,7 +103,15 @@ export function addDeviceCommands(cli: CommandLine): Command {
     'add MQTT devices, and show connected and offline ones',
     EXAMPLES,
   );
-  const states = ['connected', 'offline', 'warning', 'flapping', 'duplicate-id', 'refused'];
+  const states = [
+    'connected',
+    'offline',
+    'never-connected',
+    'warning',
+    'flapping',
+    'duplicate-id',
+    'refused',
+  ];
   addAdminCommand(
     devices,
     'list',
@@ -215,13 +225,14 @@ async function printMessages(
 function describeReception(device: Device): string {
   const { connected, persistent, subscriptions, disconnectReason, warnings, lastRefusal } = device;
   const reason = warnings.includes('refused') ? `refused: ${lastRefusal!.reason}` : disconnectReason;
+  const absence = device.neverConnected ? 'has never connected' : 'is offline';
   const filters = subscriptions
     .slice(0, FILTERS_SHOWN_MAX)
     .map(({ filter, qos }) => `${filter} (QoS ${qos})`);
   if (subscriptions.length > filters.length)
     filters.push(`and ${subscriptions.length - filters.length} more`);
   return [
-    connected ? 'The device is connected.' : `The device is offline (${reason}).`,
+    connected ? 'The device is connected.' : `The device ${absence}${reason === null ? '' : ` (${reason})`}.`,
     ...(persistent ? [] : ['It has no persistent session, so no message waits while it is offline.']),
     `Subscriptions: ${filters.join(', ') || 'none'}`,
     'To see the MQTT topic of a Kafka record: polylog mapping resolve TOPIC --key KEY',
@@ -239,11 +250,16 @@ async function rankedDevices({ io }: CommandLine, admin: AdminClient, path: stri
   }
 }
 
+function stateCells(device: DeviceItem): readonly Cell[] {
+  if (device.connected) return ['connected', formatTimestamp(device.connectedAtMs)];
+  if (device.neverConnected) return ['never-connected', formatTimestamp(device.addedAtMs ?? null)];
+  return ['offline', formatTimestamp(device.disconnectedAtMs)];
+}
+
 function deviceCells(device: DeviceItem): readonly Cell[] {
   return [
     device.clientId,
-    device.connected ? 'connected' : 'offline',
-    formatTimestamp(device.connected ? device.connectedAtMs : device.disconnectedAtMs),
+    ...stateCells(device),
     device.warnings.includes('refused') ? device.lastRefusal!.reason : device.disconnectReason,
     device.user,
     device.address,
@@ -259,6 +275,9 @@ function formatDevice(device: Device, columns: number | undefined): string {
     rows.length === 0 ? [] : table(headings, rows, columns);
   return [
     section(HEADINGS, [deviceCells(device)]),
+    device.addedAtMs === undefined || device.persistent
+      ? []
+      : 'Commands cannot wait for this device, because it has no persistent session.\n',
     section(
       ['LAST SEEN', 'CONNECTS', 'REFUSALS', 'PUBLISHED', 'DELIVERED', 'DROPPED'],
       [

@@ -1,9 +1,7 @@
 // The topics, backend user and access rules of `polylog init --fleet`.
 
-/** A device may also use every topic below these. */
-export function deviceTopics(name: string): Record<'readings' | 'status' | 'commands', string> {
-  return { readings: `readings/${name}`, status: `status/${name}`, commands: `commands/${name}` };
-}
+import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
+import { BROADCAST_TOPIC, deviceTopics } from '../../../protocols/mapping/device-topics.ts';
 
 export const FLEET_RECEIPTS_SETTING = `# Only commands get receipts, so a device cannot cause one for another's command.
 receipts_for = ["commands/#"]
@@ -18,7 +16,13 @@ docs/start/fleet.md has a device program and a backend.
 
 export function fleetTables(backendPasswordHash: string): string {
   const { readings, status, commands } = deviceTopics('{user}');
-  return `[[user]]
+  return `[security]
+# The rules for "${ALL_DEVICES}" apply to the users of \`polylog devices add\`.
+mark_devices = true
+# Generated passwords are random, so they need no slow hash. Devices log in with "plain".
+device_password_hash = "sha-512"
+
+[[user]]
 name = "backend"
 password_hash = "${backendPasswordHash}"
 
@@ -32,10 +36,12 @@ name = "status"
 name = "commands"
 
 # Each device is a user. Its client ID is its user name, and it may use only its own topics.
-${rule('*', 'write', 'client_id', '{user}')}
-${rule('*', 'write', 'mqtt', `${readings}/#`)}
-${rule('*', 'write', 'mqtt', `${status}/#`)}
-${rule('*', 'read', 'mqtt', `${commands}/#`)}
+${rule(ALL_DEVICES, 'write', 'client_id', '{user}')}
+${rule(ALL_DEVICES, 'write', 'mqtt', `${readings}/#`)}
+${rule(ALL_DEVICES, 'write', 'mqtt', `${status}/#`)}
+${rule(ALL_DEVICES, 'read', 'mqtt', `${commands}/#`)}
+# A command to ${BROADCAST_TOPIC} reaches every device.
+${rule(ALL_DEVICES, 'read', 'mqtt', `${BROADCAST_TOPIC}/#`)}
 # The backend may use Kafka and MQTT.
 ${rule('backend', 'read', 'topic', 'readings')}
 ${rule('backend', 'read', 'topic', 'status')}
@@ -43,7 +49,9 @@ ${rule('backend', 'read', 'topic', 'receipts')}
 ${rule('backend', 'write', 'topic', 'commands')}
 ${rule('backend', 'read', 'group', 'backend*')}
 ${rule('backend', 'write', 'transactional_id', 'backend*')}
+# These client IDs are reserved for the backend. It may also use any other, except a device's.
 ${rule('backend', 'write', 'client_id', 'backend*')}
+${rule('backend', 'write', 'client_id', '*')}
 # This also keeps devices out of shared subscriptions, where one member can delay the others.
 ${rule('backend', 'read', 'group', '$share/*')}`;
 }

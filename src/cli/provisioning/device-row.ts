@@ -1,8 +1,8 @@
 // The settings of a new device, and a check that the rules allow their topics.
 import path from 'node:path';
+import { commandFilters, deviceTopics } from '../../../protocols/mapping/device-topics.ts';
 import type { DecisionItem } from '../../admin/security/rules.ts';
 import type { AdminClient } from '../admin-client.ts';
-import { deviceTopics } from '../init/fleet.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import type { DeviceRow } from './device-file.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -14,6 +14,7 @@ export function newRow(
   outputFile: string,
 ): DeviceRow {
   const { readings, status, commands } = deviceTopics(name);
+  const [own, broadcast] = commandFilters(name);
   return {
     client_id: name,
     username: name,
@@ -24,6 +25,8 @@ export function newRow(
     readings_topic: readings,
     status_topic: status,
     commands_topic: commands,
+    commands_filter: own,
+    broadcast_filter: broadcast,
   };
 }
 

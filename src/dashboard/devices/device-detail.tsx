@@ -12,6 +12,7 @@ import {
   formatCause,
   formatReason,
   formatSpan,
+  formatState,
   type Origin,
   sinceMsOf,
   WARNINGS,
@@ -100,6 +101,12 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 Denied requests.
               </div>
             )}
+            {device.addedAtMs !== undefined && !device.persistent && (
+              <div class="notice">
+                Commands cannot wait for this device, because it has no persistent session. To keep one, it
+                must connect without a clean start, and in MQTT 5 with a session expiry.
+              </div>
+            )}
             <Summary device={device} />
             <DeviceDeliveries clientId={clientId} />
             {device.denials !== undefined && device.denials.length > 0 && (
@@ -141,7 +148,7 @@ function Summary({ device }: { device: Detail }) {
     <div class="stats">
       <Stat
         label="State"
-        value={device.connected ? 'Connected' : 'Offline'}
+        value={formatState(device)}
         note={[since, formatCause(device)].filter(Boolean).join(' · ')}
       />
       <Stat
@@ -172,6 +179,7 @@ function Details({ device }: { device: Detail }) {
   return (
     <Facts
       rows={[
+        ['Added', device.addedAtMs === undefined ? undefined : formatTime(device.addedAtMs)],
         ['Last seen', formatTime(device.lastSeenMs)],
         ['User', device.user ?? '–'],
         ['Address', formatAddress(device)],

@@ -12,13 +12,14 @@ import {
   formatAddress,
   formatCause,
   formatSpan,
+  formatState,
   sinceMsOf,
   WARNINGS,
   type Warning,
 } from './device.ts';
 
 interface DevicePage extends Page<Device> {
-  totals: Record<'connected' | 'offline' | Warning, number>;
+  totals: Record<'connected' | 'offline' | 'never-connected' | Warning, number>;
   partial: boolean;
 }
 
@@ -26,6 +27,7 @@ const STATES: Record<string, string> = {
   '': 'All',
   connected: 'Connected',
   offline: 'Offline',
+  'never-connected': 'Never connected',
   warning: 'Warnings',
 };
 const ORDERS: Record<string, string> = {
@@ -45,7 +47,7 @@ const COLUMNS: Column<Device>[] = [
       </a>
     ),
   },
-  { title: 'State', class: 'fill', cell: (device) => <State device={device} /> },
+  { title: 'State', class: 'fill wrap', cell: (device) => <State device={device} /> },
   { title: 'User', class: 'optional muted device-user', cell: ({ user }) => user ?? '–' },
   { title: 'Address', class: 'optional muted', cell: formatAddress },
   { title: 'Queued', class: 'number device-queue', cell: (device) => formatQueued(device) },
@@ -58,7 +60,7 @@ function State({ device }: { device: Device }) {
   const note = [sinceMs !== null && formatSpan(Date.now() - sinceMs), formatCause(device)];
   return (
     <span class="device-state">
-      <Badge tone={device.connected ? 'good' : undefined}>{device.connected ? 'Connected' : 'Offline'}</Badge>
+      <Badge tone={device.connected ? 'good' : undefined}>{formatState(device)}</Badge>
       {device.warnings.map((warning) => (
         <Badge key={warning} tone="bad">
           {WARNINGS[warning].label}
@@ -97,7 +99,7 @@ export function DeviceList() {
   const selection = state && (WARNINGS[state as Warning]?.label ?? STATES[state]);
   const empty =
     (state ?? search) === undefined ? (
-      <Empty title="No devices yet">MQTT clients appear here when they connect.</Empty>
+      <Empty title="No devices yet">Devices appear here when they are added or connect.</Empty>
     ) : (
       <Empty title="No matches">No device matches this state and search.</Empty>
     );
@@ -107,6 +109,11 @@ export function DeviceList() {
       <div class="stats device-totals">
         <Stat label="Connected" value={formatCount(totals?.connected)} />
         <Stat label="Offline" value={formatCount(totals?.offline)} />
+        {Boolean(totals?.['never-connected']) && (
+          <a href={link('devices', { state: 'never-connected' })}>
+            <Stat label="Never connected" value={formatCount(totals?.['never-connected'])} />
+          </a>
+        )}
         {(Object.keys(WARNINGS) as Warning[]).map((warning) => (
           <a key={warning} class={totals?.[warning] ? 'bad' : ''} href={link('devices', { state: warning })}>
             <Stat label={WARNINGS[warning].label} value={formatCount(totals?.[warning])} />

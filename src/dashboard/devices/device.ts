@@ -21,6 +21,9 @@ export interface Device extends Connection {
   clientId: string;
   connected: boolean;
   persistent: boolean;
+  /** These two are set only for an added device. */
+  addedAtMs?: number;
+  neverConnected?: boolean;
   lastSeenMs: number | null;
   queued: number;
   queuedIsEstimate: boolean;
@@ -77,8 +80,14 @@ export function formatAddress({ address, nodeId }: Origin): string {
   return `${address ?? '–'}${nodeId === null ? '' : ` on node ${nodeId}`}`;
 }
 
+export function formatState({ connected, neverConnected }: Device): string {
+  if (connected) return 'Connected';
+  return neverConnected ? 'Never connected' : 'Offline';
+}
+
 /** When the device entered its current state. */
 export function sinceMsOf(device: Device): number | null {
+  if (device.neverConnected) return device.addedAtMs ?? null;
   return device.connected ? device.connectedAtMs : device.disconnectedAtMs;
 }
 

@@ -51,10 +51,11 @@ export class Policy {
     mappings: Mappings,
     roleOf: (user: string) => Role | undefined,
     hasDelayedPublish = false,
+    isDevice: (name: string) => boolean = () => false,
   ) {
     this.mappings = mappings;
-    this.#rules = new RuleSet(rules, mappings.rules);
-    this.#clientIds = new ClientIdRestrictions(rules);
+    this.#rules = new RuleSet(rules, mappings.rules, isDevice);
+    this.#clientIds = new ClientIdRestrictions(rules, isDevice);
     this.#userRole = roleOf;
     this.#hasDelayedPublish = hasDelayedPublish;
   }
@@ -81,9 +82,15 @@ export class Policy {
   clientId(principal: Principal, clientId: string): Verdict | 'open' {
     if (this.roleOf(principal) === 'admin') return 'admin';
     const query: Query = { principal, operation: 'write' };
+    // A lone `*` does not open the client ID of a device to other users.
+    const isForeign = (this.#clientIds.deviceOf(clientId) ?? principal.name) !== principal.name;
     return (
       this.#rules.byName(query, 'deny', 'client-id', clientId) ??
-      this.#rules.byName(query, 'allow', 'client-id', clientId) ??
+      (isForeign
+        ? this.#rules.scan(query, 'allow', 'client-id', (name, { prefixed }) =>
+            prefixed ? clientId.startsWith(name) : clientId === name,
+          )
+        : this.#rules.byName(query, 'allow', 'client-id', clientId)) ??
       (this.#clientIds.needsRule(principal, clientId) ? undefined : 'open')
     );
   }

@@ -2,6 +2,7 @@ import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { needsLevel2, RULES_NEED_UPGRADE } from '../../config/definitions/access-rule.ts';
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
+import { DeviceSelector } from './device-selector.ts';
 import { explain } from './explain.ts';
 import { Policy } from './policy.ts';
 import { RecentDenials } from './recent-denials.ts';
@@ -27,8 +28,16 @@ export async function openRules(
   const decide: RuleAdmin['explain'] = (principal, operation, kind, name) =>
     explain(access.policy, { principal, operation }, kind, name);
   const recent = new RecentDenials(context.clock, decide);
+  const devices: DeviceSelector = new DeviceSelector(roles.devices, () => access.invalidate());
   const access = new RuleAccess({
-    loadPolicy: () => new Policy(store.list(), mappings, (user) => roles.roleOf(user), mqtt.delayedPublish),
+    loadPolicy: () =>
+      new Policy(
+        store.list(),
+        mappings,
+        (user) => roles.roleOf(user),
+        mqtt.delayedPublish,
+        (name) => devices.selects(name),
+      ),
     denied(principal, operation, kind, name) {
       denials[kind]++;
       recent.add(principal, operation, kind, name);

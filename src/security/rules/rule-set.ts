@@ -1,5 +1,6 @@
 // An immutable set of rules, grouped by user, effect and kind. A group is indexed when it is first searched.
 import { isIP } from 'node:net';
+import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import { kafkaTopicsOf, mayStore } from '../../../protocols/mapping/overlap.ts';
 import { covers } from '../../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mapping/reach.ts';
@@ -39,11 +40,19 @@ export class RuleSet {
   readonly #subjects = new Map<string, RuleGroups>();
   readonly #networks = new Map<string, AddressList>();
   readonly #mappings: readonly CompiledRule[];
+  readonly #devices: RuleGroups = { allow: {}, deny: {} };
+  readonly #isDevice: (name: string) => boolean;
 
-  constructor(rules: readonly AccessRuleView[], mappings: readonly CompiledRule[]) {
+  constructor(
+    rules: readonly AccessRuleView[],
+    mappings: readonly CompiledRule[],
+    isDevice: (name: string) => boolean,
+  ) {
+    this.#isDevice = isDevice;
     this.#mappings = mappings;
     for (const rule of rules) {
-      addRule(this.#users, rule.user, rule);
+      if (rule.user === ALL_DEVICES) addToGroups(this.#devices, rule);
+      else addRule(this.#users, rule.user, rule);
       const subject = subjectKey(rule.user);
       if (subject !== undefined) addRule(this.#subjects, subject, rule);
     }
@@ -103,6 +112,7 @@ export class RuleSet {
     find: (group: Group) => Found,
   ): Found {
     const own = this.#users.get(principal.name)?.[effect][kind];
+    const devices = this.#devices[effect][kind];
     const shared = this.#users.get('*')?.[effect][kind];
     const subject = this.#subjects.size > 0 && principal.subject ? subjectKey(principal.subject) : undefined;
     const certified = subject === undefined ? undefined : this.#subjects.get(subject)?.[effect][kind];
@@ -114,6 +124,7 @@ export class RuleSet {
       (own && find(own)) ??
       (certified && find(certified)) ??
       (login && find(login)) ??
+      (devices && this.#isDevice(principal.name) ? find(devices) : undefined) ??
       (shared && find(shared))
     );
   }

@@ -14,6 +14,7 @@ import type { Devices } from '../../devices/devices.ts';
 import { containsQos0Publish } from '../../packets/framing.ts';
 import { type IndexEntry, SessionIndex, type SessionSummary } from '../../persistence/session-index.ts';
 import { SessionLimits } from '../../persistence/session-limits.ts';
+import type { SessionStore } from '../../persistence/session-store.ts';
 import type { ConnectRequest, Grant, Sessions, SessionsOptions } from '../../persistence/sessions.ts';
 import type { PublishFlow } from '../../publish/publish-flow.ts';
 import type { Session } from '../../session/session.ts';
@@ -139,6 +140,21 @@ export class ClusterSessions implements Sessions {
 
   *clientIds(): Iterable<string> {
     for (const { store } of this.#coordinators.states()) yield* store.index.clientIds();
+  }
+
+  stores(): readonly SessionStore[] {
+    return this.#coordinators.states().map(({ store }) => store);
+  }
+
+  storeOf(clientId: string): SessionStore | undefined {
+    return this.#coordinators.stateOf(clientId)?.store;
+  }
+
+  serialize(clientId: string, task: () => Promise<void>): Promise<void> {
+    return (
+      this.#coordinators.of(clientId)?.serialize(clientId, task) ??
+      Promise.reject(new Error(NO_COORDINATOR.message))
+    );
   }
 
   onUserDeleted(): void {

@@ -14,7 +14,12 @@ import { EMPTY_RECORDS, encodeChanges, type StoredRecords } from '../../persiste
 import { SessionTimers } from '../../persistence/session-timers.ts';
 import { checkOwner, hasCurrentGeneration, inheritsSession } from '../../security/session-owner.ts';
 import { encodeHolder, type Holder } from '../../state-records/holder-record.ts';
-import { RECORD_KIND, recordKey, SESSION_NUMBER_LIMIT } from '../../state-records/session-records.ts';
+import {
+  isUnused,
+  RECORD_KIND,
+  recordKey,
+  SESSION_NUMBER_LIMIT,
+} from '../../state-records/session-records.ts';
 import { encodeWillRecord } from '../../state-records/will-record.ts';
 import { toAttachedRecords } from './attached-records.ts';
 import { HolderNodes } from './holder-nodes.ts';
@@ -149,6 +154,10 @@ export class Coordinator {
     });
   }
 
+  serialize(clientId: string, task: () => Promise<void>): Promise<void> {
+    return this.#operations.enqueue(clientId, task);
+  }
+
   /** Logs an operation's failure, unless it is expected. */
   report(clientId: string, error: unknown): void {
     if (this.state.isLoaded && !(error instanceof RetryLater) && !isStateClosed(error))
@@ -221,7 +230,7 @@ export class Coordinator {
       nodeId,
       brokerEpoch,
       connectionId,
-      isResumed: resumed !== undefined,
+      isResumed: resumed !== undefined && !isUnused(resumed.session),
       user: principal,
       origin,
     };
@@ -276,6 +285,8 @@ export class Coordinator {
         expirySeconds: expirySeconds ?? stored.expirySeconds,
         disconnectedAtMs: this.#options.hub.clock.now(),
         will: keepsWill ? stored.will : undefined,
+        // Only a connection that got no CONNACK ends without a departure.
+        isPrepared: stored.isPrepared && departure === undefined,
       };
       records.push(...encodeChanges(clientId, { session }));
     } else if (!keepsWill && this.state.wills.has(clientId)) {

@@ -71,8 +71,12 @@ export class Coordinators {
     return [...this.#serving.values()].map(({ state }) => state);
   }
 
+  of(clientId: string): Coordinator | undefined {
+    return this.#serving.get(this.table.partitionOf(clientId));
+  }
+
   stateOf(clientId: string): PartitionState | undefined {
-    return this.#serving.get(this.table.partitionOf(clientId))?.state;
+    return this.of(clientId)?.state;
   }
 
   onPartition(listener: PartitionListener): void {
