@@ -1,5 +1,5 @@
 // Applies one device's addition or removal to its client ID. README.md has the invariants.
-import { isDeleted } from '../../access/principals.ts';
+import { ANONYMOUS, isDeleted } from '../../access/principals.ts';
 import type { Context } from '../client.ts';
 import type { SessionChanges, SessionStore } from '../persistence/session-store.ts';
 import { withGeneration } from '../security/session-owner.ts';
@@ -42,8 +42,11 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
     if (isDeleted(hub.users, store.index.get(name)?.owner))
       throw new Error("The session of the name's previous user has not ended yet");
     const record = devices.history.records.get(name);
+    const user = record?.connections[0]?.user;
+    if (record?.isConnected && user !== name && !hub.access.allowsClientId({ ...owner, name: user ?? ANONYMOUS }, name))
+      throw new Error('The connection of another user still has the client ID');
     // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
-    if (store.index.has(name) || record?.isConnected || record?.connections[0]?.user === name)
+    if (store.index.has(name) || record?.isConnected || user === name)
       return write(store, name, { applied });
     await sessions.limits.admit(owner, name, () =>
       write(store, name, { ...preparedSession(hub, owner, start), applied }),
