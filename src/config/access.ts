@@ -13,12 +13,9 @@ const operations = (description: string) =>
     .meta({ description, form: 'list of operations' });
 
 export const accessSchema = z.strictObject({
-  user: z
-    .string()
-    .meta({
-      description:
-        'User name, `@devices` for all added devices, or `*` for all users, including `ANONYMOUS`.',
-    }),
+  user: z.string().meta({
+    description: 'User name, `@devices` for all added devices, or `*` for all users, including `ANONYMOUS`.',
+  }),
   from: text('Client address or CIDR range. Unset: any address.'),
   allow: operations(`Operations to allow: ${RULE_OPERATIONS.map((name) => `\`${name}\``).join(', ')}.`),
   deny: operations(

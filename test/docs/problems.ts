@@ -26,7 +26,8 @@ const CONDITIONS: Record<string, string> = {
     'In the last hour, the key of a record did not fit the `out` rule of its topic, so the record missed its device',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
   'receipts-delayed': '[Receipts](../guides/commands.md#limits-and-failures) cannot be written now',
-  'device-changes-delayed': 'The sessions of [added or removed devices](devices.md#added-devices) cannot be updated now. The hub retries',
+  'device-changes-delayed':
+    'The sessions of [added or removed devices](devices.md#added-devices) cannot be updated now. The hub retries',
   'receipts-off': 'In the last hour, a record asked for a receipt that the configuration does not allow',
   'header-invalid': 'In the last hour, a record had an invalid [MQTT header](../guides/mapping.md#headers)',
   'reload-refused': 'The last reload failed. Correct the file and reload again',

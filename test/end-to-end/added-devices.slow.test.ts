@@ -51,7 +51,8 @@ class Fleet {
 
   async add(...names: string[]): Promise<void> {
     const { users } = this.broker.hub;
-    for (const name of names) await users.put(TEST_ACTOR, name, { password: 'secret', isDevice: true }, 'create');
+    for (const name of names)
+      await users.put(TEST_ACTOR, name, { password: 'secret', isDevice: true }, 'create');
     await this.settle(...names);
   }
 
@@ -93,7 +94,15 @@ class Fleet {
   async expectReceipts(device: string, ...expected: string[]): Promise<void> {
     const packets = await this.history(`receipts/${device}`);
     const receipts = () => packets().map(({ payload }) => JSON.parse(`${payload}`));
-    await expect.poll(() => receipts().map(({ id, outcome, reason }) => `${id} ${reason ?? outcome}`).sort(), POLL).toEqual(expected.sort());
+    await expect
+      .poll(
+        () =>
+          receipts()
+            .map(({ id, outcome, reason }) => `${id} ${reason ?? outcome}`)
+            .sort(),
+        POLL,
+      )
+      .toEqual(expected.sort());
   }
 
   async get(path: string) {
@@ -102,9 +111,13 @@ class Fleet {
   }
 
   async polylog(command: string): Promise<string> {
-    const environment = { POLYLOG_ADMIN: `127.0.0.1:${this.port('api')}`, POLYLOG_USER: 'admin', POLYLOG_PASSWORD: 'secret' };
-    const { code, out, err } = await captureCommand(command.split(' '), { environment });
-    expect(code, err).toBe(0);
+    const environment = {
+      POLYLOG_ADMIN: `127.0.0.1:${this.port('api')}`,
+      POLYLOG_USER: 'admin',
+      POLYLOG_PASSWORD: 'secret',
+    };
+    const { exitCode, out, err } = await captureCommand(command, '', { environment });
+    expect(exitCode, err).toBe(0);
     return out;
   }
 
@@ -195,7 +208,10 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     await fleet.command(name, 'third');
     await expectCommands(device, 'first', 'second', 'third');
     await fleet.leave(device, name);
-    await fleet.expectReceipts(name, ...['first', 'second', 'third'].map((id) => `${id} ${qos ? 'acknowledged' : 'sent'}`));
+    await fleet.expectReceipts(
+      name,
+      ...['first', 'second', 'third'].map((id) => `${id} ${qos ? 'acknowledged' : 'sent'}`),
+    );
   });
 
   test('keeps the order across subtopics, separate SUBSCRIBEs and a connection without any', async () => {
@@ -227,7 +243,9 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     expect(await fleet.polylog('devices cancel late')).toContain('cancelled: 1');
     await fleet.command('late', 'brief', 1);
     await fleet.command('late', 'right');
-    await expect.poll(() => fleet.polylog('devices messages late'), POLL).toMatch(/expired.*never connected/s);
+    await expect
+      .poll(() => fleet.polylog('devices messages late'), POLL)
+      .toMatch(/expired.*never connected/s);
     const device = await fleet.logIn('late');
     expect(device.connack.sessionPresent).toBe(false);
     await subscribe(device, 'commands/late/#');
@@ -271,7 +289,11 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
   test('a removed device leaves the list, with receipts and without a status', async () => {
     const names = ['old-on', 'old-off', 'old-new'];
     await fleet.add(...names, 'old-kept');
-    const [on, off, kept] = [await fleet.logIn('old-on'), await fleet.logIn('old-off'), await fleet.logIn('old-kept')];
+    const [on, off, kept] = [
+      await fleet.logIn('old-on'),
+      await fleet.logIn('old-off'),
+      await fleet.logIn('old-kept'),
+    ];
     const online = { payload: 'online', retain: true };
     await publish(on, 'status/old-on', online);
     await publish(off, 'status/old-off/sensor', online);
@@ -330,7 +352,10 @@ test('the next start completes an addition and a removal that a crash interrupte
   const fleet = await startFleet();
   await fleet.add('gone');
   await publish(await fleet.logIn('gone'), 'status/gone', { retain: true });
-  const writes = spyOn(SessionStore.prototype, 'write').mockResolvedValue({ refused: 'storage', message: 'EIO' });
+  const writes = spyOn(SessionStore.prototype, 'write').mockResolvedValue({
+    refused: 'storage',
+    message: 'EIO',
+  });
   const { users } = fleet.broker.hub;
   await users.put(TEST_ACTOR, 'new', { password: 'secret', isDevice: true }, 'create');
   await users.remove(TEST_ACTOR, 'gone');
@@ -376,15 +401,22 @@ test('a year in a warehouse raises no problem, beside many partitions', async ()
   const { topics } = fleet.broker.hub;
   await fleet.polylog('topics create wide --partitions 70');
   const admin = await fleet.logIn('admin', { clean: true });
-  for (let key = 0; topics.get('wide')!.partitions.filter(({ logEndOffset }) => logEndOffset > 0).length < 66; key++)
+  for (
+    let key = 0;
+    topics.get('wide')!.partitions.filter(({ logEndOffset }) => logEndOffset > 0).length < 66;
+    key++
+  )
     await publish(admin, `wide/${key}`);
   await fleet.add('boxed');
   for (const target of ['@all', 'other']) await fleet.command(target, 'forgotten');
-  const isDeleted = () => topics.get('commands')!.partitions.every((log) => log.logStartOffset === log.logEndOffset);
-  await expect.poll(() => {
-    fleet.clock.skip(366 * 86_400_000);
-    return isDeleted();
-  }, POLL).toBe(true);
+  const isDeleted = () =>
+    topics.get('commands')!.partitions.every((log) => log.logStartOffset === log.logEndOffset);
+  await expect
+    .poll(() => {
+      fleet.clock.skip(366 * 86_400_000);
+      return isDeleted();
+    }, POLL)
+    .toBe(true);
   expect(await fleet.broker.messaging!.devices.overtaken()).toEqual([]);
   await fleet.command('boxed', 'setup');
   expect(await fleet.get('mqtt/devices/boxed')).toMatchObject({ neverConnected: true, queued: 1 });
@@ -397,7 +429,10 @@ test('reports the devices beyond the session limit, and prepares them once it is
   const fleet = await startFleet(newDirectory(), 'sessions_max = 2');
   await fleet.add('a', 'b', 'c');
   expect((await fleet.get('problems')).items).toContainEqual(
-    expect.objectContaining({ kind: 'device-changes-delayed', message: expect.stringContaining('sessions_max') }),
+    expect.objectContaining({
+      kind: 'device-changes-delayed',
+      message: expect.stringContaining('sessions_max'),
+    }),
   );
   expect(await fleet.get('mqtt/devices/c')).toMatchObject({ neverConnected: true, persistent: false });
   await fleet.reload(tomlOf());

@@ -325,8 +325,8 @@ describe('devices add', () => {
       readings_topic: `readings/${name}-1`,
       status_topic: `status/${name}-1`,
       commands_topic: `commands/${name}-1`,
-commands_filter: `commands/${name}-1/#`,
-broadcast_filter: 'commands/@all/#',
+      commands_filter: `commands/${name}-1/#`,
+      broadcast_filter: 'commands/@all/#',
     });
     const command = `devices add --from names.txt --out ${file}`;
     expect((await polylog(command)).output).toContain('added: 1. Unchanged: 1.');

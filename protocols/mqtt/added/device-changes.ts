@@ -43,11 +43,14 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
       throw new Error("The session of the name's previous user has not ended yet");
     const record = devices.history.records.get(name);
     const user = record?.connections[0]?.user;
-    if (record?.isConnected && user !== name && !hub.access.allowsClientId({ ...owner, name: user ?? ANONYMOUS }, name))
+    if (
+      record?.isConnected &&
+      user !== name &&
+      !hub.access.allowsClientId({ ...owner, name: user ?? ANONYMOUS }, name)
+    )
       throw new Error('The connection of another user still has the client ID');
     // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
-    if (store.index.has(name) || record?.isConnected || user === name)
-      return write(store, name, { applied });
+    if (store.index.has(name) || record?.isConnected || user === name) return write(store, name, { applied });
     await sessions.limits.admit(owner, name, () =>
       write(store, name, { ...preparedSession(hub, owner, start), applied }),
     );

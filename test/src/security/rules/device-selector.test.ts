@@ -20,7 +20,13 @@ test.each([
     allow('write', 'client-id', '*', { user: 'any' }),
     allow('write', 'client-id', 'dev/p', { user: 'gateway', prefixed: true }),
   ].map((rule) => ruleView(rule, 'file'));
-  const policy = new Policy(rules, new Mappings(), () => undefined, false, (user) => user === 'pump');
+  const policy = new Policy(
+    rules,
+    new Mappings(),
+    () => undefined,
+    false,
+    (user) => user === 'pump',
+  );
   const verdict = policy.clientId({ ...ann, name }, clientId);
   expect(verdict === 'open' || isAllowed(verdict)).toBe(expected);
 });
