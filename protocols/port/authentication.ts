@@ -1,5 +1,5 @@
 // Authentication and user administration.
-import type { DeviceMarks } from './device-logins.ts';
+import type { DeviceLogins, DeviceMarks } from './device-logins.ts';
 import type { Principal, Role, SecurityError } from './security.ts';
 
 export type ScramMechanism = 'scram-sha-256' | 'scram-sha-512';
@@ -100,6 +100,8 @@ export type UserDeletion = readonly [name: string, generation: number];
 export interface UserAdmin {
   /** @internal */
   readonly devices: DeviceMarks;
+  /** Undefined while security is off. @internal */
+  readonly deviceLogins?: DeviceLogins;
   list(): readonly UserView[];
   get(name: string): UserView | undefined;
   /** Rises whenever a user of this name is deleted, from 0. Infinity while a deletion is being stored, and 0 once it is forgotten. */

@@ -1,4 +1,5 @@
 // The users that are devices.
+import type { Principal, SecurityError } from './security.ts';
 
 /** @internal */
 export interface DeviceMarks {
@@ -11,4 +12,70 @@ export interface DeviceMarks {
    * Returns a function that unsubscribes.
    */
   onChange(listener: (names: readonly string[]) => void): () => void;
+}
+
+/** @internal */
+export interface DevicePassword {
+  readonly name: string;
+  /** Undefined for a device that logs in with a certificate. */
+  readonly password: string | undefined;
+}
+
+/** Only `changed` and `unchanged` mean that the device is now in the requested state. @internal */
+export type DeviceOutcome =
+  | 'changed'
+  | 'unchanged'
+  | 'invalid'
+  | 'not-found'
+  | 'not-a-device'
+  | 'removed'
+  | 'other-password'
+  | 'no-password'
+  | 'changing';
+
+/** One outcome for each device, in order. After an error, the first devices may have been changed. @internal */
+export type DeviceOutcomes = Promise<DeviceOutcome[] | SecurityError>;
+
+/** @internal */
+export interface DeviceLoginView {
+  readonly name: string;
+  readonly state: 'active' | 'changing' | 'removed';
+  readonly passwordHash: 'sha-512' | 'scram' | 'mosquitto' | null;
+  readonly addedAtMs: number | null;
+  readonly oldPasswordUntilMs: number | null;
+  readonly removedAtMs: number | null;
+}
+
+/** @internal */
+export interface DeviceLoginSettings {
+  readonly marksDevices: boolean;
+  readonly passwordHash: 'scram' | 'sha-512';
+  /** Whether the configuration asks for more, which waits for `polylog cluster upgrade`. */
+  readonly awaitsUpgrade: boolean;
+}
+
+/** @internal */
+export interface PasswordChangeOptions {
+  readonly oldPasswordUntilMs?: number | undefined;
+  /** Discards an earlier new password that the device has not used yet. */
+  readonly replace?: boolean | undefined;
+}
+
+/** Manages the logins of devices in batches of distinct names. Every call is safe to repeat. @internal */
+export interface DeviceLogins {
+  settings(): DeviceLoginSettings;
+  generatePassword(): string;
+  list(): DeviceLoginView[];
+  /** Gives `unchanged` for a device's newest password. That does not count as a use of it. */
+  check(actor: Principal, devices: readonly DevicePassword[]): DeviceOutcomes;
+  add(actor: Principal, devices: readonly DevicePassword[]): DeviceOutcomes;
+  changePasswords(
+    actor: Principal,
+    devices: readonly DevicePassword[],
+    options: PasswordChangeOptions,
+  ): DeviceOutcomes;
+  mark(actor: Principal, names: readonly string[]): DeviceOutcomes;
+  /** @param force also blocks the names that have no user */
+  remove(actor: Principal, names: readonly string[], force: boolean): DeviceOutcomes;
+  unblock(actor: Principal, names: readonly string[]): DeviceOutcomes;
 }

@@ -69,6 +69,7 @@ import { recordRoute } from './records/get-route.ts';
 import { recordRoutes } from './records/list-route.ts';
 import { produceRoutes } from './records/produce-route.ts';
 import { errorBodyForBothApis, registryErrorBody, schemaRegistryRoutes } from './schemas/routes.ts';
+import { deviceLoginRoutes } from './security/device-logins.ts';
 import { quotaRoutes } from './security/quotas.ts';
 import { ruleRoutes } from './security/rules.ts';
 import { userRoutes } from './security/users.ts';
@@ -163,6 +164,7 @@ function addRoutes(server: HttpServer, options: HttpServerOptions, auth: HttpAut
   healthRoutes(server, target, auth);
   authRoutes(server, target, auth);
   userRoutes(server, target);
+  deviceLoginRoutes(server, target);
   ruleRoutes(server, target);
   quotaRoutes(server, target);
   infoRoutes(server, target, version, operations.isDemo === true);

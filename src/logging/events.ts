@@ -414,6 +414,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'An allow rule from the service of `[security.http]` cannot be represented, and grants nothing. The login was accepted.',
     'login-service-failed':
       'The service of `[security.http]` gave no valid decision, or a deny rule that cannot be represented. The client was refused.',
+    'old-passwords-kept':
+      'The old passwords of some devices could not be deleted, and the hub tries again. This node already refuses them.',
     'security-not-enforced': 'Stored users or access rules are not enforced, because no listener has `auth`.',
     'user-deletion-not-stored':
       'A change to the set of `[[user]]`s could not be stored, and is retried. A removed name cannot log in until then.',

@@ -48,6 +48,8 @@ export const METRICS = {
   ),
   logins_service_cache_hits_total: counter('Logins allowed by a cached response of the login service'),
   users: gauge('Users from the configuration and created at run time'),
+  device_passwords_changing: gauge('Devices that have not used their new password yet'),
+  devices_removed: gauge('Removed devices, whose names are blocked'),
   jwks_refresh_failures_total: counter('Failed reads of the JSON Web Key Set'),
 
   records_appended_total: counter('Records written by clients', 'source'),

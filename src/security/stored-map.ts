@@ -19,7 +19,7 @@ export interface StoredMapOptions<Value> {
 /** New values by key; undefined deletes the key. */
 export type Changes<Value> = ReadonlyMap<string, Value | undefined>;
 
-/** An unconditional write of another map's entry. */
+/** An unconditional write of another map's entry. An undefined value deletes it. */
 export interface Put {
   readonly key: string;
   readonly value: unknown;
@@ -115,12 +115,13 @@ export class StoredMap<Value> {
     }
     for (let start = 0; start < writes.length; start += CHANGES_PER_TRANSACTION_MAX) {
       const batch = writes.slice(start, start + CHANGES_PER_TRANSACTION_MAX);
+      const operations = [...batch, ...(start === 0 ? extra : [])];
       const result = await metaStore.transact({
         if: batch.map(({ key, revision }) =>
           revision === undefined ? { key, absent: true } : { key, revision },
         ),
-        put: [...batch.filter(({ value }) => value !== undefined), ...(start === 0 ? extra : [])],
-        delete: batch.filter(({ value }) => value === undefined).map(({ key }) => key),
+        put: operations.filter(({ value }) => value !== undefined),
+        delete: operations.filter(({ value }) => value === undefined).map(({ key }) => key),
       });
       if (result.outcome === 'refused') {
         return { error: 'conflict', message: 'The entry was changed concurrently. Try again.' };

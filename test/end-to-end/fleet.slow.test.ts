@@ -318,7 +318,7 @@ describe('devices add', () => {
     expect(row).toEqual({
       client_id: `${name}-1`,
       username: `${name}-1`,
-      password: expect.stringMatching(/^[0-9a-f]{32}$/),
+      password: expect.stringMatching(/^[0-9a-z]{32}$/),
       host: '127.0.0.1',
       port: portOf('mqtt'),
       ca_file: 'ca.pem',
@@ -338,10 +338,10 @@ describe('devices add', () => {
   });
 
   test('loses no password if the hub stores a user but reports a failure', async () => {
-    const { users } = broker.hub;
-    const put = users.put.bind(users);
-    const spy = vi.spyOn(users, 'put').mockImplementationOnce(async (...request) => {
-      await put(...request);
+    const logins = broker.hub.users.deviceLogins!;
+    const add = logins.add.bind(logins);
+    const spy = vi.spyOn(logins, 'add').mockImplementationOnce(async (...request) => {
+      await add(...request);
       return { error: 'storage', message: 'The change may not have been stored.' };
     });
     onTestFinished(() => spy.mockRestore());
@@ -355,13 +355,13 @@ describe('devices add', () => {
 
   /** Fails a run before it creates its user. Returns a function that stores that request after all. */
   async function interrupt(name: string): Promise<() => Promise<unknown>> {
-    const { users } = broker.hub;
-    const spy = vi.spyOn(users, 'put').mockResolvedValue({ error: 'storage', message: 'Timed out.' });
+    const logins = broker.hub.users.deviceLogins!;
+    const spy = vi.spyOn(logins, 'add').mockResolvedValue({ error: 'storage', message: 'Timed out.' });
     const { code } = await polylog(`devices add ${name}`);
     const request = spy.mock.calls[0]!;
     spy.mockRestore();
     expect(code).toBe(1);
-    return () => users.put(...request);
+    return () => logins.add(...request);
   }
 
   test('lists no password of an interrupted run if another station has added the device', async () => {
@@ -381,10 +381,6 @@ describe('devices add', () => {
     await polylog('devices add meanwhile');
     const { users } = broker.hub;
     expect(users.get('00:1a:2b')).toBeUndefined();
-    // The next run's listing does not have the user yet.
-    const listing = users.list();
-    const spy = vi.spyOn(users, 'list').mockReturnValueOnce(listing);
-    onTestFinished(() => spy.mockRestore());
     await store();
     expect((await polylog('devices add 00:1a:2b')).code).toBe(0);
     expect((await logIn('00:1a:2b')).connack.reasonCode).toBe(0);
@@ -393,13 +389,14 @@ describe('devices add', () => {
   test('leaves other users alone, and restores a deleted one only on request', async () => {
     await polylog('devices add stolen');
     await polylog('users delete stolen');
+    await polylog('devices unblock stolen');
     const written = read('devices.csv');
     expect(await polylog('devices add stolen admin')).toEqual({
       code: 1,
       output: expect.stringContaining('Skipped: 2.'),
     });
     expect(broker.hub.users.get('stolen')).toBeUndefined();
-    await polylog('devices add stolen --restore');
+    expect((await polylog('devices add stolen --restore')).output).toContain('warning: restored stolen');
     expect((await logIn('stolen')).connack.reasonCode).toBe(0);
     expect(read('devices.csv')).toBe(written);
   });

@@ -1,25 +1,131 @@
-// Defines `polylog devices add`.
-import type { Command } from 'commander';
+// Defines the `polylog devices` commands that manage logins.
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import type { DeviceLoginView } from '../../../protocols/port/index.ts';
+import { parseDuration, parseTimeSpec } from '../../../storage/base/time-spec.ts';
+import type { AdminOptions } from '../admin-client.ts';
 import { parseHost } from '../init/command.ts';
-import { addAdminCommand, adminAction, type CommandLine } from '../subcommands.ts';
+import {
+  addAdminCommand,
+  adminAction,
+  type CommandLine,
+  formatTimestamp,
+  printItems,
+  queryString,
+} from '../subcommands.ts';
 import type { AddOptions } from './add-devices.ts';
+import type { ChangeOptions, RemoveOptions } from './change-devices.ts';
+import type { PasswdOptions } from './change-passwords.ts';
+
+const DEFAULT_FILE = 'devices.csv';
 
 export function addProvisioningCommand(cli: CommandLine, devices: Command): void {
-  addAdminCommand(devices, 'add', "create device logins, and write the firmware's settings; safe to repeat", [
+  addNamesCommand(devices, 'add', "create device logins, and write the firmware's settings; safe to repeat", [
     'devices add pump-7',
     'devices add --from serials.txt --out batch-1.json',
     'devices add --from order.csv --column MAC',
   ])
-    .argument('[names...]', 'each is a user name and a client ID')
-    .option('--from <file>', 'read the names from a list or a CSV file, or - for standard input')
-    .option('--column <heading>', 'with --from: the column that has the names')
-    .option('--out <file>', 'the .csv or .json file to create or extend', 'devices.csv')
+    .option('--out <file>', 'the .csv or .json file to create or extend', DEFAULT_FILE)
     .option('--host <name>', 'the address for new devices (default: the --host of polylog init)', parseHost)
-    .option('--restore', 'create deleted users again, with their passwords from the --out file')
+    .option('--certificate', 'generate no passwords, because the devices log in with certificates')
+    .option(
+      '--restore',
+      'create missing users with their passwords from the --out file, except removed devices',
+    )
     .action(
       adminAction(cli, async (admin, options: AddOptions, names: string[]) => {
         const { addDevices } = await import('./add-devices.ts');
         await addDevices(admin, names, options, cli.io);
       }),
     );
+  addNamesCommand(devices, 'passwd', 'generate new passwords; an old one works until the new one is used', [
+    'devices passwd pump-7',
+    'devices passwd --from devices.csv --old-until 30d',
+  ])
+    .option('--out <file>', 'the .csv or .json file to update', DEFAULT_FILE)
+    .option('--host <name>', 'the address for devices that have no row yet', parseHost)
+    .option(
+      '--old-until <time>',
+      'when old passwords end at the latest: now, a duration or a date',
+      parseDeadline,
+    )
+    .option('--replace', 'discard earlier new passwords that are still unused')
+    .action(
+      adminAction(cli, async (admin, options: PasswdOptions, names: string[]) => {
+        const { changePasswords } = await import('./change-passwords.ts');
+        await changePasswords(admin, names, options, cli.io);
+      }),
+    );
+  addNamesCommand(devices, 'remove', 'lock devices out, whether they have a password or a certificate', [
+    'devices remove pump-7',
+    'devices remove --from scrapped.txt --out batch-1.json',
+  ])
+    .option('--out <file>', 'the .csv or .json file from which to delete their rows', DEFAULT_FILE)
+    .option('--force', 'also block names that have no user')
+    .action(
+      adminAction(cli, async (admin, options: RemoveOptions, names: string[]) => {
+        const { removeDevices } = await import('./change-devices.ts');
+        await removeDevices(admin, names, options, cli.io);
+      }),
+    );
+  for (const [action, description, file] of [
+    ['unblock', 'allow the names of removed devices again, and any certificates for them', 'repaired.txt'],
+    ['mark', 'mark existing users as devices', DEFAULT_FILE],
+  ] as const)
+    addNamesCommand(devices, action, description, [
+      `devices ${action} pump-7`,
+      `devices ${action} --from ${file}`,
+    ]).action(
+      adminAction(cli, async (admin, options: ChangeOptions, names: string[]) => {
+        const { changeDevices } = await import('./change-devices.ts');
+        await changeDevices(admin, action, names, options, cli.io);
+      }),
+    );
+  addLoginsCommand(cli, devices);
+}
+
+function addNamesCommand(devices: Command, name: string, description: string, examples: string[]): Command {
+  return addAdminCommand(devices, name, description, examples)
+    .argument('[names...]', 'each is a user name and a client ID')
+    .option('--from <file>', 'read the names from a list or a CSV file, or - for standard input')
+    .option('--column <heading>', 'with --from: the column that has the names');
+}
+
+function addLoginsCommand(cli: CommandLine, devices: Command): void {
+  addAdminCommand(devices, 'logins', 'list device logins, unused new passwords and removed devices', [
+    'devices logins',
+    'devices logins --state changing',
+  ])
+    .addOption(new Option('--state <state>', 'show only these').choices(['active', 'changing', 'removed']))
+    .option('--search <text>', 'show only names that contain this text')
+    .action(
+      adminAction(cli, (admin, options: AdminOptions & { state?: string; search?: string }) =>
+        printItems(
+          cli.io,
+          options,
+          admin.items<DeviceLoginView>(
+            `/api/v1/device-logins${queryString({ state: options.state, search: options.search })}`,
+          ),
+          ['DEVICE', 'STATE', 'HASH', 'ADDED', 'OLD-UNTIL', 'REMOVED'],
+          ({ name, state, passwordHash, addedAtMs, oldPasswordUntilMs, removedAtMs }) => [
+            name,
+            state,
+            passwordHash,
+            ...[addedAtMs, oldPasswordUntilMs, removedAtMs].map(formatTimestamp),
+          ],
+        ),
+      ),
+    );
+}
+
+/** `now` gives 0, which is in the past on any clock. A past date is more likely a typing error than a wish to lock out. */
+function parseDeadline(text: string): number {
+  if (text === 'now') return 0;
+  const nowMs = Date.now();
+  const durationMs = parseDuration(text);
+  if (durationMs) return nowMs + durationMs;
+  const time = parseTimeSpec(text, nowMs);
+  if ('timestampMs' in time && time.timestampMs > nowMs) return time.timestampMs;
+  throw new InvalidArgumentError(
+    'It must be now, a duration such as 30d, or a future date such as 2035-03-01.',
+  );
 }

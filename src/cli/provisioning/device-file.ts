@@ -1,5 +1,5 @@
-// The output of `polylog devices add`. It has the only copy of the passwords, so new rows are flushed to FILE.pending
-// before their users are created, and enter FILE afterwards. The next run completes an interrupted one.
+// The output of `polylog devices add`. It has the only copy of the passwords, so new ones are flushed to a pending
+// file before the hub gets them, and enter FILE afterwards. The next run completes an interrupted one.
 import { existsSync } from 'node:fs';
 import { readFile, realpath, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -13,10 +13,18 @@ import { csvRows } from './csv-rows.ts';
 /** Keeps any column that a production line has added. */
 export interface DeviceRow extends Readonly<Record<string, string | number>> {
   readonly username: string;
+  /** Empty for a device that has only a certificate. */
   readonly password: string;
 }
 
 const SECRET_MODE = 0o600;
+const PENDING_SUFFIXES = { add: '.pending', passwd: '.passwd.pending' };
+
+type PendingCommand = keyof typeof PENDING_SUFFIXES;
+
+export function byName(rows: readonly DeviceRow[]): Map<string, DeviceRow> {
+  return new Map(rows.map((row) => [row.username, row]));
+}
 
 export class DeviceFile {
   readonly path: string;
@@ -53,12 +61,12 @@ export class DeviceFile {
     return this.#read(this.path);
   }
 
-  readPending(): Promise<DeviceRow[]> {
-    return this.#read(`${this.path}.pending`);
+  readPending(command: PendingCommand): Promise<DeviceRow[]> {
+    return this.#read(this.path + PENDING_SUFFIXES[command]);
   }
 
-  writePending(rows: readonly DeviceRow[]): Promise<void> {
-    const file = `${this.path}.pending`;
+  writePending(command: PendingCommand, rows: readonly DeviceRow[]): Promise<void> {
+    const file = this.path + PENDING_SUFFIXES[command];
     return rows.length === 0 ? rm(file, { force: true }) : this.#write(file, rows);
   }
 
@@ -73,8 +81,8 @@ export class DeviceFile {
   async #read(file: string): Promise<DeviceRow[]> {
     const text = existsSync(file) ? await readImportFile(file, this.#io) : '';
     if (text.trim() === '') return [];
-    const rows = this.#isJson ? parseJson(text) : parseCsv(text);
-    if (Array.isArray(rows) && rows.every(isDeviceRow)) return rows;
+    const rows = parseDeviceRows(text, this.#isJson);
+    if (rows !== undefined) return rows;
     throw new CommandError(
       `${file} exists, but does not list devices with a username and a password each. Name another file with --out.`,
     );
@@ -88,6 +96,12 @@ export class DeviceFile {
   }
 }
 
+/** Returns undefined for any other kind of file. */
+export function parseDeviceRows(text: string, isJson: boolean): DeviceRow[] | undefined {
+  const rows = isJson ? parseJson(text) : parseCsv(text);
+  return Array.isArray(rows) && rows.every(isDeviceRow) ? rows : undefined;
+}
+
 function hasExited(pid: number): boolean {
   try {
     return pid > 0 && !process.kill(pid, 0);
@@ -97,7 +111,7 @@ function hasExited(pid: number): boolean {
 }
 
 function isDeviceRow(row: Partial<DeviceRow> | null): row is DeviceRow {
-  return [row?.username, row?.password].every((value) => typeof value === 'string' && value !== '');
+  return typeof row?.username === 'string' && row.username !== '' && typeof row.password === 'string';
 }
 
 function parseJson(text: string): unknown {

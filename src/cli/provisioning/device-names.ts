@@ -1,5 +1,5 @@
 // Validates device names, and finds them in a list or a spreadsheet's export.
-import { userNameProblem } from '../../config/definitions/user-names.ts';
+import { deviceNameProblem } from '../../config/definitions/user-names.ts';
 import { rejectInvalidLines } from '../admin/import-file.ts';
 import { CommandError } from '../command-error.ts';
 import { type CsvRow, csvRows } from './csv-rows.ts';
@@ -9,16 +9,6 @@ const NAME_HEADING =
 const TOTAL_LABEL = /^(?:(?:grand )?totals?|sum):?$/i;
 /** Titles can precede the header. */
 const HEADER_ROWS_MAX = 10;
-
-/** A name is also a topic level, a client ID and a CSV cell, so it is stricter than a user name. */
-export function deviceNameProblem(name: string): string | undefined {
-  if (name.startsWith('backend'))
-    return `device name ${JSON.stringify(name.slice(0, 200))} must not start with "backend", as the backend's client IDs do`;
-  const problem = /^[\p{L}\p{N}][\p{L}\p{N}_.:@-]*$/u.test(name)
-    ? userNameProblem(name)
-    : 'must start with a letter or digit, and contain only those and _ . : @ -';
-  return problem && `device name ${JSON.stringify(name.slice(0, 200))} ${problem}`;
-}
 
 /** @throws CommandError if a name is invalid, or the column is ambiguous */
 export function namesIn(file: string, text: string, column: string | undefined): string[] {

@@ -1,8 +1,10 @@
 // Collects the device names of a command from its operands and its --from file.
+import { deviceNameProblem } from '../../config/definitions/user-names.ts';
 import { readImportFile } from '../admin/import-file.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { deviceNameProblem, namesIn } from './device-names.ts';
+import { parseDeviceRows } from './device-file.ts';
+import { namesIn } from './device-names.ts';
 
 export interface NameOptions {
   readonly from?: string;
@@ -24,13 +26,21 @@ export async function requestedNames(
     const problem = deviceNameProblem(name);
     if (problem !== undefined) throw new CommandError(`The ${problem}.`, EXIT.usage);
   }
-  const listed = from === undefined ? [] : namesIn(from, await readImportFile(from, io), column);
+  const listed = from === undefined ? [] : listedNames(from, await readImportFile(from, io), column);
   const names = new Set<string>();
   const repeated = new Set<string>();
   for (const name of [...operands, ...listed]) (names.has(name) ? repeated : names).add(name);
   if (repeated.size > 0)
     io.err(`warning: named more than once: ${shortList([...repeated])}. Two devices cannot share a name.\n`);
   return names;
+}
+
+/** Also reads the output of `devices add`, which has each name twice and may be JSON. */
+function listedNames(file: string, text: string, column: string | undefined): string[] {
+  const isJson = /\.json$/i.test(file);
+  const rows = column === undefined ? parseDeviceRows(text, isJson) : undefined;
+  if (rows?.[0]?.['client_id'] === undefined) return namesIn(file, text, column);
+  return isJson ? rows.map(({ username }) => username) : namesIn(file, text, 'username');
 }
 
 export function shortList(names: readonly string[]): string {

@@ -21,3 +21,13 @@ export function userNameProblem(name: string): string | undefined {
 export function isValidPassword(password: string | Buffer): boolean {
   return password.length > 0 && Buffer.byteLength(password) <= PASSWORD_BYTES_MAX;
 }
+
+/** A name is also a topic level, a client ID and a CSV cell, so it is stricter than a user name. */
+export function deviceNameProblem(name: string): string | undefined {
+  if (name.startsWith('backend'))
+    return `device name ${JSON.stringify(name.slice(0, 200))} must not start with "backend", as the backend's client IDs do`;
+  const problem = /^[\p{L}\p{N}][\p{L}\p{N}_.:@-]*$/u.test(name)
+    ? userNameProblem(name)
+    : 'must start with a letter or digit, and contain only those and _ . : @ -';
+  return problem && `device name ${JSON.stringify(name.slice(0, 200))} ${problem}`;
+}

@@ -1,7 +1,7 @@
 // Verifies logins for all protocols. Every attempt ends in `#accept`, `#reject` or `#busy`. All three count it, and the
 // first two also write to the audit log.
 
-import { createHmac, randomBytes, randomUUID } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { truncate } from '../../../protocols/access/audit.ts';
 import { ANONYMOUS, extendPrincipal } from '../../../protocols/access/principals.ts';
 import type {
@@ -19,13 +19,12 @@ import type { ScramHash } from '../../config/definitions/password-hashes.ts';
 import { isValidPassword, userNameProblem } from '../../config/definitions/user-names.ts';
 import type { LoginRequest, LoginService } from '../http-logins/login-service.ts';
 import type { SecurityContext } from '../service.ts';
-import { type Credential, type CredentialFactory, isScram } from './credentials.ts';
-import type { UserDirectory } from './directory.ts';
+import { type Credential, isScram } from './credentials.ts';
 import type { UserGenerations } from './generations.ts';
-import { hashToken, verifyPassword } from './hashing.ts';
+import { hashToken } from './hashing.ts';
 import { findSigningKeys, verifyJwt } from './jwt.ts';
 import type { JwtKeys } from './jwt-keys.ts';
-import type { LoginQueue } from './login-queue.ts';
+import { PasswordChecker, type PasswordCheckerParts } from './password-checker.ts';
 import { type Challenge, createChallenge, parseClientFirst, verifyClientFinal } from './scram.ts';
 
 const NONCE_BYTES = 24;
@@ -34,11 +33,8 @@ const JWTS_PENDING_MAX = 10_000;
 type Mechanism = AuthMechanism | 'token' | 'http';
 type Counts = Record<'accepted' | 'rejected' | 'busy', number>;
 
-interface AuthenticatorParts extends SecurityContext {
-  readonly directory: UserDirectory;
+interface AuthenticatorParts extends SecurityContext, PasswordCheckerParts {
   readonly generations: UserGenerations;
-  readonly factory: CredentialFactory;
-  readonly queue: LoginQueue;
   readonly jwtKeys: JwtKeys;
   /** Undefined without `[security.http]`. */
   loginService(): LoginService | undefined;
@@ -47,24 +43,20 @@ interface AuthenticatorParts extends SecurityContext {
 
 interface ScramState {
   readonly challenge: Challenge;
-  readonly credential: Credential<ScramHash>;
+  /** A device's old and new password share the challenge's salt. Never empty. */
+  readonly credentials: readonly Credential<ScramHash>[];
 }
 
 export class HubAuthenticator implements Authenticator {
   readonly #parts: AuthenticatorParts;
   readonly #counts = new Map<Mechanism, Counts>();
-  readonly #fingerprintKey = randomBytes(32);
-  readonly #credentialIds = new WeakMap<Credential, string>();
-  /**
-   * Digests of correct passwords, kept only while logins are queued. A user's logins are checked one at a time, so a
-   * burst of new connections would otherwise wait for one hash and one event-loop iteration each.
-   */
-  #verifiedDigests = new WeakMap<Credential, string>();
+  readonly #passwords: PasswordChecker;
   #jwtsPending = 0;
   #lastRejected: Origin | undefined;
 
   constructor(parts: AuthenticatorParts) {
     this.#parts = parts;
+    this.#passwords = new PasswordChecker(parts);
   }
 
   async password(
@@ -86,27 +78,10 @@ export class HubAuthenticator implements Authenticator {
     if (service?.serves(origin.listener) && !this.#isLocal(user))
       return this.#askService(service, { origin, user, name: user, password, signal });
     if (!isValidPassword(password)) return this.#reject(origin, 'plain', 'malformed');
-    // The caller's buffer may be reused while the attempt is queued.
-    const candidate = Buffer.from(password);
-    const digest = createHmac('sha256', this.#fingerprintKey).update(candidate).digest('base64');
-    const matched = await this.#parts.queue.attempt({
-      address: origin.remoteAddress,
-      user,
-      clientId: origin.clientId,
-      signal,
-      fingerprint: () => `${digest}${this.#credentialId(user)}`,
-      verify: async () => {
-        const credential = this.#credentialsOf(user)[0] ?? this.#parts.factory.decoy(user, 'scram-sha-256');
-        if (this.#verifiedDigests.get(credential) === digest) return credential;
-        if (!(await verifyPassword(candidate, await credential.hash()))) return undefined;
-        this.#verifiedDigests.set(credential, digest);
-        return credential;
-      },
-    });
-    if (this.#parts.queue.pending === 0) this.#verifiedDigests = new WeakMap();
+    const matched = await this.#passwords.check(origin, user, password, signal);
     if (matched === 'busy') return this.#busy('plain');
     if (matched === undefined) return this.#rejectPassword(origin, 'plain', user);
-    return this.#accept(origin, 'plain', user, () => this.#credentialsOf(user).includes(matched));
+    return this.#acceptPassword(origin, 'plain', user, matched);
   }
 
   scram(origin: Origin, mechanism: ScramMechanism, signal?: AbortSignal): ScramExchange {
@@ -225,7 +200,9 @@ export class HubAuthenticator implements Authenticator {
   /** A local user's name is never sent to the login service, even if the user has no password. */
   #isLocal(name: string): boolean {
     const { directory, generations } = this.#parts;
-    return directory.users.has(name) || generations.isDeclaredByMember(name);
+    return (
+      directory.users.has(name) || directory.devices.removed.has(name) || generations.isDeclaredByMember(name)
+    );
   }
 
   #startScram(mechanism: ScramMechanism, message: Buffer): ScramState | undefined {
@@ -234,43 +211,56 @@ export class HubAuthenticator implements Authenticator {
     // The decoy credential is computed for known users too, so that timing does not reveal whether a user exists.
     const decoy = this.#parts.factory.decoy(first.user, mechanism);
     const known = this.#credentialsOf(first.user).filter(isScram);
-    const credential = known.find(({ parameters }) => parameters.kind === mechanism) ?? decoy;
+    const [credential = decoy, ...others] = known.filter(({ parameters }) => parameters.kind === mechanism);
     const nonce = randomBytes(NONCE_BYTES).toString('hex');
-    return { credential, challenge: createChallenge(first, credential.parameters, nonce) };
+    return {
+      credentials: [credential, ...others],
+      challenge: createChallenge(first, credential.parameters, nonce),
+    };
   }
 
   async #finishScram(
     origin: Origin,
-    { challenge, credential }: ScramState,
+    { challenge, credentials }: ScramState,
     message: Buffer,
     signal: AbortSignal | undefined,
   ): ReturnType<ScramExchange['step']> {
     const { user } = challenge;
-    const mechanism = credential.parameters.kind;
-    const reply = await this.#parts.queue.attempt({
+    const mechanism = credentials[0]!.parameters.kind;
+    const proven = await this.#parts.queue.attempt({
       address: origin.remoteAddress,
       user,
       clientId: origin.clientId,
       signal,
-      verify: async () => verifyClientFinal(message, challenge, await credential.hash()),
+      verify: async () => {
+        for (const credential of credentials) {
+          const reply = verifyClientFinal(message, challenge, await credential.hash());
+          if (reply !== undefined) return { reply, credential };
+        }
+        return undefined;
+      },
     });
-    if (reply === 'busy') return this.#busy(mechanism);
-    if (reply === undefined) return this.#rejectPassword(origin, mechanism, user);
-    const login = this.#accept(origin, mechanism, user, () => this.#credentialsOf(user).includes(credential));
-    return login.failed === undefined ? { reply, login } : login;
+    if (proven === 'busy') return this.#busy(mechanism);
+    if (proven === undefined) return this.#rejectPassword(origin, mechanism, user);
+    const login = this.#acceptPassword(origin, mechanism, user, proven.credential);
+    return login.failed === undefined ? { reply: proven.reply, login } : login;
   }
 
-  /** Identifies the credential that password logins are checked against. */
-  #credentialId(user: string): string {
-    const [credential] = this.#credentialsOf(user);
-    if (credential === undefined) return '';
-    const id = this.#credentialIds.get(credential) ?? randomUUID();
-    this.#credentialIds.set(credential, id);
-    return id;
+  /** The closure lasts as long as the connection, so it must not share a scope with the password. */
+  #acceptPassword(
+    origin: Origin,
+    mechanism: Mechanism,
+    user: string,
+    credential: Credential,
+  ): Login | LoginFailure {
+    const login = this.#accept(origin, mechanism, user, () => this.#credentialsOf(user).includes(credential));
+    if (login.failed === undefined) this.#parts.passwordChanges.onLogin(user, credential);
+    return login;
   }
 
   #credentialsOf(user: string): readonly Credential[] {
-    return this.#parts.directory.users.get(user)?.credentials ?? [];
+    const [first = [], second] = this.#parts.passwordChanges.validPasswords(user);
+    return second === undefined ? first : [...first, ...second];
   }
 
   /**
@@ -313,6 +303,8 @@ export class HubAuthenticator implements Authenticator {
   }
 
   #rejectPassword(origin: Origin, mechanism: Mechanism, user: string): LoginFailure {
+    if (this.#parts.directory.devices.removed.has(user))
+      return this.#reject(origin, mechanism, 'removed', user);
     if (!this.#parts.directory.users.has(user)) return this.#reject(origin, mechanism, 'unknown-user');
     const hasCredential = this.#credentialsOf(user).some(
       ({ parameters }) => mechanism === 'plain' || parameters.kind === mechanism,

@@ -18,6 +18,8 @@ export interface Credential<Hash extends PasswordHash = PasswordHash> {
   readonly parameters: Pick<Hash, 'kind' | 'salt' | 'iterations'>;
   /** The hash or password from which this credential was made, used to detect changes. */
   readonly source: PasswordHash | string;
+  /** Whether the password is too random to be guessed, and its hash is fast. */
+  readonly isGenerated?: boolean;
   hash(): Hash | Promise<Hash>;
 }
 
@@ -34,8 +36,13 @@ export class CredentialFactory {
     this.#iterations = iterations;
   }
 
-  fromHashes(text: string): Credential[] {
-    return (parseHashes(text) ?? []).map((hash) => ({ parameters: hash, source: hash, hash: () => hash }));
+  fromHashes(text: string, isGenerated = false): Credential[] {
+    return (parseHashes(text) ?? []).map((hash) => ({
+      parameters: hash,
+      source: hash,
+      isGenerated,
+      hash: () => hash,
+    }));
   }
 
   /** Hashes on first use, so that thousands of `[[user]]` passwords do not delay the start. */

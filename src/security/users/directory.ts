@@ -1,11 +1,12 @@
 // The current users: those declared in the configuration, merged with the stored ones.
 import { isDeepStrictEqual } from 'node:util';
-import type { Role } from '../../../protocols/port/index.ts';
+import type { Role, SecurityError } from '../../../protocols/port/index.ts';
+import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { DeclaredUser } from '../../config/users.ts';
 import type { Roles } from '../service.ts';
 import type { StoredMap } from '../stored-map.ts';
 import type { Credential, CredentialFactory } from './credentials.ts';
-import { DeviceMarkIndex } from './device-marks.ts';
+import { DeviceMarkIndex } from './devices/marks.ts';
 import type { StoredToken, StoredUser } from './stored-user.ts';
 
 export interface User {
@@ -16,6 +17,12 @@ export interface User {
   readonly role: Role | undefined;
   /** A password login stays valid while its credential object is in this list, so updates reuse unchanged objects. */
   readonly credentials: readonly Credential[];
+  /** A device's new password. Its credential objects later move to `credentials`. */
+  readonly next:
+    | { readonly credentials: readonly Credential[]; readonly oldUntilMs: number | undefined }
+    | undefined;
+  /** Differs after every change. */
+  readonly version: number;
   readonly tokens: readonly StoredToken[];
 }
 
@@ -29,6 +36,7 @@ export class UserDirectory implements Roles {
   readonly #users = new Map<string, User>();
   readonly #tokensByHash = new Map<string, StoredToken & { readonly user: string }>();
   readonly #roleListeners: (() => void)[] = [];
+  #version = 0;
   #declared: ReadonlyMap<string, DeclaredUser> = new Map();
 
   constructor(
@@ -49,6 +57,13 @@ export class UserDirectory implements Roles {
 
   findToken(hash: string): (StoredToken & { readonly user: string }) | undefined {
     return this.#tokensByHash.get(hash);
+  }
+
+  /** Returns an error unless there is room for that many new run-time users. Tombstones do not count. */
+  limitError(newUsers: number): SecurityError | undefined {
+    if (newUsers === 0 || this.#stored.entries.size - this.devices.removed.size + newUsers <= USERS_MAX)
+      return undefined;
+    return { error: 'limit', message: `At most ${USERS_MAX} users can be stored. Remove unused ones.` };
   }
 
   roleOf(user: string): Role | undefined {
@@ -97,13 +112,26 @@ export class UserDirectory implements Roles {
     if (definition === undefined || stored?.removedAtMs !== undefined) return undefined;
     const current =
       declared?.password === undefined
-        ? this.#factory.fromHashes(definition.passwordHash ?? '')
+        ? this.#factory.fromHashes(definition.passwordHash ?? '', stored?.isGenerated)
         : this.#factory.fromPassword(name, declared.password);
-    const credentials = current.map(
-      (next) => previous?.credentials.find((old) => isSameCredential(old, next)) ?? next,
-    );
-    const identity = previous?.identity ?? Symbol(name);
-    return { name, identity, source, role: definition.role, credentials, tokens: stored?.tokens ?? [] };
+    const known = [...(previous?.credentials ?? []), ...(previous?.next?.credentials ?? [])];
+    const reuse = (credential: Credential) =>
+      known.find((old) => isSameCredential(old, credential)) ?? credential;
+    return {
+      name,
+      identity: previous?.identity ?? Symbol(name),
+      version: ++this.#version,
+      source,
+      role: definition.role,
+      credentials: current.map(reuse),
+      next: stored?.next && {
+        credentials: this.#factory
+          .fromHashes(stored.next.passwordHash ?? '', stored.next.isGenerated)
+          .map(reuse),
+        oldUntilMs: stored.next.oldUntilMs,
+      },
+      tokens: stored?.tokens ?? [],
+    };
   }
 }
 

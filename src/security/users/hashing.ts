@@ -2,7 +2,9 @@
 import { createHash, createHmac, pbkdf2, randomBytes, timingSafeEqual } from 'node:crypto';
 import { promisify } from 'node:util';
 import type { SaltedPassword, ScramMechanism } from '../../../protocols/port/index.ts';
+import { assert } from '../../../storage/base/assert.ts';
 import { runLongJob } from '../../../storage/base/thread-pool.ts';
+import { isGeneratedPassword } from '../../config/definitions/generated-passwords.ts';
 import {
   formatScramHashes,
   type PasswordHash,
@@ -22,11 +24,23 @@ function deriveKey(...parameters: Parameters<typeof pbkdf2Async>): Promise<Buffe
   return runLongJob(() => pbkdf2Async(...parameters));
 }
 
-/** Returns a `password_hash` value that serves password logins and both SCRAM mechanisms. */
-export async function hashPassword(password: string, iterations = SCRAM_ITERATIONS_MIN): Promise<string> {
+/**
+ * Returns a `password_hash` value that serves password logins and both SCRAM mechanisms.
+ * @param reused the salts and iteration counts to use instead of new ones
+ */
+export async function hashPassword(
+  password: string,
+  iterations = SCRAM_ITERATIONS_MIN,
+  reused: readonly ScramParameters[] = [],
+): Promise<string> {
   const hashes: ScramHash[] = [];
   for (const kind of SCRAM_MECHANISMS) {
-    hashes.push(await deriveScramHash(password, { kind, iterations, salt: randomBytes(SALT_BYTES) }));
+    const parameters = reused.find((old) => old.kind === kind) ?? {
+      kind,
+      iterations,
+      salt: randomBytes(SALT_BYTES),
+    };
+    hashes.push(await deriveScramHash(password, parameters));
   }
   return formatScramHashes(hashes);
 }
@@ -58,9 +72,20 @@ export async function verifyPassword(password: Buffer, hash: PasswordHash): Prom
   }
   const digest =
     hash.iterations === undefined
-      ? createHash('sha512').update(password).update(hash.salt).digest()
+      ? saltedDigest(password, hash.salt)
       : await deriveKey(password, hash.salt, hash.iterations, hash.digest.length, 'sha512');
   return timingSafeEqual(digest, hash.digest);
+}
+
+/** 128 random bits need no stretching. The result has Mosquitto's format, which earlier releases also accept. */
+export function hashGeneratedPassword(password: string): string {
+  assert(isGeneratedPassword(password), 'only a generated password gets a fast hash');
+  const salt = randomBytes(SALT_BYTES);
+  return `$6$${salt.toString('base64')}$${saltedDigest(password, salt).toString('base64')}`;
+}
+
+function saltedDigest(password: string | Buffer, salt: Buffer): Buffer {
+  return createHash('sha512').update(password).update(salt).digest();
 }
 
 /** API tokens contain 256 random bits, so they need neither a salt nor stretching. */

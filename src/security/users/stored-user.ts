@@ -11,20 +11,36 @@ const storedTokenSchema = z.object({
   expiresAtMs: z.number().optional(),
 });
 
-export const storedUserSchema = z.object({
-  /** An entry with source `file` holds only the API tokens of a `[[user]]`. */
-  source: z.enum(['file', 'runtime']),
-  role: z.enum(ROLES).optional(),
+const passwordFields = {
   passwordHash: z
     .string()
     .refine((text) => parseHashes(text) !== undefined)
     .optional(),
+  /** The hash is one round of SHA-512 over a generated password. An older release drops this field with any change. */
+  isGenerated: z.literal(true).optional(),
+};
+
+export const storedUserSchema = z.object({
+  /** An entry with source `file` holds only the API tokens of a `[[user]]`. */
+  source: z.enum(['file', 'runtime']),
+  role: z.enum(ROLES).optional(),
+  ...passwordFields,
+  /** A device's new password, which replaces the other at its first use or at `oldUntilMs`. */
+  next: z.object({ ...passwordFields, oldUntilMs: z.number().optional() }).optional(),
   tokens: z.array(storedTokenSchema),
   /** Marks the user as a device. */
   addedAtMs: z.number().optional(),
   /** Makes the entry the tombstone of a removed device. Releases before 0.8.0 read it as a user without a password. */
   removedAtMs: z.number().optional(),
+  /** Whether the removal also stored deny rules. */
+  hasDenyRules: z.boolean().optional(),
 });
 
 export type StoredToken = z.output<typeof storedTokenSchema>;
 export type StoredUser = z.output<typeof storedUserSchema>;
+export type StoredPassword = Pick<StoredUser, keyof typeof passwordFields>;
+
+/** Makes this the user's only password. */
+export function withPassword(user: StoredUser, { passwordHash, isGenerated }: StoredPassword): StoredUser {
+  return { ...user, passwordHash, isGenerated, next: undefined };
+}

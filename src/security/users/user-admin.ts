@@ -1,6 +1,7 @@
 // Creates, changes and deletes users and API tokens at run time.
 import { randomBytes } from 'node:crypto';
 import type {
+  DeviceLogins,
   DeviceMarks,
   Principal,
   SecurityError,
@@ -17,7 +18,7 @@ import type { User, UserDirectory } from './directory.ts';
 import type { UserGenerations } from './generations.ts';
 import { hashPassword, hashToken, verifyPassword } from './hashing.ts';
 import type { LoginQueue } from './login-queue.ts';
-import type { StoredToken, StoredUser } from './stored-user.ts';
+import { type StoredToken, type StoredUser, withPassword } from './stored-user.ts';
 import { changeProblem, mergeScram } from './user-change.ts';
 
 const TOKENS_PER_USER_MAX = 100;
@@ -31,6 +32,7 @@ interface UserAdminParts extends SecurityContext {
   readonly stored: StoredMap<StoredUser>;
   readonly directory: UserDirectory;
   readonly generations: UserGenerations;
+  readonly deviceLogins: DeviceLogins;
   readonly queue: LoginQueue;
   readonly iterations: number;
   hasLoginService(): boolean;
@@ -46,6 +48,11 @@ export class HubUserAdmin implements UserAdmin {
   /** @internal */
   get devices(): DeviceMarks {
     return this.#parts.directory.devices;
+  }
+
+  /** @internal */
+  get deviceLogins(): DeviceLogins {
+    return this.#parts.deviceLogins;
   }
 
   list(): readonly UserView[] {
@@ -104,6 +111,7 @@ export class HubUserAdmin implements UserAdmin {
       if (before === undefined && mode === 'update') return notFound(name);
       if (before !== undefined && mode === 'create')
         return { error: 'exists', message: `User "${name}" already exists.` };
+      if (this.devices.removed.has(name)) return blocked(name);
       if (before !== undefined) action = 'user-changed';
       const addedAtMs = before?.addedAtMs ?? (change.isDevice && Math.floor(this.#parts.clock.now()));
       return { ...withChange(before, change, newHash), addedAtMs };
@@ -127,12 +135,18 @@ export class HubUserAdmin implements UserAdmin {
   }
 
   async remove(actor: Principal, name: string): Promise<SecurityError | undefined> {
+    let isDevice = false;
     const error = await this.#update(name, (before) => {
       if (before === undefined) return notFound(name, this.#parts.hasLoginService() ? EXTERNAL_HINT : '');
-      if (before.addedAtMs !== undefined)
-        return { source: 'runtime', tokens: [], removedAtMs: Math.floor(this.#parts.clock.now()) };
+      isDevice = before.addedAtMs !== undefined;
+      if (isDevice) return { error: 'conflict', message: `User "${name}" is a device.` };
       return before.source === 'file' ? declared(name) : undefined;
     });
+    if (isDevice) {
+      // Without a tombstone, its certificate would stay valid.
+      const outcomes = await this.deviceLogins.remove(actor, [name], false);
+      return 'error' in outcomes ? outcomes : undefined;
+    }
     if (error === undefined) this.#parts.audit.changed(actor, 'user-removed', { name });
     return error;
   }
@@ -207,9 +221,9 @@ export class HubUserAdmin implements UserAdmin {
           : user && stored.entries.get(name),
       );
       // A new user must not inherit the sessions of a `[[user]]` whose deletion waits for another node.
-      isDeletion =
-        after === undefined || 'removedAtMs' in after || (user === undefined && generations.isDeclared(name));
-      return after !== undefined && 'error' in after ? after : new Map([[name, after]]);
+      isDeletion = after === undefined || (user === undefined && generations.isDeclared(name));
+      if (after !== undefined && 'error' in after) return after;
+      return directory.limitError(stored.entries.has(name) ? 0 : 1) ?? new Map([[name, after]]);
     };
     return stored.update(plan, () => (isDeletion ? generations.deletion(name) : []));
   }
@@ -220,12 +234,16 @@ function withChange(
   { role, scram }: UserChange,
   newHash: string | undefined,
 ): StoredUser {
-  return {
+  const after: StoredUser = {
+    ...before,
     source: 'runtime',
     role: role === null ? undefined : (role ?? before?.role),
-    passwordHash: newHash ?? mergeScram(before?.passwordHash, scram ?? {}),
     tokens: before?.tokens ?? [],
   };
+  const passwordHash = newHash ?? (scram ? mergeScram(before?.passwordHash, scram) : before?.passwordHash);
+  return newHash === undefined && passwordHash === before?.passwordHash
+    ? after
+    : withPassword(after, { passwordHash });
 }
 
 function userView({ name, role, source, credentials, tokens }: User): UserView {
@@ -241,6 +259,13 @@ function tokenView({ id, label, createdAtMs, expiresAtMs }: StoredToken): TokenV
 
 function notFound(name: string, hint = ''): SecurityError {
   return { error: 'not-found', message: `User "${name}" does not exist.${hint}` };
+}
+
+function blocked(name: string): SecurityError {
+  return {
+    error: 'invalid',
+    message: `"${name}" is a removed device. To use the name again, run "polylog devices unblock" first.`,
+  };
 }
 
 function declared(name: string): SecurityError {

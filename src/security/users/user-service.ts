@@ -14,12 +14,17 @@ import {
 import { StoredMap } from '../stored-map.ts';
 import { HubAuthenticator } from './authenticator.ts';
 import { CredentialFactory, loadSaltKey } from './credentials.ts';
+import { HubDeviceLogins } from './devices/device-logins.ts';
+import { PasswordChanges } from './devices/password-changes.ts';
 import { UserDirectory } from './directory.ts';
 import { UserGenerations } from './generations.ts';
 import { JwtKeys } from './jwt-keys.ts';
 import { hashingThreads, LoginQueue } from './login-queue.ts';
 import { type StoredUser, storedUserSchema } from './stored-user.ts';
 import { HubUserAdmin } from './user-admin.ts';
+
+/** Users, and the tombstones of removed devices. */
+const ENTRIES_MAX = 2 * USERS_MAX;
 
 export interface UserService extends SecurityService {
   readonly authenticator: Authenticator;
@@ -33,7 +38,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   const { iterations, backoffMaxMs } = config.authentication;
   const factory = new CredentialFactory(await loadSaltKey(metaStore), iterations);
   const parse = (value: unknown) => storedUserSchema.parse(value);
-  const stored = await StoredMap.open({ metaStore, prefix: USERS_PREFIX, entriesMax: USERS_MAX, parse });
+  const stored = await StoredMap.open({ metaStore, prefix: USERS_PREFIX, entriesMax: ENTRIES_MAX, parse });
   const generations = await UserGenerations.open(context, config.nodeId).catch((error: unknown) => {
     stored.close();
     throw error;
@@ -46,6 +51,18 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
   const directory = new UserDirectory(stored, factory, revoke);
   const jwtKeys = new JwtKeys(context, revoke);
   const queue = new LoginQueue(clock, hashingThreads(), backoffMaxMs);
+  const passwordChanges = new PasswordChanges(context, stored, directory);
+  let hasExternalLogins = false;
+  const deviceLogins = new HubDeviceLogins({
+    ...context,
+    stored,
+    directory,
+    generations,
+    queue,
+    iterations,
+    config: config.authentication.devices,
+    hasExternalLogins: () => hasExternalLogins,
+  });
   let loginService: LoginService | undefined;
   const prepareLoginService = async (next: BrokerConfig): Promise<() => void> => {
     const { http } = next.authentication;
@@ -69,6 +86,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
     ...context,
     directory,
     generations,
+    passwordChanges,
     factory,
     queue,
     jwtKeys,
@@ -84,6 +102,7 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
       generations,
       queue,
       iterations,
+      deviceLogins,
       hasLoginService: () => loginService !== undefined,
     }),
     roles: directory,
@@ -95,6 +114,9 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
       requireDistinctNames(users, stored);
       return () => {
         queue.backoffMaxMs = next.authentication.backoffMaxMs;
+        hasExternalLogins = next.listeners.some(
+          ({ auth }) => auth?.includes('mtls') || auth?.includes('jwt'),
+        );
         applyLoginService();
         directory.revokesOnCreation = loginService !== undefined;
         directory.declare(users);
@@ -110,10 +132,13 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
       authenticator.collect(sink);
       loginService?.collect(sink);
       sink.add('users', directory.users.size);
+      sink.add('device_passwords_changing', passwordChanges.size);
+      sink.add('devices_removed', directory.devices.removed.size);
       sink.add('jwks_refresh_failures_total', jwtKeys.refreshFailures);
     },
     close: () => {
       queue.close();
+      passwordChanges.close();
       loginService?.close();
       jwtKeys.close();
       generations.close();
@@ -138,6 +163,10 @@ export async function openUsers(context: SecurityContext, config: BrokerConfig):
 function requireDistinctNames(users: readonly DeclaredUser[], stored: StoredMap<StoredUser>): void {
   const clash = users.find(({ name }) => stored.entries.get(name)?.source === 'runtime');
   if (clash === undefined) return;
+  if (stored.entries.get(clash.name)?.removedAtMs !== undefined)
+    throw new SecurityConfigError(
+      `[[user]] "${clash.name}": this is the name of a removed device. Choose another name, or run "polylog devices unblock" before declaring it.`,
+    );
   throw new SecurityConfigError(
     `[[user]] "${clash.name}": a user with this name was created at run time. Choose another name, or delete that user before declaring it.`,
   );

@@ -3,12 +3,26 @@ import { PASSWORD } from '../secured-fixture.ts';
 import { type Area, invalidPaging, rejected } from './area.ts';
 
 const USERS = '/api/v1/users';
+const LOGINS = '/api/v1/device-logins';
 const RULES = '/api/v1/access/rules';
 const RULE = { user: 'a/b', effect: 'allow', operations: ['read'], kind: 'mqtt', name: 'a/#' };
 const TEST = { user: 'a/b', operation: 'read', kind: 'mqtt', name: 'a/1' };
 /** `prepare` appends the IDs. */
 const tokenDeletion = { path: `${USERS}/holder/tokens/`, status: 204 };
 const ruleDeletion = { path: `${RULES}/`, status: 204 };
+
+function deviceBatch(action: string, fields = {}) {
+  const path = `${LOGINS}:${action}`;
+  const device = { name: 'pump', ...fields };
+  return {
+    [`POST ${path}`]: {
+      valid: [{ path, body: { devices: [device, { ...fields, name: '*' }] } }],
+      invalid: [
+        { ...rejected(path, 400, 'invalid_request', 'devices'), body: { devices: [device, device] } },
+      ],
+    },
+  };
+}
 
 export const securityArea: Area = {
   isSecured: true,
@@ -59,6 +73,17 @@ export const securityArea: Area = {
       valid: [tokenDeletion],
       invalid: [rejected(`${USERS}/holder/tokens/x`, 404, 'not_found')],
     },
+    ...deviceBatch('add'),
+    ...deviceBatch('check', { password: null }),
+    ...deviceBatch('mark'),
+    ...deviceBatch('passwd'),
+    'GET /api/v1/device-logins': {
+      valid: [LOGINS, `${LOGINS}?state=changing`],
+      invalid: invalidPaging(LOGINS),
+    },
+    'GET /api/v1/device-logins/settings': { valid: [`${LOGINS}/settings`], invalid: [] },
+    ...deviceBatch('remove'),
+    ...deviceBatch('unblock'),
     'GET /api/v1/access/rules': { valid: [RULES], invalid: invalidPaging(RULES) },
     'POST /api/v1/access/rules': {
       valid: [{ path: RULES, body: { rules: [RULE] }, status: 201 }],

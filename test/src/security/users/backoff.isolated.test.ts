@@ -61,7 +61,7 @@ test('accepts a password that has failed once it becomes the right one', async (
   accepted(await logIn('pump', 'last'));
 });
 
-test('hashes a correct password once for logins that are queued together, and then forgets it', async () => {
+test('hashes a correct password once, until it is changed', async () => {
   await hub.users.put(TEST_ACTOR, 'fleet', { password: 'right' }, 'create');
   let hashes = 0;
   const hook = createHook({ init: (_id, type) => (hashes += Number(type === 'PBKDF2REQUEST')) }).enable();
@@ -71,7 +71,9 @@ test('hashes a correct password once for logins that are queued together, and th
   expect(logins.map(({ failed }) => failed)).toEqual([undefined, undefined, 'credentials', undefined]);
   expect(hashes).toBe(2);
   accepted(await logIn('fleet', 'right'));
-  expect(hashes).toBe(3);
+  expect(hashes).toBe(2);
+  await hub.users.put(TEST_ACTOR, 'fleet', { password: 'other' }, 'update');
+  expect(await logIn('fleet', 'right')).toEqual(REJECTED);
 });
 
 test('takes the address of a login from a trusted proxy', async () => {

@@ -1,6 +1,6 @@
 // Indexes the stored users that are devices, and the tombstones of removed ones.
-import type { DeviceMarks } from '../../../protocols/port/index.ts';
-import type { StoredUser } from './stored-user.ts';
+import type { DeviceMarks } from '../../../../protocols/port/index.ts';
+import type { StoredUser } from '../stored-user.ts';
 
 export class DeviceMarkIndex implements DeviceMarks {
   readonly added = new Map<string, number>();

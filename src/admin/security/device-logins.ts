@@ -1,0 +1,249 @@
+// Routes that add, mark and remove devices, and change their passwords, in batches.
+import * as z from 'zod';
+import type { DeviceLogins, DeviceOutcomes, DevicePassword } from '../../../protocols/port/index.ts';
+import { AdminError } from '../http/errors.ts';
+import type { HttpServer } from '../http/http-server.ts';
+import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
+import { errorResponses, milliseconds } from '../http/schemas.ts';
+import type { AdminTarget } from '../http/target.ts';
+import { requireSuccess } from './errors.ts';
+
+const DEVICES_MAX = 1000;
+const BODY_BYTES_MAX = 2 * 1024 * 1024;
+
+const name = z.string().min(1).max(1024);
+const state = z.enum(['active', 'changing', 'removed']);
+
+const batchOf = <Device extends z.ZodType<{ name: string }>>(device: Device) =>
+  z
+    .array(device)
+    .max(DEVICES_MAX)
+    .refine(
+      (devices) => new Set(devices.map((each) => each.name)).size === devices.length,
+      'must not have a name twice',
+    );
+
+const namesSchema = z
+  .strictObject({ devices: batchOf(z.strictObject({ name })) })
+  .meta({ id: 'DeviceNames', description: 'The devices to change.' });
+
+const removalSchema = z
+  .strictObject({
+    ...namesSchema.shape,
+    force: z.boolean().optional().meta({ description: 'With true, also blocks names that have no user.' }),
+  })
+  .meta({ id: 'DeviceRemoval', description: 'The devices to lock out.' });
+
+const additionSchema = z
+  .strictObject({ devices: batchOf(z.strictObject({ name, password: z.string().nullish() })) })
+  .meta({
+    id: 'NewDevices',
+    description: 'The hub generates an absent password. Null means that the device has none.',
+  });
+
+const checkSchema = z
+  .strictObject({ devices: batchOf(z.strictObject({ name, password: z.string().nullable() })) })
+  .meta({
+    id: 'DevicePasswords',
+    description: 'The passwords to check. Null expects a device to have none.',
+  });
+
+const changeSchema = z
+  .strictObject({
+    devices: batchOf(z.strictObject({ name, password: z.string().optional() })),
+    oldPasswordUntilMs: milliseconds.min(0).max(8.64e15).optional().meta({
+      description:
+        'When the old passwords end at the latest; 0 means at once. It also applies to `changing` devices.',
+    }),
+    replace: z
+      .boolean()
+      .optional()
+      .meta({ description: 'With true, discards earlier new passwords that are still unused.' }),
+  })
+  .meta({ id: 'DevicePasswordChange', description: 'The hub generates an absent password.' });
+
+const resultsSchema = z
+  .strictObject({
+    results: z.array(
+      z.strictObject({
+        name: z.string(),
+        outcome: z.enum([
+          'changed',
+          'unchanged',
+          'invalid',
+          'not-found',
+          'not-a-device',
+          'removed',
+          'other-password',
+          'no-password',
+          'changing',
+        ]),
+        password: z
+          .string()
+          .optional()
+          .meta({ description: 'A password that the hub has generated. It cannot be retrieved again.' }),
+      }),
+    ),
+  })
+  .meta({
+    id: 'DeviceResults',
+    description: 'One result per device, in order. Only `changed` and `unchanged` are successes.',
+  });
+
+const loginSchema = z
+  .strictObject({
+    name: z.string(),
+    state,
+    passwordHash: z.enum(['sha-512', 'scram', 'mosquitto']).nullable(),
+    addedAtMs: milliseconds.nullable(),
+    oldPasswordUntilMs: milliseconds.nullable(),
+    removedAtMs: milliseconds.nullable(),
+  })
+  .meta({ id: 'DeviceLogin', description: 'A `changing` device has not used its new password yet.' });
+
+const loginPage = pageSchema(loginSchema, 'DeviceLoginPage', 'A page of device logins, by name.');
+
+const settingsSchema = z
+  .strictObject({
+    marksDevices: z.boolean(),
+    passwordHash: z.enum(['scram', 'sha-512']),
+    awaitsUpgrade: z
+      .boolean()
+      .meta({ description: 'Whether the configured values wait for `polylog cluster upgrade`.' }),
+  })
+  .meta({ id: 'DeviceLoginSettings', description: 'How this node stores new devices.' });
+
+export type DeviceResults = z.output<typeof resultsSchema>;
+type Requested = readonly { readonly name: string; readonly password?: string | null | undefined }[];
+
+const readConfig = { role: 'admin', errorCodes: ['conflict'] } as const;
+
+const batchRoute = <Body extends z.ZodType>(operationId: string, summary: string, body: Body) => ({
+  // The bodies contain passwords.
+  config: {
+    role: 'admin',
+    isSelfAudited: true,
+    errorCodes: ['conflict', 'limit_reached', 'storage'],
+  } as const,
+  bodyLimit: BODY_BYTES_MAX,
+  schema: {
+    operationId,
+    summary,
+    tags: ['users'],
+    body,
+    response: { 200: resultsSchema, ...errorResponses },
+  },
+});
+
+export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void {
+  const logins = (): DeviceLogins => {
+    const { deviceLogins } = target.hub.users;
+    if (deviceLogins !== undefined) return deviceLogins;
+    throw new AdminError(
+      'conflict',
+      'The hub has no logins. Set one up with polylog init --fleet --host NAME.',
+    );
+  };
+
+  const withNames = async (
+    requested: Requested,
+    run: (names: string[]) => DeviceOutcomes,
+  ): Promise<DeviceResults> => {
+    const names = requested.map((device) => device.name);
+    return {
+      results: requireSuccess(await run(names)).map((outcome, index) => ({ name: names[index]!, outcome })),
+    };
+  };
+
+  const withPasswords = async (
+    requested: Requested,
+    run: (devices: DevicePassword[]) => DeviceOutcomes,
+  ): Promise<DeviceResults> => {
+    const devices = requested.map(({ name, password = logins().generatePassword() }) => ({
+      name,
+      password: password ?? undefined,
+    }));
+    const results = requireSuccess(await run(devices)).map((outcome, index) => {
+      const { name, password } = devices[index]!;
+      const isGenerated = outcome === 'changed' && requested[index]!.password === undefined;
+      return { name, outcome, ...(isGenerated && { password }) };
+    });
+    return { results };
+  };
+
+  server.get('/api/v1/device-logins', {
+    config: readConfig,
+    schema: {
+      operationId: 'listDeviceLogins',
+      summary: 'List the devices that are marked, have an unused password or were removed.',
+      tags: ['users'],
+      querystring: pageQuery.extend({
+        state: state.optional().meta({ description: 'Only the devices in this state.' }),
+      }),
+      response: { 200: loginPage, ...errorResponses },
+    },
+    handler: ({ query }) => {
+      const selected = logins()
+        .list()
+        .filter((login) => login.state === (query.state ?? login.state));
+      return paginate(selected, (login) => login.name, query);
+    },
+  });
+
+  server.get('/api/v1/device-logins/settings', {
+    config: readConfig,
+    schema: {
+      operationId: 'getDeviceLoginSettings',
+      summary: 'Get the settings for new devices.',
+      tags: ['users'],
+      response: { 200: settingsSchema, ...errorResponses },
+    },
+    handler: () => logins().settings(),
+  });
+
+  server.post('/api/v1/device-logins::add', {
+    ...batchRoute('addDevices', 'Create the users of devices. No existing user is changed.', additionSchema),
+    handler: ({ principal, body }) =>
+      withPasswords(body.devices, (devices) => logins().add(principal, devices)),
+  });
+
+  server.post('/api/v1/device-logins::check', {
+    ...batchRoute(
+      'checkDevicePasswords',
+      "Check that passwords are the devices' newest, without using them.",
+      checkSchema,
+    ),
+    handler: ({ principal, body }) =>
+      withPasswords(body.devices, (devices) => logins().check(principal, devices)),
+  });
+
+  server.post('/api/v1/device-logins::passwd', {
+    ...batchRoute(
+      'changeDevicePasswords',
+      'Give devices new passwords. An old one works until the new one is first used.',
+      changeSchema,
+    ),
+    handler: ({ principal, body }) =>
+      withPasswords(body.devices, (devices) => logins().changePasswords(principal, devices, body)),
+  });
+
+  server.post('/api/v1/device-logins::mark', {
+    ...batchRoute('markDevices', 'Mark existing users as devices.', namesSchema),
+    handler: ({ principal, body }) => withNames(body.devices, (names) => logins().mark(principal, names)),
+  });
+
+  server.post('/api/v1/device-logins::remove', {
+    ...batchRoute(
+      'removeDevices',
+      'Delete the users of devices, and block their names for every kind of login.',
+      removalSchema,
+    ),
+    handler: ({ principal, body }) =>
+      withNames(body.devices, (names) => logins().remove(principal, names, body.force === true)),
+  });
+
+  server.post('/api/v1/device-logins::unblock', {
+    ...batchRoute('unblockDevices', 'Allow the names of removed devices again.', namesSchema),
+    handler: ({ principal, body }) => withNames(body.devices, (names) => logins().unblock(principal, names)),
+  });
+}

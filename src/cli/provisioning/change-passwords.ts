@@ -1,0 +1,97 @@
+// `polylog devices passwd`: gives devices new passwords, and updates their rows.
+import { generateDevicePassword } from '../../config/definitions/generated-passwords.ts';
+import type { AdminClient } from '../admin-client.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
+import { byName, DeviceFile } from './device-file.ts';
+import { isSuccess, loginOf, readLoginSettings, sendDevices } from './device-requests.ts';
+import { newRow } from './device-row.ts';
+import { findEndpoint } from './endpoint.ts';
+import { type FileOptions, namesWith, printRows, rejectSkipped } from './report.ts';
+import { requestedNames, shortList } from './requested-names.ts';
+
+export interface PasswdOptions extends FileOptions {
+  readonly host?: string;
+  /** In milliseconds since the epoch. */
+  readonly oldUntil?: number;
+  readonly replace?: true;
+}
+
+export async function changePasswords(
+  admin: AdminClient,
+  operands: readonly string[],
+  options: PasswdOptions,
+  io: CliIo,
+): Promise<void> {
+  const names = await requestedNames(operands, options, io);
+  const file = await DeviceFile.open(options.out, io);
+  try {
+    const { passwordHash } = await readLoginSettings(admin);
+    const earlierRows = await file.read();
+    const earlier = byName(earlierRows);
+    const endpoint = [...names].every((name) => earlier.has(name))
+      ? undefined
+      : await findEndpoint(admin, options, io);
+    // A password that has reached its row is no longer pending, and may have been handed out.
+    const pending = byName(
+      (await file.readPending('passwd')).filter(
+        ({ username, password }) => earlier.get(username)?.password !== password,
+      ),
+    );
+    for (const username of names)
+      if (!pending.has(username))
+        pending.set(username, { username, password: generateDevicePassword(passwordHash) });
+    await file.writePending('passwd', [...pending.values()]);
+
+    const due = [...names].map((name) => pending.get(name)!);
+    const request = {
+      devices: due.map(loginOf),
+      oldPasswordUntilMs: options.oldUntil,
+      replace: options.replace,
+    };
+    const outcomes = await sendDevices(admin, 'passwd', request, io);
+    const changed = byName(due.filter(({ username }) => isSuccess(outcomes.get(username))));
+    const unlisted = [...changed.keys()].filter((name) => !earlier.has(name));
+    const rows = [
+      ...earlierRows.map((row) => ({ ...row, ...changed.get(row.username) })),
+      ...unlisted.map((name) => newRow(name, changed.get(name)!.password, endpoint!, file.path)),
+    ];
+    if (changed.size > 0) await file.write(rows);
+    await file.writePending(
+      'passwd',
+      [...pending.values()].filter(({ username }) => !names.has(username)),
+    );
+    if (unlisted.length > 0)
+      io.err(
+        `warning: ${options.out} had no row for ${shortList(unlisted)}. Any row in another file is now outdated.\n`,
+      );
+
+    const waiting = namesWith(outcomes, 'changing').flatMap((name) => earlier.get(name) ?? []);
+    const kept = namesWith(
+      await sendDevices(admin, 'check', { devices: waiting.map(loginOf) }, io),
+      'unchanged',
+    );
+    if (kept.length > 0)
+      io.err(`warning: kept the unused new password of ${shortList(kept)}. To discard it, use --replace.\n`);
+    for (const name of kept) outcomes.set(name, 'unchanged');
+    for (const name of changed.keys()) outcomes.set(name, 'changed');
+
+    await printRows('Passwords changed', outcomes, byName(rows), options, io);
+    if (options.output === 'table' && changed.size + kept.length > 0)
+      io.out(describeOldPasswords(options.oldUntil));
+    rejectSkipped(
+      outcomes,
+      {
+        changing: `The device has an unused new password, which is not in ${options.out}. To discard it, use --replace`,
+      },
+      io,
+    );
+  } finally {
+    await file.close();
+  }
+}
+
+function describeOldPasswords(untilMs: number | undefined): string {
+  if (untilMs === 0) return 'The old passwords no longer work.\n';
+  const deadline = untilMs === undefined ? '' : `, or until ${new Date(untilMs).toISOString()}`;
+  return `An old password works until the new one is first used${deadline}.\n`;
+}

@@ -1,0 +1,71 @@
+// Sends a command's devices to the hub in batches.
+import type { DeviceLoginSettings, DeviceOutcome } from '../../../protocols/port/index.ts';
+import type { DeviceResults } from '../../admin/security/device-logins.ts';
+import type { AdminClient } from '../admin-client.ts';
+import { CommandError } from '../command-error.ts';
+import type { CliIo } from '../terminal/cli-io.ts';
+import { Progress } from '../terminal/progress.ts';
+import type { DeviceRow } from './device-file.ts';
+
+const LOGINS_PATH = '/api/v1/device-logins';
+const DEVICES_PER_REQUEST = 300;
+const DEVICES_PER_PROGRESS_LINE = 1500;
+/** Allows for the highest `security.password_iterations`. */
+const TIMEOUT_MS = 600_000;
+
+export type Outcomes = Map<string, DeviceOutcome>;
+
+export const isSuccess = (outcome: DeviceOutcome | undefined): boolean =>
+  outcome === 'changed' || outcome === 'unchanged';
+
+export const loginOf = ({ username, password }: DeviceRow) => ({
+  name: username,
+  password: password || null,
+});
+
+export async function readLoginSettings(admin: AdminClient): Promise<DeviceLoginSettings> {
+  try {
+    return await admin.request('GET', `${LOGINS_PATH}/settings`);
+  } catch (error) {
+    if (!(error instanceof CommandError) || error.code !== 'not_found') throw error;
+    throw new CommandError(
+      'This node is older than version 0.8.0. Name an upgraded node with --admin, or use the polylog command of its version.',
+    );
+  }
+}
+
+export async function sendDevices(
+  admin: AdminClient,
+  action: 'add' | 'check' | 'passwd' | 'mark' | 'remove' | 'unblock',
+  {
+    devices,
+    ...options
+  }: { readonly devices: readonly { readonly name: string }[]; readonly [option: string]: unknown },
+  io: CliIo,
+): Promise<Outcomes> {
+  const progress = new Progress(io);
+  const outcomes: Outcomes = new Map();
+  const status = (): string =>
+    `${action === 'check' ? 'checking ' : ''}${outcomes.size} of ${devices.length} devices`;
+  try {
+    for (let start = 0; start < devices.length; start += DEVICES_PER_REQUEST) {
+      const { results } = await admin.request<DeviceResults>('POST', `${LOGINS_PATH}:${action}`, {
+        body: { devices: devices.slice(start, start + DEVICES_PER_REQUEST), ...options },
+        signal: AbortSignal.timeout(TIMEOUT_MS),
+      });
+      for (const { name, outcome } of results) outcomes.set(name, outcome);
+      progress.update(status);
+      if (io.progress === undefined && outcomes.size % DEVICES_PER_PROGRESS_LINE === 0)
+        io.err(`${status()}\n`);
+    }
+    return outcomes;
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    throw new CommandError(
+      `${error.message}\nStopped after ${status()}. Run the same command again to continue.`,
+      error.exitCode,
+    );
+  } finally {
+    progress.end();
+  }
+}

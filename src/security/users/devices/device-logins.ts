@@ -1,0 +1,264 @@
+// Adds, marks and removes devices, and gives them new passwords.
+import { UPGRADE_ADVICE } from '../../../../protocols/cluster/feature-level.ts';
+import type {
+  DeviceLoginSettings,
+  DeviceLogins,
+  DeviceLoginView,
+  DeviceOutcome,
+  DeviceOutcomes,
+  DevicePassword,
+  PasswordChangeOptions,
+  Principal,
+  SecurityError,
+} from '../../../../protocols/port/index.ts';
+import { plausibleTimes } from '../../../../storage/base/wall-time.ts';
+import {
+  generateDevicePassword,
+  isGeneratedPassword,
+} from '../../../config/definitions/generated-passwords.ts';
+import {
+  deviceNameProblem,
+  isValidPassword,
+  userNameProblem,
+} from '../../../config/definitions/user-names.ts';
+import { CHANGES_PER_TRANSACTION_MAX } from '../../stored-map.ts';
+import { type Credential, isScram } from '../credentials.ts';
+import type { User } from '../directory.ts';
+import type { UserGenerations } from '../generations.ts';
+import { hashGeneratedPassword, hashPassword, verifyPassword } from '../hashing.ts';
+import type { LoginQueue } from '../login-queue.ts';
+import { type StoredPassword, type StoredUser, withPassword } from '../stored-user.ts';
+import { type BatchParts, type Decision, writeBatch } from './batch-writer.ts';
+import { denyRuleWrites } from './deny-rules.ts';
+
+/** A removal writes a tombstone, a generation and two rules. */
+const NAMES_PER_TRANSACTION = CHANGES_PER_TRANSACTION_MAX / 2;
+const NEEDS_UPGRADE: SecurityError = {
+  error: 'disabled',
+  message: `This change of devices needs feature level 8; ${UPGRADE_ADVICE}.`,
+};
+
+interface DeviceLoginParts extends BatchParts {
+  readonly generations: UserGenerations;
+  readonly queue: LoginQueue;
+  readonly iterations: number;
+  readonly config: { readonly isMarked: boolean; readonly passwordHash: 'scram' | 'sha-512' };
+  /** Whether a listener accepts certificates or JWTs. */
+  hasExternalLogins(): boolean;
+}
+
+export class HubDeviceLogins implements DeviceLogins {
+  readonly #parts: DeviceLoginParts;
+
+  constructor(parts: DeviceLoginParts) {
+    this.#parts = parts;
+  }
+
+  settings(): DeviceLoginSettings {
+    const { isMarked, passwordHash } = this.#parts.config;
+    return this.#isAllowed
+      ? { marksDevices: isMarked, passwordHash, awaitsUpgrade: false }
+      : { marksDevices: false, passwordHash: 'scram', awaitsUpgrade: isMarked || passwordHash !== 'scram' };
+  }
+
+  generatePassword(): string {
+    return generateDevicePassword(this.settings().passwordHash);
+  }
+
+  list(): DeviceLoginView[] {
+    return [...this.#parts.stored.entries]
+      .filter(([, entry]) => (entry.addedAtMs ?? entry.removedAtMs ?? entry.next) !== undefined)
+      .map(([name, entry]) => loginView(name, entry))
+      .sort((left, right) => (left.name < right.name ? -1 : 1));
+  }
+
+  check(actor: Principal, items: readonly DevicePassword[]): DeviceOutcomes {
+    return writeBatch(this.#parts, { actor, items, decide: (device) => this.#check(actor, device) });
+  }
+
+  async add(actor: Principal, items: readonly DevicePassword[]): DeviceOutcomes {
+    await this.#parts.generations.settled();
+    return writeBatch(this.#parts, { actor, items, decide: (device) => this.#add(actor, device) });
+  }
+
+  async changePasswords(
+    actor: Principal,
+    items: readonly DevicePassword[],
+    options: PasswordChangeOptions,
+  ): DeviceOutcomes {
+    if (!this.#isAllowed) return NEEDS_UPGRADE;
+    return writeBatch(this.#parts, {
+      actor,
+      items,
+      decide: (device) => this.#changePassword(actor, device, options),
+    });
+  }
+
+  mark(actor: Principal, names: readonly string[]): DeviceOutcomes {
+    return this.#changeNames(actor, names, (name) => {
+      if (deviceNameProblem(name) !== undefined) return 'invalid';
+      const found = this.#find(name);
+      if (typeof found === 'string') return found;
+      if (found.entry.addedAtMs !== undefined) return 'unchanged';
+      return { entry: { ...found.entry, addedAtMs: this.#nowMs() }, action: 'device-marked' };
+    });
+  }
+
+  remove(actor: Principal, names: readonly string[], force: boolean): DeviceOutcomes {
+    const { generations, hasExternalLogins } = this.#parts;
+    return this.#changeNames(actor, names, (name) => {
+      const found = this.#find(name);
+      if (found === 'removed') return 'unchanged';
+      if (typeof found === 'string' && !(found === 'not-found' && force)) return found;
+      const hasDenyRules =
+        hasExternalLogins() || (typeof found !== 'string' && found.entry.passwordHash === undefined);
+      return {
+        entry: { source: 'runtime', tokens: [], removedAtMs: this.#nowMs(), hasDenyRules },
+        alongside: () => [
+          ...generations.deletion(name),
+          ...(hasDenyRules ? denyRuleWrites(name, 'put') : []),
+        ],
+        action: 'user-removed',
+        details: { isBlocked: true, hasDenyRules },
+      };
+    });
+  }
+
+  unblock(actor: Principal, names: readonly string[]): DeviceOutcomes {
+    return this.#changeNames(actor, names, (name) => {
+      const { removedAtMs, hasDenyRules } = this.#parts.stored.entries.get(name) ?? {};
+      if (removedAtMs === undefined) return 'unchanged';
+      return {
+        entry: undefined,
+        alongside: () => (hasDenyRules ? denyRuleWrites(name, 'delete') : []),
+        action: 'device-unblocked',
+      };
+    });
+  }
+
+  get #isAllowed(): boolean {
+    return this.#parts.allowsFeature?.('devices') !== false;
+  }
+
+  #nowMs(): number {
+    return Math.floor(this.#parts.clock.now());
+  }
+
+  async #changeNames(
+    actor: Principal,
+    names: readonly string[],
+    decide: (name: string) => Decision,
+  ): DeviceOutcomes {
+    if (!this.#isAllowed) return NEEDS_UPGRADE;
+    return writeBatch(this.#parts, {
+      actor,
+      items: names.map((name) => ({ name })),
+      itemsPerTransaction: NAMES_PER_TRANSACTION,
+      decide: ({ name }) => decide(name),
+    });
+  }
+
+  /** Also finds a run-time user without a mark or a role, because a fleet need not use marks. */
+  #find(name: string): { readonly user: User; readonly entry: StoredUser } | DeviceOutcome {
+    const { directory, stored, generations } = this.#parts;
+    if (userNameProblem(name) !== undefined) return 'invalid';
+    if (directory.devices.removed.has(name)) return 'removed';
+    const user = directory.users.get(name);
+    const entry = stored.entries.get(name);
+    if (user === undefined) return generations.isDeclaredByMember(name) ? 'not-a-device' : 'not-found';
+    if (user.source === 'file' || entry === undefined) return 'not-a-device';
+    return user.role === undefined || entry.addedAtMs !== undefined ? { user, entry } : 'not-a-device';
+  }
+
+  async #check(actor: Principal, { name, password }: DevicePassword): Promise<DeviceOutcome> {
+    const found = this.#find(name);
+    // A device that was given a role keeps its row.
+    const user = this.#parts.directory.users.get(name);
+    if (
+      user &&
+      password !== undefined &&
+      (await this.#matches(actor, password, (user.next ?? user).credentials))
+    )
+      return 'unchanged';
+    if (typeof found === 'string') return found;
+    if (found.user.credentials.length === 0) return password === undefined ? 'unchanged' : 'no-password';
+    return found.user.next === undefined ? 'other-password' : 'changing';
+  }
+
+  async #add(actor: Principal, { name, password }: DevicePassword): Promise<Decision> {
+    const { generations } = this.#parts;
+    if (deviceNameProblem(name) !== undefined || (password !== undefined && !isValidPassword(password)))
+      return 'invalid';
+    const outcome = await this.#check(actor, { name, password });
+    if (outcome !== 'not-found') return outcome;
+    const hash = password === undefined ? {} : await this.#hash(actor, password, []);
+    const addedAtMs = this.settings().marksDevices ? this.#nowMs() : undefined;
+    return {
+      entry: { source: 'runtime', ...hash, tokens: [], addedAtMs },
+      // A new user must not inherit the sessions of a `[[user]]` whose deletion waits for another node.
+      alongside: () => (generations.isDeclared(name) ? generations.deletion(name) : []),
+      action: 'user-created',
+      details: { passwordChanged: password !== undefined, isDevice: addedAtMs !== undefined },
+    };
+  }
+
+  async #changePassword(
+    actor: Principal,
+    { name, password = '' }: DevicePassword,
+    { oldPasswordUntilMs, replace }: PasswordChangeOptions,
+  ): Promise<Decision> {
+    if (!isValidPassword(password)) return 'invalid';
+    const found = this.#find(name);
+    if (typeof found === 'string') return found;
+    const { user, entry } = found;
+    const outcome = await this.#check(actor, { name, password });
+    // The device may already have stored an unused password, so replacing that could lock it out.
+    const isNew = outcome === 'other-password' || (outcome === 'changing' && replace === true);
+    const next = isNew ? await this.#hash(actor, password, user.credentials) : entry.next;
+    const oldUntilMs = oldPasswordUntilMs ?? entry.next?.oldUntilMs;
+    if (next === undefined || (!isNew && oldUntilMs === entry.next?.oldUntilMs)) return outcome;
+    const isOver = oldUntilMs !== undefined && oldUntilMs <= plausibleTimes(this.#parts.clock).earliestMs;
+    return {
+      entry: isOver ? withPassword(entry, next) : { ...entry, next: { ...next, oldUntilMs } },
+      outcome: isNew ? 'changed' : outcome,
+      action: 'user-changed',
+      details: { passwordChanged: isNew, oldPasswordUntilMs: oldUntilMs },
+    };
+  }
+
+  async #matches(actor: Principal, password: string, [credential]: readonly Credential[]): Promise<boolean> {
+    if (credential === undefined) return false;
+    const verify = async () => verifyPassword(Buffer.from(password), await credential.hash());
+    return credential.isGenerated ? verify() : this.#parts.queue.hash(actor.remoteAddress, verify);
+  }
+
+  /** SCRAM sends the salt before the client proves a password, so a second password shares the salts of `current`. */
+  async #hash(actor: Principal, password: string, current: readonly Credential[]): Promise<StoredPassword> {
+    if (this.settings().passwordHash === 'sha-512' && isGeneratedPassword(password))
+      return { passwordHash: hashGeneratedPassword(password), isGenerated: true };
+    const { queue, iterations } = this.#parts;
+    const reused = current.filter(isScram).map(({ parameters }) => parameters);
+    return {
+      passwordHash: await queue.hash(actor.remoteAddress, () => hashPassword(password, iterations, reused)),
+    };
+  }
+}
+
+function loginView(name: string, entry: StoredUser): DeviceLoginView {
+  const { addedAtMs = null, removedAtMs = null, next } = entry;
+  const state = next === undefined ? 'active' : 'changing';
+  return {
+    name,
+    state: removedAtMs === null ? state : 'removed',
+    passwordHash: hashName(next ?? entry),
+    addedAtMs,
+    oldPasswordUntilMs: next?.oldUntilMs ?? null,
+    removedAtMs,
+  };
+}
+
+function hashName({ passwordHash, isGenerated }: StoredPassword): DeviceLoginView['passwordHash'] {
+  if (passwordHash === undefined) return null;
+  if (isGenerated) return 'sha-512';
+  return passwordHash.startsWith('$') ? 'mosquitto' : 'scram';
+}
