@@ -4,6 +4,8 @@
 // A request starts once all earlier requests have taken effect; `Api.overlaps` determines whether it must also wait for
 // their responses. Pending requests, unread responses and read-ahead bytes are bounded. At a limit the connection stops
 // dispatching requests and then pauses the socket. They also count towards the owner's share of the memory budget.
+//
+// The complete requests before a client's FIN are still handled, because a producer with acks=0 does not send them again.
 
 import type { BufferPool } from '../../../storage/base/buffer-pool.ts';
 import { defer, mayRun, thread } from '../../../storage/base/scheduler.ts';
@@ -127,8 +129,10 @@ export class Connection {
   readonly #deferredCounts = new Map<Api, number>();
   /** The newest group of deferred responses. Requests that await the same promises join it. */
   #newestGroup: DeferredGroup | undefined;
-  readonly #cancelListeners = new Set<CancelListener>();
-  readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener);
+  /** The value is true for a Fetch, whose wait also ends with the client's input. */
+  readonly #cancelListeners = new Map<CancelListener, boolean>();
+  readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener, false);
+  readonly #onFetchCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener, true);
   readonly #onRoom = (): void => this.#dispatchRequests();
   /** A request whose header is decoded and that waits for earlier requests. */
   #nextRequest: Request | undefined;
@@ -143,6 +147,7 @@ export class Connection {
   #isFirstRequest = true;
   #isFlushScheduled = false;
   #isDraining = false;
+  #hasInputEnded = false;
   #discardsInput = false;
   #isClosed = false;
   #lastActivityMs: number;
@@ -190,10 +195,8 @@ export class Connection {
       this.#lastActivityMs = this.#hub.clock.monotonic();
       this.#dispatchRequests();
     });
-    socket.on('end', () => {
-      this.#dispatchRequests();
-      socket.allowHalfOpen = this.#hasInputBehindProduce();
-    });
+    socket.allowHalfOpen = true;
+    socket.on('end', () => this.#onInputEnded());
     socket.on('error', (error) => this.#log('kafka-connection-failed', { reason: error.message }));
     socket.on('close', () => this.#onClose());
   }
@@ -253,9 +256,7 @@ export class Connection {
       )
         break;
       const kind = this.#kindOf(this.#nextRequest);
-      // A producer with acks=0 may disconnect after its last request, which would be lost by waiting.
-      const mayWait = this.#nextRequest.api.overlaps !== 'same-api' || !this.#socket.readableEnded;
-      if (mayWait && this.#waitsForTurn(kind)) break;
+      if (this.#waitsForTurn(kind)) break;
       const request = this.#nextRequest;
       this.#nextRequest = undefined;
       this.#dispatch(request, kind);
@@ -264,13 +265,27 @@ export class Connection {
     this.#reportMemory();
     if (this.#isClosed) return;
     if (this.#isDraining) this.#endIfDrained();
-    else this.#applyBackpressure();
+    if (this.#hasInputEnded) this.#endIfHandled();
+    else if (!this.#isDraining) this.#applyBackpressure();
   }
 
-  /** The socket then stays open after the client's FIN, because a producer with acks=0 does not send that input again. */
-  #hasInputBehindProduce(): boolean {
-    const isProducing = this.#isHandlerRunning && this.#responseQueue.at(-1)?.apiKey === PRODUCE_API_KEY;
-    return isProducing && this.#frames.heldBytes > 0;
+  #onInputEnded(): void {
+    this.#hasInputEnded = true;
+    for (const [listener, isFetch] of this.#cancelListeners)
+      if (isFetch && this.#cancelListeners.delete(listener)) listener('disconnected');
+    this.#scheduleFlush();
+    this.#dispatchRequests();
+  }
+
+  /** Does not wait for responses. It waits for a running Produce, which closing would cancel. */
+  #endIfHandled(): void {
+    if (this.#isHandlerRunning) {
+      if (this.#frames.heldBytes > 0 || this.#responseQueue.at(-1)?.apiKey === PRODUCE_API_KEY) return;
+    } else this.#nextRequest ??= this.#decodeNext();
+    // A throttled consumer's last Fetch has no effect, and must not keep its connection open.
+    if (this.#nextRequest?.api.key === FETCH_API_KEY && this.#frames.heldBytes === 0)
+      this.#nextRequest = undefined;
+    if (this.#nextRequest === undefined) this.#socket.end();
   }
 
   #hasCapacity(): boolean {
@@ -281,7 +296,7 @@ export class Connection {
       !this.#throttle.isMuted &&
       this.#responseQueue.length < unansweredRequestsMax &&
       this.#heldBytes < heldBytesMax &&
-      this.#socket.writableLength < writeBacklogBytesMax &&
+      (this.#socket.writableLength < writeBacklogBytesMax || this.#hasInputEnded) &&
       // Without room, a connection finishes its unacknowledged appends before it starts more.
       (this.#heldBytes === 0 || this.#resources.account.room() > 0)
     );
@@ -391,7 +406,7 @@ export class Connection {
       authentication: this.#authentication,
       throttle: this.#throttle,
       localEndpoint: this.#localEndpoint,
-      onCancel: this.#onCancel,
+      onCancel: header.apiKey === FETCH_API_KEY ? this.#onFetchCancel : this.#onCancel,
     };
   }
 
@@ -444,7 +459,6 @@ export class Connection {
           this.#isHandlerRunning = false;
           this.#onHandled(api, slot, result);
           this.#dispatchRequests();
-          if (this.#socket.readableEnded && !this.#hasInputBehindProduce()) this.#socket.end();
         },
         (error: unknown) => {
           this.#isHandlerRunning = false;
@@ -519,6 +533,8 @@ export class Connection {
       this.#reportMemory();
       return;
     }
+    // Responses are discarded now, so a waiting JoinGroup need not keep later ones in the queue.
+    if (this.#hasInputEnded) this.#responseQueue.sort((a, b) => Number(b.isReady) - Number(a.isReady));
     if (this.#defersFlush()) return;
     const { writer, framePool } = this.#options;
     let writtenCount = 0;
@@ -529,7 +545,7 @@ export class Connection {
         const { write, isReady, correlationId, result, timings, startedAtMs } = slot;
         if (!isReady || write === undefined) break;
         writer.lengthMax = slot.apiKey === FETCH_API_KEY ? Number.POSITIVE_INFINITY : RESPONSE_BYTES_MAX;
-        shouldClose = write(writer, correlationId, result) === CLOSE_CONNECTION;
+        shouldClose = write(writer, correlationId, result) === CLOSE_CONNECTION && !this.#hasInputEnded;
         if (shouldClose) break;
         timings.observe((nowMs - startedAtMs) / 1000);
         if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);
@@ -547,6 +563,8 @@ export class Connection {
       return;
     }
     this.#responseQueue.splice(0, writtenCount);
+    // A closed client would answer with a reset, which would end the requests that still wait.
+    if (this.#hasInputEnded) writer.rewind(0);
     const responseBytes = writer.length;
     if (responseBytes > 0) this.#writeResponses();
     SOCKET_MEMORY.noteOutput(responseBytes);
@@ -656,18 +674,19 @@ export class Connection {
     this.#options.onClosed(this);
   }
 
-  #addCancelListener(listener: CancelListener): () => void {
-    if (this.#isClosed || this.#isDraining) {
-      const reason = this.#isClosed ? 'disconnected' : 'stopping';
+  #addCancelListener(listener: CancelListener, isFetch: boolean): () => void {
+    const isDisconnected = this.#isClosed || (isFetch && this.#hasInputEnded);
+    if (isDisconnected || this.#isDraining) {
+      const reason = isDisconnected ? 'disconnected' : 'stopping';
       queueMicrotask(() => listener(reason));
       return () => {};
     }
-    this.#cancelListeners.add(listener);
+    this.#cancelListeners.set(listener, isFetch);
     return () => this.#cancelListeners.delete(listener);
   }
 
   #cancelWaits(reason: 'disconnected' | 'stopping'): void {
-    const listeners = [...this.#cancelListeners];
+    const listeners = [...this.#cancelListeners.keys()];
     this.#cancelListeners.clear();
     for (const listener of listeners) listener(reason);
   }
