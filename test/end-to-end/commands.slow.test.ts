@@ -272,7 +272,7 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
   });
 
   it.each([[[]], [['kept']]])(
-    'records each queued command that UNSUBSCRIBE drops, apart from %j',
+    'records each queued command that is dropped by UNSUBSCRIBE and DISCONNECT, apart from %j',
     async (kept) => {
       const id = `heater${kept.length}`;
       const filter = `commands/${id}/#`;
@@ -282,10 +282,13 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
       await leave(first);
       await site.send(id, numbered(48));
       for (const name of kept) await site.send(id, [name], {}, `commands/${id}/${name}`);
-      const heater = await site.device(id, withWindow(10));
-      const sent = await receive(heater, 10);
+      let heater = await site.device(id, withWindow(10));
+      await receive(heater, 10);
       heater.send({ cmd: 'unsubscribe', messageId: 5, unsubscriptions: [filter] });
       await heater.expect('unsuback');
+      await leave(heater);
+      heater = await site.device(id, withWindow(10));
+      const sent = await receive(heater, 10);
       await subscribe(heater, filter);
       for (const { messageId } of sent) heater.send({ cmd: 'puback', messageId });
       await site.send(id, ['new']);

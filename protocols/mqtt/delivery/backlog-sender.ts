@@ -40,19 +40,13 @@ export class BacklogSender {
   }
 
   /** Returns false if the client is blocked. */
-  send(
-    cursor: QueueCursor,
-    record: RecordReader,
-    delivery: Delivery<Session>,
-    verdict: Verdict,
-    precedesRetained: boolean,
-  ): boolean {
+  send(cursor: QueueCursor, record: RecordReader, delivery: Delivery<Session>, verdict: Verdict): boolean {
     const session = this.#session;
     if (verdict === 'send' && deliveredQos(session, delivery, record.message) === 0) {
       if (!session.hasCapacity) return false;
       if (this.#sheds(cursor, record)) return session.drop('slow', record.message, record);
     }
-    if (!record.settle(session, delivery, verdict, precedesRetained)) return false;
+    if (!record.settle(session, delivery, verdict)) return false;
     if (verdict === 'queue-limit') this.#noteLimited(cursor);
     return true;
   }

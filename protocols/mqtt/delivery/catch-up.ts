@@ -77,10 +77,6 @@ export class CatchUp implements Lag, QueueConsumer {
   #orderWait: OrderWait | undefined;
   #limitDueAtMs = 0;
   #retryTimer: Timer | undefined;
-  /** Set while retained messages wait for the offline queue. */
-  #onQueueSent: (() => void) | undefined;
-  /** Ends the wait of {@link awaitResends}. */
-  #onResent: (() => void) | undefined;
   /** Ends the latest wait of {@link awaitSent}. */
   #onSent: (() => void) | undefined;
 
@@ -259,6 +255,7 @@ export class CatchUp implements Lag, QueueConsumer {
   }
 
   checkProgress(): void {
+    this.#session.retained?.checkProgress();
     if (this.#onSent !== undefined && !this.#waitsForHub()) {
       this.#onSent();
       this.#onSent = undefined;
@@ -292,7 +289,6 @@ export class CatchUp implements Lag, QueueConsumer {
   }
 
   start(held?: ReadonlySet<Partition>): void {
-    this.#onResent?.();
     if (this.#hasEnded()) return;
     if (this.#held !== undefined && this.#held.size !== held?.size) this.#reader?.retryUnreadable();
     this.#held = held;
@@ -303,37 +299,26 @@ export class CatchUp implements Lag, QueueConsumer {
     this.resume();
   }
 
-  awaitResends(): Promise<void> | undefined {
-    if (this.#state !== 'paused') return undefined;
-    return new Promise((resolve) => {
-      this.#onResent = resolve;
-    });
+  get isResending(): boolean {
+    return this.#state === 'paused';
   }
 
-  sendQueueFirst(): Promise<void> | undefined {
-    const hasQueue = this.queueCursors().some(({ offset, offlineEnd }) => offset < offlineEnd);
-    // A resent message is also older than the retained message or last value of its topic.
-    if (!hasQueue && this.#state !== 'paused') return undefined;
-    return new Promise((resolve) => {
-      this.#onQueueSent = resolve;
-      this.resume();
-    });
+  get hasPostponedResends(): boolean {
+    return this.#held !== undefined;
   }
 
-  #yieldToRetained(): void {
-    this.#onQueueSent?.();
-    this.#onQueueSent = undefined;
+  isSetAside(source: LogSource): boolean {
+    return (this.#reader?.cursors.get(source)?.heapIndex ?? 0) < 0;
   }
 
   resume(): void {
     if (!this.#reader?.hasWork) {
-      if (this.#state !== 'paused') this.#yieldToRetained();
       this.checkProgress();
       return;
     }
     if (this.#isSuspended() || this.#state === 'sending') return;
     this.#enter('blocked');
-    if (this.#session.retained?.isSending && this.#onQueueSent === undefined) return;
+    if (this.#session.retained?.blocksStream) return;
     this.#enter('sending');
     this.#passLoop ??= this.#runPasses();
   }
@@ -341,10 +326,8 @@ export class CatchUp implements Lag, QueueConsumer {
   close(): void {
     this.#enter('closed');
     this.#setScope(undefined);
-    this.#yieldToRetained();
     this.#session.remainders = NO_REMAINDERS;
     this.#onSent?.();
-    this.#onResent?.();
     this.#retryTimer?.cancel();
     this.#closeReader();
   }
@@ -363,7 +346,6 @@ export class CatchUp implements Lag, QueueConsumer {
     this.#passLoop = undefined;
     if (this.#state === 'sending') this.#enter(this.#reader?.hasWork ? 'blocked' : 'set-aside');
     this.#sender?.logLimited();
-    if (!this.#reader?.hasWork) this.#yieldToRetained();
   }
 
   async #pass(): Promise<void> {
@@ -405,11 +387,7 @@ export class CatchUp implements Lag, QueueConsumer {
       this.#waitForOrder(scope, stamp);
       return false;
     }
-    const wasOffline = cursor.offset < cursor.offlineEnd;
-    const precedesRetained = wasOffline && this.#onQueueSent !== undefined;
-    if (this.#sender!.send(cursor, record, delivery as Delivery<Session>, verdict, precedesRetained))
-      return true;
-    if (!wasOffline) this.#yieldToRetained();
+    if (this.#sender!.send(cursor, record, delivery as Delivery<Session>, verdict)) return true;
     if (!this.#isSuspended()) this.#enter('blocked');
     return false;
   }

@@ -15,7 +15,7 @@ import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorBase } from '../state-records/cursor-base.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
 import { fromEpochStart, isEpochStart, toEpochStart } from '../state-records/epoch-starts.ts';
-import type { LogPosition } from '../state-records/log-positions.ts';
+import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { type Lag, type LogSource, type Remainder, sessionCursor } from '../subscriptions/log-source.ts';
@@ -28,6 +28,7 @@ import type { CatchUpOptions } from './catch-up.ts';
 import { CatchUp } from './catch-up.ts';
 import type { DispatcherOptions } from './dispatcher.ts';
 import { Dispatcher } from './dispatcher.ts';
+import { type OffsetRanges, StreamPoint } from './stream-point.ts';
 
 export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
   /** Start offset per partition for a replay (see replay.ts); undefined starts at the end. */
@@ -67,6 +68,8 @@ export class Dispatchers {
   readonly #dispatchers = new Map<Partition, Dispatcher>();
   readonly #snapshots: PositionSnapshots;
   readonly #backlogSources: BacklogSources<Dispatcher>;
+  /** The sessions whose retained messages wait for a dispatcher to move. */
+  readonly #watchers = new Map<LogSource, Set<Session>>();
   readonly #stopListening: () => void;
   #running = false;
 
@@ -95,6 +98,7 @@ export class Dispatchers {
         if (dispatcher.closed) return;
         this.#snapshots.noteMoved(dispatcher);
         this.#backlogSources.noteMoved(dispatcher);
+        if (this.#watchers.size > 0) this.#notifyWatchers(dispatcher);
       },
       onSettled: () => this.#stopIfIdle(),
     };
@@ -188,9 +192,34 @@ export class Dispatchers {
     session.lag?.resume();
   }
 
+  /** The present end of the session's stream. Call it synchronously after {@link subscribe}. */
+  currentPoint(session: Session): StreamPoint {
+    const { lag, subscriptions, remainders } = session;
+    const { behind, mappings } = this.#options;
+    const ranges: OffsetRanges = new Map();
+    for (const dispatcher of behind) if (dispatcher.isAtEnd) behind.delete(dispatcher);
+    for (const source of [...behind, ...(lag?.divergentSources() ?? [])]) {
+      if (!lag?.scope?.has(source.partition)) continue;
+      const from = lag.queueStart(source);
+      const to = readableEndOf(source.partition, mappings);
+      if (from >= to) continue;
+      if (remainders.length > 0 || hasAnyStarted(subscriptions.values(), source, to - 1))
+        ranges.set(source, { from, to });
+    }
+    return new StreamPoint(session, ranges, (source) =>
+      this.#watchers.set(source, (this.#watchers.get(source) ?? new Set<Session>()).add(session)),
+    );
+  }
+
+  #notifyWatchers(source: LogSource): void {
+    const sessions = this.#watchers.get(source);
+    this.#watchers.delete(source);
+    for (const { retained } of sessions ?? []) retained?.checkProgress();
+  }
+
   /**
-   * Returns, for each filter, whether the subscription existed. A live or handed-over session still receives the records
-   * that are stored so far.
+   * Returns, for each filter, whether the subscription existed. The session still receives the records that are stored
+   * so far, except those of an unfinished replay.
    * @param onDropped is called synchronously with those that it will not receive
    */
   unsubscribe(
@@ -199,16 +228,17 @@ export class Dispatchers {
     onDropped?: (remainder: Remainder) => void,
   ): readonly boolean[] {
     const { tree } = this.#options;
-    const isPrompt = !this.lagging.has(session) || session.lag?.isHandedOver === true;
-    const drains = isPrompt && remainderBytes(session.remainders) <= REMAINDER_BYTES_MAX;
+    const hasRoom = remainderBytes(session.remainders) <= REMAINDER_BYTES_MAX;
+    const replays = unfinishedReplays(session);
     const drained: SessionSubscription[] = [];
     const dropped: SessionSubscription[] = [];
     const existed = filters.map((filter) => {
       const subscription = session.subscriptions.get(filter);
       if (subscription === undefined) return false;
       session.subscriptions.delete(filter);
+      const isReplaying = replays.some(({ source, end }) => hasStarted(subscription, source, end - 1));
       // A deferred filter is too costly for a dispatcher to match.
-      (drains && !tree.isDeferred(subscription) ? drained : dropped).push(subscription);
+      (hasRoom && !isReplaying && !tree.isDeferred(subscription) ? drained : dropped).push(subscription);
       tree.delete(filter, session);
       return true;
     });
@@ -232,7 +262,7 @@ export class Dispatchers {
       const to = source.partition.logEndOffset;
       const from = lag?.queueStart(source) ?? to;
       if (from >= to || !lag?.scope?.has(source.partition)) continue;
-      if (subscriptions.some((each) => hasStarted(each, source, to - 1))) ranges.set(source, { from, to });
+      if (hasAnyStarted(subscriptions, source, to - 1)) ranges.set(source, { from, to });
     }
     return ranges.size === 0 ? undefined : { subscriptions, ranges };
   }
@@ -424,6 +454,7 @@ export class Dispatchers {
     for (const filter of session.subscriptions.keys()) this.#options.tree.delete(filter, session);
     session.subscriptions.clear();
     this.#options.draining.delete(session);
+    for (const sessions of this.#watchers.values()) sessions.delete(session);
     for (const dispatcher of this.#options.withBoundaries) dispatcher.removeSession(session);
     this.#stopIfIdle();
   }
@@ -453,6 +484,7 @@ export class Dispatchers {
     this.#running = false;
     for (const dispatcher of this.#dispatchers.values()) dispatcher.close();
     this.#dispatchers.clear();
+    for (const source of [...this.#watchers.keys()]) this.#notifyWatchers(source);
     this.#snapshots.noteStopped();
     this.#backlogSources.reset();
   }
@@ -472,6 +504,7 @@ export class Dispatchers {
     }
     this.#snapshots.clear();
     this.#backlogSources.reset();
+    for (const source of [...this.#watchers.keys()]) this.#notifyWatchers(source);
     for (const { lag } of this.#options.draining) lag?.checkProgress();
   }
 
@@ -481,6 +514,26 @@ export class Dispatchers {
     this.#snapshots.noteStarted(dispatcher, this.#options.hub.topicIndex);
     this.#backlogSources.noteAdded();
   }
+}
+
+function hasAnyStarted(
+  subscriptions: Iterable<SessionSubscription>,
+  source: LogSource,
+  offset: number,
+): boolean {
+  for (const subscription of subscriptions) if (hasStarted(subscription, source, offset)) return true;
+  return false;
+}
+
+/** The partitions in which the session is reading history, also for a replay of an earlier connection. */
+function unfinishedReplays(session: Session): { readonly source: LogSource; readonly end: number }[] {
+  const { lag, replayEnds } = session;
+  if (lag === undefined) return [];
+  return [...lag.divergentSources()].flatMap((source) => {
+    const storedEnd = replayEnds?.get(topicPartitionKey(source.partition))?.offset ?? 0;
+    const end = Math.max(lag.queueStart(source), storedEnd);
+    return sessionCursor(session, source) < end ? { source, end } : [];
+  });
 }
 
 function lowestStart(startsOfFilters: Iterable<ReadonlyMap<Dispatcher, number>>, source: Dispatcher): number {

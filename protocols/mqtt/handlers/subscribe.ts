@@ -218,7 +218,8 @@ function scopeOf({ hub, options }: Context, requests: readonly { readonly filter
   );
 }
 
-const refreshedClients = new WeakSet<ConnectedClient>();
+/** The values are {@link RetainedRequest.indexVersion}. */
+const refreshedClients = new WeakMap<ConnectedClient, number>();
 
 /**
  * In a cluster, defers the packet until this node knows of every acknowledged message in its scope, so that none counts as new.
@@ -232,8 +233,9 @@ function refreshOffsets(
   if (refreshedClients.has(client)) return undefined;
   const { retained } = client.context;
   const scope = scopeOf(client.context, requests);
+  const { indexVersion } = retained;
   const refresh = retained.prepareSubscription(scope) ?? (needsIndex ? retained.settled(scope) : undefined);
-  return refresh?.then(() => void refreshedClients.add(client));
+  return refresh?.then(() => void refreshedClients.set(client, indexVersion));
 }
 
 /** Results of the asynchronous work for the deferred packet. */
@@ -523,10 +525,12 @@ function grantedSubscriptions(
 
 /** Applies Retain Handling (section 3.8.3.1), which is always 0 in MQTT 3. */
 function retainedRequests(
-  { session, context }: ConnectedClient,
+  client: ConnectedClient,
   { requests, identifier }: ReplayablePacket,
   codes: readonly number[],
 ): RetainedRequest[] {
+  const { session, context } = client;
+  const indexVersion = refreshedClients.get(client);
   return requests
     .filter(({ filter, retainHandling }, index) => {
       // Shared subscriptions receive no retained messages [MQTT-4.8.2].
@@ -536,7 +540,7 @@ function retainedRequests(
         retainHandling === 0 || !session.subscriptions.has(filter) || session.prepared?.isUnclaimed(filter)
       );
     })
-    .map(({ filter, qos, noLocal, isLast }) => ({ filter, qos, noLocal, identifier, isLast }));
+    .map(({ filter, qos, noLocal, isLast }) => ({ filter, qos, noLocal, identifier, isLast, indexVersion }));
 }
 
 function checkLimits(

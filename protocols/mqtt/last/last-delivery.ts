@@ -66,10 +66,10 @@ export class LastDelivery {
     this.#cut = undefined;
   }
 
-  /** Resolves when all values are sent or the subscription has ended. */
-  async send(delivery: Delivery<Session>): Promise<void> {
+  /** Resolves when all values are sent or the subscription has ended. Omits those that `isDue` rejects. */
+  async send(delivery: Delivery<Session>, isDue: (value: LastValue) => boolean): Promise<void> {
     const { subscriber: session } = delivery;
-    while (this.#cut !== undefined && !(await this.#sendCut(this.#cut, delivery))) {
+    while (this.#cut !== undefined && !(await this.#sendCut(this.#cut, delivery, isDue))) {
       if (!this.#isSubscribed(session)) return;
       // The new cut may have records that are also due as live messages, which `#deliver` leaves out.
       this.close();
@@ -82,20 +82,22 @@ export class LastDelivery {
   }
 
   /** Returns false if the subscription or the cut ended first. */
-  async #sendCut(opened: OpenCut, delivery: Delivery<Session>): Promise<boolean> {
+  async #sendCut(
+    opened: OpenCut,
+    delivery: Delivery<Session>,
+    isDue: (value: LastValue) => boolean,
+  ): Promise<boolean> {
     const { subscriber: session } = delivery;
     const { lastValues } = this.#context;
     const { filter } = this.#request;
     const isEnded = () => !this.#isSubscribed(session) || !opened.isCurrent();
     while (!isEnded() && !(await opened.reach()) && (await this.#waitForPartition(session)));
-    // A queued message is older than the last value, so it must not be the last that the client sees.
-    await session.lag?.sendQueueFirst();
     const allows = (topic: string, kafkaTopic: string) =>
       this.#hasRetained?.(topic) !== false && session.mayRead(topic, kafkaTopic);
     for (let isLastPage = false; !isLastPage; ) {
       const search = { filter, after: this.#after, limit: PAGE_VALUES, cut: opened.cut, allows };
       const page = await lastValues.search(search, session.owner, isEnded);
-      await this.#sendPage(page, delivery, isEnded);
+      await this.#sendPage(page.filter(isDue), delivery, isEnded);
       if (isEnded()) return false;
       this.#after = search.after;
       for (const { topic } of page) this.#sent.delete(topic);

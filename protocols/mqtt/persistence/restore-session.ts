@@ -40,6 +40,8 @@ export function restoreSession(
   session.hasUnknownLoss = delivery.hasUnknownLoss === true;
   session.perClient.hasUnknownSkips = delivery.hasUnreportedSkips === true;
   session.passedStamp = delivery.checkpoint?.passedStamp;
+  // Also without subscriptions, because the client may subscribe before the resends are complete.
+  if (delivery.inFlight.length > 0) session.lag?.pause();
   const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
   const cursors = new CursorChanges(
     dispatchers.cursorSources,

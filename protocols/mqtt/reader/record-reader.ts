@@ -186,10 +186,10 @@ export class RecordReader implements Origin {
   }
 
   /** Sends or drops the decoded message. Returns false if the session is blocked and the record must be retried. */
-  settle(session: Session, delivery: Delivery<Session>, verdict: Verdict, precedesRetained = false): boolean {
+  settle(session: Session, delivery: Delivery<Session>, verdict: Verdict): boolean {
     const message = this.message;
     if (verdict !== 'send') return verdict === 'own' || this.#drop(session, verdict);
-    if (session.retained?.isSending && !precedesRetained) return false;
+    if (session.retained?.admits(this.#source!, this.offset, message.topicName) === false) return false;
     const own = session.prepared?.deliveryOf(message.topicName, delivery) ?? delivery;
     if (typeof own === 'string') return own !== 'wait' && this.#drop(session, own);
     if (session.version === 5) message.buildProperties(this.#cursor);

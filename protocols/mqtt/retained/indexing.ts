@@ -28,7 +28,7 @@ export interface RetainedIndexing {
   settled(scope: Scope): Promise<unknown> | undefined;
   /** See {@link RetainedMessages.prepareSubscription}. */
   prepare?(scope: Scope): Promise<void>;
-  backlog(scope: Scope): IndexBacklog | undefined;
+  backlog(scope: Scope, indexVersion?: number): IndexBacklog | undefined;
   /** Whether the source's log cannot be read and may hold newer messages than the index. */
   isOutdated?(source: SourcePartition): boolean;
   /** Resolves when the index reflects a committed record, and will after a crash. */

@@ -1,7 +1,9 @@
 // Keeps the progress of retained message delivery while a persistent session is offline (section 4.1). Progress is held
 // in memory only: after a restart, delivery starts over for the subscriptions stored as pending.
+import type { StreamPoint } from '../delivery/stream-point.ts';
 import type { LastDelivery } from '../last/last-delivery.ts';
 import type { RetainedRequest } from '../session/session.ts';
+import type { SecondRound } from './second-round.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import type { TableScan } from './table-scan.ts';
 import type { RetainedTopic, TopicWalk } from './topic-index.ts';
@@ -18,6 +20,10 @@ export interface UnsentTopic {
 /** Delivery progress for one filter. */
 export interface RetainedFilterProgress {
   readonly request: RetainedRequest;
+  /** Undefined while the client is offline. */
+  point: StreamPoint | undefined;
+  /** Restricts delivery to the round's topics. */
+  round: SecondRound | undefined;
   /** Undefined until delivery starts. */
   cursor: TopicWalk | TableScan | undefined;
   /** Closed while the client is offline. */

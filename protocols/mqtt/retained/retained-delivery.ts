@@ -4,8 +4,9 @@
 import { mayRun, nextSlice, yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
-import type { Clock, Logger, Topics } from '../../port/index.ts';
+import type { Clock, LastValue, Logger, Topics } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
+import { StreamPoint } from '../delivery/stream-point.ts';
 import { isStateClosed } from '../errors.ts';
 import { LastDelivery, type LastDeliveryContext } from '../last/last-delivery.ts';
 import type { Routes } from '../publish/routes.ts';
@@ -13,13 +14,17 @@ import { MessageView } from '../records/message-view.ts';
 import type { RetainedRequest, RetainedSender, Session } from '../session/session.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { RetainedFilterProgress, UnsentTopic } from './pending-retained.ts';
+import { PointWait } from './point-wait.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import type { MatchedMessage, StoredMessage } from './retained-table.ts';
 import { isScanCheaper, mayHaveMatch } from './scan-choice.ts';
+import { SecondRound } from './second-round.ts';
 import type { RetainedSnapshot } from './snapshots.ts';
 import { TableScan } from './table-scan.ts';
-import type { RetainedEntry, TopicWalk } from './topic-index.ts';
+import type { RetainedEntry, SourcePartition, TopicWalk } from './topic-index.ts';
 import { hasExpired } from './topic-index.ts';
 
 const READ_BATCH_SIZE = 16;
@@ -54,6 +59,8 @@ export class RetainedDelivery implements RetainedSender {
   #pendingFilters: ReadonlyMap<string, RetainedRequest> | undefined;
   readonly #message = new MessageView();
   #sendLoop: Promise<void> | undefined;
+  #wait: PointWait | undefined;
+  #secondRound: SecondRound | undefined;
 
   constructor(options: RetainedDeliveryOptions) {
     this.#options = options;
@@ -63,17 +70,61 @@ export class RetainedDelivery implements RetainedSender {
     return this.#sendLoop !== undefined;
   }
 
-  add(requests: readonly RetainedRequest[]): void {
+  get blocksStream(): boolean {
+    return this.isSending && !this.#wait?.isActive;
+  }
+
+  admits(source: LogSource, offset: number, topic: string): boolean {
+    if (this.#secondRound?.point.follows(source, offset)) this.#secondRound.add(topic);
+    return !this.isSending || this.#wait?.admits(source, offset) === true;
+  }
+
+  noteResent(topic: string): void {
+    this.#secondRound?.add(topic);
+  }
+
+  checkProgress(): void {
+    this.#wait?.check();
+    const round = this.#secondRound;
+    if (round === undefined || this.isSending || this.#filterQueue.length > 0) return;
+    if (this.#options.session.closed || !round.point.isPassed()) return;
+    // The caller may be in the middle of a range.
+    this.#sendLoop = Promise.resolve().then(() => {
+      if (!this.#options.session.closed) this.#beginSecondRound(round);
+      this.#onLoopEnded();
+    });
+  }
+
+  #beginSecondRound(round: SecondRound): void {
+    const requests = [...round.requests.values()].filter((request) => this.#isSubscribed({ request }));
+    this.#secondRound = undefined;
+    if (!round.isEmpty) this.add(requests, round);
+    for (const request of requests) this.#recordProgress(request);
+  }
+
+  add(requests: readonly RetainedRequest[], round?: SecondRound): void {
+    const point = this.#options.last.dispatchers.currentPoint(this.#options.session);
     for (const request of requests) {
-      if (!request.isLast && !this.#mayMatch(request)) continue;
-      const snapshot = this.#options.retained.snapshot(request.filter);
-      const last = this.#openLastValues(request);
-      this.#filterQueue.push({ request, cursor: undefined, snapshot, unsent: [], last });
+      if (request.isLast || this.#mayMatch(request))
+        this.#filterQueue.push(this.#open(request, point, round));
     }
     if (this.#filterQueue.length > QUEUE_SLACK + 2 * this.#options.session.subscriptions.size)
       this.#compactQueue();
     this.#pendingFilters = undefined;
     this.#start();
+  }
+
+  #open(request: RetainedRequest, point?: StreamPoint, round?: SecondRound): RetainedFilterProgress {
+    const snapshot = this.#options.retained.snapshot(request.filter, request.indexVersion);
+    return {
+      request,
+      point,
+      round,
+      cursor: undefined,
+      snapshot,
+      unsent: [],
+      last: this.#openLastValues(request),
+    };
   }
 
   #openLastValues(request: RetainedRequest): LastDelivery | undefined {
@@ -86,7 +137,10 @@ export class RetainedDelivery implements RetainedSender {
 
   /** Keeps the request in progress and the latest one of each subscription, which bounds the queue of a stalled client. */
   #compactQueue(): void {
-    const latest = new Map(this.#filterQueue.map((progress) => [progress.request.filter, progress]));
+    const firstRounds = this.#filterQueue.filter(({ round }) => round === undefined);
+    const latest = new Map(
+      [...this.#filterQueue, ...firstRounds].map((progress) => [progress.request.filter, progress]),
+    );
     this.#filterQueue = this.#filterQueue.filter((progress, index) => {
       const isKept =
         index === 0 || (latest.get(progress.request.filter) === progress && this.#isSubscribed(progress));
@@ -97,14 +151,22 @@ export class RetainedDelivery implements RetainedSender {
 
   /** Resumes the previous connection's work, ahead of any new filters. */
   resume(savedProgress: Promise<readonly RetainedFilterProgress[]>): void {
-    this.#options.session.retained = this;
+    const { session, retained, last } = this.#options;
+    session.retained = this;
     this.#sendLoop = savedProgress.then((progress) => {
+      const point = last.dispatchers.currentPoint(session);
       for (const filterProgress of progress) {
-        if (filterProgress.cursor === undefined)
-          filterProgress.snapshot = this.#options.retained.snapshot(filterProgress.request.filter);
-        filterProgress.last?.reopen(this.#options.session);
+        const { filter, indexVersion } = filterProgress.request;
+        const isInterrupted = filterProgress.cursor !== undefined;
+        // The snapshot of an interrupted filter is newer than the resent messages, but older than the offline queue.
+        filterProgress.point = isInterrupted ? new StreamPoint(session, new Map(), () => {}) : point;
+        if (!isInterrupted) filterProgress.snapshot = retained.snapshot(filter, indexVersion);
+        filterProgress.last?.reopen(session);
       }
-      this.#filterQueue = [...progress, ...this.#filterQueue];
+      // The points in the queue must not go back.
+      const added = this.#filterQueue;
+      for (const each of added) closeViews(each);
+      this.#filterQueue = [...progress, ...added.map(({ request }) => this.#open(request, point))];
       this.#pendingFilters = undefined;
       this.#onLoopEnded();
     });
@@ -116,7 +178,8 @@ export class RetainedDelivery implements RetainedSender {
         request.qos > 0 ? [[request.filter, request] as const] : [],
       ),
     );
-    return this.#pendingFilters.get(filter);
+    const repeated = this.#secondRound?.requests.get(filter);
+    return this.#pendingFilters.get(filter) ?? (repeated?.qos ? repeated : undefined);
   }
 
   suspend(): void {
@@ -127,7 +190,17 @@ export class RetainedDelivery implements RetainedSender {
   /** Resolves with the remaining QoS 1 and 2 work. Call after the session has closed. */
   async remainingWork(): Promise<readonly RetainedFilterProgress[]> {
     await this.#sendLoop;
-    return this.#filterQueue.filter(({ request }) => request.qos > 0);
+    // A filter that awaits a second round starts again.
+    const repeated = this.#secondRound?.requests ?? new Map<string, RetainedRequest>();
+    const remaining = [
+      ...this.#filterQueue.filter(({ request }) => request !== repeated.get(request.filter)),
+      ...[...repeated.values()].map((request) => this.#open(request)),
+    ];
+    for (const progress of remaining) {
+      closeViews(progress);
+      progress.point = progress.round = undefined;
+    }
+    return remaining.filter(({ request }) => request.qos > 0);
   }
 
   /** Returns false only if the filter certainly matches nothing. */
@@ -148,7 +221,8 @@ export class RetainedDelivery implements RetainedSender {
     if (session.closed) for (const progress of this.#filterQueue) closeViews(progress);
     else if (this.#filterQueue.length > 0) this.#start();
     else {
-      session.retained = undefined;
+      if (this.#secondRound === undefined) session.retained = undefined;
+      this.checkProgress();
       session.lag?.resume();
     }
   }
@@ -163,22 +237,68 @@ export class RetainedDelivery implements RetainedSender {
       progress !== undefined && !session.closed;
       progress = this.#filterQueue[0]
     ) {
+      await this.#reachPoint(progress);
       if (!progress.request.isLast) await this.#sendMatches(progress).catch(onError);
       // Last values also follow a failure, because some older retained messages may have been sent.
-      if (progress.last !== undefined)
-        await progress.last.send(toDelivery(session, progress.request)).catch(onError);
+      if (progress.last !== undefined) await this.#sendLastValues(progress, progress.last).catch(onError);
       if (session.closed) return;
       this.#filterQueue.shift();
       this.#pendingFilters = undefined;
       closeViews(progress);
-      const { filter, qos } = progress.request;
-      if (qos > 0 && session.subscriptions.has(filter)) session.durable?.recordRetainedProgress(filter);
+      this.#recordProgress(progress.request);
     }
   }
 
+  #recordProgress({ filter, qos }: RetainedRequest): void {
+    const { session } = this.#options;
+    if (qos > 0 && session.subscriptions.has(filter)) session.durable?.recordRetainedProgress(filter);
+  }
+
+  /** Lets the messages from before the SUBSCRIBE go first, and plans a second round if some of them cannot. */
+  async #reachPoint(progress: RetainedFilterProgress): Promise<void> {
+    const { session, retained, clock } = this.#options;
+    const { point, request } = progress;
+    if (point === undefined || !this.#isSubscribed(progress) || point.isPassed()) return;
+    this.#wait = new PointWait(session, point, retained.scopeOf(request.filter), clock);
+    this.#wait.check();
+    if (this.#wait.isActive) session.lag?.resume();
+    await this.#wait.ended;
+    this.#wait = undefined;
+    if (session.closed || progress.round !== undefined || point.isPassed()) return;
+    this.#secondRound ??= new SecondRound(point);
+    this.#secondRound.point = point;
+    const { requests } = this.#secondRound;
+    requests.set(request.filter, request);
+    if (requests.size <= QUEUE_SLACK + 2 * session.subscriptions.size) return;
+    for (const filter of requests.keys()) if (!session.subscriptions.has(filter)) requests.delete(filter);
+  }
+
+  /** Whether to send a topic's value in this round. A value that older messages may follow is left to the second round. */
+  #isDue(
+    { point, round }: RetainedFilterProgress,
+    topic: string,
+    partition: SourcePartition,
+    offset: number,
+  ): boolean {
+    if (round === undefined && this.#secondRound === undefined) return true;
+    if (round?.includes(topic) === false) return false;
+    const { session, last } = this.#options;
+    const source = last.dispatchers.sourceOf(partition);
+    if (source === undefined) return true;
+    const isQueued = point?.follows(source, offset) && wasSubscribed(session, topic, source, offset);
+    // The topic of a postponed resend is unknown until its record can be read.
+    if (!isQueued && !session.lag?.isHeld(source)) return true;
+    this.#secondRound?.add(topic);
+    return false;
+  }
+
+  #sendLastValues(progress: RetainedFilterProgress, last: LastDelivery): Promise<void> {
+    const isDue = ({ topic, partition, offset }: LastValue) =>
+      this.#isDue(progress, topic, partition, offset);
+    return last.send(toDelivery(this.#options.session, progress.request), isDue);
+  }
+
   async #sendMatches(progress: RetainedFilterProgress): Promise<void> {
-    // The snapshot of an interrupted filter is newer than the resent messages, but older than the offline queue.
-    if (progress.cursor !== undefined) await this.#options.session.lag?.awaitResends();
     progress.unsent = progress.unsent.filter(({ topic, version }) => topic.version === version);
     const cursor = progress.cursor ?? (await this.#openCursor(progress));
     while ((progress.unsent.length > 0 || !cursor.ended) && this.#isSubscribed(progress)) {
@@ -219,8 +339,6 @@ export class RetainedDelivery implements RetainedSender {
     const { filter } = progress.request;
     // Wait for the index to catch up: normal delivery skips records that predate the subscription.
     await progress.snapshot.ready;
-    // A queued message is older than the retained one, so it must not be the last that the client sees.
-    await session.lag?.sendQueueFirst();
     const useScan = await isScanCheaper(filter, retained, () => this.#isSubscribed(progress), session.owner);
     const cursor = (useScan ? await retained.scan() : undefined) ?? retained.walk(filter);
     // Without a cursor, the next connection starts the filter again, after the rest of its queue.
@@ -310,7 +428,7 @@ export class RetainedDelivery implements RetainedSender {
         const state = progress.snapshot.stateOf(topic);
         // A message that was cleared or compacted away is skipped. Its replacement follows from the log.
         if (stored === undefined || state?.version !== version) sentCount++;
-        else if (session.hasCapacity && this.#deliver(stored, state.entry!, progress.request)) sentCount++;
+        else if (session.hasCapacity && this.#deliver(stored, state.entry!, progress)) sentCount++;
         else await session.waitForCapacity();
         if (sentCount % SENDS_PER_TIME_CHECK === 0) await yieldIfDue('retained', session.owner);
       }
@@ -319,19 +437,22 @@ export class RetainedDelivery implements RetainedSender {
     }
   }
 
-  #isSubscribed({ request }: RetainedFilterProgress): boolean {
+  #isSubscribed({ request }: Pick<RetainedFilterProgress, 'request'>): boolean {
     const { session } = this.#options;
     return !session.closed && session.subscriptions.has(request.filter);
   }
 
   /** Returns false if the client is blocked. */
-  #deliver(stored: StoredMessage, entry: RetainedEntry, request: RetainedRequest): boolean {
+  #deliver(stored: StoredMessage, entry: RetainedEntry, progress: RetainedFilterProgress): boolean {
     const { session, clock, topics, routes, counters } = this.#options;
+    const { request } = progress;
+    const name = stored.topic.toString('utf8');
+    if (!this.#isDue(progress, name, entry.source, entry.sourceOffset)) return true;
     // If the source topic was deleted, authorize against the topic that the name maps to now.
     const { topic } = stored;
     const kafkaTopic =
       topics.getById(entry.source.topicId)?.name ?? routes.find(topic, 0, topic.length).kafkaTopic;
-    if (!session.mayRead(topic.toString('utf8'), kafkaTopic)) return !session.holdsDenied();
+    if (!session.mayRead(name, kafkaTopic)) return !session.holdsDenied();
     const message = this.#message;
     message.readStored(encodeTopic(topic), stored.message, clock);
     if (message.remainingMs <= 0) {
@@ -364,6 +485,14 @@ export function resumeRetained(
   const delivery = new RetainedDelivery({ session, ...context });
   if (savedProgress !== undefined) delivery.resume(savedProgress);
   else delivery.add(pendingSubscriptions);
+}
+
+/** Whether a present or ended subscription to the topic began at or before the record. */
+function wasSubscribed(session: Session, topic: string, source: LogSource, offset: number): boolean {
+  const ended = session.remainders.flatMap(({ subscriptions }) => subscriptions);
+  return [...session.subscriptions.values(), ...ended].some(
+    (each) => hasStarted(each, source, offset) && matchesFilter(each.filter, topic),
+  );
 }
 
 function closeViews({ snapshot, last }: RetainedFilterProgress): void {

@@ -151,6 +151,10 @@ export class RetainedMessages {
     return this.#table.index.size;
   }
 
+  get indexVersion(): number {
+    return this.#table.index.version;
+  }
+
   /** The size of the table's log relative to its live contents. */
   get logRatio(): number {
     return this.#table.logRatio;
@@ -289,8 +293,8 @@ export class RetainedMessages {
   }
 
   /** Opens a view of the filter's messages that are readable in the log now. The caller must close it. */
-  snapshot(filter: string): RetainedSnapshot {
-    return this.#table.snapshots.open(this.#indexing.backlog(this.scopeOf(filter)));
+  snapshot(filter: string, indexVersion?: number): RetainedSnapshot {
+    return this.#table.snapshots.open(this.#indexing.backlog(this.scopeOf(filter), indexVersion));
   }
 
   /** Topics that match a filter, exact or with wildcards. */

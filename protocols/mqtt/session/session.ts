@@ -130,8 +130,14 @@ export interface QueueListener {
 
 /** Sends retained messages for new subscriptions; see retained/retained-delivery.ts. */
 export interface RetainedSender {
-  /** While true, records wait in the log so that they follow the retained messages. Calls `Lag.resume` when done. */
   readonly isSending: boolean;
+  /** While true, {@link admits} refuses every record. */
+  readonly blocksStream: boolean;
+  /** Whether a record may be sent now. A refused one waits in the log until `Lag.resume` is called. */
+  admits(source: LogSource, offset: number, topic: string): boolean;
+  noteResent(topic: string): void;
+  /** Call when the session's cursors may have advanced, or it has closed. */
+  checkProgress(): void;
   add(requests: readonly RetainedRequest[]): void;
   /** The unfinished request of a QoS 1 or 2 subscription. */
   pendingRequest(filter: string): RetainedRequest | undefined;
@@ -147,6 +153,8 @@ export interface RetainedRequest {
   readonly identifier: number;
   /** Asks for last values instead of retained messages. */
   readonly isLast?: boolean | undefined;
+  /** The retained index's version before this node refreshed its offsets for the SUBSCRIBE. */
+  readonly indexVersion?: number | undefined;
 }
 
 /** Follows a persistent session's inbound QoS 2 publishes into the log. */
@@ -214,7 +222,7 @@ export class Session implements Recipient {
   /** Messages from and to the client on this connection. At QoS 1 and 2, only an acknowledged one is delivered. */
   published = 0;
   delivered = 0;
-  /** The ends of unfinished replays. Only a persistent session on a hub with receipts has them. */
+  /** The ends of unfinished replays. Only a persistent session has them. */
   replayEnds: Map<string, LogPosition> | undefined;
   /** See `CheckpointReference.passedStamp`. */
   passedStamp: number | undefined;
@@ -231,7 +239,7 @@ export class Session implements Recipient {
   hasUnknownLoss = false;
   /** The partition of the client's last publish. */
   lastPublishedTo: Partition | undefined;
-  /** Set while retained messages are being sent. */
+  /** Set while retained messages are due. */
   retained: RetainedSender | undefined;
   shared: SharedListener | undefined;
   /** Set until an added device's own subscriptions have replaced the prepared ones. */
@@ -379,7 +387,7 @@ export class Session implements Recipient {
   /** Records that a replay has moved a cursor back from this position. */
   noteReplay(end: LogPosition): void {
     this.passedStamp = undefined;
-    if (this.durable === undefined || !this.writesReceipts) return;
+    if (this.durable === undefined) return;
     this.replayEnds ??= new Map();
     const key = topicPartitionKey(end);
     if (end.offset > (this.replayEnds.get(key)?.offset ?? 0)) this.replayEnds.set(key, end);
@@ -410,6 +418,7 @@ export class Session implements Recipient {
     this.#accessHold?.close();
     this.prepared?.close();
     this.lag?.close();
+    this.retained?.checkProgress();
     this.#wakeCapacityWaiters();
     this.shared?.onDisconnect();
     this.queues?.onDisconnect('abrupt');
@@ -612,6 +621,7 @@ export class Session implements Recipient {
       return;
     }
     this.#outcomes.record(this, 'sent', message, origin, packetId);
+    this.retained?.noteResent(message.topicName);
     // The next message waits if this one has reached a limit on receipts.
     this.receipts?.admits();
     if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, length);

@@ -74,13 +74,13 @@ export interface Lag {
   moveCursor(source: LogSource, offset: number): void;
   /** Ends the pause. The messages of the `held` partitions stay in the log until a later call omits them. */
   start(held?: ReadonlySet<Partition>): void;
-  /** Resolves when paused delivery starts or closes. Returns undefined unless it is paused. Calls must not overlap. */
-  awaitResends(): Promise<void> | undefined;
-  /**
-   * Lets the messages queued while the client was offline precede retained messages, and resolves when they have been
-   * sent. Returns undefined if there are none. Calls must not overlap.
-   */
-  sendQueueFirst(): Promise<void> | undefined;
+  /** True from {@link pause} until {@link start}. */
+  readonly isResending: boolean;
+  readonly hasPostponedResends: boolean;
+  /** Whether the partition has postponed resends. */
+  isHeld(source: LogSource): boolean;
+  /** Whether the backlog continues without this partition, because it is held or unreadable. */
+  isSetAside(source: LogSource): boolean;
   /** The lagging partitions and their next offsets, excluding replays. */
   queueCursors(): readonly { readonly source: LogSource; readonly offset: number }[];
   /** @param addedFilters absent if subscriptions were removed */
@@ -91,7 +91,7 @@ export interface Lag {
   drain(remainder: Remainder): void;
   /** Resolves when no retained or queued message waits for the hub. Returns undefined if none does. */
   awaitSent(): Promise<void> | undefined;
-  /** Ends the remainders that delivery has passed, and the wait of {@link awaitSent} if it is over. */
+  /** Ends the remainders that delivery has passed, and the waits that are over. */
   checkProgress(): void;
   /** The session can take messages again. */
   resume(): void;

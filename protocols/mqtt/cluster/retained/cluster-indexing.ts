@@ -117,7 +117,8 @@ export class ClusterIndexing implements RetainedIndexing {
     });
   }
 
-  backlog(scope: Scope): IndexBacklog {
+  /** Entries after `indexVersion` may be ahead of this node's offsets, also in a later turn than {@link prepare}. */
+  backlog(scope: Scope, indexVersion = this.#prepared?.version): IndexBacklog {
     const { topics } = this.#hub;
     const unavailable = this.#unavailable;
     const unconfirmedAtStart = this.#unconfirmed;
@@ -134,7 +135,7 @@ export class ClusterIndexing implements RetainedIndexing {
     return {
       endOffsets: { get },
       indexed: this.isSettled(scope) ? undefined : this.#catchUp(scope),
-      version: this.#prepared?.version,
+      version: indexVersion,
       isWithheld: (statePartition) => this.#unconfirmed.includes(statePartition),
       mayBeStale: ({ statePartition }) => unconfirmedAtStart.includes(statePartition),
     };

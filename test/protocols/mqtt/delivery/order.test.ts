@@ -283,18 +283,3 @@ describe('catch-up', () => {
     expect(client.payloads).toEqual(['a', 'c', 'b']);
   });
 });
-
-it.each(['start', 'close'])(
-  'holds retained messages behind the resends of an empty queue, until %s',
-  async (end) => {
-    const { lag } = new DeliveryFixture().client('pump').session;
-    expect(lag.sendQueueFirst()).toBeUndefined();
-    lag.pause();
-    const sent = lag.sendQueueFirst();
-    // An acknowledgement of a resent message makes room.
-    lag.resume();
-    expect(await Promise.race([sent, 'waiting'])).toBe('waiting');
-    lag[end]();
-    expect(await Promise.race([sent, 'waiting'])).toBeUndefined();
-  },
-);

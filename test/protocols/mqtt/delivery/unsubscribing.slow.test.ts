@@ -1,4 +1,4 @@
-// UNSUBSCRIBE from a prompt client whose messages the hub has left to its own reader.
+// UNSUBSCRIBE from a client that has yet to receive stored messages.
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { ALL_TOPICS } from '../../../../protocols/mapping/redirects.ts';
 import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
@@ -66,7 +66,7 @@ it.each(['before', 'after'])(
   },
 );
 
-it('records every message that a slow client gives up, including the undispatched ones', async () => {
+it('records every message that a slow client leaves behind, including the undispatched ones', async () => {
   const { hub, client } = await serve();
   const slow = await client(5, ONE_AT_A_TIME);
   await subscribe(slow, 'commands');
@@ -79,15 +79,17 @@ it('records every message that a slow client gives up, including the undispatche
   useWorkClock(() => (nowMs += 10));
   await produce(3000);
   await unsubscribe(slow, 'commands');
+  slow.send({ cmd: 'disconnect' });
   await untilTrue(() => dropCount() === 3001);
 });
 
-it('answers the next UNSUBSCRIBE while a long backlog is still being recorded', async () => {
+it('answers the next UNSUBSCRIBE while the backlog of an ended replay is still being recorded', async () => {
   const { hub, client } = await serve();
   const slow = await client(5, ONE_AT_A_TIME);
-  await subscribe(slow, 'commands', 'alarms');
-  for (const value of numbers(3)) await hub.produce('commands', { value });
+  for (const value of numbers(2)) await hub.produce('commands', { value });
+  await subscribe(slow, '$replay/earliest/commands', 'alarms');
   await slow.expect('publish');
+  for (const value of numbers(2)) await hub.produce('commands', { value });
   const dropCount = watchDrops();
   const { visit } = Queues.prototype;
   let release: (() => void) | undefined;
