@@ -297,7 +297,9 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
         ...numbered(48).map((name, index) => `${name} ${index < 10 ? 'acknowledged' : 'unsubscribed'}`),
         ...[...kept, 'new'].map((name) => `${name} acknowledged`),
       ]);
-      expect((await site.api(`mqtt/devices/${id}`)).counters.dropped).toBe(38);
+      await expect
+        .poll(async () => (await site.api(`mqtt/devices/${id}`)).counters.dropped, PATIENT)
+        .toBe(38);
     },
   );
 

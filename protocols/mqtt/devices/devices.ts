@@ -19,6 +19,10 @@ import { DeviceStore } from './device-store.ts';
 
 type DeviceOptions = Pick<MqttOptions, 'deviceHistoryBytesMax' | 'deviceRetentionMs' | 'lastValues'>;
 
+const DROPPED_METHOD = 'mqtt.devices.dropped';
+const DROPPED_TIMEOUT_MS = 1000;
+type Dropped = readonly [clientId: string, count: number];
+
 export class Devices {
   readonly history: DeviceHistory;
   readonly #hub: Hub;
@@ -27,6 +31,7 @@ export class Devices {
   readonly #events = new Map<number, ClientEvents>();
   readonly #stores = new Map<number, DeviceStore>();
   readonly #options: DeviceOptions;
+  readonly #stopListening: (() => void) | undefined;
   #topicName: string | undefined;
 
   constructor(hub: Hub, options: DeviceOptions) {
@@ -38,6 +43,10 @@ export class Devices {
     this.history.onRemoved = (clientId, partition) => this.#stores.get(partition)?.noteChanged(clientId);
     this.#topic = new EventTopic(hub, 'clientEventsTopic');
     this.#topicName = this.#topic.name;
+    this.#stopListening = hub.cluster.multiNode?.peers.handle(DROPPED_METHOD, (dropped: Dropped) => {
+      this.noteDropped(...dropped);
+      return true;
+    });
   }
 
   get eventProblem(): string | undefined {
@@ -142,6 +151,16 @@ export class Devices {
     this.#stores.get(record.partition)?.noteChanged(clientId);
   }
 
+  /** Like {@link noteDropped}, on the node of a closed connection, which need not be the coordinator. */
+  reportDropped(clientId: string, count: number): void {
+    const { cluster } = this.#hub;
+    if (cluster.multiNode === undefined || count === 0) this.noteDropped(clientId, count);
+    else {
+      const nodeId = cluster.coordinatorOf('session', clientId);
+      void cluster.multiNode.peers.request(nodeId, DROPPED_METHOD, [clientId, count], DROPPED_TIMEOUT_MS);
+    }
+  }
+
   /** Stores all devices if a reload has asked for that, and announces the connected ones if it has changed the topic. */
   reconfigure(): void {
     const { history } = this;
@@ -162,6 +181,7 @@ export class Devices {
   }
 
   close(): void {
+    this.#stopListening?.();
     for (const writer of [...this.#events.values(), ...this.#stores.values()]) writer.close();
   }
 

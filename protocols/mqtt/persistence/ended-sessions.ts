@@ -120,7 +120,7 @@ export class EndedSessions {
     const { clientId, principal } = session;
     const scan = this.#createScan(clientId, principal, 'unsubscribed', () => backlog);
     const count = (): void => {
-      if (session.closed) devices.noteDropped(clientId, scan.client.dropped);
+      if (session.closed) devices.reportDropped(clientId, scan.client.dropped);
       else session.dropped += scan.client.dropped;
       scan.client.dropped = 0;
     };

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { PendingRetained } from '../../../../protocols/mqtt/retained/pending-retained.ts';
 import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-messages.ts';
-import { type Connected, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { type Connected, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { serve } from '../front-end-fixture.ts';
 import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
@@ -36,7 +36,12 @@ describe.each([
         properties: { ...PERSISTENT.properties, receiveMaximum },
       });
     const publisher = await broker.client(5);
-    for (const topic of TOPICS) await publish(publisher, topic, { payload: 'old', retain: true });
+    publisher.send(
+      ...TOPICS.map((topic, index) =>
+        publishPacket(topic, { payload: 'old', retain: true, messageId: index + 1 }),
+      ),
+    );
+    for (const _ of TOPICS) await publisher.expect('puback');
     const client = await connect(WINDOW);
     await subscribe(client, '#');
     const sent = await receive(client, WINDOW);
