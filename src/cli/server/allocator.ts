@@ -2,7 +2,7 @@
 // buffers come and go, and then keeps their peak, which is about 50 MiB more after bulk loads.
 //
 // glibc reads the setting only when a process starts, so the process replaces itself. It keeps its ID and standard streams.
-import { readFileSync, statSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { expandHome } from '../../config/data-directory.ts';
 
 const VARIABLE = 'MALLOC_MMAP_THRESHOLD_';
@@ -12,6 +12,8 @@ const RESTARTED = '_POLYLOG_RESTARTED';
 const THRESHOLD_BYTES = 128 * 1024;
 /** Paths that can name a descriptor, which the new process would not have. */
 const DESCRIPTOR_PATH = /\/(dev\/(fd\/|stdin)|proc\/[^/]+\/fd\/)/;
+/** Node's options that name a file of settings, as `--option=FILE` or `--option FILE`. */
+const FILE_OPTION = /^--(?:env[-_]file(?:[-_]if[-_]exists)?|[\w-]*config(?:[-_]file)?)(?:=(.*))?$/s;
 
 type Process = Pick<NodeJS.Process, 'platform' | 'env' | 'execPath' | 'execArgv' | 'argv' | 'send'> & {
   readonly permission?: unknown;
@@ -30,10 +32,21 @@ export function restartWithFixedMmapThreshold(configFile: string | undefined, se
   self.execve(self.execPath, args, { ...self.env, [VARIABLE]: String(THRESHOLD_BYTES), [RESTARTED]: '1' });
 }
 
+function filesOfNode(execArgv: readonly string[]): string[] {
+  return execArgv.flatMap((argument, index) => {
+    const match = FILE_OPTION.exec(argument);
+    return (match && (match[1] ?? execArgv[index + 1])) ?? [];
+  });
+}
+
 /** False if the configuration, a secret or a key may come from a pipe or an inherited descriptor. */
 function canReadInputsAgain(configFile: string | undefined, { env, execArgv, argv }: Process): boolean {
   const names = Object.keys(env).filter((name) => name.startsWith('POLYLOG_'));
-  const files = [configFile, ...names.filter((name) => name.endsWith('_FILE')).map((name) => env[name])];
+  const files = [
+    configFile,
+    ...names.filter((name) => name.endsWith('_FILE')).map((name) => env[name]),
+    ...filesOfNode(execArgv).filter(existsSync),
+  ];
   const texts = [configFile, ...execArgv, ...argv, ...names.map((name) => env[name])];
   if (DESCRIPTOR_PATH.test(texts.join(' '))) return false;
   try {

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
@@ -43,6 +44,21 @@ it.each([
   const self = fakeProcess(fields);
   restartWithFixedMmapThreshold(file, self);
   expect(self.execve).not.toHaveBeenCalled();
+});
+
+it.runIf(process.platform === 'linux').each([
+  ['--env-file=PIPE', 0],
+  ['--env-file PIPE', 0],
+  ['--env-file=FILE --env-file-if-exists=PIPE', 0],
+  ['--env-file FILE', 1],
+  ['--env-file-if-exists=PIPE.missing', 1],
+])('does not read a named pipe twice: %s restarts %i times', (options, count) => {
+  const pipe = join(temporaryDirectory(), 'secrets');
+  execFileSync('mkfifo', [pipe]);
+  const execArgv = options.split(' ').map((option) => option.replace('FILE', FILE).replace('PIPE', pipe));
+  const self = fakeProcess({ execArgv });
+  restartWithFixedMmapThreshold(FILE, self);
+  expect(self.execve).toHaveBeenCalledTimes(count);
 });
 
 it.runIf(process.platform === 'linux').each([
