@@ -11,17 +11,14 @@ const SMALL_HEAP_BYTES_MAX = 72 * MIB;
  * reconnection cheaper, but take tens of MiB more.
  */
 const GROWTH_PERCENT_MIN = 35;
-/** Dead buffers also wait for a full collection, and the C allocator keeps their peak. */
-const SMALL_MEMORY_GROWTH_PERCENT = 15;
 
 /** Only a full collection finalizes an object. */
 const fullCollections = new FinalizationRegistry(updateGrowth);
 
 /** Affects the whole process, so an embedded hub must not call it. An explicit flag takes precedence. */
-export function limitOldGenerationGrowth(isMemorySmall: boolean): void {
+export function limitOldGenerationGrowth(): void {
   if (/heap[-_]growing/.test(process.execArgv.join(' '))) return;
-  if (isMemorySmall) setFlagsFromString(`--heap-growing-percent=${SMALL_MEMORY_GROWTH_PERCENT}`);
-  else updateGrowth();
+  updateGrowth();
 }
 
 export function growthPercent(usedBytes: number): number {

@@ -66,7 +66,7 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   exitOnUncaughtError(log);
   limitYoungGeneration();
   limitBufferGarbage(totalBytes);
-  limitOldGenerationGrowth(isMemorySmall);
+  limitOldGenerationGrowth();
   tuneCompilers(isMemorySmall);
   enableBufferTransfer();
   retainEventLoopClasses();
