@@ -1,6 +1,7 @@
 // One client connection: frames input, dispatches packets, applies backpressure and closes. Bad input affects only this
 // connection.
 
+import { TLSSocket } from 'node:tls';
 import { pollSockets } from '../../storage/base/event-loop.ts';
 import { LazyMap } from '../../storage/base/lazy-map.ts';
 import { defer, mayRun, thread, yieldIfDue } from '../../storage/base/scheduler.ts';
@@ -149,7 +150,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     readChunks(socket, this.#receive.bind(this));
     // Buffered packets must still be handled after the client closes its side.
     socket.allowHalfOpen = true;
-    socket.on('end', this.#continueReading);
+    socket.on('end', this.#onInputEnded.bind(this));
     socket.on('drain', () => {
       this.output.flushInTurn();
       this.onDrain();
@@ -677,6 +678,16 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     dispatchers.removeSession(session);
     this.context.subscriptionLimits.noteChanged(session);
     this.publishes?.close();
+  }
+
+  #onInputEnded(): void {
+    this.#read();
+    // A closing TLS socket holds a further buffer, so it does not wait for the departure's turn.
+    const mayBeTls = this.#socket instanceof TLSSocket || this.#socket.pollInput !== undefined;
+    if (this.#state !== 'ending' || !mayBeTls) return;
+    this.output.flush();
+    this.output.close();
+    endStream(this.#socket);
   }
 
   #onSocketError(error: NodeJS.ErrnoException): void {

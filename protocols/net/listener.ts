@@ -102,6 +102,8 @@ export class Listener {
   readonly #secureSockets = new WeakMap<ClientSocket, ClientSocket>();
   /** The subset of `#sockets` not yet handed to the protocol. */
   readonly #pendingSockets = new Set<ClientSocket>();
+  /** The deadline of each TCP socket's current handshake. */
+  readonly #deadlines = new Map<ClientSocket, Timer>();
   /** The address under which each socket counts in the per-address limit. */
   readonly #countedAddresses = new Map<ClientSocket, string>();
   #security: ListenerSecurity;
@@ -248,23 +250,25 @@ export class Listener {
       return { ...queues, inode, listener: this.name, remoteAddress: this.#countedAddresses.get(tcp), reset };
     });
 
-  /** Destroys the socket unless the returned timer is cancelled within the handshake timeout. */
-  #handshakeDeadline(socket: ClientSocket, onTimeout: (reason: string) => void): Timer {
+  /** Destroys the socket unless `#clearDeadline` is called within the handshake timeout. */
+  #setDeadline(tcp: ClientSocket, onTimeout: (reason: string) => void): void {
     const timeoutMs = this.#handler.handshakeTimeoutMs?.() ?? HANDSHAKE_TIMEOUT_MS;
     const timer = this.#handler.clock.setTimer(timeoutMs, () => {
       onTimeout(`handshake not completed within ${timeoutMs} ms`);
-      socket.destroy();
+      tcp.destroy();
     });
-    const cancel = (): void => {
-      timer.cancel();
-      socket.off('close', cancel);
-    };
-    socket.on('close', cancel);
-    return { cancel };
+    this.#deadlines.set(tcp, timer);
+  }
+
+  #clearDeadline(tcp: ClientSocket): void {
+    this.#deadlines.get(tcp)?.cancel();
+    this.#deadlines.delete(tcp);
   }
 
   #onClosed(tcp: ClientSocket, slot: ConnectionSlot): void {
     processDescriptors().removeSocket();
+    this.#clearDeadline(tcp);
+    if (this.#secureSockets.delete(tcp)) this.#countTls(-1);
     // A WebSocket stream outlives its socket until the protocol has read its input, and counts in the limits meanwhile.
     const stream = this.#sockets.get(tcp);
     if (stream instanceof AcceptedWebSocket && !stream.destroyed)
@@ -321,9 +325,9 @@ export class Listener {
 
   #readProxyHeader(socket: ClientSocket, proxyAddress: string, slot: ConnectionSlot): void {
     const drop = (detail: string) => this.#drop(socket, 'proxy-header', proxyAddress, detail);
-    const deadline = this.#handshakeDeadline(socket, drop);
+    this.#setDeadline(socket, drop);
     this.#source.readProxyHeader(socket, (header) => {
-      deadline.cancel();
+      this.#clearDeadline(socket);
       if (header.kind === 'malformed') drop(header.reason);
       else this.#admit(socket, header.address ?? proxyAddress, slot);
     });
@@ -363,14 +367,14 @@ export class Listener {
       onFailed(acceptor === undefined ? 'no valid certificate is loaded' : 'connection rate exceeded');
       return;
     }
-    const deadline = this.#handshakeDeadline(tcp, onFailed);
+    this.#setDeadline(tcp, onFailed);
     // A client that disconnects during the handshake must not hold its slot until the deadline.
     const { allowHalfOpen } = tcp;
     tcp.allowHalfOpen = false;
     acceptor.accept(this.#source, tcp, {
       onFailed,
       onSecure: (socket, identity) => {
-        deadline.cancel();
+        this.#clearDeadline(tcp);
         if (tcp.destroyed) return;
         const { client, name } = identity;
         // The files may have changed during the handshake.
@@ -382,6 +386,7 @@ export class Listener {
         socket.allowHalfOpen = allowHalfOpen;
         this.#sockets.set(tcp, socket);
         this.#secureSockets.set(tcp, socket);
+        this.#countTls(1);
         this.#upgradeIfWebSocket(tcp, socket, {
           ...peer,
           certificateName: name,
@@ -411,11 +416,11 @@ export class Listener {
     }
     const onRejected = (reason: string) =>
       this.#handler.onDropped('websocket-upgrade', peer.remoteAddress, reason);
-    const deadline = this.#handshakeDeadline(socket, onRejected);
+    this.#setDeadline(tcp, onRejected);
     this.#source.startWebSocket(socket, settings, {
       onRejected,
       onUpgraded: (stream) => {
-        deadline.cancel();
+        this.#clearDeadline(tcp);
         stream.on('error', ignoreError);
         if (tcp.destroyed) return;
         this.#sockets.set(tcp, stream);
@@ -429,6 +434,11 @@ export class Listener {
     this.#pendingSockets.delete(tcp);
     this.#handler.onConnection(socket, peer);
     if (socket.isPaused()) socket.resume();
+  }
+
+  #countTls(change: 1 | -1): void {
+    const { pressure } = this.#handler;
+    if (pressure !== undefined) pressure.tls.connections += change;
   }
 
   #noteRefusal(lastReason: string): void {

@@ -45,6 +45,7 @@ export class TlsAcceptor {
       ...files.pem,
       minVersion: options.minVersion ?? 'TLSv1.2',
       ...(options.ciphers !== undefined && { ciphers: options.ciphers }),
+      recordBytesMax: options.recordBytesMax,
       secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
       requestCert: options.clientAuth !== 'none',
       rejectUnauthorized: options.clientAuth === 'require',

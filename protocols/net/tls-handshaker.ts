@@ -14,6 +14,14 @@ import { sliceLargeWrites } from './tls-writes.ts';
 /** A count, because a time slice would admit one client per turn on a slow machine, and no two would share a flush. */
 export const HANDSHAKES_PER_TURN = 8;
 
+/** The listener has its own deadline. Node would keep its timer until the socket closes, and takes 0 for its default. */
+const NO_TIMEOUT = -1;
+
+export interface HandshakeSettings extends TlsOptions {
+  /** The most plaintext in a record after the handshake. */
+  readonly recordBytesMax?: number | undefined;
+}
+
 export interface PresentedCertificate {
   readonly certificate: DetailedPeerCertificate;
   /** OpenSSL's verification error; undefined if it accepted the certificate. */
@@ -62,17 +70,27 @@ function isAbandonedHello(socket: Socket): boolean {
   return first[0] === HANDSHAKE_RECORD;
 }
 
+/** Unlike a TCP socket, a TLS socket stays open after an error such as a corrupt record. */
+function destroySocket(this: TLSSocket): void {
+  this.destroy();
+}
+
+/** Node has no public accessor for the TCP socket that a TLS socket wraps. */
+export function tcpOf(socket: TLSSocket): Socket {
+  return (socket as TLSSocket & { readonly _parent: Socket })._parent;
+}
+
 export class TlsHandshaker {
   /** Includes the session ticket keys, so a handshaker with these settings resumes the sessions of this one. */
-  readonly settings: TlsOptions;
+  readonly settings: HandshakeSettings;
   /** Never listens. Node verifies client certificates only for sockets that a tls.Server has created. */
   readonly #server: Server;
   readonly #handshakes = new WeakMap<Socket, HandshakeHandler<Socket>>();
   /** Sockets with input, in the order of their arrival. A turn is scheduled while there are any. */
   readonly #waiting = new Set<Socket>();
 
-  constructor(settings: TlsOptions) {
-    this.#server = createServer(settings);
+  constructor(settings: HandshakeSettings) {
+    this.#server = createServer({ ...settings, handshakeTimeout: NO_TIMEOUT });
     this.settings = { ...settings, ticketKeys: this.#server.getTicketKeys() };
     this.#server.on('secureConnection', (socket) => this.#onSecure(socket));
     this.#server.on('tlsClientError', (error, socket) => this.#onError(error, socket));
@@ -110,8 +128,11 @@ export class TlsHandshaker {
   };
 
   #onSecure(socket: TLSSocket): void {
-    // Unlike a TCP socket, a TLS socket stays open after an error such as a corrupt record.
-    socket.on('error', () => socket.destroy());
+    // Node's listeners for these events serve only the handshake, and would take memory until the socket closes.
+    socket.removeAllListeners('secure').removeAllListeners('error').on('error', destroySocket);
+    tcpOf(socket).removeAllListeners('connect');
+    const { recordBytesMax } = this.settings;
+    if (recordBytesMax !== undefined) socket.setMaxSendFragment(recordBytesMax);
     sliceLargeWrites(socket);
     const certificate = this.settings.requestCert ? socket.getPeerCertificate(true) : undefined;
     const errorCode = socket.authorized ? undefined : String(socket.authorizationError);
@@ -130,8 +151,7 @@ export class TlsHandshaker {
   }
 
   #takeHandler(socket: TLSSocket): HandshakeHandler<Socket> | undefined {
-    // Node has no public accessor for the TCP socket that a TLS socket wraps.
-    const { _parent: tcp } = socket as TLSSocket & { readonly _parent: Socket };
+    const tcp = tcpOf(socket);
     const handler = this.#handshakes.get(tcp);
     this.#handshakes.delete(tcp);
     return handler;

@@ -99,6 +99,8 @@ export type UserDeletion = readonly [name: string, generation: number];
  */
 export interface UserAdmin {
   /** @internal */
+  readonly count: number;
+  /** @internal */
   readonly devices: DeviceMarks;
   /** Undefined while security is off. @internal */
   readonly deviceLogins?: DeviceLogins;

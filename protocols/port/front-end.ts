@@ -15,6 +15,8 @@ export interface TlsOptions {
   readonly minVersion?: 'TLSv1.2' | 'TLSv1.3';
   /** An OpenSSL cipher list. Defaults to Node's. */
   readonly ciphers?: string;
+  /** The most plaintext in a record that the hub sends. Defaults to 16 KiB. @internal */
+  readonly recordBytesMax?: number;
   readonly clientAuth: 'none' | 'request' | 'require';
   /** The certificate field that names the client. Defaults to the first of these that is present. */
   readonly clientName?: 'cn' | 'san-dns' | 'san-uri' | 'san-email';

@@ -103,7 +103,7 @@ function* peerSecurityRules(
 ): Generator<RuleViolation> {
   const { tls, anonymous, bind } = listener;
   const hint = 'nodes authenticate with cluster.secret, or with tls.cert, tls.key and tls.ca';
-  const tlsKeys = ['client_auth', 'client_name', 'crl', 'min_version', 'ciphers'];
+  const tlsKeys = ['client_auth', 'client_name', 'crl', 'min_version', 'ciphers', 'record_size_max'];
   for (const path of [['auth'], ['insecure_auth'], ...tlsKeys.map((key) => ['tls', key])]) {
     if (valueAt(listener, path) !== undefined) yield { path, message: 'does not apply to peer', hint };
   }

@@ -1,21 +1,25 @@
 // Derives the default of `listener.limits.connections` from the memory and the open-file limit of the process.
 import { Descriptors, processDescriptors } from '../../storage/base/descriptors.ts';
+import { TlsMemory } from '../../storage/base/tls-memory.ts';
 import type { AvailableMemory } from './memory.ts';
 
-/** For HTTP and peer listeners, and the lowest limit that memory sets. Below it, the memory monitor protects the hub. */
+/** For HTTP and peer listeners, and the lowest limit that the heap sets. Below it, the memory monitor protects the hub. */
 const BASE_CONNECTIONS = 10_000;
+const TLS_CONNECTIONS_MIN = 1000;
 export const CONNECTIONS_MAX = 1_000_000;
 /** Covers a device with a persistent session, a will and a subscription. */
 const HEAP_BYTES_PER_CONNECTION = 24 * 1024;
 
 /** @param openFilesMax not finite if it is unknown */
 export function defaultConnections(
-  protocol: string,
-  { heapBytes }: AvailableMemory,
+  { protocol, tls }: { readonly protocol?: unknown; readonly tls?: unknown },
+  { heapBytes, totalBytes }: AvailableMemory,
   openFilesMax = processDescriptors().limit,
 ): number {
   if (protocol === 'http' || protocol === 'peer' || !Number.isFinite(openFilesMax)) return BASE_CONNECTIONS;
   const byMemory = Math.max(BASE_CONNECTIONS, heapBytes / HEAP_BYTES_PER_CONNECTION);
   const byFiles = openFilesMax - new Descriptors(openFilesMax).reserved;
-  return Math.floor(Math.min(byMemory, byFiles, CONNECTIONS_MAX));
+  const byTls =
+    tls === undefined ? Infinity : Math.max(TLS_CONNECTIONS_MIN, new TlsMemory(totalBytes).capacity);
+  return Math.floor(Math.min(byMemory, byTls, byFiles, CONNECTIONS_MAX));
 }

@@ -36,7 +36,7 @@ function derivedDefault({ values }: RawConfig, path: Path): unknown {
     return formatSize(kafkaDefaults(memory())[key]);
   if (section === 'storage' && key === 'tail_cache_size') return formatSize(defaultTailCacheBytes(memory()));
   if (section === 'listener' && path.at(-1) === 'connections')
-    return defaultConnections(String(valueAt(values, [...path.slice(0, 2), 'protocol'])), memory());
+    return defaultConnections(valueAt(values, path.slice(0, 2)) as object, memory());
   if (path.join('.') !== 'mqtt.retained_size_max') return undefined;
   const packetSize = valueAt(values, ['mqtt', 'max_packet_size']);
   return formatSize(retainedSizeMax(mqttSchema.parse({ max_packet_size: packetSize })));

@@ -8,11 +8,14 @@ import { type Address, formatAddress, isLoopback } from './address.ts';
 import { pemFile } from './client-tls.ts';
 import { expandHome } from './data-directory.ts';
 import type { Indexed, RuleViolation } from './rule-violation.ts';
+import { size } from './value-kinds.ts';
 
 const MECHANISMS = ['scram-sha-256', 'scram-sha-512', 'plain', 'jwt', 'mtls'] as const;
 const HTTP_MECHANISMS: readonly AuthMechanism[] = ['plain', 'jwt', 'mtls'];
 /** Mechanisms that send a reusable secret. */
 const CLEARTEXT_MECHANISMS: readonly AuthMechanism[] = ['plain', 'jwt'];
+/** Small firmware disconnects at a TLS record that exceeds its input buffer, and often does not negotiate a limit. */
+const MQTT_RECORD_BYTES_MAX = 1024;
 
 export const listenerSecuritySchema = z.strictObject({
   auth: z.array(z.enum(MECHANISMS)).max(MECHANISMS.length).optional().meta({
@@ -45,6 +48,12 @@ export const listenerSecuritySchema = z.strictObject({
         description:
           'OpenSSL cipher list, separated by colons. Names that start with `TLS_` restrict TLS 1.3, and the others TLS 1.2. Unset: the defaults of Node.js.',
       }),
+      record_size_max: size(512, 16 * 1024)
+        .optional()
+        .meta({
+          description:
+            'The most data in each TLS record that the hub sends after the handshake. Small records suit devices with small buffers, and large ones take less CPU time. Applies to new connections. Unset: `"1KiB"` for `mqtt` and `mqtt-ws`, otherwise `"16KiB"`.',
+        }),
       client_auth: z.enum(['none', 'request', 'require']).optional().meta({
         description:
           'Whether clients may or must present a certificate signed by `ca`. Unset: `request` if `auth` has `mtls`, otherwise `none`.',
@@ -60,8 +69,10 @@ export const listenerSecuritySchema = z.strictObject({
 type Settings = z.output<typeof listenerSecuritySchema>;
 type Listener = Settings & { readonly protocol: string; readonly bind: Address };
 
-export function resolveListenerSecurity(settings: Settings, workingDirectory: string): ListenerSecurity {
-  const { auth, anonymous, tls } = settings;
+export function resolveListenerSecurity(settings: Listener, workingDirectory: string): ListenerSecurity {
+  const { auth, anonymous, tls, protocol } = settings;
+  const recordBytesMax =
+    tls?.record_size_max ?? (protocol.startsWith('mqtt') ? MQTT_RECORD_BYTES_MAX : undefined);
   const absolute = (file = '') => path.resolve(workingDirectory, expandHome(file));
   return {
     ...(auth && { auth }),
@@ -74,6 +85,7 @@ export function resolveListenerSecurity(settings: Settings, workingDirectory: st
         ...(tls.crl && { crl: absolute(tls.crl) }),
         ...(tls.min_version && { minVersion: tls.min_version }),
         ...(tls.ciphers && { ciphers: tls.ciphers }),
+        ...(recordBytesMax && { recordBytesMax }),
         clientAuth: effectiveClientAuth(settings),
         ...(tls.client_name && { clientName: tls.client_name }),
       },

@@ -128,7 +128,7 @@ function resolveListener(
     host: listener.bind.host,
     port: listener.bind.port,
     ...(listener.advertised === undefined ? {} : { advertised: listener.advertised }),
-    connectionsMax: listener.limits.connections ?? defaultConnections(listener.protocol, memory),
+    connectionsMax: listener.limits.connections ?? defaultConnections(listener, memory),
     connectRateMax: listener.limits.connect_rate ?? 0,
     ...(listener.proxy_trusted === undefined
       ? {}

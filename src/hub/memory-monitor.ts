@@ -2,12 +2,11 @@
 // and empties the caches. If that is not enough, it marks the memory as short. A level of 1 is the threshold.
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
 import type { Hub, MetricSink, Service, Timer } from '../../protocols/port/index.ts';
+import { TIGHT_SHARE } from '../../storage/base/tls-memory.ts';
 import type { CgroupUse } from '../config/cgroup.ts';
 import { outputBytesPerCheck, SocketShedder } from './socket-shedder.ts';
 
 export const MEMORY_CHECK_MS = 250;
-/** Memory is tight when the kernel counts this share of the limit, whichever thread or library holds it. */
-const TIGHT_SHARE = 0.85;
 /** Freed pages can keep memory tight for good, so the next collection waits for this much further growth. */
 const TIGHT_LEVEL_STEP = 0.02;
 /** Without growth, it waits as long as memory has been tight, within these bounds. An idle hub may not collect by itself. */
@@ -42,6 +41,8 @@ export interface ProcessMemory {
   measure(): MemoryUse;
   /** The resident size without mapped files, which the kernel can drop. */
   measureAnonymous?(): number;
+  /** The part of that outside the main thread's heap and buffers. @internal */
+  readonly measureNative?: () => number;
   measureCgroup?(): CgroupUse | undefined;
   collectGarbage(): void;
 }
@@ -100,6 +101,7 @@ export class MemoryMonitor implements Service {
   #schedule(process: ProcessMemory): void {
     this.#timer = this.#hub.clock.setTimer(MEMORY_CHECK_MS, () => {
       this.#checkSockets();
+      if (process.measureNative) this.#hub.memory.pressure.tls.calibrate(process.measureNative);
       const use = process.measure();
       const tightLevel = this.#tightLevelOf(use);
       if (this.#hub.clock.monotonic() >= this.#reviewAtMs) this.#review(process);
@@ -179,7 +181,8 @@ export class MemoryMonitor implements Service {
   }
 
   #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes, threadBytes = 0 }: MemoryUse): number {
-    const neededBytes = (heapBytes + bufferBytes + threadBytes) / LIVE_SHARE_MIN;
+    const tlsBytes = this.#hub.memory.pressure.tls.nativeBytes;
+    const neededBytes = (heapBytes + bufferBytes + threadBytes + tlsBytes) / LIVE_SHARE_MIN;
     const { usedBytes = 0, outsideBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
     const residentLevel = Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes;
     return Math.max(

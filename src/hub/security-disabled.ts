@@ -47,6 +47,7 @@ export const SECURITY_DISABLED: Security = {
     devices: { added: new Map(), removed: new Map(), onChange: () => ignore },
     list: () => [],
     get: () => undefined,
+    count: 0,
     generationOf: () => 0,
     generationForNewState: () => 0,
     onDeletion: () => ignore,

@@ -2,6 +2,7 @@
 // processed, however many others are still arriving.
 import { ClientBuffers } from './client-buffers.ts';
 import type { Clock } from './environment.ts';
+import { TlsMemory } from './tls-memory.ts';
 import { WorkMemory } from './work-memory.ts';
 
 const MEBIBYTE = 1024 ** 2;
@@ -19,6 +20,8 @@ export interface MemoryPressure {
   isTight: boolean;
   /** While this is set, work that would keep more memory is refused. Work on existing state continues. */
   isShort: boolean;
+  /** @internal */
+  readonly tls: TlsMemory;
   /** Each function empties a cache or stops idle threads. They are called before any work is refused. */
   readonly caches: Set<() => void>;
 }
@@ -41,7 +44,7 @@ export function createMemoryBudget(clock: Pick<Clock, 'setTimer'>, memoryBytes =
   const budgetBytes = Math.min(BUDGET_BYTES_MAX, Math.max(BUDGET_BYTES_MIN, memoryBytes / 4));
   const workBytes = Math.floor(budgetBytes / 4);
   return {
-    pressure: { isTight: false, isShort: false, caches: new Set() },
+    pressure: { isTight: false, isShort: false, tls: new TlsMemory(memoryBytes), caches: new Set() },
     buffers: new ClientBuffers(3 * workBytes, clock),
     work: new WorkMemory(workBytes),
     scale: (fullBytes) => scaleToMemory(fullBytes, memoryBytes),

@@ -52,6 +52,8 @@ const CONDITIONS: Record<string, string> = {
     'Over a million records have yet to be indexed for [last values](../guides/last-values.md#restarts)',
   'login-service-failing':
     'A request to the [login service](../operations/login-service.md) failed in the last minute',
+  'fleet-needs-memory':
+    'A node has 80% of the TLS connections that fit in its memory. The message says [how much the fleet needs](../reference/limits.md#a-secured-fleet)',
   'memory-short':
     'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
   'memory-tight':

@@ -3,6 +3,7 @@
 export const ADDITIONS = {
   'package entries': [],
   'declared types': [
+    'polylog type PolylogConfig.listener<0>.tls.record_size_max',
     'polylog type PolylogConfig.server.public_host',
     'polylog type Hub.authenticator.onRevocation(0)(0)',
     'polylog type Hub.users.onDeletion(0)(0)',

@@ -1,8 +1,7 @@
 // The messages between the main thread and an I/O thread, and the limits of their flow control.
 // The main thread numbers servers (`server`), and the I/O thread numbers sockets (`id`).
-import type { TlsOptions } from 'node:tls';
 import type { BindOptions, ProxyResult } from '../socket-source.ts';
-import type { HandshakeError, PresentedCertificate } from '../tls-handshaker.ts';
+import type { HandshakeError, HandshakeSettings, PresentedCertificate } from '../tls-handshaker.ts';
 import type { WebSocketSettings } from '../websocket/upgrade.ts';
 
 /** Batches that the main thread may leave unhandled. The I/O thread then blocks, and input waits in the kernel. */
@@ -45,7 +44,7 @@ export type SocketCommand = { readonly id: number } & (
 export type ServerCommand = { readonly server: number } & (
   | { readonly type: 'bind'; readonly options: BindOptions }
   /** Applies to later handshakes. */
-  | { readonly type: 'tls-settings'; readonly settings: TlsOptions }
+  | { readonly type: 'tls-settings'; readonly settings: HandshakeSettings }
   | { readonly type: 'unbind' }
 );
 

@@ -18,6 +18,7 @@ import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
 import { lowSpaceProblem, sizeFitProblem, sizeLimitProblem } from './disk-problems.ts';
+import { fleetMemoryProblem } from './fleet-memory-problem.ts';
 import type { Sample } from './history.ts';
 import { groupLags } from './lag.ts';
 
@@ -265,6 +266,8 @@ function* overload({ target }: CheckContext): Generator<Problem> {
       'the hub is near its memory limit, so backlogs and history are read more slowly. Add memory, or reduce the load';
     yield warning('memory-tight', message, link);
   }
+  const fleetMemory = fleetMemoryProblem(target);
+  if (fleetMemory !== undefined) yield warning('fleet-needs-memory', fleetMemory, link);
   const waitingCount = target.messaging?.waitingPublishCount() ?? 0;
   if (waitingCount > 0) {
     const message = `MQTT publishes are waiting to be stored: ${waitingCount}. The log event mqtt-publish-waiting has the cause`;

@@ -31,6 +31,17 @@ process.on('worker', (worker) => {
   worker.once('exit', () => threadCount--);
 });
 
+function measureAnonymous(): number {
+  try {
+    return (
+      Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1]) * 1024 ||
+      residentBytes
+    );
+  } catch {
+    return residentBytes;
+  }
+}
+
 export const PROCESS_MEMORY: ProcessMemory = {
   measure() {
     try {
@@ -48,15 +59,11 @@ export const PROCESS_MEMORY: ProcessMemory = {
     };
   },
 
-  measureAnonymous() {
-    try {
-      return (
-        Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1]) * 1024 ||
-        residentBytes
-      );
-    } catch {
-      return residentBytes;
-    }
+  measureAnonymous,
+
+  measureNative() {
+    const { total_physical_size, external_memory } = getHeapStatistics();
+    return measureAnonymous() - total_physical_size - external_memory - threadCount * THREAD_BYTES;
   },
 
   measureCgroup() {

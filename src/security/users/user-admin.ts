@@ -55,6 +55,10 @@ export class HubUserAdmin implements UserAdmin {
     return this.#parts.deviceLogins;
   }
 
+  get count(): number {
+    return this.#parts.directory.users.size;
+  }
+
   list(): readonly UserView[] {
     return [...this.#parts.directory.users.values()]
       .map(userView)

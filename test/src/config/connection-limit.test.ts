@@ -15,6 +15,16 @@ it.each([
   '%s with a heap of %i MiB and %d open files accepts %i connections',
   (protocol, heapMiB, files, expected) => {
     const memory = { heapBytes: heapMiB * MIB, totalBytes: 2 * heapMiB * MIB };
-    expect(defaultConnections(protocol, memory, files)).toBe(expected);
+    expect(defaultConnections({ protocol }, memory, files)).toBe(expected);
   },
 );
+
+it.each([
+  ['mqtt', 128, 1000],
+  ['mqtt', 512, 6660],
+  ['kafka', 1024, 15_572],
+  ['http', 512, 10_000],
+])('%s with TLS and %i MiB of memory accepts %i connections', (protocol, totalMiB, expected) => {
+  const memory = { heapBytes: (totalMiB / 2) * MIB, totalBytes: totalMiB * MIB };
+  expect(defaultConnections({ protocol, tls: {} }, memory, 65_536)).toBe(expected);
+});

@@ -49,6 +49,47 @@ it.each([
   expect((await check(use)).pressure.isShort).toBe(isShort);
 });
 
+it.each([
+  ['small handshakes', 24],
+  ['post-quantum key shares', 56],
+])('keeps a TLS fleet with %s within 512 MiB, and readmits it after an outage', async (_name, nativeKiB) => {
+  const MIB = 1024 ** 2;
+  const clock = new TestClock();
+  const memory = createMemoryBudget(clock, 512 * MIB);
+  const { tls } = memory.pressure;
+  // The allocator keeps the peak of native memory.
+  let peakCount = 0;
+  const measureNative = () => 50 * MIB + peakCount * nativeKiB * 1024;
+  const measure = () => {
+    const heapBytes = 40 * MIB + tls.connections * 16 * 1024;
+    return {
+      residentBytes: measureNative() + 1.3 * heapBytes,
+      heapBytes,
+      heapBytesMax: 2048 * MIB,
+      bufferBytes: 0,
+    };
+  };
+  const hub = { clock, log: new TestLog(), memory, keepElsewhere() {} };
+  const monitor = new MemoryMonitor(hub, 512 * MIB, { measure, measureNative, collectGarbage() {} });
+  await monitor.start();
+  onTestFinished(() => monitor.close());
+  const admitFleet = () => {
+    while (!memory.pressure.isShort && tls.connections < 10_000) {
+      tls.connections += 50;
+      peakCount = Math.max(peakCount, tls.connections);
+      clock.advance(MEMORY_CHECK_MS);
+    }
+    expect(measure().residentBytes).toBeGreaterThan(450 * MIB);
+    expect(measure().residentBytes).toBeLessThan(480 * MIB);
+    return tls.connections;
+  };
+  const admitted = admitFleet();
+  expect(tls.capacity).toBeLessThan(admitted);
+  tls.connections = 0;
+  clock.advance(15_000);
+  expect(admitFleet()).toBeGreaterThan(0.95 * admitted);
+});
+
 it('refuses nothing if shedding the caches is enough', async () => {
   const { pressure, state } = await check({ heapBytes: 360 }, 50);
   expect([pressure.isShort, state.collections, state.chargedBytes]).toEqual([false, 1, 0]);

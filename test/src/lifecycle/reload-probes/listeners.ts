@@ -103,6 +103,10 @@ export const LISTENER_PROBES: Probes = {
   ),
   'listener.*.tls.client_auth': probe(['request', 'require'], ADMITTED, connectingWithTls({}), TLS),
   'listener.*.tls.client_name': probe(['cn', 'san-dns'], [0, 0x87], connectingWithTls({ cert, key }), TLS),
+  'listener.*.tls.record_size_max': {
+    file: 'end-to-end/tls-records.slow.test.ts',
+    title: 'a reload changes the record size of new connections',
+  },
   'listener.*.tls.crl': {
     file: 'protocols/mqtt/security/revoked-certificate.slow.test.ts',
     title: 'a reload that revokes a certificate disconnects its clients with 0x87 and discards their wills',

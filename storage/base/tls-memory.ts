@@ -1,0 +1,52 @@
+// Estimates the memory of TLS connections. OpenSSL's part is native, so V8's statistics omit it.
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+/** Memory is tight when the kernel counts this share of the limit, whichever thread or library holds it. */
+export const TIGHT_SHARE = 0.85;
+/** A busy hub without connections, and the native part of that. */
+const BASE_BYTES = 110 * MIB;
+const BASE_NATIVE_BYTES = 50 * MIB;
+/** A device with a login, a persistent session, a will and two subscriptions, including room for garbage. */
+const DEVICE_HEAP_BYTES = 26 * KIB;
+const NATIVE_BYTES_MIN = 24 * KIB;
+/** Each direction keeps a further 16 KiB after a message above 1 KiB. A client certificate adds the rest. */
+const NATIVE_BYTES_MAX = 64 * KIB;
+/** With fewer connections than this share of their peak, much of the native memory is free for reuse. */
+const MEASURED_SHARE_MIN = 0.95;
+
+export class TlsMemory {
+  /** The open Kafka and MQTT connections that have completed a TLS handshake. */
+  connections = 0;
+  readonly limitBytes: number;
+  #peakConnections = 1;
+  #nativeBytesEach = NATIVE_BYTES_MIN;
+
+  /** @param limitBytes the memory of the process */
+  constructor(limitBytes: number) {
+    this.limitBytes = limitBytes;
+  }
+
+  get nativeBytes(): number {
+    return this.connections * this.#nativeBytesEach;
+  }
+
+  /** The number of connected devices at which memory becomes tight. */
+  get capacity(): number {
+    const roomBytes = Math.max(0, TIGHT_SHARE * this.limitBytes - BASE_BYTES);
+    return Math.floor(roomBytes / (DEVICE_HEAP_BYTES + this.#nativeBytesEach));
+  }
+
+  /** The memory limit whose {@link capacity} is this number of devices. */
+  limitFor(deviceCount: number): number {
+    return (BASE_BYTES + deviceCount * (DEVICE_HEAP_BYTES + this.#nativeBytesEach)) / TIGHT_SHARE;
+  }
+
+  /** @param measureNative returns the anonymous memory of the process outside its heap and buffers */
+  calibrate(measureNative: () => number): void {
+    if (this.connections < MEASURED_SHARE_MIN * this.#peakConnections) return;
+    this.#peakConnections = Math.max(this.#peakConnections, this.connections);
+    const bytesEach = (measureNative() - BASE_NATIVE_BYTES) / this.#peakConnections;
+    this.#nativeBytesEach = Math.min(NATIVE_BYTES_MAX, Math.max(NATIVE_BYTES_MIN, bytesEach));
+  }
+}
