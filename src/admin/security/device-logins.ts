@@ -64,6 +64,9 @@ const changeSchema = z
 
 const resultsSchema = z
   .strictObject({
+    isSettled: z.boolean().optional().meta({
+      description: 'False if the logins are stored, but the hub is still creating or ending the sessions.',
+    }),
     results: z.array(
       z.strictObject({
         name: z.string(),
@@ -171,6 +174,14 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
     return { results };
   };
 
+  /** A delay is not an error, because the response may have the only copy of the passwords. */
+  const settle = async ({ results }: DeviceResults): Promise<DeviceResults> => {
+    const names = results.flatMap(({ name, outcome }) =>
+      outcome === 'changed' || outcome === 'unchanged' ? name : [],
+    );
+    return { results, isSettled: (await target.messaging?.devices.settle(names)) ?? true };
+  };
+
   server.get('/api/v1/device-logins', {
     config: readConfig,
     schema: {
@@ -204,7 +215,7 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
   server.post('/api/v1/device-logins::add', {
     ...batchRoute('addDevices', 'Create the users of devices. No existing user is changed.', additionSchema),
     handler: ({ principal, body }) =>
-      withPasswords(body.devices, (devices) => logins().add(principal, devices)),
+      withPasswords(body.devices, (devices) => logins().add(principal, devices)).then(settle),
   });
 
   server.post('/api/v1/device-logins::check', {
@@ -229,7 +240,8 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
 
   server.post('/api/v1/device-logins::mark', {
     ...batchRoute('markDevices', 'Mark existing users as devices.', namesSchema),
-    handler: ({ principal, body }) => withNames(body.devices, (names) => logins().mark(principal, names)),
+    handler: ({ principal, body }) =>
+      withNames(body.devices, (names) => logins().mark(principal, names)).then(settle),
   });
 
   server.post('/api/v1/device-logins::remove', {
@@ -239,7 +251,7 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
       removalSchema,
     ),
     handler: ({ principal, body }) =>
-      withNames(body.devices, (names) => logins().remove(principal, names, body.force === true)),
+      withNames(body.devices, (names) => logins().remove(principal, names, body.force === true)).then(settle),
   });
 
   server.post('/api/v1/device-logins::unblock', {

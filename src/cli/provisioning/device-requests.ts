@@ -6,6 +6,7 @@ import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { Progress } from '../terminal/progress.ts';
 import type { DeviceRow } from './device-file.ts';
+import { shortList } from './requested-names.ts';
 
 const LOGINS_PATH = '/api/v1/device-logins';
 const DEVICES_PER_REQUEST = 300;
@@ -49,11 +50,15 @@ export async function sendDevices(
     `${action === 'check' ? 'checking ' : ''}${outcomes.size} of ${devices.length} devices`;
   try {
     for (let start = 0; start < devices.length; start += DEVICES_PER_REQUEST) {
-      const { results } = await admin.request<DeviceResults>('POST', `${LOGINS_PATH}:${action}`, {
+      const { results, isSettled } = await admin.request<DeviceResults>('POST', `${LOGINS_PATH}:${action}`, {
         body: { devices: devices.slice(start, start + DEVICES_PER_REQUEST), ...options },
         signal: AbortSignal.timeout(TIMEOUT_MS),
       });
       for (const { name, outcome } of results) outcomes.set(name, outcome);
+      if (isSettled === false)
+        io.err(
+          `warning: the hub is still updating the sessions of ${shortList(results.map(({ name }) => name))}. Before you send them commands, check polylog devices list.\n`,
+        );
       progress.update(status);
       if (io.progress === undefined && outcomes.size % DEVICES_PER_PROGRESS_LINE === 0)
         io.err(`${status()}\n`);
