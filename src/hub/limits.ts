@@ -22,8 +22,8 @@ export const TAILER_BACK_OFF = { minMs: 1000, maxMs: 30_000 };
 /** Free space required to reopen a partition that failed on a full disk. */
 export const REOPENING_FREE_BYTES = 8 * 1024 * 1024;
 
-/** Exponential backoff between attempts to reopen a partition. */
-export const REOPENING_BACK_OFF = { minMs: 1000, maxMs: 60_000 };
+/** Exponential backoff between attempts to reopen a partition. Writes can be refused for `maxMs` after a fault has ended. */
+export const REOPENING_BACK_OFF = { minMs: 1000, maxMs: 3000 };
 
 /** Topics that reopen concurrently. One may hang, and more would take the threads that flushes need. */
 export const REOPENING_TOPICS_MAX = 2;

@@ -36,6 +36,8 @@ export const PARTITION_METADATA_FILES: readonly string[] = [
 
 const CLEANED_SUFFIX = '.cleaned';
 const CONVERTED_SUFFIX = `.converted${CLEANED_SUFFIX}`;
+/** Exists while a failed log tests its disk. It counts as temporary output, so recovery deletes it after a crash. */
+export const WRITE_PROBE_FILE = `write-probe.log${CLEANED_SUFFIX}`;
 const SEGMENT_FILE_PATTERN = /^([0-9a-f]{8})-([0-9]{20})\.log$/;
 const CUT_FILE_PATTERN = /^([0-9a-f]{8}-[0-9]{20}\.log)\.([0-9]{1,16})\.cut$/;
 const REPLICA_CUT_FILE_PATTERN = /^[0-9a-f]{8}-[0-9]{20}\.log\.at-([0-9]{1,16})\.cut$/;

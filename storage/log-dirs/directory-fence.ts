@@ -3,15 +3,16 @@
 import { join, sep } from 'node:path';
 import type { Logger } from '../base/environment.ts';
 import { ignoreMissing, StorageError } from '../errors.ts';
+import { NODE_FILE } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
-import { PinnedDirectory } from '../files/pinned-directory.ts';
+import { inodeAt, PinnedDirectory } from '../files/pinned-directory.ts';
 
 export class DirectoryFence {
   /** Final, because the hub's memory describes the directory that it opened. */
   error: StorageError | undefined;
   onFenced: ((error: StorageError) => void) | undefined;
   #resolveRestartable!: (error: StorageError) => void;
-  /** Resolves once {@link error} is set and its path exists. A restart without the directory would create an empty one. */
+  /** Resolves once {@link error} is set and a hub's data is at the path. A restart without it would create an empty hub. */
   readonly restartable = new Promise<StorageError>((resolve) => {
     this.#resolveRestartable = resolve;
   });
@@ -39,14 +40,14 @@ export class DirectoryFence {
   /** Never rejects, because an I/O error says nothing about a directory's identity. */
   async check(): Promise<void> {
     for (const pin of this.#pins) await this.#verify(pin).catch(() => {});
-    if (this.error !== undefined && (await this.#hasDirectories().catch(() => false)))
+    if (this.error !== undefined && (await this.#hasData().catch(() => false)))
       this.#resolveRestartable(this.error);
   }
 
-  /** Another data directory need not have the subdirectories yet. */
-  async #hasDirectories(): Promise<boolean> {
-    const changes = await Promise.all(this.#pins.map((pin) => pin.change()));
-    return changes[0] === 'replaced' || !changes.includes('removed');
+  /** An unmounted disk leaves its empty mount point at the path, so the directory alone is not enough. */
+  async #hasData(): Promise<boolean> {
+    const paths = [join(this.#directory, NODE_FILE), ...this.#pins.map(({ path }) => path)];
+    return !(await Promise.all(paths.map(inodeAt))).includes(undefined);
   }
 
   guard(inner: FileSystem): FileSystem {

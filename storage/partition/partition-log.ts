@@ -292,7 +292,7 @@ export class PartitionLog implements FlusherHost {
   /** @internal Whether the disk lets a failed log recover. Its failure must be settled. Never rejects. */
   async mayRecover(): Promise<boolean> {
     if (!this.isOpen) return true;
-    const probe = acceptsWrites(this.#store.fileSystem, this.segments);
+    const probe = acceptsWrites(this.#store.fileSystem, this.#context.directory, this.segments);
     // Closing waits for it, so that its write cannot follow a truncation.
     this.#context.background.add(
       'testing the disk',

@@ -75,6 +75,8 @@ export class FaultyFileSystem {
   now: () => number = () => 0;
   /** Writes beyond this total size fail with ENOSPC. */
   capacityBytes = Number.POSITIVE_INFINITY;
+  /** As on a thinly provisioned disk: space appears free and overwrites succeed, but a write that grows a file fails. */
+  isPoolFull = false;
   /** Selects which data a failed sync still persists. If unset, it persists none. */
   random: RandomSource | undefined;
 
@@ -430,6 +432,7 @@ export class FaultyFileSystem {
         const growth = Math.max(0, position + count - inode.content.length);
         const freeBytes =
           this.capacityBytes === Number.POSITIVE_INFINITY ? growth : this.capacityBytes - this.usedBytes;
+        if (this.isPoolFull && growth > 0) throw systemError('EIO', path);
         const isFull = growth > freeBytes;
         if (isFull) count = Math.max(0, count - (growth - Math.max(0, freeBytes)));
         const copy = Buffer.from(bytes.subarray(at, at + count));

@@ -271,6 +271,12 @@ describe('polylog.service', () => {
     expect(await isCommand(argv)).toBe(true);
   });
 
+  it('requires the mount of the default data directory', () => {
+    expect(unit.split('[Service]')[0]).toContain(
+      `\nRequiresMountsFor=${settingOf('WorkingDirectory')}/data\n`,
+    );
+  });
+
   it('reloads through the socket that the hub opens in its runtime directory', () => {
     const socket = `/run/${settingOf('RuntimeDirectory')}/reload`;
     expect(unit).toContain(`\nEnvironment=POLYLOG_RELOAD_SOCKET=${socket}\n`);

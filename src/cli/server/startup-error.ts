@@ -31,9 +31,12 @@ const EXPECTED_ERROR_CODES = new Set([
   'unsupported-platform',
 ]);
 
-/** Only a corrupt MetaStore prevents startup. A corrupt log affects only its partition. */
-const CORRUPTION_HINT =
-  ': restore it from a backup or run `polylog log rebuild-meta` (see docs/operations/repair.md)';
+const HINTS: Readonly<Record<string, string>> = {
+  // Only a corrupt MetaStore prevents startup. A corrupt log affects only its partition.
+  corrupt: ': restore it from a backup or run `polylog log rebuild-meta` (see docs/operations/repair.md)',
+  'disk-full':
+    ': remove other files until `df` shows available space; ext4 keeps the last 5% for root. To prevent this, give the data its own partition, or run `tune2fs -m 0` (see docs/operations/disk-space.md)',
+};
 
 export function startupProblem(error: unknown): StartupProblem {
   const { message, code, cause } = errorFields(error);
@@ -44,7 +47,7 @@ export function startupProblem(error: unknown): StartupProblem {
       ? message.slice(0, message.length - causeMessage.length) + reason
       : message;
   return {
-    line: `cannot start: ${text.replace(/\s*\n\s*/g, ' ')}${code === 'corrupt' ? CORRUPTION_HINT : ''}`,
+    line: `cannot start: ${text.replace(/\s*\n\s*/g, ' ')}${HINTS[code ?? ''] ?? ''}`,
     isExpected: code !== undefined && EXPECTED_ERROR_CODES.has(code),
   };
 }

@@ -3,7 +3,7 @@ import type { Timer } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
 import { RetryTimer } from '../../../storage/base/retry-timer.ts';
 import { type PartitionLog, StorageError } from '../../../storage/index.ts';
-import { REOPENING_FREE_BYTES } from '../../hub/limits.ts';
+import { REOPENING_BACK_OFF, REOPENING_FREE_BYTES } from '../../hub/limits.ts';
 import type { HubPartition } from '../../hub/partition.ts';
 import { liveKey, NO_LEADER, type PartitionRecord, partitionKey } from '../metadata/records.ts';
 import type { ReplicationContext } from './context.ts';
@@ -41,6 +41,8 @@ export class Replica implements LeaderOwner, FollowerOwner {
   #hasTaskFailed = false;
   /** Created at the first failure. */
   #retryTimer: RetryTimer | undefined;
+  /** Repeats the test of a failed disk. Unlike a reopen, a test moves no leadership, so its back-off is shorter. */
+  #probeTimer: RetryTimer | undefined;
   /** Set while a withdrawal is being written, and for a pause afterwards. */
   #isWithdrawing = false;
   #withdrawalTimer: Timer | undefined;
@@ -77,6 +79,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#retryTimer?.cancel();
+    this.#probeTimer?.cancel();
     this.#withdrawalTimer?.cancel();
     this.#interrupt?.();
     this.#verifier.stop();
@@ -380,14 +383,17 @@ export class Replica implements LeaderOwner, FollowerOwner {
     const { failure } = log;
     if (log !== this.local.log || !failure?.isTransient()) return;
     // Waiting for a hung call costs nothing, so it needs no backoff.
-    if (!failure.isSettled()) this.#retryTimer?.reset();
+    if (!failure.isSettled()) for (const timer of [this.#retryTimer, this.#probeTimer]) timer?.reset();
     if (
       failure.isSettled() &&
       (await logDirs.hasFreeSpace(logDirs.containing(log.directory), REOPENING_FREE_BYTES)) &&
       (await log.mayRecover())
     )
       await this.reopen();
-    else if (log === this.local.log) this.#retryLater(() => this.#reopenIfDiskWorks(log));
+    else if (log === this.local.log && !this.#isStopped) {
+      this.#probeTimer ??= new RetryTimer(this.#context.host.clock, REOPENING_BACK_OFF);
+      this.#probeTimer.schedule(() => void this.#reopenIfDiskWorks(log));
+    }
   }
 
   /** @param retry must not reject */

@@ -5,12 +5,13 @@ import { DirectoryFence } from '../../../storage/log-dirs/directory-fence.ts';
 import { temporaryDirectory } from '../../src/hub/hub-fixture.ts';
 import { TestLog } from '../../src/hub/test-log.ts';
 
-async function openFence() {
+async function openFence(pinned = ['.', 'topics']) {
   const data = join(temporaryDirectory(), 'data');
   fs.mkdirSync(join(data, 'topics'), { recursive: true });
+  fs.writeFileSync(join(data, 'node.json'), '{}');
   const fence = new DirectoryFence(data, new TestLog());
   onTestFinished(() => fence.close());
-  for (const name of ['.', 'topics']) await fence.pin(name);
+  for (const name of pinned) await fence.pin(name);
   const restart = vi.fn();
   void fence.restartable.then(restart);
   await fence.check();
@@ -29,10 +30,25 @@ test.each(['.', 'topics'])('asks for a restart only once a missing "%s" is back'
   expect(restart).toHaveBeenCalledWith(fence.error);
 });
 
-test('asks for a restart when another directory takes the place of the data', async () => {
+test('asks for a restart when another data directory takes the place of the data', async () => {
   const { data, fence, restart } = await openFence();
   fs.renameSync(data, `${data}-away`);
+  fs.cpSync(`${data}-away`, data, { recursive: true });
+  await fence.check();
+  expect(restart).toHaveBeenCalled();
+});
+
+test.each([
+  ['a single node', ['.', 'topics']],
+  ['a node on a shared volume', ['.']],
+])('%s waits for its disk while an empty mount point is at the path', async (_, pinned) => {
+  const { data, fence, restart } = await openFence(pinned);
+  fs.renameSync(data, `${data}-away`);
   fs.mkdirSync(data);
+  for (let round = 0; round < 2; round++) await fence.check();
+  expect(fence.error).toBeDefined();
+  expect(restart).not.toHaveBeenCalled();
+  fs.renameSync(`${data}-away`, data);
   await fence.check();
   expect(restart).toHaveBeenCalled();
 });

@@ -97,6 +97,11 @@ describe('startup errors', () => {
     });
   });
 
+  it("a full disk names the remedies for root's reserve", () => {
+    const { line } = startupProblem(new StorageError('disk-full', 'No space left on device'));
+    expect(line).toMatch(/No space left on device: .*own partition.*tune2fs -m 0/);
+  });
+
   it('an internal error is marked as unexpected', () => {
     expect(startupProblem(new TypeError('x is not a function\n  at y'))).toEqual({
       line: 'cannot start: x is not a function at y',

@@ -70,3 +70,18 @@ describe('a replica whose flush and rollback fail once', () => {
     expect(await set.committedValues(nodeId)).toEqual(values);
   });
 });
+
+it('a replica keeps its log open while its thin pool is full, and reopens it within 5 s afterwards', async () => {
+  const set = await startReplicaSet();
+  await set.produce(1, 'a');
+  const [failedLog, disk] = [set.handle(2).log!, set.disks.get(2)!];
+  disk.isPoolFull = true;
+  await set.produce(1, 'b');
+  const endMs = set.clock.monotonic() + 34_000;
+  await set.until(() => set.clock.monotonic() >= endMs);
+  expect([failedLog.isOpen, failedLog.failed?.code]).toEqual([true, 'io']);
+  disk.isPoolFull = false;
+  await set.until(() => !failedLog.isOpen);
+  expect(set.clock.monotonic() - endMs).toBeLessThan(5000);
+  await set.inSync();
+});

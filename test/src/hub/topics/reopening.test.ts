@@ -388,7 +388,7 @@ describe('an I/O error', () => {
     const probes = vi.spyOn(bad.log!, 'mayRecover');
     const failedAtMs = clock.monotonic();
     await until(machine, () => probes.mock.calls.length === 6);
-    expect(clock.monotonic() - failedAtMs).toBeGreaterThanOrEqual(63_000);
+    expect(clock.monotonic() - failedAtMs).toBeGreaterThanOrEqual(15_000);
     expect([bad.leaderEpoch, await readTexts(hub, bad)]).toEqual([0, ['kept']]);
 
     files.arm(...faults, { kind: 'datasync-fails', files: /good.*\.log$/ });
@@ -400,10 +400,31 @@ describe('an I/O error', () => {
     await until(machine, () => hub.faults().length === 0);
   });
 
+  test('a full thin pool leaves the log readable, and writes resume 3 s after a long fault', async () => {
+    const machine = await openMachine();
+    const { hub, files, clock } = machine;
+    const partition = await createPartition(hub, 't');
+    await append(partition, 'kept');
+    files.isPoolFull = true;
+    expect(await append(partition, 'lost')).toMatchObject({ refused: 'storage' });
+    const probes = vi.spyOn(partition.log!, 'mayRecover');
+    for (let attempt = 0; attempt < 8; attempt++) {
+      await until(machine, () => probes.mock.calls.length > attempt);
+      expect(await probes.mock.results[attempt]!.value).toBe(false);
+      expect(await readTexts(hub, partition)).toEqual(['kept']);
+    }
+    await nextTurn();
+    files.isPoolFull = false;
+    clock.jump(3000);
+    await untilTrue(() => partition.leaderEpoch === 1);
+    expect(await append(partition, 'taken')).toMatchObject({ baseOffset: 1 });
+    expect((await files.process().readdir(partition.log!.directory)).join()).not.toContain('probe');
+  });
+
   test('backs off if every reopen succeeds and the next write fails', async () => {
     const { hub, files, clock } = await openMachine();
     const partition = await createPartition(hub, 't');
-    for (const [epoch, delayMs] of [1000, 2000, 4000].entries()) {
+    for (const [epoch, delayMs] of [1000, 2000, 3000, 3000].entries()) {
       files.arm({ kind: 'datasync-fails' });
       await append(partition, 'lost');
       await untilTrue(() => partition.log!.failure!.isSettled());
