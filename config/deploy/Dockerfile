@@ -1,6 +1,7 @@
 # Build from a checkout:
 #   docker build -f config/deploy/Dockerfile -t polylog .
 # To replace the configuration (container.toml), mount a file at /etc/polylog/polylog.toml.
+# To run the directory of `polylog init --fleet`, mount it at /etc/polylog; see docs/operations/deployment.md.
 
 FROM node:24-bookworm-slim AS build
 WORKDIR /build

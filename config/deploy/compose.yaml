@@ -8,6 +8,7 @@
 # Kafka is at localhost:9093 from the host and polylog:19093 from other containers. MQTT is on port 8883 for both.
 # Ports are published on loopback only. For remote clients, use "9093:9093" and set POLYLOG_OUTSIDE to the
 # host:port that they connect to. Add that host to --host.
+# For the directory of `polylog init --fleet`, use compose-fleet.yaml.
 # For development without security, use compose-open.yaml.
 #
 # The volumes are named after the project, which defaults to this directory's name. Setting `name` here would start an

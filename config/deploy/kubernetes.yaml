@@ -4,6 +4,7 @@
 #   kubectl apply -f config/deploy/kubernetes.yaml
 # Keep `replicas` at 1: more replicas would be independent hubs. Kafka clients in the cluster use
 # polylog.<namespace>.svc:9093. External clients need another listener, with its own `advertised` address and Service.
+# For the files of `polylog init --fleet`, use kubernetes-fleet.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata:

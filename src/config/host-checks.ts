@@ -9,6 +9,7 @@ import { formatAddress, isLoopback } from './address.ts';
 import type { ListenerConfig } from './broker-config.ts';
 import { certificateWarnings } from './certificate-checks.ts';
 import { freeBytes, storedLogBytes } from './disk-room.ts';
+import { ignoredFleetWarnings } from './ignored-fleet.ts';
 import { probeListen } from './listen-probe.ts';
 import type { LoadedConfig } from './load.ts';
 import { findUnresponsive } from './mount-probe.ts';
@@ -43,7 +44,7 @@ export async function checkMachine(
     ...listeners.map((listener, index) => checkPort(config, listener, index, hubPorts)),
     ...listeners.map((listener, index) => checkAdvertised(config, listener, index)),
   ]);
-  return [...issues.flat(), ...certificateWarnings(config, Date.now())];
+  return [...issues.flat(), ...certificateWarnings(config, Date.now()), ...ignoredFleetWarnings(config)];
 }
 
 function directoriesOf(config: LoadedConfig): { key: Path; directory: string | undefined; effect: string }[] {

@@ -1,15 +1,28 @@
 // Runs the directory of `polylog init --fleet` in other places, and checks the host and CA in its devices' rows.
 import '../helpers/preload.ts';
-import { copyFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { connectAsync } from 'mqtt';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { parse, parseAllDocuments } from 'yaml';
 import { startAdmin } from '../../src/admin/start-admin.ts';
 import { startBroker } from '../../src/broker.ts';
+import { PORTS } from '../../src/cli/init/secure-setup.ts';
 import { runCommandLine } from '../../src/cli/program.ts';
 import { Configuration } from '../../src/config/configuration.ts';
+import { ignoredFleetWarnings } from '../../src/config/ignored-fleet.ts';
 import { loadConfig } from '../../src/config/load.ts';
 import { checkPaths } from '../../src/config/paths.ts';
+import { packageFile } from '../../src/package-files.ts';
 import { recordingLogger } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { certify } from '../helpers/pki.ts';
@@ -62,12 +75,12 @@ async function start(directory = 'fleet', workingDirectory = directory) {
   });
   onTestFinished(() => broker.stop());
   const portOf = (listener: string) => broker.listeners().find(({ name }) => name === listener)!.port;
-  const login = {
-    POLYLOG_ADMIN: `127.0.0.1:${portOf('local')}`,
-    POLYLOG_USER: 'admin',
-    POLYLOG_PASSWORD: read(`${directory}/admin.password`).trim(),
-  };
   const add = async (name: string, from = directory) => {
+    const login = {
+      POLYLOG_ADMIN: `127.0.0.1:${portOf('local')}`,
+      POLYLOG_USER: 'admin',
+      POLYLOG_PASSWORD: read(`${directory}/admin.password`).trim(),
+    };
     const output = await polylog(`devices add ${name} --out ${name}.json`, from, login);
     return { output, ...JSON.parse(read(`${from}/${name}.json`))[0] };
   };
@@ -102,6 +115,54 @@ describe('a generated directory', () => {
     expect(await certificateOf()).toBe(pathOf('state/tls/hub.pem'));
     edit(/\$\{.*?\}\//g, '');
     expect(await certificateOf()).toBe(pathOf('state/hub.pem'));
+  });
+});
+
+describe('the shipped files', () => {
+  const shipped = (name: string) => readFileSync(packageFile('config', 'deploy', name), 'utf8');
+  const imageDirectory = /^ENV POLYLOG_CONFIG=(.*)\/polylog.toml$/m.exec(shipped('Dockerfile'))![1]!;
+
+  test('Compose runs the directory in place, and publishes its ports', () => {
+    expect(parse(shipped('compose-fleet.yaml')).services.polylog).toMatchObject({
+      volumes: [`.:${imageDirectory}`],
+      working_dir: imageDirectory,
+      ports: Object.values(PORTS).map((port) => `${port}:${port}`),
+    });
+  });
+
+  test("the pod keeps its data on its volume, and reloads after its Secret's update", async () => {
+    const manifest = shipped('kubernetes-fleet.yaml');
+    const [service, statefulSet] = parseAllDocuments(manifest).map((document) => document.toJS());
+    expect(service.spec.ports.map(({ port }) => port)).toEqual(Object.values(PORTS));
+    const [{ workingDir, volumeMounts }] = statefulSet.spec.template.spec.containers;
+    const [volume, secret] = volumeMounts.map(({ mountPath }) => pathOf(mountPath));
+    mkdirSync(volume, { recursive: true });
+    const projectSecret = (version: string) => {
+      rmSync(secret, { recursive: true, force: true });
+      mkdirSync(join(secret, version), { recursive: true });
+      for (const [, name] of manifest.matchAll(/--from-file=(\S+)/g)) {
+        copyFileSync(pathOf(`fleet/${name}`), join(secret, version, name));
+        symlinkSync(join(version, name), join(secret, name));
+      }
+    };
+    projectSecret('..1');
+    const { broker, configuration } = await start(imageDirectory, workingDir);
+    expect(broker.hub.topics.get('receipts')).toBeDefined();
+    expect(existsSync(join(volume, 'data/node.json'))).toBe(true);
+    projectSecret('..2');
+    expect(await configuration.reload()).toMatchObject({ applied: [], needsRestart: [] });
+  });
+
+  test("the image's own configuration warns only if its secrets are a fleet's directory", async () => {
+    writeFileSync(pathOf('state/polylog.toml'), shipped('container.toml'));
+    const warningsOf = async (directory: string) =>
+      ignoredFleetWarnings((await load(directory, '.', [], { POLYLOG_SECRETS: pathOf('fleet') })).loaded);
+    expect(await warningsOf('state')).toMatchObject([
+      { hint: expect.stringContaining(pathOf('fleet/polylog.toml')) },
+    ]);
+    expect(await warningsOf('fleet')).toEqual([]);
+    rmSync(pathOf('fleet/backend.password'));
+    expect(await warningsOf('state')).toEqual([]);
   });
 });
 

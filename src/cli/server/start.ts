@@ -3,6 +3,7 @@
 import type { ProcessControls } from '../../admin/http/process-controls.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';
 import { Configuration } from '../../config/configuration.ts';
+import { ignoredFleetWarnings } from '../../config/ignored-fleet.ts';
 import type { LoadedConfig } from '../../config/load.ts';
 import { availableMemory } from '../../config/memory.ts';
 import { formatIssue } from '../../config/sources.ts';
@@ -70,7 +71,8 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   tuneCompilers(isMemorySmall);
   enableBufferTransfer();
   retainEventLoopClasses();
-  for (const warning of config.warnings) log.warn('config-warning', { problem: formatIssue(warning) });
+  for (const warning of [...config.warnings, ...ignoredFleetWarnings(config)])
+    log.warn('config-warning', { problem: formatIssue(warning) });
   const signals = listenForSignals({ source: process, exit: (code) => process.exit(code), log });
   const brokerRef: { broker?: Broker } = {};
   const configuration = new Configuration({

@@ -77,9 +77,9 @@ it('a replica keeps its log open while its thin pool is full, and reopens it wit
   const [failedLog, disk] = [set.handle(2).log!, set.disks.get(2)!];
   disk.isPoolFull = true;
   await set.produce(1, 'b');
-  const endMs = set.clock.monotonic() + 34_000;
-  await set.until(() => set.clock.monotonic() >= endMs);
-  expect([failedLog.isOpen, failedLog.failed?.code]).toEqual([true, 'io']);
+  for (let second = 0; second < 34; second++) await set.pass(1000);
+  const endMs = set.clock.monotonic();
+  expect([failedLog.isOpen, failedLog.failed?.code]).toEqual([true, 'sticky']);
   disk.isPoolFull = false;
   await set.until(() => !failedLog.isOpen);
   expect(set.clock.monotonic() - endMs).toBeLessThan(5000);
