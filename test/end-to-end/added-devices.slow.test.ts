@@ -29,7 +29,7 @@ denied_action = "drop"
 receipts_topic = "receipts"
 ${mqtt}
 ${['admin', 'viewer'].map((role) => `[[user]]\nname = "${role}"\nrole = "${role}"\npassword = "secret"`).join('\n')}
-${fleetTables('').replaceAll('user = "*"', 'user = "@devices"').replace('password_hash = ""', 'password = "secret"')}`;
+${fleetTables('').replace('password_hash = ""', 'password = "secret"')}`;
 
 class Fleet {
   readonly #brokers: () => readonly Broker[];

@@ -36,12 +36,12 @@ name = "status"
 name = "commands"
 
 # Each device is a user. Its client ID is its user name, and it may use only its own topics.
-${rule('*', 'write', 'client_id', '{user}')}
-${rule('*', 'write', 'mqtt', `${readings}/#`)}
-${rule('*', 'write', 'mqtt', `${status}/#`)}
-${rule('*', 'read', 'mqtt', `${commands}/#`)}
+${rule(ALL_DEVICES, 'write', 'client_id', '{user}')}
+${rule(ALL_DEVICES, 'write', 'mqtt', `${readings}/#`)}
+${rule(ALL_DEVICES, 'write', 'mqtt', `${status}/#`)}
+${rule(ALL_DEVICES, 'read', 'mqtt', `${commands}/#`)}
 # A command to ${BROADCAST_TOPIC} reaches every device.
-${rule('*', 'read', 'mqtt', `${BROADCAST_TOPIC}/#`)}
+${rule(ALL_DEVICES, 'read', 'mqtt', `${BROADCAST_TOPIC}/#`)}
 # The backend may use Kafka and MQTT.
 ${rule('backend', 'read', 'topic', 'readings')}
 ${rule('backend', 'read', 'topic', 'status')}
