@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import { Dashboard, HTML } from './dashboard.ts';
 import { PASSWORD, Site } from './site.ts';
 
-const site = new Site(true);
+const site = new Site(true, '[security]\nmark_devices = true\n');
 const ui = new Dashboard(site);
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
 const RECEIPT = [{ name: 'polylog.receipt', value: `c-1${HTML}` }];
@@ -104,6 +104,7 @@ it('fits into 360 px', async () => {
   await ui.sees('twin');
   const isCut = (cell: Element) => cell.scrollWidth > cell.clientWidth;
   expect(await ui.page.getByRole('cell', { name: FLAPPER, exact: true }).evaluate(isCut)).toBe(false);
+  expect(await ui.row(FLAPPER).locator('.device-state > .muted').evaluate(isCut)).toBe(false);
 });
 
 it('cancels the queued messages, and keeps the subscriptions', async () => {
@@ -121,4 +122,14 @@ it('deletes a session', async () => {
   await ui.click('Delete session');
   await ui.confirm('Delete session');
   await ui.seesColumn(5, ['0', '0', '0', '0']);
+});
+
+it('shows an added device as never connected, and says when commands cannot wait for it', async () => {
+  await site.api('device-logins:add', { devices: [{ name: 'boxed', password: PASSWORD }] });
+  await ui.open('devices', { state: 'never-connected' });
+  await ui.seesColumn(1, ['boxed']);
+  await ui.sees('Never connected', ui.row('boxed'));
+  await site.mqtt('boxed', { username: 'boxed' });
+  await ui.open('devices', { id: 'boxed' });
+  await ui.sees('Commands cannot wait for this device');
 });

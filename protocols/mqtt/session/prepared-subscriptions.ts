@@ -6,7 +6,7 @@ import { type Delivery, scanSubscriptions } from '../subscriptions/deliveries.ts
 import type { PreparedListener, Session, SessionSubscription } from './session.ts';
 
 /** Firmware may send one SUBSCRIBE for each filter. An unmatched command waits this long after the latest. */
-export const NEXT_SUBSCRIBE_WAIT_MS = 5000;
+export const NEXT_SUBSCRIBE_WAIT_MS = 10_000;
 
 export class PreparedSubscriptions implements PreparedListener {
   readonly #session: Session;
@@ -66,6 +66,11 @@ export class PreparedSubscriptions implements PreparedListener {
   /** The client's own subscriptions start later, so the prepared ones stay until their backlog has been sent. */
   #finish(): void {
     const session = this.#session;
+    // The client may still wait for its SUBACK.
+    if (session.durable?.isHolding) {
+      this.#restartTimer();
+      return;
+    }
     this.#isWaiting = false;
     const hasBacklog = Boolean(session.lag?.queueCursors().length);
     if (!hasBacklog && this.#unclaimed.length > 0) {
