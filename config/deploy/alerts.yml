@@ -184,7 +184,7 @@ groups:
         expr: increase(polylog_access_denied_mqtt_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "Access rules deny MQTT publishes, subscriptions or wills on {{ $labels.instance }}"
+          summary: "Access rules deny MQTT publishes, subscriptions, wills or client IDs on {{ $labels.instance }}"
           description: "The device may not notice. Run polylog status for the user, the topic and the missing rule."
       - alert: PolylogCertificateExpiring
         expr: polylog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -193,6 +193,19 @@ groups:
         annotations:
           summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Run polylog init --renew, or replace the certificate and key files; a peer listener also needs polylog reload. If they are already replaced, look for tls-certificate-refused in the log."
+      - alert: PolylogCaExpiring
+        expr: polylog_tls_ca_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A CA of listener {{ $labels.listener }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Run polylog status for its name. Move the hub and its clients to a new CA, and then remove this one."
+      - alert: PolylogTlsHandshakesFailing
+        expr: increase(polylog_tls_certificate_rejections_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Certificates are rejected in handshakes on listener {{ $labels.listener }} of {{ $labels.instance }}"
+          description: "A device may have the wrong CA or an unset clock. Run polylog status for the cause and the addresses."
       - alert: PolylogRevocationListExpiring
         expr: polylog_tls_crl_expiry_timestamp_seconds - time() < 4 * 3600
         for: 10m

@@ -11,6 +11,7 @@ import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Ti
 import type { AddressCounts } from './address-counts.ts';
 import { type AddressList, addressList, plainAddress } from './address-list.ts';
 import { ConnectRateLimiter } from './admission.ts';
+import { CertificateRejections } from './certificate-rejections.ts';
 import { CertifiedConnections } from './certified-connections.ts';
 import type { Invalidity } from './client-trust.ts';
 import {
@@ -95,6 +96,7 @@ export class Listener {
   readonly #source: SocketSource;
   readonly #boundPorts: BoundPort[] = [];
   readonly #tls: TlsReloader;
+  readonly #rejections = new CertificateRejections();
   readonly #certified = new CertifiedConnections();
   /** Maps each TCP socket to the outermost TLS or WebSocket stream that wraps it, or else to itself. */
   readonly #sockets = new Map<ClientSocket, ClientSocket>();
@@ -142,6 +144,10 @@ export class Listener {
       ...(clock.monotonic() - this.#refusedAtMs < RECENT_REFUSAL_MS && { refusals: this.#refusals }),
       ...(this.#tls.error && { certificateError: this.#tls.error.message }),
       ...(files && { certificateExpiresAtMs: files.expiresAtMs, certificateChain: files.pem.cert }),
+      ...(files && { authority: this.#tls.authority }),
+      // A browser rejects a private CA at each visit to the dashboard, and tells its user itself.
+      ...(files &&
+        protocol !== 'http' && { certificateRejections: this.#rejections.view(clock.monotonic()) }),
       ...(files && Number.isFinite(files.crlExpiresAtMs) && { crlExpiresAtMs: files.crlExpiresAtMs }),
     };
   }
@@ -357,7 +363,8 @@ export class Listener {
 
   #startTls(tcp: ClientSocket, peer: Peer): void {
     const { remoteAddress, exceededLimit } = peer;
-    const onFailed = (reason: string) => {
+    const onFailed = (reason: string, cause?: string) => {
+      if (cause !== undefined) this.#rejections.add(cause, remoteAddress, this.#handler.clock.monotonic());
       this.#handler.log.warn('tls-handshake-failed', { listener: this.name, remoteAddress, reason });
       this.#drop(tcp, 'tls-handshake', remoteAddress, reason);
     };

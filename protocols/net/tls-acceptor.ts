@@ -7,7 +7,7 @@ import type { Clock, TlsOptions } from '../port/index.ts';
 import { certificateName, certificateSubject } from './certificate-name.ts';
 import { ClientTrust, type VerifiedClient } from './client-trust.ts';
 import type { ClientSocket, SocketSource } from './socket-source.ts';
-import { certificateFailure, handshakeFailure } from './tls-errors.ts';
+import { certificateFailure, handshakeFailure, rejectionCause } from './tls-errors.ts';
 import type { TlsFiles } from './tls-files.ts';
 import { type PresentedCertificate, TlsHandshaker } from './tls-handshaker.ts';
 
@@ -24,8 +24,11 @@ export interface ClientIdentity {
 
 interface ClientHandler {
   onSecure(socket: ClientSocket, identity: ClientIdentity): void;
-  /** Not called for a client that only disconnects, such as a TCP health check. */
-  onFailed(reason: string): void;
+  /**
+   * Not called for a client that only disconnects, such as a TCP health check.
+   * @param cause set if either side rejected a certificate
+   */
+  onFailed(reason: string, cause?: string): void;
 }
 
 export class TlsAcceptor {
@@ -58,9 +61,14 @@ export class TlsAcceptor {
         const identity = presented === undefined ? {} : this.#identify(presented);
         if (identity.client !== undefined || this.options.clientAuth !== 'require')
           handler.onSecure(socket, identity);
-        else handler.onFailed(identity.rejection?.reason ?? 'the client sent no certificate');
+        else
+          handler.onFailed(
+            identity.rejection?.reason ?? 'the client sent no certificate',
+            identity.rejection?.reason,
+          );
       },
-      onFailed: (error) => handler.onFailed(handshakeFailure(error, this.options, this.files)),
+      onFailed: (error) =>
+        handler.onFailed(handshakeFailure(error, this.options, this.files), rejectionCause(error)),
     });
   }
 

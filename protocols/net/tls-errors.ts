@@ -1,4 +1,4 @@
-// Explains failed handshakes and rejected client certificates for the log.
+// Explains failed handshakes and rejected client certificates for the log and the problem list.
 import type { TlsOptions } from '../port/index.ts';
 import type { TlsFiles } from './tls-files.ts';
 import type { HandshakeError } from './tls-handshaker.ts';
@@ -22,6 +22,33 @@ const CERTIFICATE_CAUSES: Readonly<Record<string, string>> = {
     'tls.ca lacks the root certificate, or a list in tls.crl was signed with another key',
   CRL_HAS_EXPIRED: 'a list in tls.crl is past its next update; replace it',
 };
+
+const WRONG_CA = "the client does not trust the hub's CA; give it the CA certificate, such as ca.pem";
+const UNSPECIFIC_REJECTION =
+  "the client rejects the hub's certificate; check that its clock is set, that it has the right CA certificate, and that the certificate covers the host name that it uses";
+
+/** By the alert that the client sent (RFC 8446 §6.2). Libraries disagree on the alert for a certificate that is not valid yet. */
+const ALERT_CAUSES: Readonly<Record<string, string>> = {
+  UNKNOWN_CA: WRONG_CA,
+  // The client has a CA with the same name and another key.
+  DECRYPT_ERROR: WRONG_CA,
+  CERTIFICATE_EXPIRED:
+    "by the client's clock, the hub's certificate has expired or is not valid yet; check that clock and the certificate's dates",
+  BAD_CERTIFICATE: UNSPECIFIC_REJECTION,
+  CERTIFICATE_UNKNOWN: UNSPECIFIC_REJECTION,
+  UNSUPPORTED_CERTIFICATE:
+    "the client does not support the hub's certificate; it may need an RSA certificate",
+};
+
+/**
+ * Explains a handshake in which either side rejected a certificate. Returns undefined for other failures, because port
+ * scans and health checks cause them too: plain text, old versions, unusual ciphers, silence and disconnections.
+ */
+export function rejectionCause({ code = '', certificateErrorCode }: HandshakeError): string | undefined {
+  if (certificateErrorCode !== undefined) return certificateFailure(certificateErrorCode);
+  // The prefix depends on the version of OpenSSL.
+  return ALERT_CAUSES[code.split('_ALERT_')[1] ?? ''];
+}
 
 export function certificateFailure(code: string): string {
   const cause = CERTIFICATE_CAUSES[code];

@@ -47,7 +47,7 @@ export function readTlsFiles({ cert, key, ca, crl }: Pick<TlsOptions, Setting>):
     throw new TlsFileError('key', key, `is not the private key of the certificate in ${cert}`);
   // Some authorities deliver the chain root first, but TLS sends the server's certificate first.
   const chain = [certificate, ...certificates.filter((other) => other !== certificate)];
-  const authorities = ca === undefined ? [] : readPemFile('ca', ca, parseCertificates);
+  const authorities = ca === undefined ? [] : readCertificates(ca);
   const crls = crl === undefined ? [] : readPemFile('crl', crl, parseCrls);
   const pem = {
     cert: chain.join(''),
@@ -80,8 +80,13 @@ export function readClientTlsFiles({ cert, key, ca }: ClientTlsFiles): Partial<T
   const identity = cert !== undefined && key !== undefined && readTlsFiles({ cert, key }).pem;
   return {
     ...(identity && { cert: identity.cert, key: identity.key }),
-    ...(ca !== undefined && { ca: readPemFile('ca', ca, parseCertificates).map(String) }),
+    ...(ca !== undefined && { ca: readCertificates(ca).map(String) }),
   };
+}
+
+/** @throws TlsFileError */
+export function readCertificates(caFile: string): X509Certificate[] {
+  return readPemFile('ca', caFile, parseCertificates);
 }
 
 const READ_PROBLEMS: Readonly<Record<string, string>> = {

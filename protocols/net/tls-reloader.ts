@@ -3,7 +3,8 @@
 import { stat } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { systemTimeMs } from '../../storage/base/wall-time.ts';
-import type { Clock, Logger, Timer, TlsOptions } from '../port/index.ts';
+import type { AuthorityExpiry, Clock, Logger, Timer, TlsOptions } from '../port/index.ts';
+import { firstAuthorityExpiry, issuerFileOf } from './authority-expiry.ts';
 import { TlsAcceptor } from './tls-acceptor.ts';
 import { readTlsFiles } from './tls-files.ts';
 
@@ -17,6 +18,7 @@ export class TlsReloader {
   readonly #onChecked: () => void;
   #options: TlsOptions | undefined;
   #acceptor: TlsAcceptor | undefined;
+  #authority: AuthorityExpiry | undefined;
   #timer: Timer | undefined;
   #fileVersions = '';
   #error: Error | undefined;
@@ -33,6 +35,10 @@ export class TlsReloader {
   /** Undefined without TLS, or if no valid files have been read for the current options. */
   get acceptor(): TlsAcceptor | undefined {
     return this.#acceptor;
+  }
+
+  get authority(): AuthorityExpiry | undefined {
+    return this.#acceptor && this.#authority;
   }
 
   /** Set while the files are unreadable or invalid. */
@@ -69,7 +75,9 @@ export class TlsReloader {
   #schedulePoll(options: TlsOptions): void {
     const timer = this.#clock.setTimer(TLS_POLL_MS, async () => {
       const { cert, key, ca, crl } = options;
-      const versions = (await Promise.all([cert, key, ca, crl].map(fileVersion))).join();
+      const versions = (
+        await Promise.all([cert, key, ca, crl, issuerFileOf(options)].map(fileVersion))
+      ).join();
       if (this.#timer !== timer) return;
       if (versions !== this.#fileVersions || this.#error !== undefined) this.#load(options);
       this.#fileVersions = versions;
@@ -84,6 +92,7 @@ export class TlsReloader {
     try {
       const files = readTlsFiles(options);
       this.#error = undefined;
+      this.#authority = firstAuthorityExpiry(options, files);
       if (isDeepStrictEqual(files.pem, previous?.files.pem)) return;
       this.#acceptor = new TlsAcceptor(options, files, this.#clock);
       const fields = { listener, expires: new Date(files.expiresAtMs).toISOString() };

@@ -62,6 +62,31 @@ export interface ListenerView {
   readonly certificateError?: string;
   /** The earliest next update of the listener's revocation lists. */
   readonly crlExpiresAtMs?: number;
+  /** The first of the listener's certificate authorities to expire. @internal */
+  readonly authority?: AuthorityExpiry | undefined;
+  /** Set on TLS listeners other than HTTP ones. `total` counts since the listener opened. @internal */
+  readonly certificateRejections?: { readonly total: number; readonly recent: readonly RejectionGroup[] };
+}
+
+/** @internal */
+export type CertificateView = Pick<
+  ListenerView,
+  'name' | 'certificateExpiresAtMs' | 'certificateError' | 'crlExpiresAtMs' | 'authority'
+>;
+
+/** @internal */
+export interface AuthorityExpiry {
+  readonly name: string;
+  readonly file: string;
+  readonly expiresAtMs: number;
+}
+
+/** Recent TLS handshakes in which a certificate was rejected for the same cause. @internal */
+export interface RejectionGroup {
+  readonly cause: string;
+  /** The latest client addresses, newest first. */
+  readonly addresses: readonly string[];
+  readonly hasMoreAddresses: boolean;
 }
 
 /** A service with listeners. */

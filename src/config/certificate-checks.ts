@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
+import { firstAuthorityExpiry } from '../../protocols/net/authority-expiry.ts';
 import { chainToRoot } from '../../protocols/net/client-trust.ts';
 import { certificateId } from '../../protocols/net/crl.ts';
 import {
@@ -17,7 +18,9 @@ import type { Path } from './schema-tree.ts';
 import { type ConfigIssue, dottedKey, sourceOf } from './sources.ts';
 import { DAY_MS } from './value-kinds.ts';
 
-const EXPIRY_WARNING_MS = 14 * DAY_MS;
+export const EXPIRY_WARNING_MS = 14 * DAY_MS;
+export const RENEWAL_HINT = 'renew it; for a certificate from polylog init, run polylog init --renew';
+export const CA_EXPIRY_HINT = 'move the hub and its clients to a new CA, and then remove this one';
 const WORLD_READABLE = 0o004;
 
 /** Reports files that would prevent startup. */
@@ -74,9 +77,15 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
     const warning = (problem: string, hint: string) =>
       issueAt(config, ['listener', index], 'cert', `${tls.cert} ${problem}`, hint);
     if (expiresAtMs < nowMs + EXPIRY_WARNING_MS)
-      yield warning(
-        `${expiresAtMs < nowMs ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}`,
-        'renew it; for a certificate from polylog init, run polylog init --renew',
+      yield warning(describeExpiry(expiresAtMs, nowMs), RENEWAL_HINT);
+    const authority = firstAuthorityExpiry(tls, files);
+    if (authority !== undefined && authority.expiresAtMs < nowMs + EXPIRY_WARNING_MS)
+      yield issueAt(
+        config,
+        ['listener', index],
+        authority.file === tls.ca ? 'ca' : 'cert',
+        `the CA ${JSON.stringify(authority.name)} in ${authority.file} ${describeExpiry(authority.expiresAtMs, nowMs)}`,
+        CA_EXPIRY_HINT,
       );
     if (Date.parse(certificate.validFrom) > nowMs)
       yield warning(`is not valid until ${certificate.validFrom}`, 'check the system clock');
@@ -93,6 +102,10 @@ export function* certificateWarnings(config: LoadedConfig, nowMs: number): Gener
         'restrict it with chmod 600',
       );
   }
+}
+
+export function describeExpiry(expiresAtMs: number, nowMs: number): string {
+  return `${expiresAtMs < nowMs ? 'expired' : 'expires'} at ${new Date(expiresAtMs).toISOString()}`;
 }
 
 /** Reports what would make OpenSSL reject valid client certificates. */

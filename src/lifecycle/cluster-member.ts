@@ -125,12 +125,8 @@ export async function openClusterMember(
     },
     mappingHistory: () => cachedMappingHistory(metadata),
     faults: () => [...node.faults(), ...node.hub.faults()],
-    collect: (sink) => {
-      node.collect(sink);
-      const listener = node.config.cluster.peer.name;
-      if (tcp.certificateExpiresAtMs !== undefined)
-        sink.add('tls_certificate_expiry_timestamp_seconds', tcp.certificateExpiresAtMs / 1000, { listener });
-    },
+    collect: (sink) => node.collect(sink),
+    peerCertificate: () => tcp.certificate,
     handOver: () => node.handOver(),
   };
 }

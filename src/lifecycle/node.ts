@@ -1,7 +1,14 @@
 // The part of a broker that differs between a single node and a cluster member: its stores, security services and hub.
 
 import type { EarlierRules } from '../../protocols/mapping/history.ts';
-import type { Clock, ListenerView, Logger, MetricSink, Random } from '../../protocols/port/index.ts';
+import type {
+  CertificateView,
+  Clock,
+  ListenerView,
+  Logger,
+  MetricSink,
+  Random,
+} from '../../protocols/port/index.ts';
 import type { FileSystem, LogStore } from '../../storage/index.ts';
 import type { Backups } from '../backup/backups.ts';
 import type { PointSource } from '../backup/point-source.ts';
@@ -44,6 +51,7 @@ export interface OpenNode {
   mappingHistory(): readonly EarlierRules[];
   /** Reasons why the node is not ready; empty if it is. */
   faults(): readonly string[];
+  peerCertificate?(): CertificateView | undefined;
   collect?(sink: MetricSink): void;
   /** Moves leadership to other nodes before a shutdown. Returns true if it had any to move, and moved all. */
   handOver?(): Promise<boolean>;

@@ -4,6 +4,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { IoThreads } from '../../protocols/net/threads/io-threads.ts';
 import type {
+  CertificateView,
   Clock,
   GroupAdmin,
   GroupError,
@@ -60,6 +61,8 @@ export interface Broker extends Admins {
   collect(sink: MetricSink): void;
   /** Listeners in configuration order, with their bound ports. */
   listeners(): readonly ListenerView[];
+  /** The listeners' certificates, including that of a cluster's peer listener. @internal */
+  certificates(): readonly CertificateView[];
   /** Reasons why the broker is not ready; empty if it is. */
   ready(): readonly string[];
   /**
@@ -307,6 +310,12 @@ class RunningBroker implements Broker {
   listeners(): readonly ListenerView[] {
     const byName = new Map(this.#listeners.views().map((view) => [view.name, view]));
     return this.#config.listeners.flatMap(({ name }) => byName.get(name) ?? []);
+  }
+
+  /** @internal */
+  certificates(): readonly CertificateView[] {
+    const peer = this.#components.node.peerCertificate?.();
+    return peer === undefined ? this.listeners() : [...this.listeners(), peer];
   }
 
   ready(): readonly string[] {

@@ -38,6 +38,14 @@ export const METRICS = {
     'Unix time of the earliest expiry in the certificate chain',
     'listener',
   ),
+  tls_ca_expiry_timestamp_seconds: gauge(
+    "Unix time of the earliest expiry in `tls.ca`, or of the certificate's issuer in a `ca.pem` beside it",
+    'listener',
+  ),
+  tls_certificate_rejections_total: counter(
+    'Kafka and MQTT handshakes that failed because either side rejected a certificate',
+    'listener',
+  ),
   tls_crl_expiry_timestamp_seconds: gauge('Unix time of the earliest next update in `tls.crl`', 'listener'),
 
   logins_total: counter('Logins that were accepted, rejected or not verified (busy)', 'mechanism', 'result'),
@@ -297,7 +305,9 @@ export const METRICS = {
   event_loop_delay_seconds: histogram('Event loop delay'),
   main_thread_seconds_total: counter('Busy time of the main thread, by kind of work', 'kind'),
 
-  access_denied_mqtt_total: counter('MQTT publishes, subscriptions and wills refused by access control'),
+  access_denied_mqtt_total: counter(
+    'MQTT publishes, subscriptions, wills and client IDs refused by access control',
+  ),
   access_denied_total: counter('Requests refused by access control, by resource kind', 'kind'),
 
   cluster_nodes: gauge('Nodes of the cluster, live or down', 'state'),

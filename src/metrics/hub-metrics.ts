@@ -1,6 +1,7 @@
 // Collects metrics from in-memory state at scrape time. Clients cannot create an unbounded number of series.
 
 import type {
+  CertificateView,
   GroupAdmin,
   Hub,
   ListenerView,
@@ -20,6 +21,7 @@ export interface MetricsTarget {
   readonly storeCounters: Readonly<StoreCounters>;
   readonly groups: GroupAdmin;
   listeners(): readonly ListenerView[];
+  certificates(): readonly CertificateView[];
   scrubStatus(): ScrubStatus;
   ready(): readonly string[];
   /** Adds the metrics of the front ends and other components. */
@@ -41,8 +43,14 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   const { state, systemTimeMs, timeMs, unconfirmedMs } = clockStatus(hub.clock);
   sink.add('clock_trusted', state === 'trusted' ? 1 : 0);
   sink.add('clock_offset_seconds', (systemTimeMs - timeMs + unconfirmedMs) / 1000);
-  for (const { protocol, name, connections, certificateExpiresAtMs, crlExpiresAtMs } of target.listeners()) {
+  for (const { protocol, name, connections, certificateRejections } of target.listeners()) {
     sink.add('connections', connections, { protocol, listener: name });
+    if (certificateRejections !== undefined)
+      sink.add('tls_certificate_rejections_total', certificateRejections.total, { listener: name });
+  }
+  for (const { name, certificateExpiresAtMs, crlExpiresAtMs, authority } of target.certificates()) {
+    if (authority !== undefined)
+      sink.add('tls_ca_expiry_timestamp_seconds', authority.expiresAtMs / 1000, { listener: name });
     if (certificateExpiresAtMs !== undefined)
       sink.add('tls_certificate_expiry_timestamp_seconds', certificateExpiresAtMs / 1000, { listener: name });
     if (crlExpiresAtMs !== undefined)

@@ -18,6 +18,12 @@ const CONDITIONS: Record<string, string> = {
     'The remote broker refuses every message, for example because a write rule is missing, or the link keeps cutting an upload',
   'bridge-taken-over': "Another client has connected with a bridge's client ID three times in ten minutes",
   'certificate-expired': "A listener's certificate has expired",
+  'certificate-expiring':
+    "A listener's certificate expires within 14 days. [Renew it](../operations/security.md#renewal-and-reload)",
+  'ca-expiring':
+    'A [certificate authority](../operations/security.md#renewal-and-reload) expires within 14 days, or has expired',
+  'tls-handshakes-failing':
+    "In the last 15 minutes, a Kafka or MQTT client or the hub [rejected a certificate](../operations/security.md#failed-handshakes). The message has the cause and the clients' addresses",
   'certificate-refused':
     "A listener's TLS files are unreadable or invalid. Any previous certificate stays in use",
   'crl-expired': "A listener's revocation list has expired, so its authority's clients are rejected",
@@ -61,7 +67,7 @@ const CONDITIONS: Record<string, string> = {
   'connections-refused':
     'A listener turned a client away in the last five minutes. The message names the [limit](../reference/limits.md#connection-limit)',
   'mqtt-access-denied':
-    "A device's request was [denied](../operations/devices.md#denied-requests) in the last hour, and the rules still deny it",
+    "A device's request or client ID was [denied](../operations/devices.md#denied-requests) in the last hour, and the rules still deny it",
   'logins-failing':
     'A node rejected three or more logins in the last minute. The message names the last source',
   'messages-dropped':

@@ -71,3 +71,15 @@ tests:
         eval_time: 30m
         exp_samples:
           - { labels: '{alertname="PolylogMqttAccessDenied",instance="denying"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'polylog_tls_certificate_rejections_total{instance="rejected"}', values: "0+0x25 1+0x4" }
+      - { series: 'polylog_tls_certificate_rejections_total{instance="corrected"}', values: "0 9+0x29" }
+      - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="tomorrow"}', values: "86400+0x30" }
+      - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="next-month"}', values: "2592000+0x30" }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="PolylogCaExpiring",instance="tomorrow"}', value: 1 }
+          - { labels: '{alertname="PolylogTlsHandshakesFailing",instance="rejected"}', value: 1 }

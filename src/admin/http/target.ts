@@ -1,6 +1,7 @@
 // The admin API's view of a running broker.
 
 import type {
+  CertificateView,
   GroupAdmin,
   Hub,
   ListenerView,
@@ -33,6 +34,8 @@ export interface AdminTarget {
   collect(sink: MetricSink): void;
   /** Lists all listeners, including those of the admin API. */
   listeners(): readonly ListenerView[];
+  /** The listeners' certificates, including that of a cluster's peer listener. @internal */
+  certificates(): readonly CertificateView[];
   scrubStatus(): ScrubStatus;
   compactionFailures(): readonly CompactionFailure[];
   mergeFailures(): readonly MergeFailure[];

@@ -21,6 +21,7 @@ import { lowSpaceProblem, sizeFitProblem, sizeLimitProblem } from './disk-proble
 import { fleetMemoryProblem } from './fleet-memory-problem.ts';
 import type { Sample } from './history.ts';
 import { groupLags } from './lag.ts';
+import { expiringAuthorities, expiringCertificates, rejectionProblem } from './tls-problems.ts';
 
 const LONG_TRANSACTION_MS = 60_000;
 /** A consumer that assigns its own partitions is no member of its group, but it commits. */
@@ -63,6 +64,7 @@ const NODE_CHECKS: readonly Check[] = [
   readiness,
   refusedReload,
   keysAndCertificates,
+  failedHandshakes,
   diskSpace,
   storage,
   unreadableRecords,
@@ -145,8 +147,10 @@ function* refusedReload({ configuration }: CheckContext): Generator<Problem> {
 
 function* keysAndCertificates({ target }: CheckContext): Generator<Problem> {
   const link = pageLink('overview');
-  const isPast = (atMs: number | undefined) => atMs !== undefined && atMs <= systemTimeMs(target.hub.clock);
-  for (const { name, certificateError, certificateExpiresAtMs, crlExpiresAtMs } of target.listeners()) {
+  const nowMs = systemTimeMs(target.hub.clock);
+  const certificates = target.certificates();
+  const isPast = (atMs: number | undefined) => atMs !== undefined && atMs <= nowMs;
+  for (const { name, certificateError, certificateExpiresAtMs, crlExpiresAtMs } of certificates) {
     if (certificateError !== undefined)
       yield error(
         'certificate-refused',
@@ -166,12 +170,21 @@ function* keysAndCertificates({ target }: CheckContext): Generator<Problem> {
         link,
       );
   }
+  for (const message of expiringCertificates(certificates, nowMs))
+    yield warning('certificate-expiring', message, link);
+  for (const message of expiringAuthorities(certificates, nowMs)) yield warning('ca-expiring', message, link);
   if (target.hub.authenticator.hasJwksFailure?.())
     yield warning(
       'jwks-failing',
       'the keys of security.jwt cannot be loaded; see jwks-refresh-failed in the log',
       pageLink('security'),
     );
+}
+
+function* failedHandshakes({ target }: CheckContext): Generator<Problem> {
+  for (const { name, certificateRejections } of target.listeners())
+    for (const group of certificateRejections?.recent ?? [])
+      yield warning('tls-handshakes-failing', rejectionProblem(name, group), pageLink('overview'));
 }
 
 async function* diskSpace({ target: { hub } }: CheckContext): AsyncGenerator<Problem> {

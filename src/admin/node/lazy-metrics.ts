@@ -51,6 +51,7 @@ export class LazyMetrics {
         storeCounters,
         groups,
         listeners: () => target.listeners(),
+        certificates: () => target.certificates(),
         scrubStatus: () => target.scrubStatus(),
         ready: () => target.ready(),
         collect: (sink: MetricSink) => {

@@ -1,8 +1,9 @@
 // Mutual authentication of nodes with TLS 1.3, by pre-shared key or by certificate.
 import { constants, hkdfSync } from 'node:crypto';
 import type { ConnectionOptions, TlsOptions as ServerOptions, TLSSocket } from 'node:tls';
+import { firstAuthorityExpiry } from '../../../protocols/net/authority-expiry.ts';
 import { readTlsFiles } from '../../../protocols/net/tls-files.ts';
-import type { TlsOptions } from '../../../protocols/port/index.ts';
+import type { AuthorityExpiry, TlsOptions } from '../../../protocols/port/index.ts';
 
 export interface PeerCredentials {
   /** Appended to handshake errors. */
@@ -11,6 +12,7 @@ export interface PeerCredentials {
   readonly trusted: readonly string[];
   /** The earliest expiry in this node's certificate chain. */
   readonly expiresAtMs?: number;
+  readonly authority?: AuthorityExpiry | undefined;
   readonly serverOptions: ServerOptions;
   /** The options to try, in order. */
   readonly clientOptions: readonly ConnectionOptions[];
@@ -56,7 +58,8 @@ export function secretCredentials(clusterName: string, secrets: readonly string[
 
 /** @throws TlsFileError */
 export function certificateCredentials(clusterName: string, files: TlsOptions): PeerCredentials {
-  const { pem, expiresAtMs } = readTlsFiles(files);
+  const loaded = readTlsFiles(files);
+  const { pem, expiresAtMs } = loaded;
   const options = { ...COMMON_OPTIONS, ...pem };
   const nodePrefix = `URI:polylog://${clusterName}/node/`;
   // Node quotes a name that contains a comma and escapes the comma, so splitting is safe.
@@ -65,6 +68,7 @@ export function certificateCredentials(clusterName: string, files: TlsOptions): 
     advice: "check that tls.ca signed each node's certificate for both server and client use",
     trusted: options.ca,
     expiresAtMs,
+    authority: firstAuthorityExpiry(files, loaded),
     // `problemWith` rejects unauthorized clients, so that they can be told why.
     serverOptions: { ...options, requestCert: true, rejectUnauthorized: false },
     clientOptions: [{ ...options, rejectUnauthorized: true, checkServerIdentity: skipHostCheck }],

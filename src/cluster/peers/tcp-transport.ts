@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import net from 'node:net';
 import tls from 'node:tls';
-import type { Endpoint } from '../../../protocols/port/index.ts';
+import type { CertificateView, Endpoint } from '../../../protocols/port/index.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import { certificateCredentials, type PeerCredentials, secretCredentials } from './credentials.ts';
 import { FrameCodec } from './frames.ts';
@@ -20,8 +20,8 @@ type TransportConfig = Pick<ClusterConfig, 'name' | 'peer'>;
 type SocketError = NodeJS.ErrnoException & { readonly reason?: string };
 
 export interface TcpTransport extends PeerTransport {
-  /** The earliest expiry in the certificate chain in use, if there is one. */
-  readonly certificateExpiresAtMs: number | undefined;
+  /** The certificate in use, if there is one. */
+  readonly certificate: CertificateView | undefined;
   /**
    * Applies new secrets or rereads the certificate files. Removing a secret or an authority closes all connections.
    * @throws TlsFileError, and then changes nothing
@@ -52,8 +52,10 @@ class Transport implements TcpTransport {
     this.#credentials = credentialsOf(config);
   }
 
-  get certificateExpiresAtMs(): number | undefined {
-    return this.#credentials?.expiresAtMs;
+  get certificate(): CertificateView | undefined {
+    const { expiresAtMs, authority } = this.#credentials ?? {};
+    if (expiresAtMs === undefined) return undefined;
+    return { name: this.#config.peer.name, certificateExpiresAtMs: expiresAtMs, authority };
   }
 
   reconfigure(config: TransportConfig): void {

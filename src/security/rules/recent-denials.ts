@@ -34,7 +34,7 @@ interface Client {
 }
 
 export class RecentDenials {
-  /** The denied publishes, subscriptions and wills of MQTT clients. */
+  /** The denied publishes, subscriptions, wills and client IDs of MQTT clients. */
   mqttCount = 0;
   readonly #clock: Clock;
   readonly #explain: RuleAdmin['explain'];
@@ -110,10 +110,10 @@ export class RecentDenials {
   }
 }
 
-/** A refused CONNECT is in the device's history. A bridge announces its state by default, and works without it. */
+/** No rule can allow taking another user's session (`alter`). A bridge announces its state by default, and works without it. */
 function isTracked({ clientId }: Principal, operation: Operation, kind: RuleKind, name: string): boolean {
   if (clientId === undefined) return kind === 'topic' && operation === 'create';
-  return kind !== 'client-id' && operation !== 'alter' && !isBridgeStateTopic(name);
+  return operation !== 'alter' && !isBridgeStateTopic(name);
 }
 
 function newClient({ loginRules, ...principal }: Principal, clientId: string | undefined): Client {

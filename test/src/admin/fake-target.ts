@@ -132,6 +132,7 @@ export async function openFakeAdmin(fake: FakeHub): Promise<FakeAdmin> {
       lost: [],
     }),
     compactionFailures: () => [],
+    certificates: () => [],
     mergeFailures: () => [],
     collect: () => undefined,
     listeners: () => listeners,
