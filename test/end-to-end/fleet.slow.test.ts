@@ -311,6 +311,19 @@ describe('one device', () => {
 });
 
 describe('devices add', () => {
+  test('warns of names that a spreadsheet changes, and adds nothing from a list that one has changed', async () => {
+    expect(await polylog('devices add 000123 p-000123')).toEqual({
+      code: 0,
+      output: expect.stringContaining('numbers or dates: 000123. '),
+    });
+    writeFileSync(pathOf('modems.csv'), 'IMEI\r\n356938035643809\r\n3,56938E+14\r\n');
+    expect(await polylog('devices add --from modems.csv')).toEqual({
+      code: 1,
+      output: expect.stringContaining('modems.csv:3: '),
+    });
+    expect(['3', '356938035643809'].filter((name) => broker.hub.users.get(name))).toEqual([]);
+  });
+
   test.each(['line.csv', 'line.json'])('extends %s, and changes nothing when repeated', async (file) => {
     const name = file.replace('.', '-');
     writeFileSync(pathOf('names.txt'), `${name}-1\r\n${name}-2\r\n`);

@@ -8,7 +8,7 @@ import { isSuccess, loginOf, type Outcomes, readLoginSettings, sendDevices } fro
 import { newRow, warnOfMissingRules } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
 import { type FileOptions, printRows, rejectSkipped } from './report.ts';
-import { requestedNames, shortList } from './requested-names.ts';
+import { requestedNames, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
 
 export interface AddOptions extends FileOptions {
   readonly host?: string;
@@ -23,6 +23,7 @@ export async function addDevices(
   io: CliIo,
 ): Promise<void> {
   const names = await requestedNames(operands, options, io);
+  warnOfSpreadsheetChanges(names, options.out, io);
   const file = await DeviceFile.open(options.out, io);
   try {
     const { passwordHash, awaitsUpgrade } = await readLoginSettings(admin);

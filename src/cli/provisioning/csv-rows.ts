@@ -28,7 +28,10 @@ export function csvRows(text: string): CsvRow[] {
   return rows;
 }
 
-/** The separator that occurs on the most lines. Decimal commas are not in the header, so they lose. */
+/**
+ * Returns the separator that occurs on the most lines. In a file with semicolons and numbers such as `1,5`, the header
+ * has a semicolon but no comma, so the semicolon is chosen.
+ */
 function separatorOf(text: string): string {
   const lines = text
     .slice(0, SAMPLE_LENGTH)

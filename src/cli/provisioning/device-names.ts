@@ -3,12 +3,23 @@ import { deviceNameProblem } from '../../config/definitions/user-names.ts';
 import { rejectInvalidLines } from '../admin/import-file.ts';
 import { CommandError } from '../command-error.ts';
 import { type CsvRow, csvRows } from './csv-rows.ts';
+import { formattedNumberIn } from './spreadsheet-changes.ts';
 
 const NAME_HEADING =
   /^(?:(?:device|client|user)?(?:id|name)|device|user|serial(?:no|number)?|mac(?:address)?|imei)s?$/;
+/** These columns have the names only if no column has a NAME_HEADING. */
+const HARDWARE_HEADING =
+  /^(?:dev|device|enddevice|gateway|sensor|node|thing|meter|asset|chip|host)?(?:eui(?:64)?|id|name|uu?id|guid|s\/?n|serial|imei|imsi|iccid|mac)(?:s|no|nr|number|addr|address|#)?$/;
 const TOTAL_LABEL = /^(?:(?:grand )?totals?|sum):?$/i;
 /** Titles can precede the header. */
 const HEADER_ROWS_MAX = 10;
+
+interface Entry {
+  readonly line: number;
+  readonly name: string;
+  /** Why the cell may not be the name that the list's author meant. */
+  readonly doubt?: string | undefined;
+}
 
 /** @throws CommandError if a name is invalid, or the column is ambiguous */
 export function namesIn(file: string, text: string, column: string | undefined): string[] {
@@ -16,8 +27,8 @@ export function namesIn(file: string, text: string, column: string | undefined):
   if (TOTAL_LABEL.test(entries.at(-1)?.name ?? '')) entries.pop();
   rejectInvalidLines(
     file,
-    entries.flatMap(({ line, name }) => {
-      const message = deviceNameProblem(name);
+    entries.flatMap(({ line, name, doubt }) => {
+      const message = doubt ?? deviceNameProblem(name);
       return message === undefined ? [] : { line, message };
     }),
   );
@@ -25,29 +36,77 @@ export function namesIn(file: string, text: string, column: string | undefined):
   return entries.map(({ name }) => name);
 }
 
-function nameCells(
-  file: string,
-  rows: readonly CsvRow[],
-  column: string | undefined,
-): { line: number; name: string }[] {
-  const isHeading = (cell: string): boolean =>
-    column === undefined ? NAME_HEADING.test(simplified(cell)) : simplified(cell) === simplified(column);
-  const isList = column === undefined && rows.every(({ cells }) => !cells.slice(1).some(Boolean));
-  if (isList)
-    return rows.map(({ line, cells }) => ({ line, name: cells[0]! })).filter(({ name }) => !isHeading(name));
-  const candidates = rows.slice(0, HEADER_ROWS_MAX).filter(({ cells }) => cells.some(isHeading));
+function nameCells(file: string, rows: readonly CsvRow[], column: string | undefined): Entry[] {
+  if (column === undefined && rows.every((row) => widthOf(row) === 1)) return listEntries(rows);
+  const top = rows.slice(0, HEADER_ROWS_MAX);
+  const candidates = top.filter((row) => nameColumns(row, column).length > 0);
   // A title such as "Devices" has one cell.
   const header = candidates.find(({ cells }) => cells.filter(Boolean).length > 1) ?? candidates[0];
-  if (header === undefined || header.cells.filter(isHeading).length > 1) {
-    const headings = JSON.stringify((header ?? rows[0])?.cells.join(', ').slice(0, 200) ?? '');
+  const [index, ...others] = header === undefined ? [] : nameColumns(header, column);
+  if (header === undefined || index === undefined || others.length > 0) {
+    // A decimal comma makes a list look like a table.
+    const damaged =
+      header === undefined ? rows.map((row) => entryOf(row, 0)).filter(({ doubt }) => doubt) : [];
+    if (damaged.length > 0) return damaged;
+    const { line = 1, cells = [] } = header ?? rows[0] ?? {};
+    const headings = JSON.stringify(cells.join(', ').slice(0, 200));
     throw new CommandError(
-      `Cannot tell which column of ${file} has the device names; its headings are ${headings}. Name one with --column.`,
+      `Cannot tell which column of ${file} has the device names; its headings on line ${line} are ${headings}. Name one with --column.`,
     );
   }
-  const index = header.cells.findIndex(isHeading);
   return rows
     .filter(({ line, cells }) => line > header.line && cells[index] !== header.cells[index])
-    .map(({ line, cells }) => ({ line, name: cells[index] ?? '' }));
+    .map((row) => entryOf(row, index, header));
+}
+
+function nameColumns({ cells }: CsvRow, column: string | undefined): number[] {
+  const find = (matches: (heading: string) => boolean) =>
+    cells.flatMap((cell, index) => (matches(simplified(cell)) ? index : []));
+  if (column !== undefined) return find((heading) => heading === simplified(column));
+  const named = find((heading) => NAME_HEADING.test(heading));
+  return named.length > 0 ? named : find((heading) => HARDWARE_HEADING.test(heading));
+}
+
+function listEntries(rows: readonly CsvRow[]): Entry[] {
+  const entries = rows
+    .filter((row) => nameColumns(row, undefined).length === 0)
+    .map((row) => entryOf(row, 0));
+  const [first, ...rest] = entries;
+  if (first === undefined || first.line !== rows[0]!.line) return entries;
+  // A single line above the heading is a title, unless it has the form of a serial number.
+  const precedesHeading = rows.length > 1 && rest[0]?.line !== rows[1]!.line;
+  if (precedesHeading && (!/\d/.test(first.name) || first.name.includes(' '))) return rest;
+  if (!looksLikeHeading(first.name, rest)) return entries;
+  const shown = JSON.stringify(first.name.slice(0, 200));
+  const doubt = `${shown} looks like a heading. If it is one, name it with --column. If it is a device, put the heading "name" above it`;
+  return [{ ...first, doubt }, ...rest];
+}
+
+/** Whether `first` is a word above serial numbers, or a capitalized word above names that all have a digit. */
+function looksLikeHeading(first: string, rest: readonly Entry[]): boolean {
+  const isSerial = (name: string) => /^[\dA-F:-]+$/i.test(name);
+  if (rest.length === 0 || /\d/.test(first) || isSerial(first)) return false;
+  const isCapitalized = !/^\p{Ll}+(?:[_.-]\p{Ll}+)*$/u.test(first);
+  return rest.every(({ name }) => /\d/.test(name) && (isCapitalized || isSerial(name)));
+}
+
+function entryOf(row: CsvRow, index: number, header?: CsvRow): Entry {
+  const { line, cells } = row;
+  const name = cells[index] ?? '';
+  const number = formattedNumberIn(name, cells[index + 1]);
+  if (number !== undefined) {
+    const doubt = `${JSON.stringify(number)} is a number that a spreadsheet has reformatted, so digits may be lost. Format the column as text, enter the names again and export it`;
+    return { line, name, doubt };
+  }
+  if (header === undefined || widthOf(row) <= header.cells.length) return { line, name };
+  // A stray separator in a later column leaves the first one intact.
+  if (index === 0 && header.cells.length > 1 && !/^\d+$/.test(name + cells[1])) return { line, name };
+  const doubt = `the row has ${widthOf(row)} cells, but the header on line ${header.line} has ${header.cells.length}. Give each column a heading, and quote cells that contain the separator`;
+  return { line, name, doubt };
+}
+
+function widthOf({ cells }: CsvRow): number {
+  return cells.findLastIndex(Boolean) + 1;
 }
 
 function simplified(heading: string): string {

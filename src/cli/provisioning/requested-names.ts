@@ -5,6 +5,7 @@ import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { parseDeviceRows } from './device-file.ts';
 import { namesIn } from './device-names.ts';
+import { changesInSpreadsheet } from './spreadsheet-changes.ts';
 
 export interface NameOptions {
   readonly from?: string;
@@ -41,6 +42,14 @@ function listedNames(file: string, text: string, column: string | undefined): st
   const rows = column === undefined ? parseDeviceRows(text, isJson) : undefined;
   if (rows?.[0]?.['client_id'] === undefined) return namesIn(file, text, column);
   return isJson ? rows.map(({ username }) => username) : namesIn(file, text, 'username');
+}
+
+export function warnOfSpreadsheetChanges(names: Iterable<string>, outputFile: string, io: CliIo): void {
+  const fragile = /\.csv$/i.test(outputFile) ? [...names].filter(changesInSpreadsheet) : [];
+  if (fragile.length === 0) return;
+  io.err(
+    `warning: a spreadsheet would turn these names into numbers or dates: ${shortList(fragile)}. If you open ${outputFile} in one, import its columns as text.\n`,
+  );
 }
 
 export function shortList(names: readonly string[]): string {
