@@ -47,7 +47,7 @@ const CONDITIONS: Record<string, string> = {
   'device-clock-wrong':
     "A sender's `polylog.timestamp` [keeps differing](../operations/clocks.md#device-clocks) from the hub's time by more than five minutes",
   'disk-low':
-    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/disk-space.md#full-disk) within a day',
+    'Less than 10% of the disk is free above the reserve, or it will be [full](../operations/disk-space.md#full-disk) within a day. It is not reported while `retention_size` keeps enough room',
   'retention-size-too-large': 'The disk would be full before the logs reach `retention_size`',
   'retention-size-exceeded': 'The logs stay above `retention_size`, because the node cannot delete from them',
   'group-idle':

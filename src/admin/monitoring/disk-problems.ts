@@ -7,6 +7,11 @@ const FORECAST_WARNING_MS = 24 * 3_600_000;
 /** A shorter history would turn every burst of writes into a warning. */
 const FORECAST_OBSERVED_MIN_MS = 30 * 60_000;
 
+/** The share of `retention_size` that must stay free when the logs have reached it. */
+const SPARE_RATIO_MIN = 0.1;
+/** With their indexes and the journal, the logs take at most this multiple of `retention_size`. */
+const LOG_GROWTH_RATIO_MAX = 1.5;
+
 /** @param label the directory's name in a sentence */
 export function lowSpaceProblem(
   dir: LogDirView,
@@ -18,6 +23,7 @@ export function lowSpaceProblem(
   // Appends resume only somewhat above the reserve.
   const leftBytes = dir.isBelowReserve ? 0 : Math.max(0, space.usableBytes - reserveBytes);
   const isBounded = excessBytes === 0 && retentionBytes - logBytes < leftBytes;
+  if (isBounded && leftBytes > 0 && retentionKeepsRoom(dir, retentionBytes, leftBytes)) return undefined;
   const fillsSoon =
     forecast !== undefined &&
     forecast.fullInMs < FORECAST_WARNING_MS &&
@@ -27,6 +33,18 @@ export function lowSpaceProblem(
   const estimate =
     forecast?.fullInMs && leftBytes > 0 ? `, about ${formatWait(forecast.fullInMs)} at the recent rate` : '';
   return `${label} has ${formatMib(leftBytes)} left for writes${estimate}; free up space or shorten the retention`;
+}
+
+/** Whether the logs stop growing with room to spare, and their growth explains the recent loss of space. */
+function retentionKeepsRoom(
+  { logBytes, forecast }: LogDirView,
+  retentionBytes: number,
+  leftBytes: number,
+): boolean {
+  // The forecast's rate is that of the newer half of its history.
+  const lostBytes = forecast?.fullInMs ? (leftBytes / forecast.fullInMs) * (forecast.observedMs / 2) : 0;
+  const spareBytes = leftBytes + logBytes - retentionBytes;
+  return spareBytes >= retentionBytes * SPARE_RATIO_MIN && lostBytes <= retentionBytes * LOG_GROWTH_RATIO_MAX;
 }
 
 export function sizeFitProblem(

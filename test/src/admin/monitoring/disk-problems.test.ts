@@ -55,3 +55,18 @@ it('warns of a size limit that cannot fit, counting the space that the logs alre
   expect(sizeFitProblem(dir, space, 'the disk')).toContain('room for 1000.0 MiB');
   expect(sizeFitProblem({ ...dir, logBytes: 1048 * MIB }, space, 'the disk')).toBeUndefined();
 });
+
+it('does not warn of a small disk on which retention keeps room, unless other files take it', () => {
+  // The sizes of `init --edge` for 300 MiB of free space.
+  const edge = (logMib: number) => ({
+    ...DIR,
+    reserveBytes: 75 * MIB,
+    retentionBytes: 157 * MIB,
+    logBytes: logMib * MIB,
+  });
+  for (const logMib of [50, 110, 157, 180])
+    expect(problemAfter(1, (minute) => 280 - logMib * minute, edge(logMib))).toBeUndefined();
+  expect(problemAfter(0, () => 85, edge(157))).toContain('10.0 MiB left');
+  expect(problemAfter(10, (minute) => 1250 - 100 * minute, edge(157))).toContain('175.0 MiB left');
+  expect(problemAfter(0, () => 76, { ...edge(200), isBelowReserve: true })).toContain('0.0 MiB left');
+});
