@@ -186,6 +186,13 @@ groups:
         annotations:
           summary: "Access rules deny MQTT publishes, subscriptions, wills or client IDs on {{ $labels.instance }}"
           description: "The device may not notice. Run polylog status for the user, the topic and the missing rule."
+      - alert: PolylogWriterThrottled
+        expr: polylog_quota_throttled_writers > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A client of {{ $labels.instance }} keeps writing as fast as its quota allows"
+          description: "It may publish in a loop. Run polylog status for its name."
       - alert: PolylogCertificateExpiring
         expr: polylog_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

@@ -41,6 +41,24 @@ export interface QuotaMeter {
   throttle(keys: readonly QuotaKey[]): number;
 }
 
+/** A user, or a client ID if the user is `ANONYMOUS`. @internal */
+export interface HeavyWriter {
+  /** Such as `user "pump-7"`. */
+  readonly label: string;
+  /** An estimate for the last `periodMs`. */
+  readonly bytes: number;
+  readonly periodMs: number;
+}
+
+/** @internal */
+export interface ThrottledWriter {
+  readonly user: string;
+  readonly clientId: string;
+  readonly key: QuotaKey;
+  readonly rate: number;
+  readonly durationMs: number;
+}
+
 export interface Quotas {
   /** False while no quota exists. Hot paths then skip metering. */
   readonly active: boolean;
@@ -52,6 +70,12 @@ export interface Quotas {
   cap(principal: Principal, key: CapKey): number;
   /** This node's connections by user name, over all listeners. */
   readonly connections: Pick<FairShare, 'heldBy' | 'take' | 'release'>;
+  /** Counts an accepted write for {@link heaviestWriters}, even if no quota exists. @internal */
+  noteWrite(principal: Principal, clientId: string, bytes: number): void;
+  /** The clients of this node that have recently written the most. @internal */
+  heaviestWriters(): readonly HeavyWriter[];
+  /** The clients of this node that a producer quota has been delaying for a minute or more. @internal */
+  throttledWriters(): readonly ThrottledWriter[];
   list(): readonly QuotaView[];
   /**
    * Changes some rates of an entity. Removing its last rate deletes the entity. The change is stored and in effect when

@@ -26,9 +26,10 @@ const caps = {
 } satisfies Record<CapKey, unknown>;
 
 export const quotaSchema = z.strictObject({
-  user: name
-    .optional()
-    .meta({ description: 'User that the quota applies to. "*": the default for each user.' }),
+  user: name.optional().meta({
+    description:
+      'User that the quota applies to. "*": the default for each user. "@devices": the default for each added device.',
+  }),
   client_id: name.optional().meta({
     description: 'Kafka or MQTT client ID that the quota applies to. "*": the default for each client ID.',
   }),

@@ -16,6 +16,7 @@ import { tcpTransport } from '../cluster/peers/tcp-transport.ts';
 import type { PeerTransport } from '../cluster/peers/transport.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
 import { packageVersion } from '../package-files.ts';
+import { serveHeaviestWriters } from '../security/quotas/heaviest-writers.ts';
 import { openSecurity, type RunningSecurity } from '../security/security.ts';
 import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
 
@@ -94,6 +95,7 @@ export async function openClusterMember(
     },
   });
   onClose('cluster node', () => node.close());
+  serveHeaviestWriters(node.hub);
   const backups = new Backups(node.hub, store, metadata, async (signal) =>
     (await import('../cluster/backup/cluster-snapshot.ts')).takeClusterSnapshot(node.backupParts, signal),
   );

@@ -337,6 +337,9 @@ export const METRICS = {
   cluster_etcd_silence_seconds: gauge('Time since the last response from etcd'),
 
   quota_throttles_total: counter('Requests and publishes that a quota delayed or rejected', 'quota'),
+  quota_throttled_writers: gauge(
+    'Budgets of producer quotas that have been delaying their clients for a minute or more',
+  ),
   quota_throttle_seconds_total: counter('Delay imposed by quotas', 'quota'),
   quota_budgets: gauge('Users and client IDs whose usage is tracked', 'quota'),
   quota_budget_overflows_total: counter(

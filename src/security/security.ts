@@ -33,7 +33,7 @@ export async function openSecurity(
     const port = isSecured(config)
       ? await openEnforced(context, config, services)
       : await openDisabled(context);
-    const quotas = await QuotaService.open(context, config, isSecured(config));
+    const quotas = await QuotaService.open(context, config, isSecured(config), port.users.devices);
     services.push(quotas);
     return {
       port: { ...port, quotas },

@@ -104,6 +104,8 @@ const CONDITIONS: Record<string, string> = {
   'topic-creation-denied':
     'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',
   'transactions-stalled': 'Transactions have been open for over a minute',
+  'writer-throttled':
+    'A producer [quota](../operations/quotas.md#devices) has been delaying a client for a minute or more',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',
   'volume-move-failing': 'A partition cannot move to another [volume](../operations/volumes.md)',
   'volume-offline': 'A [volume](../operations/volumes.md) without partitions is offline',

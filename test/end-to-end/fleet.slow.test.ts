@@ -188,6 +188,20 @@ describe('denials', () => {
 });
 
 describe('one device', () => {
+  test('has a quota that delays its backlog and loses none of it, and the backend has none', async () => {
+    await polylog('devices add uplink');
+    const rateOf = (name: string) => broker.hub.quotas.meter({ name }, name).rate('producer_message_rate');
+    expect(['uplink', 'backend'].map(rateOf)).toEqual([200, Infinity]);
+    const [device, backend] = [await logIn('uplink'), await logIn('backend')];
+    await subscribe(backend, 'readings/uplink');
+    const backlog = Array.from({ length: 260 }, (_, index) => String(index));
+    for (const payload of backlog) device.send({ cmd: 'publish', topic: 'readings/uplink', payload, qos: 0 });
+    // Firmware that sleeps does not wait for the hub.
+    device.send({ cmd: 'disconnect' });
+    device.socket.end();
+    for (const payload of backlog) expect(`${(await backend.expect('publish')).payload}`).toBe(payload);
+  });
+
   test("cannot read another's messages", async () => {
     // One name is a prefix of the other.
     await polylog('devices add pump pump-1');

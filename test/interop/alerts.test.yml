@@ -77,9 +77,12 @@ tests:
       - { series: 'polylog_tls_certificate_rejections_total{instance="corrected"}', values: "0 9+0x29" }
       - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="tomorrow"}', values: "86400+0x30" }
       - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="next-month"}', values: "2592000+0x30" }
+      - { series: 'polylog_quota_throttled_writers{instance="loop"}', values: "1+0x30" }
+      - { series: 'polylog_quota_throttled_writers{instance="backlog"}', values: "0+0x20 1+0x9" }
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - { labels: '{alertname="PolylogCaExpiring",instance="tomorrow"}', value: 1 }
           - { labels: '{alertname="PolylogTlsHandshakesFailing",instance="rejected"}', value: 1 }
+          - { labels: '{alertname="PolylogWriterThrottled",instance="loop"}', value: 1 }

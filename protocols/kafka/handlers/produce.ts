@@ -790,7 +790,8 @@ function respondWhenAcknowledged(state: ProduceState): Outcome<ProduceResponse> 
   // The next request may be appended before this one is answered.
   for (const item of state.items)
     if (item.result !== undefined) rememberRefusal(state.call, item, item.result);
-  const { acknowledgements, visibilityWaits, appendedBytes } = state;
+  const { call, acknowledgements, visibilityWaits, appendedBytes } = state;
+  call.kafka.hub.quotas.noteWrite(call.principal, call.clientId ?? '', appendedBytes);
   const [first] = acknowledgements;
   if (first === undefined) return respond(state, []);
   const settled = visibilityWaits.length > 1 ? Promise.all(visibilityWaits) : visibilityWaits[0];

@@ -141,7 +141,11 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   if (version === 5 && properties.userPropertyCount > 0 && inbound?.partition === undefined)
     notePublishedRequest(client.context.hub, client.session.principal, route, properties, bytes);
   // A publish that was refused at once must not hide its predecessor from the next one.
-  if (record.offset >= 0) client.session.lastPublishedTo = partition;
+  if (record.offset >= 0) {
+    const { session, context } = client;
+    session.lastPublishedTo = partition;
+    context.hub.quotas.noteWrite(session.principal, session.clientId, end - start + record.attributes.length);
+  }
   countAppend(client, publish, partition);
   if (publish.qos === 2) client.session.durable?.recordQos2Append(publish.packetId, partition, record.offset);
   const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
@@ -222,6 +226,7 @@ function publishDelayed(
     });
   if (stored.reasonCode !== undefined) return reject(client, publish, target, stored);
   countAppend(client, publish, stored.partition);
+  hub.quotas.noteWrite(session.principal, session.clientId, stored.bytes);
   if (qos === 2) session.durable?.recordQos2Append(packetId, stored.partition, stored.offset);
   client.publishes.add(stored.logWritten, inbound, context.unstored.sizeOf(stored.bytes, target.key.length));
   return undefined;

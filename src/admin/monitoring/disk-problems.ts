@@ -1,5 +1,6 @@
 // Describes a log directory that is running out of space, or that stays above its size limit.
 import type { DiskSpace, LogDirView } from '../../../protocols/port/index.ts';
+import type { LocatedWriter } from '../../security/quotas/heaviest-writers.ts';
 import { formatWait } from '../node/clock.ts';
 
 const LOW_SPACE_RATIO = 0.1;
@@ -71,6 +72,14 @@ export function sizeLimitProblem(
     'A node cannot delete from partitions that it follows, or from compacted and internal topics; ' +
     "shorten the topics' retention, move partitions or raise the limit"
   );
+}
+
+export function withWriters(message: string, writers: readonly LocatedWriter[]): string {
+  const described = writers.map(
+    ({ label, nodeId, bytes, periodMs }) =>
+      `${label}${nodeId === undefined ? '' : ` on node ${nodeId}`} (about ${formatMib(bytes)} in the last ${formatWait(periodMs)})`,
+  );
+  return writers.length === 0 ? message : `${message}. The heaviest writers: ${described.join(', ')}`;
 }
 
 function formatMib(bytes: number): string {

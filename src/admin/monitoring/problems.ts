@@ -10,14 +10,15 @@ import { ageMs, systemTimeMs } from '../../../storage/base/wall-time.ts';
 import { TRIAL_NOTICE } from '../../backup/outputs.ts';
 import type { Configuration } from '../../config/configuration.ts';
 import { formatSource } from '../../config/sources.ts';
+import { heaviestWriters, type LocatedWriter } from '../../security/quotas/heaviest-writers.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { clockProblem } from '../node/clock.ts';
+import { clockProblem, formatWait } from '../node/clock.ts';
 import { partitionHealth } from '../node/cluster.ts';
 import { sharedAddressProblems } from '../node/shared-addresses.ts';
 import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
-import { lowSpaceProblem, sizeFitProblem, sizeLimitProblem } from './disk-problems.ts';
+import { lowSpaceProblem, sizeFitProblem, sizeLimitProblem, withWriters } from './disk-problems.ts';
 import { fleetMemoryProblem } from './fleet-memory-problem.ts';
 import type { Sample } from './history.ts';
 import { groupLags } from './lag.ts';
@@ -66,6 +67,7 @@ const NODE_CHECKS: readonly Check[] = [
   keysAndCertificates,
   failedHandshakes,
   diskSpace,
+  throttledWriters,
   storage,
   unreadableRecords,
   lostRecords,
@@ -187,7 +189,28 @@ function* failedHandshakes({ target }: CheckContext): Generator<Problem> {
       yield warning('tls-handshakes-failing', rejectionProblem(name, group), pageLink('overview'));
 }
 
-async function* diskSpace({ target: { hub } }: CheckContext): AsyncGenerator<Problem> {
+function* throttledWriters({ target: { hub } }: CheckContext): Generator<Problem> {
+  for (const { user, clientId, key, rate, durationMs } of hub.quotas.throttledWriters()) {
+    const client = clientId === '' || clientId === user ? '' : `client ${JSON.stringify(clientId)} of `;
+    const message =
+      `${client}user ${JSON.stringify(user)} has been held to its ${key} of ${rate} per second for ${formatWait(durationMs)}. ` +
+      'Unless it is sending a backlog, repair it or raise its quota';
+    const link = hub.users.devices.added.has(user)
+      ? pageLink('devices', { id: clientId || user })
+      : pageLink('security');
+    yield warning('writer-throttled', message, link);
+  }
+}
+
+async function* diskSpace({ target }: CheckContext): AsyncGenerator<Problem> {
+  let writers: readonly LocatedWriter[] | undefined;
+  for await (const problem of spaceProblems(target)) {
+    writers ??= await heaviestWriters(target.hub);
+    yield { ...problem, message: withWriters(problem.message, writers) };
+  }
+}
+
+async function* spaceProblems({ hub }: AdminTarget): AsyncGenerator<Problem> {
   const link = pageLink('topics', { sort: 'bytes' });
   const mainSpace = await hub.diskSpace();
   for (const [index, dir] of hub.logDirs.list().entries()) {

@@ -137,6 +137,7 @@ export function mqttPublishRoutes(server: HttpServer, target: AdminTarget): void
       });
       if (result.refused === 'schema') throw mismatchError('payload', result);
       if (result.refused !== undefined) throw new AdminError(REJECTION_CODES[result.refused], result.message);
+      quotas.noteWrite(request.principal, '', topic.length + payload.length);
       const { topic: kafkaTopic, partition, offset } = result;
       return { topic: kafkaTopic, partition, offset };
     },

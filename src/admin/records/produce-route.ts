@@ -94,7 +94,9 @@ export function produceRoutes(server: HttpServer, { hub }: AdminTarget): void {
           const accepted = acceptRecords(hub, topic, records, principal);
           chargeWrite(hub.quotas, principal, body.length, records.length);
           const outcomes = await appendRecords(hub, accepted);
-          server.counters.recordsAppended += outcomes.filter((outcome) => 'offset' in outcome).length;
+          const appendedCount = outcomes.filter((outcome) => 'offset' in outcome).length;
+          server.counters.recordsAppended += appendedCount;
+          if (appendedCount > 0) hub.quotas.noteWrite(principal, '', body.length);
           server.counters.bytesAppended += body.length;
           // The response schema would take 3 µs per record.
           return sendStream(reply, JSON_TYPE, Buffer.from(JSON.stringify(toResponse(outcomes))));

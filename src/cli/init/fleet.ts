@@ -35,6 +35,13 @@ name = "status"
 [[topic]]
 name = "commands"
 
+# Limits each device, per second, so that one in a loop cannot quickly fill the disk. Faster messages wait.
+# Raise it for a busy gateway with \`polylog quotas set\`.
+[[quota]]
+user = "${ALL_DEVICES}"
+producer_byte_rate = "64KiB"
+producer_message_rate = 200
+
 # Each device is a user. Its client ID is its user name, and it may use only its own topics.
 ${rule(ALL_DEVICES, 'write', 'client_id', '{user}')}
 ${rule(ALL_DEVICES, 'write', 'mqtt', `${readings}/#`)}

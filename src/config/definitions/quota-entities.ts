@@ -1,6 +1,6 @@
 // Identifies, validates and ranks quota entities. An entity is the user, client ID or both that a quota applies to.
 
-import { ANONYMOUS } from '../../../protocols/access/principals.ts';
+import { ALL_DEVICES, ANONYMOUS } from '../../../protocols/access/principals.ts';
 import type { QuotaChanges, QuotaEntity, QuotaKey } from '../../../protocols/port/index.ts';
 
 export const QUOTA_KEYS = [
@@ -18,15 +18,20 @@ export function entityId({ user, clientId }: QuotaEntity): string {
   return JSON.stringify([user ?? null, clientId ?? null]);
 }
 
+/** The values of a quota's `user` that select a user, most specific first. */
+export function matchingUsers(user: string, isDevice: boolean): readonly string[] {
+  if (isDevice) return [user, ALL_DEVICES, DEFAULT_NAME];
+  return user === ALL_DEVICES ? [DEFAULT_NAME] : [user, DEFAULT_NAME];
+}
+
 /** The entities that match a client, in Kafka's order of precedence. */
-export function matchingEntities(user: string, clientId: string): readonly QuotaEntity[] {
+export function matchingEntities(name: string, clientId: string, isDevice: boolean): readonly QuotaEntity[] {
   return [
-    { user, clientId },
-    { user, clientId: DEFAULT_NAME },
-    { user },
-    { user: DEFAULT_NAME, clientId },
-    { user: DEFAULT_NAME, clientId: DEFAULT_NAME },
-    { user: DEFAULT_NAME },
+    ...matchingUsers(name, isDevice).flatMap((user) => [
+      { user, clientId },
+      { user, clientId: DEFAULT_NAME },
+      { user },
+    ]),
     { clientId },
     { clientId: DEFAULT_NAME },
   ];

@@ -2,6 +2,7 @@
 import type { Clock, Quota, QuotaKey, QuotaMeter } from '../../../protocols/port/index.ts';
 import { entityId, matchingEntities, NAME_LENGTH_MAX } from '../../config/definitions/quota-entities.ts';
 import type { Budget, Budgets } from './budgets.ts';
+import type { ThrottledWriters } from './throttled-writers.ts';
 
 export interface KeyUsage {
   readonly budgets: Budgets;
@@ -11,9 +12,11 @@ export interface KeyUsage {
 
 export interface MeterSource {
   readonly clock: Clock;
-  /** Increases when any quota changes. */
+  /** Increases when any quota changes, or the devices that one selects. */
   readonly version: number;
   readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
+  readonly throttled: ThrottledWriters;
+  isDevice(user: string): boolean;
   find(entityId: string): Quota | undefined;
 }
 
@@ -46,8 +49,13 @@ export class Meter implements QuotaMeter {
   throttle(keys: readonly QuotaKey[]): number {
     let longestMs = 0;
     for (const key of keys) {
-      const delayMs = this.#budget(key)?.delayMs(this.#source.clock.monotonic()) ?? 0;
+      const budget = this.#budget(key);
+      if (budget === null) continue;
+      const nowMs = this.#source.clock.monotonic();
+      const delayMs = budget.delayMs(nowMs);
       if (delayMs === 0) continue;
+      if (key !== 'consumer_byte_rate' && this.#account === '')
+        this.#source.throttled.add(budget, this.#user, this.#clientId, key, nowMs);
       const usage = this.#source.usage[key];
       usage.throttles++;
       usage.throttledMs += delayMs;
@@ -70,7 +78,7 @@ export class Meter implements QuotaMeter {
 
   #resolve(key: QuotaKey): Budget | null {
     const source = this.#source;
-    for (const entity of matchingEntities(this.#user, this.#clientId)) {
+    for (const entity of matchingEntities(this.#user, this.#clientId, source.isDevice(this.#user))) {
       const quotaId = entityId(entity);
       const rate = source.find(quotaId)?.rates[key];
       if (rate === undefined) continue;

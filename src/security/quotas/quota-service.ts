@@ -2,9 +2,13 @@
 // `auth`.
 
 import * as z from 'zod';
+import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
+import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   CapKey,
   Clock,
+  DeviceMarks,
+  HeavyWriter,
   MetricSink,
   Principal,
   Quota,
@@ -14,14 +18,15 @@ import type {
   Quotas,
   QuotaView,
   SecurityError,
+  ThrottledWriter,
 } from '../../../protocols/port/index.ts';
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import {
   checkChanges,
   checkEntity,
-  DEFAULT_NAME,
   entityId,
+  matchingUsers,
   needsAuthentication,
   QUOTA_KEYS,
   QUOTAS_MAX,
@@ -32,6 +37,8 @@ import type { SecurityContext, SecurityService } from '../service.ts';
 import { StoredMap } from '../stored-map.ts';
 import { Budgets } from './budgets.ts';
 import { type KeyUsage, Meter, type MeterSource } from './meter.ts';
+import { ThrottledWriters } from './throttled-writers.ts';
+import { WriteSamples } from './write-samples.ts';
 
 const QUOTAS_PREFIX = 'security/quota/';
 
@@ -56,6 +63,10 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     consumer_byte_rate: noUsage(),
     producer_message_rate: noUsage(),
   };
+  readonly throttled = new ThrottledWriters();
+  readonly #writes: WriteSamples;
+  readonly #devices: DeviceMarks;
+  readonly #allowsFeature: SecurityContext['allowsFeature'];
   readonly #audit: Audit;
   readonly #stored: StoredMap<Quota>;
   readonly #isSecured: boolean;
@@ -64,11 +75,20 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   #declared: ReadonlyMap<string, Quota> = new Map();
   #capsByUser: ReadonlyMap<string | undefined, Quota['caps']> = new Map();
 
-  private constructor({ clock, audit }: SecurityContext, stored: StoredMap<Quota>, isSecured: boolean) {
+  private constructor(
+    { clock, audit, allowsFeature }: SecurityContext,
+    stored: StoredMap<Quota>,
+    isSecured: boolean,
+    devices: DeviceMarks,
+  ) {
     this.clock = clock;
     this.#audit = audit;
     this.#stored = stored;
     this.#isSecured = isSecured;
+    this.#writes = new WriteSamples(clock);
+    this.#devices = devices;
+    this.#allowsFeature = allowsFeature;
+    devices.onChange(() => this.#changed());
     stored.onChange(() => this.#changed());
   }
 
@@ -77,6 +97,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     context: SecurityContext,
     config: QuotaConfig,
     isSecured: boolean,
+    devices: DeviceMarks,
   ): Promise<QuotaService> {
     const stored = await StoredMap.open<Quota>({
       metaStore: context.metaStore,
@@ -84,7 +105,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
       entriesMax: QUOTAS_MAX,
       parse: (value) => storedQuota.parse(value),
     });
-    const service = new QuotaService(context, stored, isSecured);
+    const service = new QuotaService(context, stored, isSecured, devices);
     service.prepare(config)();
     return service;
   }
@@ -95,11 +116,27 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
 
   cap({ name, inProcess }: Principal, key: CapKey): number {
     if (this.#capsByUser.size === 0 || inProcess === true) return Number.POSITIVE_INFINITY;
-    return (
-      this.#capsByUser.get(name)?.[key] ??
-      this.#capsByUser.get(DEFAULT_NAME)?.[key] ??
-      Number.POSITIVE_INFINITY
-    );
+    for (const user of matchingUsers(name, this.isDevice(name))) {
+      const cap = this.#capsByUser.get(user)?.[key];
+      if (cap !== undefined) return cap;
+    }
+    return Number.POSITIVE_INFINITY;
+  }
+
+  noteWrite(principal: Principal, clientId: string, bytes: number): void {
+    this.#writes.add(principal, clientId, bytes);
+  }
+
+  heaviestWriters(): readonly HeavyWriter[] {
+    return this.#writes.heaviest();
+  }
+
+  throttledWriters(): readonly ThrottledWriter[] {
+    return this.throttled.list(this.clock.monotonic());
+  }
+
+  isDevice(user: string): boolean {
+    return this.#devices.added.has(user);
   }
 
   find(id: string): Quota | undefined {
@@ -140,6 +177,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   }
 
   collect(sink: MetricSink): void {
+    sink.add('quota_throttled_writers', this.throttledWriters().length);
     for (const quota of QUOTA_KEYS) {
       const { budgets, throttles, throttledMs } = this.usage[quota];
       sink.add('quota_throttles_total', throttles, { quota });
@@ -162,6 +200,11 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
         message: 'This quota is declared in the configuration file. Change it there and reload.',
       };
     const setsRate = [...changes.values()].some((rate) => rate !== null);
+    if (setsRate && entity.user === ALL_DEVICES && this.#allowsFeature?.('devices') === false)
+      return {
+        error: 'invalid',
+        message: `A quota for ${ALL_DEVICES} needs feature level 8; ${UPGRADE_ADVICE}.`,
+      };
     if (setsRate && !this.#isSecured && needsAuthentication(entity))
       return {
         error: 'invalid',

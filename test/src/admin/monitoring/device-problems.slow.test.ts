@@ -1,18 +1,21 @@
-// The problems that keep devices from connecting, on one node and as another node of a cluster lists them.
+// The problems of devices that cannot connect or that write too much, on one node and as another node of a cluster lists them.
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import net from 'node:net';
 import { join } from 'node:path';
+import { Duplex } from 'node:stream';
 import tls from 'node:tls';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { Kafka, logLevel, Partitioners } from 'kafkajs';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { firstAuthorityExpiry } from '../../../../protocols/net/authority-expiry.ts';
 import { CertificateRejections } from '../../../../protocols/net/certificate-rejections.ts';
 import { readTlsFiles } from '../../../../protocols/net/tls-files.ts';
 import { createLocalCa, serverRequest } from '../../../../src/cli/init/local-ca.ts';
 import { createCertificates } from '../../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
-import { connect } from '../../../helpers/mqtt-operations.ts';
+import { connect, publish } from '../../../helpers/mqtt-operations.ts';
 import { TEST_ACTOR } from '../../../helpers/secure-hub.ts';
+import { passwordOf } from '../../../protocols/mqtt/security/credentials.ts';
 import { credentials, listener } from '../../../protocols/mqtt/security/fixture.ts';
 import { MODES, type ProblemSite, startSite } from './problem-site.ts';
 
@@ -50,7 +53,14 @@ describe.each(MODES)('%s', (mode) => {
         .end(bytes),
     );
   // Node's own client sends no alert when it rejects a certificate.
-  const sendAlert = (description: number) => send(Buffer.from([21, 3, 3, 0, 2, 2, description]));
+  async function sendAlert(description: number): Promise<void> {
+    const socket = net.connect(site.port('tls'), '127.0.0.1');
+    const helloOnly = new Duplex({ read() {}, write: (bytes, _, done) => socket.write(bytes, done) });
+    const client = tls.connect({ socket: helloOnly });
+    await once(socket, 'data');
+    await once(socket.end(Buffer.from([21, 3, 3, 0, 2, 2, description])), 'close');
+    client.destroy();
+  }
 
   it('warns once for each node of a certificate and a CA that expire soon', async () => {
     const onEachNode = (pattern: RegExp) => site.brokers.map(() => expect.stringMatching(pattern));
@@ -77,6 +87,59 @@ describe.each(MODES)('%s', (mode) => {
         expect.stringMatching(/from 127.0.0.1 .*its clock is set/),
       ]);
     expect(await site.metrics()).toContain('polylog_tls_certificate_rejections_total{listener="tls"} 2\n');
+  });
+
+  it('holds a device in a loop to its quota and names it, while another device writes', async () => {
+    const { users, quotas } = site.hub;
+    await quotas.alter(TEST_ACTOR, { user: '@devices' }, new Map([['producer_byte_rate', 100]]));
+    const [loop, healthy] = await Promise.all(
+      ['loop', 'healthy'].map(async (name) => {
+        await users.put(TEST_ACTOR, name, { password: passwordOf(name), isDevice: true }, 'create');
+        return connect(site.port('mqtt'), { ...credentials(name), clientId: name });
+      }),
+    );
+    await publish(loop, 'plant/loop', { payload: Buffer.alloc(100_000) });
+    const delayed = publish(loop, 'plant/loop');
+    await expect.poll(site.metrics).toMatch(/quota_throttles_total\{quota="producer_byte_rate"\} 1/);
+    expect(await publish(healthy, 'plant/healthy')).toBeLessThan(0x80);
+    expect(await site.messages('writer-throttled')).toEqual([]);
+
+    // Only the quotas' clock skips, because a cluster's leases would expire.
+    const { clock } = quotas;
+    quotas.clock = { monotonic: () => clock.monotonic() + 61_000 };
+    expect(await site.messages('writer-throttled')).toEqual([
+      expect.stringMatching(/^user "loop" has been held to its producer_byte_rate of 100 /),
+    ]);
+    expect(await site.metrics()).toContain('polylog_quota_throttled_writers 1\n');
+    await quotas.alter(TEST_ACTOR, { user: 'loop' }, new Map([['producer_byte_rate', 1e6]]));
+    expect(await delayed).toBeLessThan(0x80);
+    expect(await site.messages('writer-throttled')).toEqual([]);
+  });
+
+  it('names the heaviest writers of all protocols and nodes when a disk is low', async () => {
+    const value = 'x'.repeat(700_000);
+    const bob = await connect(site.port('mqtt'), credentials('bob'));
+    for (let count = 0; count < 3; count++) await publish(bob, 'plant/bob', { payload: Buffer.from(value) });
+    expect((await site.post('/api/v1/topics/plant/records', { records: [{ value }] })).ok).toBe(true);
+    await site.hub.users.put(TEST_ACTOR, 'etl', { password: 'secret', role: 'operator' }, 'create');
+    await Promise.all(site.brokers.map(({ hub }) => hub.cluster.sync()));
+    const producer = new Kafka({
+      brokers: [`127.0.0.1:${site.port('kafka')}`],
+      sasl: { mechanism: 'plain', username: 'etl', password: 'secret' },
+      logLevel: logLevel.NOTHING,
+    }).producer({ createPartitioner: Partitioners.DefaultPartitioner });
+    await producer.connect();
+    await producer.send({ topic: 'plant', messages: [{ value }] }).finally(() => producer.disconnect());
+
+    const full = vi
+      .spyOn(site.brokers[0].hub, 'diskSpace')
+      .mockResolvedValue({ totalBytes: 2 ** 31, usableBytes: 0 });
+    onTestFinished(() => full.mockRestore());
+    const message = (await site.messages('disk-low')).find((text) => text.includes('has 0.0 MiB'));
+    expect(message).toMatch(
+      /heaviest writers: .*user "bob"( on node 3)? \(about (1.9|2.0|2.1) MiB.*user "root"/,
+    );
+    expect(message).toContain('user "etl"');
   });
 
   it('reports a valid login that is refused for its client ID, until a rule allows it', async () => {

@@ -3,6 +3,8 @@ import type { Quota } from '../../../../protocols/port/index.ts';
 import { entityId } from '../../../../src/config/definitions/quota-entities.ts';
 import { Budgets } from '../../../../src/security/quotas/budgets.ts';
 import { Meter } from '../../../../src/security/quotas/meter.ts';
+import { ThrottledWriters } from '../../../../src/security/quotas/throttled-writers.ts';
+import { WriteSamples } from '../../../../src/security/quotas/write-samples.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 
 const KEY = 'producer_byte_rate';
@@ -13,6 +15,8 @@ function setUp(quotas: readonly Quota[], budgetsMax?: number) {
   const source = {
     clock: new TestClock(),
     version: 0,
+    throttled: new ThrottledWriters(),
+    isDevice: (user: string) => user.startsWith('pump'),
     usage: { producer_byte_rate: unused(), consumer_byte_rate: unused(), producer_message_rate: unused() },
     find: (id: string) => quotas.find((quota) => entityId(quota) === id),
   };
@@ -83,4 +87,43 @@ test('drops the budgets of departed clients long before the size limit', () => {
     clock.advance(86_400_000);
   }
   expect(usage[KEY].budgets.size).toBe(1);
+});
+
+test('the quota for devices ranks between a name and the default', () => {
+  const { meter } = setUp(
+    ['pump-1', '@devices', '*'].map((user, rank) => ({ user, rates: { [KEY]: rank + 1 } })),
+  );
+  expect(['pump-1', 'pump-2', 'backend', '@devices'].map((user) => meter(user, 'c').rate(KEY))).toEqual([
+    1, 2, 3, 3,
+  ]);
+});
+
+test('a writer is reported while it stays throttled, but not for its bursts', () => {
+  const { meter, clock, throttled } = setUp([{ user: '@devices', rates }]);
+  const write = (user: string, bytes: number) => {
+    meter(user, 'c').charge(KEY, bytes);
+    expect(meter(user, 'c').throttle([KEY])).toBeGreaterThan(0);
+  };
+  const reported = () => throttled.list(clock.monotonic()).map(({ user }) => user);
+  for (let second = 0; second < 120; second++, clock.advance(1000)) {
+    write('pump-loop', 1010);
+    if (second % 10 === 0) write('pump-bursts', 3000);
+    expect(reported()).toEqual(second < 60 ? [] : ['pump-loop']);
+  }
+  clock.advance(10_000);
+  expect(reported()).toEqual([]);
+});
+
+test('the heaviest writers are the recent ones, even if they alternate among a fleet', () => {
+  const samples = new WriteSamples(new TestClock());
+  samples.add({ name: 'earlier' }, '', 2 ** 30);
+  for (let round = 0; round < 40_000; round++) {
+    samples.add({ name: 'loop' }, `id-${round}`, 2048);
+    samples.add({ name: 'ANONYMOUS' }, 'open', 1024);
+    samples.add({ name: `pump-${round % 5000}` }, '', 1024);
+  }
+  expect(samples.heaviest().map(({ label, bytes }) => [label, bytes / 2 ** 27])).toEqual([
+    ['user "loop"', expect.closeTo(0.5, 1)],
+    ['client "open"', expect.closeTo(0.25, 1)],
+  ]);
 });
