@@ -49,8 +49,10 @@ import type { ConnectRejection } from './transports/rejection.ts';
 export interface ConnectionHost {
   readonly buffers: OutputBuffers;
   readonly flushQueue: FlushQueue;
+  /** Called once on a secured hub, as soon as the connection's user is known. */
+  onIdentified(connection: Connection, user: string): void;
   /** Called when the socket has closed and the session has been detached. */
-  onClosed(connection: Connection): void;
+  onClosed(connection: Connection, user: string | undefined): void;
 }
 
 const HANDLER_BY_TYPE: readonly (PacketHandler | undefined)[] = Array.from({ length: 16 }, (_, type) =>
@@ -117,6 +119,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
   #isPacketDeferred = false;
   /** The next PUBLISH is blocked by pending log writes, the rate limit or a quota. */
   #isThrottled = false;
+  #user: string | undefined;
   /** Reading is paused until the client reads its pending output. */
   #isAwaitingDrain = false;
   /** Pipelined packets wait for the scheduler. */
@@ -206,6 +209,12 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#isPacketDeferred = false;
     this.#read();
     return packet;
+  }
+
+  onIdentified(user: string): void {
+    if (this.#user !== undefined) return;
+    this.#user = user;
+    this.#host.onIdentified(this, user);
   }
 
   discardWill(): void {
@@ -716,7 +725,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.output.close();
     this.context.unstored.cancelWait(this.session?.owner, this.#continueReading);
     this.buffers.close();
-    this.#host.onClosed(this);
+    this.#host.onClosed(this, this.#user);
   }
 
   #logFields(): object {

@@ -1,6 +1,7 @@
 // The open connections of the MQTT front end, and their shared output buffers.
 import { nextTurn } from '../../storage/base/event-loop.ts';
 import { timers } from '../../storage/base/timers.ts';
+import type { AffectedClients } from '../port/index.ts';
 import type { Context } from './client.ts';
 import { Connection, type ConnectionHost } from './connection.ts';
 import { FlushQueue, OutputBuffers } from './output/output.ts';
@@ -19,6 +20,8 @@ export class Connections implements ConnectionHost {
   // Flushing after the event loop's I/O phase coalesces output into one write per client.
   readonly flushQueue = new FlushQueue((flush) => timers.setImmediate(flush));
   readonly #open = new Set<Connection>();
+  /** Most users of a fleet have one connection, which is stored without a set. */
+  readonly #byUser = new Map<string, Connection | Set<Connection>>();
   readonly #closeListeners = new Set<(connection: Connection) => void>();
   readonly #endsPerTurn: number;
 
@@ -36,8 +39,33 @@ export class Connections implements ConnectionHost {
     return connection;
   }
 
-  onClosed(connection: Connection): void {
+  /** A connection can occur twice. */
+  *select(clients: AffectedClients): Generator<Connection, void> {
+    if (clients === 'all') return yield* this.#open;
+    for (const user of clients.users) {
+      const own = this.#byUser.get(user) ?? [];
+      yield* own instanceof Connection ? [own] : own;
+    }
+    if (clients.idPrefixes.length === 0) return;
+    for (const connection of this.#open)
+      if (clients.idPrefixes.some((prefix) => connection.authentication.clientId.startsWith(prefix)))
+        yield connection;
+  }
+
+  onIdentified(connection: Connection, user: string): void {
+    if (!this.#open.has(connection)) return;
+    const own = this.#byUser.get(user);
+    if (own instanceof Set) own.add(connection);
+    else this.#byUser.set(user, own === undefined ? connection : new Set([own, connection]));
+  }
+
+  onClosed(connection: Connection, user: string | undefined): void {
     this.#open.delete(connection);
+    if (user !== undefined) {
+      const own = this.#byUser.get(user);
+      if (own === connection || (own instanceof Set && own.delete(connection) && own.size === 0))
+        this.#byUser.delete(user);
+    }
     for (const listener of this.#closeListeners) listener(connection);
   }
 

@@ -215,18 +215,20 @@ class ListeningFrontEnd implements MqttFrontEnd {
   /** Applies changes of users and rules to connections and stored state. Returns the functions that unsubscribe. */
   #followSecurity({ sessions, shared }: Context): (() => void)[] {
     const { authenticator, access, users } = this.#hub;
-    const onUserDeleted = () => {
-      sessions.onUserDeleted();
+    const onUserDeleted = (names?: readonly string[]) => {
+      sessions.onUserDeleted(names);
       shared.onUserDeleted();
     };
     // A user may have been deleted while the state was loading.
     if (access.enforced) onUserDeleted();
     return [
-      authenticator.onRevocation(() => {
-        for (const { authentication } of this.#connections) authentication.revalidate();
+      authenticator.onRevocation((names) => {
+        const clients = names === undefined ? 'all' : { users: names, idPrefixes: [] };
+        for (const { authentication } of this.#connections.select(clients)) authentication.revalidate();
       }),
-      access.onChange(() => {
-        for (const { authentication } of this.#connections) authentication.revalidateClientId();
+      access.onClientIdChange((clients) => {
+        for (const { authentication } of this.#connections.select(clients))
+          authentication.revalidateClientId();
       }),
       users.onDeletion(onUserDeleted),
     ];

@@ -102,7 +102,14 @@ export interface Access {
   denied(principal: Principal, operation: Operation, kind: RuleKind, name: string): void;
   /** Calls the listener after `version` has increased. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
+  /** Calls the listener when connected clients may have lost the right to their client IDs. @internal */
+  onClientIdChange(listener: (clients: AffectedClients) => void): () => void;
 }
+
+/** The clients that have one of these users, or whose ID has one of these prefixes. @internal */
+export type AffectedClients =
+  | 'all'
+  | { readonly users: readonly string[]; readonly idPrefixes: readonly string[] };
 
 /** Stops a key or an `mqtt.topic` header from routing a record to an MQTT topic that its producer may not publish to. */
 export interface RecordGuard {

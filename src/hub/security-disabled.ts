@@ -33,6 +33,7 @@ export const SECURITY_DISABLED: Security = {
     allowsClientId: () => true,
     recordGuard: () => undefined,
     denied: ignore,
+    onClientIdChange: () => ignore,
     onChange: () => ignore,
   },
   authenticator: {

@@ -32,7 +32,7 @@ export interface Roles {
   readonly devices: DeviceMarks;
   roleOf(user: string): Role | undefined;
   /** Calls the listener after a user's role has changed. */
-  onRoleChange(listener: () => void): void;
+  onRoleChange(listener: (users: readonly string[]) => void): void;
 }
 
 /** A security configuration that cannot be applied. The message is user-facing and contains no secret. */

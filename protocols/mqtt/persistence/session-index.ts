@@ -96,8 +96,12 @@ export class SessionIndex {
     return (this.#entries.get(clientId)?.sessionOffset ?? -1) >= 0;
   }
 
-  /** The sessions whose owner has been deleted. */
-  abandonedClientIds(): string[] {
+  /** The sessions whose owner has been deleted. `users` are the newly deleted ones, if they are known. */
+  abandonedClientIds(users?: readonly string[]): string[] {
+    const owners = users?.filter((user) => this.sessions.heldBy(user) > 0);
+    // A device has a single session under its own name, which needs no search.
+    if (owners?.every((user) => this.sessions.heldBy(user) === 1 && this.get(user)?.owner?.name === user))
+      return owners.filter((user) => this.#isDeleted(this.get(user)!.owner));
     const clientIds: string[] = [];
     for (const [clientId, { owner }] of this.#entries) if (this.#isDeleted(owner)) clientIds.push(clientId);
     return clientIds;

@@ -58,7 +58,7 @@ export interface Sessions {
   /** Waits for the final state of the client's closed connections to be stored. */
   settled(clientId: string): Promise<void>;
   /** Schedules the end of the sessions whose owner has been deleted. */
-  onUserDeleted(): void;
+  onUserDeleted(users?: readonly string[]): void;
   /** Finishes the pending writes. Call after all clients have disconnected. */
   close(): Promise<void>;
 }

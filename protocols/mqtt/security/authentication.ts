@@ -45,6 +45,8 @@ export interface AuthChannel {
   extendConnectDeadline(): void;
   /** The signal aborts when the connection ends. */
   beginVerification(): AbortSignal;
+  /** From now on, changes of this user must reach the connection. Repeated calls name the same user. */
+  onIdentified(user: string): void;
   discardWill(): void;
   fail(error: unknown): void;
 }
@@ -75,6 +77,11 @@ export class Authentication {
   /** Undefined for an anonymous client. */
   get principal(): Principal | undefined {
     return this.#login?.principal ?? this.#transport.localPrincipal;
+  }
+
+  /** The client ID in CONNECT, which is empty if the server assigns one. */
+  get clientId(): string {
+    return this.#clientId;
   }
 
   get listenerHasAuth(): boolean {
@@ -197,6 +204,7 @@ export class Authentication {
     const denial = this.#clientIdDenial(principal);
     if (denial !== undefined) throw denial;
     this.#claimant = principal;
+    this.#channel.onIdentified(principal.name);
   }
 
   /** Disconnects the client if a changed rule forbids its client ID. */
@@ -234,6 +242,7 @@ export class Authentication {
     // The credentials may have been revoked during verification, when `revalidate` had no login to check yet.
     if (!result.isValid()) throw loginError({ failed: 'credentials' });
     this.#login = result;
+    this.#channel.onIdentified(result.principal.name);
     this.#scheduleExpiry();
   }
 

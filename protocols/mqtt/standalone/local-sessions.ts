@@ -188,8 +188,8 @@ export class LocalSessions implements Sessions {
     return this.store.isServing(clientId) && (entry === undefined || isDeleted(this.#hub.users, entry.owner));
   }
 
-  onUserDeleted(): void {
-    for (const clientId of this.store.index.abandonedClientIds()) this.#timers.schedule(clientId);
+  onUserDeleted(users?: readonly string[]): void {
+    for (const clientId of this.store.index.abandonedClientIds(users)) this.#timers.schedule(clientId);
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {

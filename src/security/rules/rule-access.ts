@@ -2,6 +2,7 @@
 import { isShared, stripSharePrefix } from '../../../protocols/mapping/topic-filter.ts';
 import type {
   Access,
+  AffectedClients,
   Operation,
   Principal,
   ReadableParts,
@@ -37,6 +38,7 @@ export class RuleAccess implements Access {
   readonly denied: Access['denied'];
   readonly #options: RuleAccessOptions;
   readonly #listeners = new Set<() => void>();
+  readonly #clientIdListeners = new Set<(clients: AffectedClients) => void>();
   readonly #topics = new DecisionCache<TopicDecisions>();
   readonly #mqttTopics = new DecisionCache<MqttDecisions>();
   readonly #filters = new DecisionCache<{ readonly parts: ReadableParts | undefined }>();
@@ -57,19 +59,28 @@ export class RuleAccess implements Access {
     return this.#policy;
   }
 
-  /** Must be called after rules, roles or mappings have changed. */
-  invalidate(): void {
+  /**
+   * Must be called after rules, roles or mappings have changed. Only a client ID needs a visit to its connection, because
+   * every other right is checked when it is used.
+   */
+  invalidate(clients: AffectedClients = 'all'): void {
     this.#policy = undefined;
     this.#topics.clear();
     this.#mqttTopics.clear();
     this.#filters.clear();
     this.#version++;
+    for (const listener of this.#clientIdListeners) listener(clients);
     for (const listener of [...this.#listeners]) listener();
   }
 
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
+  }
+
+  onClientIdChange(listener: (clients: AffectedClients) => void): () => void {
+    this.#clientIdListeners.add(listener);
+    return () => void this.#clientIdListeners.delete(listener);
   }
 
   allows(principal: Principal, operation: Operation, kind: ResourceKind, name: string): boolean {

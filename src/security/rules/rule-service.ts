@@ -2,6 +2,7 @@ import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { needsLevel2, RULES_NEED_UPGRADE } from '../../config/definitions/access-rule.ts';
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
+import { ClientIdChanges } from './client-id-changes.ts';
 import { DeviceSelector } from './device-selector.ts';
 import { explain } from './explain.ts';
 import { Policy } from './policy.ts';
@@ -44,9 +45,11 @@ export async function openRules(
       context.audit.denied(principal, operation, kind, name);
     },
   });
-  store.onStoredChange(() => access.invalidate());
-  mappings.onReplaced(() => access.invalidate());
-  roles.onRoleChange(() => access.invalidate());
+  const clientIdChanges = new ClientIdChanges(store.list());
+  const onRulesChanged = () => access.invalidate(clientIdChanges.update(store.list()));
+  store.onStoredChange(onRulesChanged);
+  mappings.onReplaced(() => access.invalidate({ users: [], idPrefixes: [] }));
+  roles.onRoleChange((users) => access.invalidate({ users, idPrefixes: [] }));
 
   return {
     access,
@@ -63,7 +66,7 @@ export async function openRules(
     prepare: (next) => () => {
       mqtt = next.mqtt;
       store.declare(next.access ?? []);
-      access.invalidate();
+      onRulesChanged();
     },
     collect(sink) {
       for (const [kind, count] of Object.entries(denials)) sink.add('access_denied_total', count, { kind });

@@ -35,7 +35,7 @@ export class UserDirectory implements Roles {
   readonly #onRevocation: (names: readonly string[]) => void;
   readonly #users = new Map<string, User>();
   readonly #tokensByHash = new Map<string, StoredToken & { readonly user: string }>();
-  readonly #roleListeners: (() => void)[] = [];
+  readonly #roleListeners: ((users: readonly string[]) => void)[] = [];
   #version = 0;
   #declared: ReadonlyMap<string, DeclaredUser> = new Map();
 
@@ -70,7 +70,7 @@ export class UserDirectory implements Roles {
     return this.#users.get(user)?.role;
   }
 
-  onRoleChange(listener: () => void): void {
+  onRoleChange(listener: (users: readonly string[]) => void): void {
     this.#roleListeners.push(listener);
   }
 
@@ -84,7 +84,7 @@ export class UserDirectory implements Roles {
   }
 
   #refresh(names: Iterable<string>): void {
-    let hasRoleChanged = false;
+    const withNewRole: string[] = [];
     const revoked: string[] = [];
     const changedDevices: string[] = [];
     for (const name of names) {
@@ -94,13 +94,13 @@ export class UserDirectory implements Roles {
       for (const token of after?.tokens ?? []) this.#tokensByHash.set(token.hash, { ...token, user: name });
       if (after === undefined) this.#users.delete(name);
       else this.#users.set(name, after);
-      hasRoleChanged ||= before?.role !== after?.role;
+      if (before?.role !== after?.role) withNewRole.push(name);
       if (before !== undefined || this.revokesOnCreation) revoked.push(name);
       if (this.devices.update(name, this.#stored.entries.get(name))) changedDevices.push(name);
     }
     if (revoked.length > 0) this.#onRevocation(revoked);
     if (changedDevices.length > 0) this.devices.notify(changedDevices);
-    if (hasRoleChanged) for (const listener of this.#roleListeners) listener();
+    if (withNewRole.length > 0) for (const listener of this.#roleListeners) listener(withNewRole);
   }
 
   #build(name: string, previous: User | undefined): User | undefined {

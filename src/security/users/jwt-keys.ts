@@ -65,6 +65,7 @@ export class JwtKeys {
       });
     }
     return () => {
+      const hadConfig = this.#config !== undefined;
       this.close();
       this.#abort = new AbortController();
       this.#config = next;
@@ -72,7 +73,7 @@ export class JwtKeys {
       this.#keys = keys ?? this.#keys;
       if (keys === undefined) this.#refresh();
       else this.#schedule();
-      this.#onChange();
+      if (hadConfig) this.#onChange();
     };
   }
 

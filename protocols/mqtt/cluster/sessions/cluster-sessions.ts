@@ -157,8 +157,8 @@ export class ClusterSessions implements Sessions {
     );
   }
 
-  onUserDeleted(): void {
-    this.#coordinators.onUserDeleted();
+  onUserDeleted(users?: readonly string[]): void {
+    this.#coordinators.onUserDeleted(users);
   }
 
   summaryOf(clientId: string): SessionSummary | undefined {

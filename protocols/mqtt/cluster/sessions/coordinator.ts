@@ -80,8 +80,8 @@ export class Coordinator {
     for (const clientId of this.state.holders.keys()) this.#timers.schedule(clientId);
   }
 
-  onUserDeleted(): void {
-    for (const clientId of this.state.store.index.abandonedClientIds()) this.#timers.schedule(clientId);
+  onUserDeleted(users?: readonly string[]): void {
+    for (const clientId of this.state.store.index.abandonedClientIds(users)) this.#timers.schedule(clientId);
   }
 
   close(): void {

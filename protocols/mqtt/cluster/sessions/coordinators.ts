@@ -84,8 +84,8 @@ export class Coordinators {
     for (const state of this.states()) listener(state.partition, state.store.groups);
   }
 
-  onUserDeleted(): void {
-    for (const coordinator of this.#serving.values()) coordinator.onUserDeleted();
+  onUserDeleted(users?: readonly string[]): void {
+    for (const coordinator of this.#serving.values()) coordinator.onUserDeleted(users);
   }
 
   close(): void {

@@ -120,7 +120,7 @@ describe.each(MODES)('%s', (mode) => {
     const value = 'x'.repeat(700_000);
     const bob = await connect(site.port('mqtt'), credentials('bob'));
     for (let count = 0; count < 3; count++) await publish(bob, 'plant/bob', { payload: Buffer.from(value) });
-    expect((await site.post('/api/v1/topics/plant/records', { records: [{ value }] })).ok).toBe(true);
+    expect((await site.post('/api/v1/topics/plant/records', { value })).ok).toBe(true);
     await site.hub.users.put(TEST_ACTOR, 'etl', { password: 'secret', role: 'operator' }, 'create');
     await Promise.all(site.brokers.map(({ hub }) => hub.cluster.sync()));
     const producer = new Kafka({
