@@ -1,6 +1,13 @@
 // The long form of the twin test; see ../order/README.md.
 import { describe, it } from 'vitest';
-import { burstForOthers, failedPartition, newRedirect, newRule, silentLinks } from '../order/events.ts';
+import {
+  burstForOthers,
+  changesInBurst,
+  failedPartition,
+  newRedirect,
+  newRule,
+  silentLinks,
+} from '../order/events.ts';
 import { absentIndex, damagedIndex, staleIndex } from '../order/index-faults.ts';
 import { oneNode, threeProcesses } from '../order/sites.ts';
 import { addPartition, crash, seeds, Twins, traffic } from '../order/twins.ts';
@@ -8,6 +15,7 @@ import { addPartition, crash, seeds, Twins, traffic } from '../order/twins.ts';
 const EVENTS = [
   newRedirect,
   burstForOthers,
+  changesInBurst,
   crash,
   absentIndex,
   addPartition,

@@ -1,6 +1,7 @@
 // A gateway's bridge to a central hub: outages, missing rules, clones, resets and the size on the wire.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { LocalSession } from '../../protocols/mqtt/bridge/local-session.ts';
+import { RetainedMessages } from '../../protocols/mqtt/retained/retained-messages.ts';
 import { nodeFileSystem } from '../../storage/index.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { type MockBehaviour, startMockBroker } from '../helpers/mock-broker.ts';
@@ -203,6 +204,36 @@ it('follows the copy of a retained message with the newer last value of its topi
   const copy = ['old true', 'new false'];
   const mixed = remote.accepted.filter(({ topic }) => topic === 'plant/mixed');
   expect(mixed.map(({ payload, retain }) => `${payload} ${retain}`)).toEqual([...copy, ...copy]);
+});
+
+it.each([
+  ['repeats its last values after retained messages that could not be read', true, ['new', 'old', 'new']],
+  ['does not repeat its last values otherwise', false, ['old', 'new']],
+])('a bridge that reconnects %s', async (_title, isUnreadable, expected) => {
+  onTestFinished(() => void vi.restoreAllMocks());
+  // A small window lets the link fail in the middle of a few last values.
+  const { resume } = LocalSession.prototype;
+  vi.spyOn(LocalSession.prototype, 'resume').mockImplementation(function () {
+    return resume.call(this, 1);
+  });
+  let lastValueCount = 0;
+  const remote = await startMockBroker({
+    publish: ({ retain }) => (!retain && ++lastValueCount === 2 ? 'close' : 0),
+  });
+  onTestFinished(remote.close);
+  const toml = `${LISTENER}[mqtt]\nlast_values = true\n`;
+  const edge = await startReloadable(toml);
+  const device = await clientOf(edge);
+  for (const name of 'abcde') {
+    await device.publish(`plant/${name}`, 'old', { retain: true });
+    await device.publish(`plant/${name}`, 'new');
+  }
+  if (isUnreadable)
+    vi.spyOn(RetainedMessages.prototype, 'read').mockRejectedValueOnce(new Error('unreadable'));
+  await edge.reload(toml + bridgeTo(remote.port, STORING));
+  await eventually(() => expect(remote.accepted.at(-1)).toMatchObject({ topic: 'plant/e', retain: false }));
+  const first = remote.accepted.filter(({ topic }) => topic === 'plant/a');
+  expect(first.map(({ payload }) => String(payload))).toEqual(expected);
 });
 
 it('sends QoS 0 messages past a held one, which a reset skips', async () => {

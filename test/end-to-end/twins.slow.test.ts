@@ -1,6 +1,13 @@
 // The short form of the twin test; see ../order/README.md.
 import { it } from 'vitest';
-import { burstForOthers, failedPartition, newRedirect, newRule, silentLinks } from '../order/events.ts';
+import {
+  burstForOthers,
+  changesInBurst,
+  failedPartition,
+  newRedirect,
+  newRule,
+  silentLinks,
+} from '../order/events.ts';
 import { damagedIndex } from '../order/index-faults.ts';
 import { oneNode, threeInProcess } from '../order/sites.ts';
 import { addPartition, crash, seeds, Twins } from '../order/twins.ts';
@@ -12,6 +19,7 @@ it.each(seeds(1, 1))(
       addPartition,
       newRedirect,
       burstForOthers,
+      changesInBurst,
       crash,
       newRule,
       silentLinks,
@@ -29,6 +37,7 @@ it.each(seeds(1, 1))(
       addPartition,
       newRedirect,
       burstForOthers,
+      changesInBurst,
       crash,
       newRule,
       silentLinks,

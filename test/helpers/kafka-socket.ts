@@ -26,7 +26,7 @@ export class KafkaSocket {
   readonly responseIds: number[] = [];
   #correlationId = 0;
 
-  private constructor(socket: Socket) {
+  constructor(socket: Socket) {
     this.socket = socket;
     socket.on('error', () => undefined);
     socket.on('data', (chunk: Buffer) => this.#take(chunk));

@@ -78,6 +78,10 @@ export class Client {
     return this;
   }
 
+  async unsubscribe(filters: readonly string[]): Promise<void> {
+    await this.#request({ cmd: 'unsubscribe', unsubscriptions: [...filters] });
+  }
+
   /** Resolves at the acknowledgement, with whether the message was sent more than once. */
   async publish(topic: string, payload: string, fields: Partial<IPublishPacket> = {}): Promise<boolean> {
     const packet: Packet = { cmd: 'publish', topic, payload, qos: 1, retain: false, dup: false, ...fields };
@@ -147,7 +151,8 @@ export class Client {
     } else if (packet.cmd === 'pubrel') {
       this.#unreleasedIds.delete(messageId);
       this.#reply({ cmd: 'pubcomp', messageId });
-    } else if (packet.cmd === 'suback') this.#settle(packet, Math.max(...packet.granted.map(Number)));
+    } else if (packet.cmd === 'suback' || packet.cmd === 'unsuback')
+      this.#settle(packet, Math.max(...packet.granted.map(Number)));
     else if (packet.cmd === 'puback' || packet.cmd === 'pubrec') this.#settle(packet, packet.reasonCode ?? 0);
     else if (packet.cmd === 'pubcomp') this.#requests.delete(messageId);
   }

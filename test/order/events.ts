@@ -5,12 +5,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { removeAtOnce } from '../helpers/remove-at-once.ts';
 import { until } from '../helpers/wait.ts';
+import type { Client } from './client.ts';
 import { EXPIRY_SECONDS } from './senders.ts';
 import type { Event } from './twins.ts';
 
 /** Enough for a hand-over. */
 const SCREENS = 20;
 const BURST = Array.from({ length: 900 }, (_, index) => String(index));
+const BURST_PART = 450;
 /** Covers the rounding of the hub's times. */
 const EXPIRY_MARGIN_MS = 50;
 
@@ -30,6 +32,64 @@ export const burstForOthers: Event = async (twins) => {
     expect((await screen.take(BURST.length)).map(({ payload }) => payload)).toEqual(BURST);
     await screen.leave();
   }
+};
+
+/**
+ * Screens repeat or replace their subscriptions during a burst of retained updates, and must see the same values as a
+ * screen that changes nothing. The devices replace their filters meanwhile, and then restore them.
+ */
+export const changesInBurst: Event = async (twins) => {
+  const { site, choices, pairs, history } = twins;
+  const topic = 'cmd/gauge';
+  const node = choices.below(3);
+  const screens = await Promise.all(
+    Array.from({ length: SCREENS }, async (_, index) =>
+      (await site.connect(`gauge-${index}`, node)).subscribe([topic]),
+    ),
+  );
+  const sender = await site.connect('gauge', choices.below(3));
+  const changeScreen = async (screen: Client) => {
+    const filter = choices.pick([topic, `${topic}/#`]);
+    await screen.take(1 + choices.below(BURST.length / 2));
+    await screen.subscribe([filter], { withRetained: true });
+    if (filter !== topic) await screen.unsubscribe([topic]);
+  };
+  const changeDevice = async ({ device, filters }: (typeof pairs)[number]) => {
+    // The commands' topics have three levels, so these match the same messages.
+    const others = filters.map((filter) =>
+      filter.endsWith('#') ? filter.replace('#', '+/#') : `${filter}/#`,
+    );
+    await device.connect(choices.below(3));
+    device.stall();
+    await screens[0]!.take(1);
+    await device.subscribe(others).then(() => device.unsubscribe(filters));
+    await device.subscribe(filters).then(() => device.unsubscribe(others));
+    device.resume();
+  };
+  const sendBurst = async () => {
+    for (let first = 0; first < BURST.length; first += BURST_PART)
+      await Promise.all(
+        BURST.slice(first, first + BURST_PART).map((value) => sender.publish(topic, value, { retain: true })),
+      );
+  };
+  await Promise.all([
+    sendBurst(),
+    twins.traffic(),
+    ...screens.slice(1).map(changeScreen),
+    ...pairs.map(changeDevice),
+  ]);
+  await sender.publish(topic, 'end', { retain: true });
+  for (const screen of screens) {
+    await until(`${screen.id} has the burst`, () => screen.received.at(-1)?.payload === 'end');
+    const values = screen.received.map(({ payload }) => payload);
+    expect(values.filter((value, index) => value !== values[index - 1])).toEqual([...BURST, 'end']);
+    await screen.leave();
+  }
+  // The messages of an ended subscription last only as long as the connection.
+  twins.afterRound = () =>
+    until('the devices have their messages', () =>
+      pairs.every(({ device, filters }) => history.missing(filters, device.received).length === 0),
+    );
 };
 
 export const newRedirect: Event = async ({ site, senders, choices }) => {
