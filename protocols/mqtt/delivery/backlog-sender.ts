@@ -1,10 +1,10 @@
 // Sends or drops the messages that the reader finds for a lagging session, and reports the losses.
 
 import type { CandidateSelection, Hub } from '../../port/index.ts';
+import type { DecodedRecord } from '../reader/decoded-record.ts';
 import type { Loss } from '../reader/losses.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
 import { type Queues, selectSendable } from '../reader/queues.ts';
-import type { RecordReader } from '../reader/record-reader.ts';
 import { deliveredQos, type Verdict } from '../reader/rule.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
@@ -40,7 +40,7 @@ export class BacklogSender {
   }
 
   /** Returns false if the client is blocked. */
-  send(cursor: QueueCursor, record: RecordReader, delivery: Delivery<Session>, verdict: Verdict): boolean {
+  send(cursor: QueueCursor, record: DecodedRecord, delivery: Delivery<Session>, verdict: Verdict): boolean {
     const session = this.#session;
     if (verdict === 'send' && deliveredQos(session, delivery, record.message) === 0) {
       if (!session.hasCapacity) return false;
@@ -101,7 +101,7 @@ export class BacklogSender {
     this.#session.dropRange('fault', { source, sourceOffset: offset }, 1);
   }
 
-  #sheds(cursor: QueueCursor, record: RecordReader): boolean {
+  #sheds(cursor: QueueCursor, record: DecodedRecord): boolean {
     const { message } = record;
     const lagMaxMs = this.#pace.handOver === undefined ? this.#options.qos0LagMaxMs() : 0;
     const sinceMs = Math.max(cursor.sinceMs, this.#pace.slowSinceMs);

@@ -1,42 +1,29 @@
-// Finds the sessions that receive a burst in one partition, and hands them over to their own readers. The dispatcher then
+// Finds the sessions that receive a burst in one partition, and hands them over to their readers. The dispatcher then
 // passes each further record of the burst at a cost that does not depend on their number.
 import type { Session } from '../session/session.ts';
-import type { Delivery, Match } from '../subscriptions/deliveries.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 
-/** A burst needs this many deliveries and records ahead, if all undispatched records had the same recipients. */
+/** This many lagging recipients of a record share its decoding. */
+export const GROUP_SIZE_MIN = 4;
+/** A burst needs this many deliveries ahead, if all undispatched records had the same recipients. */
 const DELIVERIES_AHEAD_MIN = 16_384;
-const RECORDS_AHEAD_MIN = 4;
-/** The same recipients first get this many live deliveries, and at least one record, so a lone broadcast stays live. */
+/** A group first gets this many live deliveries, and at least one record, so a lone broadcast stays live. */
 const LIVE_DELIVERIES_MIN = 256;
-/** More recipients are handed over even if they delay nobody, because a reader needs far fewer socket writes. */
-const LIVE_RECIPIENTS_MAX = 64;
-/**
- * A smaller group saves the dispatcher little per record, and many such groups would each read the same range. So only one
- * is handed over, when it has received this many more records than all the others together.
- */
-const GROUP_SIZE_MIN = 4;
-const LEAD_RECORDS_MIN = 2048;
-const REMEMBERED_TOPICS_MAX = 64;
+/** Recipients that are too few for a group each decode the range again, so they need this many records in a row. */
+const STREAK_RECORDS_MIN = 2048;
 
 type Recipients = readonly Delivery<Session>[];
-/** Any change of subscriptions replaces `deliveries`, so the topic also identifies a group. */
-type Target = Pick<Match<Session>, 'topic' | 'deliveries'>;
-
-interface Group {
-  /** The live deliveries, or the lead of a small group. */
-  count: number;
-  isHandedOver: boolean;
-}
 
 export class Bursts {
   readonly #source: LogSource;
   readonly #audienceSize: () => number;
-  readonly #byRecipients = new WeakMap<Recipients, Group>();
-  readonly #byTopic = new Map<string, Group>();
-  /** The small group that leads a Boyer-Moore majority vote. */
-  readonly #leader: Group = { count: 0, isHandedOver: false };
-  #leaderTarget: Target | undefined;
+  /** The live deliveries of each group, by {@link keyOf}. */
+  readonly #counts = new WeakMap<Session, number>();
+  /** The number of recipients that were handed over, by {@link keyOf}. */
+  readonly #handedOver = new WeakMap<Session, number>();
+  #streakKey: Session | undefined;
+  #streakCount = 0;
   /** The matches that the recipients' cursors do not include yet. */
   readonly #unreported = new Map<Recipients, { lastOffset: number; count: number }>();
 
@@ -46,7 +33,7 @@ export class Bursts {
   }
 
   static isPossible(recipients: Recipients, recordsAhead: number): boolean {
-    return recordsAhead >= RECORDS_AHEAD_MIN && recordsAhead * recipients.length >= DELIVERIES_AHEAD_MIN;
+    return (recordsAhead - 1) * recipients.length >= DELIVERIES_AHEAD_MIN;
   }
 
   get hasUnreported(): boolean {
@@ -54,57 +41,61 @@ export class Bursts {
   }
 
   /** Whether the next record for these recipients belongs to a burst. */
-  includes(target: Target, recordsAhead: number): boolean {
-    const group = this.#groupOf(target);
-    if (group === undefined) return false;
-    if (group.isHandedOver) return true;
-    const { deliveries } = target;
-    const countMin = group === this.#leader ? LEAD_RECORDS_MIN : LIVE_DELIVERIES_MIN;
-    if (group.count < countMin || !Bursts.isPossible(deliveries, recordsAhead)) return false;
-    group.isHandedOver = deliveries.length > LIVE_RECIPIENTS_MAX || this.#audienceSize() > deliveries.length;
-    if (!group.isHandedOver) group.count = 0;
-    return group.isHandedOver;
+  includes(recipients: Recipients, recordsAhead: number): boolean {
+    const key = keyOf(recipients);
+    const { length } = recipients;
+    if (this.#handedOver.get(key) === length) return true;
+    if (!Bursts.isPossible(recipients, recordsAhead)) return false;
+    if (
+      length >= GROUP_SIZE_MIN
+        ? (this.#counts.get(key) ?? 0) < LIVE_DELIVERIES_MIN
+        : !this.#delaysOthers(recipients)
+    )
+      return false;
+    this.#handedOver.set(key, length);
+    return true;
   }
 
-  noteLive(target: Target): void {
-    const group = this.#groupOf(target);
-    if (group !== undefined) group.count += group === this.#leader ? 1 : target.deliveries.length;
-    else if (this.#leader.count > 0) this.#leader.count--;
-    else {
-      this.#leaderTarget = target;
-      this.#leader.isHandedOver = false;
-    }
+  #delaysOthers(recipients: Recipients): boolean {
+    if (keyOf(recipients) !== this.#streakKey || this.#streakCount < STREAK_RECORDS_MIN) return false;
+    this.#streakCount = 0;
+    return this.#audienceSize() > recipients.length;
   }
 
-  #groupOf({ topic, deliveries }: Target): Group | undefined {
-    if (deliveries.length < GROUP_SIZE_MIN) {
-      const leading = this.#leaderTarget;
-      return deliveries === leading?.deliveries || topic === leading?.topic ? this.#leader : undefined;
-    }
-    let group = this.#byRecipients.get(deliveries);
-    if (group === undefined) {
-      group = this.#byTopic.get(topic) ?? { count: 0, isHandedOver: false };
-      if (this.#byTopic.size >= REMEMBERED_TOPICS_MAX) this.#byTopic.clear();
-      this.#byTopic.set(topic, group);
-      this.#byRecipients.set(deliveries, group);
-    }
-    return group;
+  noteLive(recipients: Recipients): void {
+    const key = keyOf(recipients);
+    if (recipients.length >= GROUP_SIZE_MIN)
+      this.#counts.set(key, (this.#counts.get(key) ?? 0) + recipients.length);
+    this.#streakCount = key === this.#streakKey ? this.#streakCount + 1 : 1;
+    this.#streakKey = key;
   }
 
-  /** Leaves a record to its recipients' readers. Returns the number of sessions visited. */
-  handOver(recipients: Recipients, offset: number, stamp: number): number {
+  /** Whether these recipients have been left a record since the last {@link report}. */
+  isOpen(recipients: Recipients): boolean {
+    return this.#unreported.has(recipients);
+  }
+
+  /**
+   * Leaves a record to its recipients' readers. Returns the number of sessions visited.
+   * @param isBurst false if they all lag already
+   */
+  leave(recipients: Recipients, offset: number, stamp: number, isBurst: boolean): number {
     const run = this.#unreported.get(recipients);
     if (run !== undefined) {
       run.lastOffset = offset;
       run.count++;
       return 0;
     }
-    for (const { subscriber } of recipients) subscriber.lag?.handOver(this.#source, offset, stamp, 'burst');
+    for (const { subscriber } of recipients) {
+      if (isBurst) subscriber.lag?.handOver(this.#source, offset, stamp, 'burst');
+      else subscriber.lag?.defers(this.#source, offset, stamp);
+      if (recipients.length >= GROUP_SIZE_MIN) subscriber.lag?.shareReads();
+    }
     this.#unreported.set(recipients, { lastOffset: offset, count: 0 });
     return recipients.length;
   }
 
-  /** Must follow {@link handOver} before any reader runs, or a cursor would end too early. */
+  /** Must follow {@link leave} before any reader runs, or a cursor would end too early. */
   report(): void {
     for (const [recipients, { lastOffset, count }] of this.#unreported) {
       if (count === 0) continue;
@@ -112,4 +103,9 @@ export class Bursts {
     }
     this.#unreported.clear();
   }
+}
+
+/** Several lists can have the same recipients, so the last one stands for them. It has the longest filter. */
+function keyOf(recipients: Recipients): Session {
+  return recipients[recipients.length - 1]!.subscriber;
 }

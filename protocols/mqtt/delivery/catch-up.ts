@@ -6,11 +6,13 @@ import type { Scope, Scopes } from '../../mapping/scopes.ts';
 import type { CandidateSelection, Partition, Timer } from '../../port/index.ts';
 import type { PublishOrder } from '../order/publish-order.ts';
 import type { OrderWait } from '../order/wait-queue.ts';
+import type { DecodedRecord } from '../reader/decoded-record.ts';
 import { QueueCursor } from '../reader/queue-cursor.ts';
 import { type QueueConsumer, QueueReader } from '../reader/queue-reader.ts';
 import type { QueuesOptions } from '../reader/queues.ts';
-import type { RecordReader } from '../reader/record-reader.ts';
 import type { Verdict } from '../reader/rule.ts';
+import type { SharedBlocks } from '../reader/shared-blocks.ts';
+import { SharedReading } from '../reader/shared-reading.ts';
 import type { Session } from '../session/session.ts';
 import { type Delivery, hasFewFilters } from '../subscriptions/deliveries.ts';
 import {
@@ -39,6 +41,7 @@ export type CatchUpOptions = BacklogSenderOptions &
     readonly draining: Set<Session>;
     /** Called when a session has left `draining`. */
     onSettled(): void;
+    readonly sharedBlocks: SharedBlocks;
     readonly passes: Semaphore;
     /** For the recipients of bursts, so that other backlogs do not queue behind them. */
     readonly burstPasses: Semaphore;
@@ -150,6 +153,11 @@ export class CatchUp implements Lag, QueueConsumer {
     if (!wasLagging) this.begin(source, offset);
     this.#pace?.noteHandOver(cause);
     if (!wasLagging) this.resume();
+  }
+
+  shareReads(): void {
+    if (this.#reader !== undefined)
+      this.#reader.sharing ??= new SharedReading(this.#session, this.#options.sharedBlocks);
   }
 
   extend(source: LogSource, lastOffset: number, count: number): void {
@@ -274,7 +282,7 @@ export class CatchUp implements Lag, QueueConsumer {
   subscriptionsChanged(addedFilters?: Iterable<string>): void {
     const { scopes, order } = this.#options;
     const { subscriptions, remainders } = this.#session;
-    this.#reader?.resetSearch();
+    this.#reader?.subscriptionsChanged();
     order.cancel(this.#orderWait);
     if (subscriptions.size + remainders.length === 0 || this.#state === 'closed') this.#setScope(undefined);
     // A session with many filters keeps a scope that is too wide, or removing them one by one would be quadratic.
@@ -379,7 +387,7 @@ export class CatchUp implements Lag, QueueConsumer {
     return this.#options.queues.limitsOf(this.#session).queueAgeMaxMs;
   }
 
-  take(cursor: QueueCursor, record: RecordReader, delivery: Delivery<unknown>, verdict: Verdict): boolean {
+  take(cursor: QueueCursor, record: DecodedRecord, delivery: Delivery<unknown>, verdict: Verdict): boolean {
     if (this.#state !== 'sending') return false;
     const { scope } = this;
     const { stamp } = record;

@@ -14,6 +14,7 @@ import type { OrderedTopic, OrderScope, OrderWait } from '../order/wait-queue.ts
 import type { ReaderPool } from '../reader/reader-pool.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import { verdictOf } from '../reader/rule.ts';
+import type { SharedBlocks } from '../reader/shared-blocks.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { Delivery, Match } from '../subscriptions/deliveries.ts';
 import { mergeSubscriptions } from '../subscriptions/deliveries.ts';
@@ -21,7 +22,7 @@ import { ANY_LEVEL, commonFirstLevel, type LogSource } from '../subscriptions/lo
 import { hasStarted } from '../subscriptions/session-subscription.ts';
 import type { SubscriptionTree } from '../subscriptions/subscription-tree.ts';
 import type { Audiences } from './audiences.ts';
-import { Bursts } from './bursts.ts';
+import { Bursts, GROUP_SIZE_MIN } from './bursts.ts';
 import { findEarlierBatches, followsStart, type LeaderlessStart } from './leaderless-start.ts';
 import { reportOvertaken } from './overtaken.ts';
 
@@ -34,6 +35,7 @@ export interface DispatcherOptions {
   readonly hub: Hub;
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly readers: ReaderPool;
+  readonly sharedBlocks: SharedBlocks;
   readonly order: PublishOrder;
   readonly audiences: Audiences;
   readonly counters: MqttCounters;
@@ -139,6 +141,7 @@ export class Dispatcher implements LogSource {
   /** Restarts the tailer at its current position if the new mapping rules change the isolation level. */
   rulesReplaced(): void {
     this.firstLevelFrom = this.#position;
+    this.#options.sharedBlocks.clear();
     const visibility = this.#options.mappings.visibilityOf(this.partition.topic);
     if (this.#closed || visibility === this.#visibility) return;
     this.#visibility = visibility;
@@ -444,11 +447,13 @@ export class Dispatcher implements LogSource {
       this.#clearScope = this.#clearWiderScope = undefined;
       this.#order.reach(this.#ordered, this.#position, stamp);
     }
-    const isBurst = deliveries.length > 0 && this.#isBurst(match, offset);
-    const wait = isBurst || stamp === 0 ? undefined : this.#waitForEarlier();
+    const isOpen = this.#bursts?.isOpen(deliveries) === true;
+    const isBurst = !isOpen && deliveries.length > 0 && this.#isBurst(deliveries, offset);
+    const isLeft = isOpen || isBurst || this.#isLaggingGroup(deliveries);
+    const wait = isLeft || stamp === 0 ? undefined : this.#waitForEarlier();
     if (wait !== undefined) return wait;
     if (deferred !== undefined) this.#handToCatchUp(deferred, offset);
-    if (isBurst) this.#handOver(this.#bursts!, deliveries, offset);
+    if (isLeft) this.#leave(deliveries, offset, isBurst);
     else if (deliveries.length > 0) this.#sendLive(reader, match, deliveries);
     return undefined;
   }
@@ -458,18 +463,30 @@ export class Dispatcher implements LogSource {
     this.#lastTopic = topic;
   }
 
-  #handOver(bursts: Bursts, deliveries: readonly Delivery<Session>[], offset: number): void {
+  #leave(deliveries: readonly Delivery<Session>[], offset: number, isBurst: boolean): void {
+    const bursts = this.#openBursts();
     const isFirstOfRun = !bursts.hasUnreported;
-    const visitCount = bursts.handOver(deliveries, offset, this.#stamp);
+    const visitCount = bursts.leave(deliveries, offset, this.#stamp, isBurst);
     // Each run visits all recipients, which can take a whole slice. It may therefore pass as many records before it yields.
     this.#steps = isFirstOfRun ? -visitCount : this.#steps + visitCount;
   }
 
-  #isBurst(match: Match<Session>, offset: number): boolean {
+  #isBurst(deliveries: readonly Delivery<Session>[], offset: number): boolean {
     const recordsAhead = this.#runEnd - offset;
-    if (this.#bursts === undefined && !Bursts.isPossible(match.deliveries, recordsAhead)) return false;
+    if (this.#bursts === undefined && !Bursts.isPossible(deliveries, recordsAhead)) return false;
+    return this.#openBursts().includes(deliveries, recordsAhead);
+  }
+
+  #openBursts(): Bursts {
     this.#bursts ??= new Bursts(this, () => this.#options.audiences.sizeOf(this.#topic));
-    return this.#bursts.includes(match, recordsAhead);
+    return this.#bursts;
+  }
+
+  #isLaggingGroup(deliveries: readonly Delivery<Session>[]): boolean {
+    return (
+      deliveries.length >= GROUP_SIZE_MIN &&
+      deliveries.every(({ subscriber }) => subscriber.lag?.isLagging(this))
+    );
   }
 
   #waitForEarlier(): Promise<void> | undefined {
@@ -511,22 +528,29 @@ export class Dispatcher implements LogSource {
     const { offset } = reader;
     reader.read(match);
     this.#steps += deliveries.length;
-    this.#bursts?.noteLive(match);
+    this.#bursts?.noteLive(deliveries);
     reader.message.isShared = deliveries.length > 1;
-    for (let index = 0; index < deliveries.length; index++)
-      this.#sendTo(reader, deliveries[index]!, match.topic, offset);
+    let laggingCount = 0;
+    for (let index = 0; index < deliveries.length; index++) {
+      const delivery = deliveries[index]!;
+      if (!this.#sendTo(reader, delivery, match.topic, offset) && ++laggingCount >= GROUP_SIZE_MIN)
+        delivery.subscriber.lag?.shareReads();
+    }
   }
 
-  #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): void {
+  /** Returns false if the record is left to the session's reader. */
+  #sendTo(reader: RecordReader, delivery: Delivery<Session>, topic: string, offset: number): boolean {
     const session = delivery.subscriber;
     const { lag } = session;
-    if (lag?.defers(this, offset, this.#stamp)) return;
+    if (lag?.defers(this, offset, this.#stamp)) return false;
     if (lag !== undefined && this.#isPreceded(lag.scope)) {
       lag.handOver(this, offset, this.#stamp, 'order');
-      return;
+      return false;
     }
     const verdict = verdictOf(session, delivery, reader.message, session.mayRead(topic, this.#kafkaTopic));
-    if (!reader.settle(session, delivery, verdict)) lag?.begin(this, offset);
+    if (reader.settle(session, delivery, verdict)) return true;
+    lag?.begin(this, offset);
+    return false;
   }
 
   /** Slow path for records that precede a subscription's start or end offset. */
@@ -566,6 +590,7 @@ export class Dispatcher implements LogSource {
     // The shared snapshot may now be ahead of this partition, so every session must store its own cursor.
     this.firstLevel = ANY_LEVEL;
     this.#position = Math.min(this.#position, offset);
+    this.#options.sharedBlocks.clear();
     this.#restartTailer();
     // Last, because clearing the boundaries may close this dispatcher.
     this.#moveTo(this.#position);

@@ -11,6 +11,7 @@ import { PASSES_MAX } from '../reader/queue-reader.ts';
 import { Queues, type QueuesOptions } from '../reader/queues.ts';
 import { ReaderPool } from '../reader/reader-pool.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
+import { SharedBlocks } from '../reader/shared-blocks.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { CursorBase } from '../state-records/cursor-base.ts';
 import type { CursorSources } from '../state-records/cursor-changes.ts';
@@ -38,7 +39,14 @@ export interface NewSubscription extends Omit<SessionSubscription, 'starts'> {
 interface DispatchersOptions
   extends Omit<
     DispatcherOptions,
-    'onSettled' | 'onMoved' | 'withBoundaries' | 'behind' | 'waiting' | 'readers' | 'audiences'
+    | 'onSettled'
+    | 'onMoved'
+    | 'withBoundaries'
+    | 'behind'
+    | 'waiting'
+    | 'readers'
+    | 'sharedBlocks'
+    | 'audiences'
   > {
   readonly topics: RecordTopics<Session>;
   readonly settings: QueuesOptions['settings'];
@@ -87,6 +95,7 @@ export class Dispatchers {
       audiences: new Audiences(scopes, () => {
         for (const dispatcher of waiting) dispatcher.endWait();
       }),
+      sharedBlocks: new SharedBlocks(readers, options.tree, options.hub.clock),
       burstPasses: new Semaphore(BURST_PASSES_MAX),
       queues: this.queues,
       passes: new Semaphore(PASSES_MAX),
@@ -484,6 +493,7 @@ export class Dispatchers {
     this.#running = false;
     for (const dispatcher of this.#dispatchers.values()) dispatcher.close();
     this.#dispatchers.clear();
+    this.#options.sharedBlocks.clear();
     for (const source of [...this.#watchers.keys()]) this.#notifyWatchers(source);
     this.#snapshots.noteStopped();
     this.#backlogSources.reset();

@@ -1,6 +1,6 @@
 // Writes an outgoing PUBLISH, with its per-client properties, to a client's output.
 
-import { COPY_BYTES_MAX } from '../copy-bytes.ts';
+import { COPY_BYTES_MAX, LOOP_BYTES_MAX } from '../copy-bytes.ts';
 import { CACHED_TOPIC_BYTES_MAX } from '../limits/client-caches.ts';
 import { NO_CLIENT_PROPERTIES, PerClientProperties } from '../packets/per-client-properties.ts';
 import type { QoS, Version } from '../packets/publish.ts';
@@ -114,6 +114,7 @@ export function writeMessage(
     output.writeReference(payload.subarray(payloadStart, payloadEnd));
     return;
   }
-  output.copy(message, at);
+  if (message.isShared && payloadLength >= LOOP_BYTES_MAX) output.bytes.set(message.sharedPayload, at);
+  else output.copy(message, at);
   output.commit(at + payloadLength - start);
 }

@@ -95,7 +95,7 @@ export class Matcher {
     }
     const session = this.#session;
     if (session !== undefined && match.deferred?.has(session) !== true) {
-      const delivery = findDelivery(match, session);
+      const delivery = findDelivery(match.deliveries, session);
       if (!delivery || !this.#predatesSubscription(source, offset)) return delivery;
     }
     if (!this.#mayScan(scanSteps(this.#subscriber, match.topic))) return 'costly';

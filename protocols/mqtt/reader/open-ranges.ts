@@ -86,7 +86,7 @@ export class OpenRanges {
 }
 
 /** Copies and releases a range, which would otherwise pin a much larger buffer of the store. */
-function detach(range: RecordRange): RecordRange {
+export function detach(range: RecordRange): RecordRange {
   const { nextOffset, aborted, committedOnly, inheritedStamp } = range;
   const bytes = Buffer.from(range.bytes.subarray(range.start, range.end));
   range.release?.();

@@ -1,6 +1,15 @@
 import { StampedItem } from '../order/stamp-heap.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { SearchWindow } from './queue-search.ts';
+import type { SharedBlock } from './shared-block.ts';
+
+/** A cursor's position among its subscriber's records in a shared block. */
+export interface BlockPlace {
+  readonly block: SharedBlock;
+  /** See {@link SharedBlock.indexesOf}. */
+  readonly indexes: readonly number[];
+  next: number;
+}
 
 /** A subscriber's position in one partition of its queue. */
 export class QueueCursor extends StampedItem {
@@ -27,6 +36,9 @@ export class QueueCursor extends StampedItem {
   window: SearchWindow | undefined;
   /** Set while the index is asked for the next window. */
   lookup: Promise<void> | undefined;
+  place: BlockPlace | undefined;
+  /** The end of the last shared block that was decoded for this cursor. */
+  decodedEnd = 0;
   #matchEnd: number;
 
   constructor(source: LogSource, offset: number, sinceMs = 0) {

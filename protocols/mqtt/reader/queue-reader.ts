@@ -11,19 +11,29 @@ import { StampHeap } from '../order/stamp-heap.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
+import type { DecodedRecord } from './decoded-record.ts';
 import { readCommitted } from './log-reads.ts';
 import { type Loss, lossIn } from './losses.ts';
 import { Matcher, type MatcherOptions, type QueueOwner } from './matcher.ts';
 import { type KeptRangesBudget, type OpenRange, OpenRanges } from './open-ranges.ts';
-import type { QueueCursor } from './queue-cursor.ts';
+import type { BlockPlace, QueueCursor } from './queue-cursor.ts';
 import { QueueSearch, type SearchWindow } from './queue-search.ts';
 import { isForOthers } from './readable-filters.ts';
 import type { ReaderPool } from './reader-pool.ts';
 import type { RecordReader } from './record-reader.ts';
 import { type Verdict, verdictOf } from './rule.ts';
+import { SHARED_BYTES_MAX } from './shared-blocks.ts';
+import type { SharedReading } from './shared-reading.ts';
 
 /** A pass ends after reading this much. */
 const PASS_BYTES = 4 * 1024 * 1024;
+/** While other readers wait, a pass ends after this many steps. A step is a record, or {@link STEP_BYTES} of its payload. */
+const TURN_STEPS = 512;
+const STEP_BYTES = 256;
+/** The reads of such a pass share this size. */
+const TURN_READ_BYTES = 128 * 1024;
+/** A turn enters at most a quarter of the shared blocks, so that the next reader still finds them. */
+const BLOCK_BYTES_PER_STEP = SHARED_BYTES_MAX / 4 / TURN_STEPS;
 /** Bounds the passes that run at once, and with them their memory. */
 export const PASSES_MAX = 16;
 /** A read has this size for each candidate among the next {@link NEARBY_OFFSETS}, so an isolated one costs one batch. */
@@ -52,7 +62,7 @@ export interface QueueConsumer {
   /** Takes the record's decoded message, which is valid until the result is known. False keeps it and ends the pass. */
   take(
     cursor: QueueCursor,
-    record: RecordReader,
+    record: DecodedRecord,
     delivery: Delivery<unknown>,
     verdict: Verdict,
   ): boolean | Promise<boolean>;
@@ -75,6 +85,8 @@ type Stop = 'paused' | 'preceded' | 'refused' | 'costly' | Promise<boolean>;
 type Offer = Stop | 'taken' | 'unrelated';
 
 export class QueueReader {
+  /** Set if other sessions lag on the same records. */
+  sharing: SharedReading | undefined;
   readonly #subscriber: QueueOwner;
   readonly #consumer: QueueConsumer;
   readonly #options: QueueReaderOptions;
@@ -91,6 +103,10 @@ export class QueueReader {
   #isStamped = true;
   #isInPass = false;
   #offerCount = 0;
+  /** The work of the present pass; see {@link TURN_STEPS}. */
+  #steps = 0;
+  /** The version of the subscription tree when the subscriptions last changed. */
+  #changedAtVersion = 0;
 
   constructor(subscriber: QueueOwner, consumer: QueueConsumer, options: QueueReaderOptions) {
     this.#subscriber = subscriber;
@@ -129,8 +145,14 @@ export class QueueReader {
     for (const cursor of this.#cursors.values()) if (cursor.heapIndex < 0) this.#merged.set(cursor);
   }
 
-  /** Discards the answers of the index. Call when the subscriptions change. */
-  resetSearch(): void {
+  subscriptionsChanged(): void {
+    this.#resetSearch();
+    this.#changedAtVersion = this.#options.tree.version;
+    for (const cursor of this.#cursors.values()) cursor.place = undefined;
+  }
+
+  /** Discards the answers of the index. */
+  #resetSearch(): void {
     this.#search = undefined;
     for (const cursor of this.#cursors.values()) cursor.window = undefined;
   }
@@ -156,7 +178,7 @@ export class QueueReader {
     try {
       const { ageMaxMs } = this.#consumer;
       this.#oldestMs = ageMaxMs === 0 ? 0 : recordCutoffMs(this.#options.hub.clock, ageMaxMs);
-      stop = await this.#merge();
+      stop = await this.#merge(passes);
     } finally {
       if (this.hasWork) this.#ranges.endPass();
       else this.#ranges.closeAll();
@@ -169,21 +191,33 @@ export class QueueReader {
     return true;
   }
 
-  async #merge(): Promise<'refused' | 'costly' | undefined> {
+  async #merge(passes: Semaphore): Promise<'refused' | 'costly' | undefined> {
     let bytesRead = 0;
+    this.#steps = 0;
     for (let cursor = this.#merged.first; cursor !== undefined; cursor = this.#merged.first) {
       const open = this.#ranges.get(cursor);
-      if (open !== undefined) {
-        const stop = this.#consume(cursor, open);
+      if (open === undefined && this.#isTurnOver(passes, bytesRead)) break;
+      if (open !== undefined || placeOf(cursor) !== undefined) {
+        const stop = open === undefined ? this.#consumeShared() : this.#consume(cursor, open);
         if (stop === 'refused' || stop === 'costly') return stop;
         if (stop instanceof Promise && !(await this.#finishTake(cursor, stop))) return 'refused';
         if (stop === 'paused') await nextSlice('backlog', this.#subscriber.owner);
       } else if (bytesRead >= PASS_BYTES) break;
       else if (this.#consumer.isHeld?.(cursor.source)) this.#merged.delete(cursor);
-      else if (this.#seek(cursor)) bytesRead += await this.#read(cursor);
-      else if (cursor.heapIndex >= 0) break;
+      else {
+        const way = this.sharing?.enter(cursor, this.#merged.size, this.#changedAtVersion) ?? 'own';
+        if (way === 'entered') this.#steps += Math.ceil(cursor.place!.block.bytes / BLOCK_BYTES_PER_STEP);
+        else if (way === 'unread') await this.#readShared(cursor);
+        else if (this.#seek(cursor)) bytesRead += await this.#read(cursor, passes.hasWaiters);
+        else if (cursor.heapIndex >= 0) break;
+      }
     }
     return undefined;
+  }
+
+  /** The next pass may have to read the open ranges again, so a turn first does work in proportion to their size. */
+  #isTurnOver(passes: Semaphore, bytesRead: number): boolean {
+    return passes.hasWaiters && this.#steps >= Math.max(TURN_STEPS, bytesRead / STEP_BYTES / 2);
   }
 
   async #finishTake(cursor: QueueCursor, taken: Promise<boolean>): Promise<boolean> {
@@ -195,6 +229,7 @@ export class QueueReader {
   /** Advances the cursor to its next candidate. Returns false if it has ended, or waits for the index. */
   #seek(cursor: QueueCursor): boolean {
     const { source } = cursor;
+    cursor.place = undefined;
     while (!source.closed && cursor.offset < cursor.end) {
       const window = this.#windowOf(cursor);
       if (window === undefined) return false;
@@ -217,7 +252,7 @@ export class QueueReader {
   /** Returns the window at the cursor's offset, or undefined until `cursor.lookup` has resolved. */
   #windowOf(cursor: QueueCursor): SearchWindow | undefined {
     const { source, offset, end, liveStart, liveCount, isReplay } = cursor;
-    if (this.#search?.isCurrent === false) this.resetSearch();
+    if (this.#search?.isCurrent === false) this.#resetSearch();
     // Only the index can tell which of the deleted records were messages.
     const isDeleted = offset < source.partition.logStartOffset;
     if (cursor.window?.covers(offset) && !(isDeleted && cursor.window.isScan)) return cursor.window;
@@ -272,13 +307,13 @@ export class QueueReader {
   }
 
   /** Opens the range at the cursor's candidate. Returns the number of bytes to charge to the pass. */
-  async #read(cursor: QueueCursor): Promise<number> {
-    const { hub, mappings, followBytesMax } = this.#options;
+  async #read(cursor: QueueCursor, takesTurns: boolean): Promise<number> {
+    const { hub, mappings } = this.#options;
     const { source, offset, window } = cursor;
     const { partition } = source;
     const nearby = window!.countStops(offset, offset + NEARBY_OFFSETS, this.#selectionIn(window!, cursor));
-    const share = Math.max(READ_BYTES_MIN, Math.floor(PASS_BYTES / 2 / this.#merged.size));
-    const maxBytes = Math.min(followBytesMax, share, Math.max(1, nearby) * READ_BYTES_MIN);
+    const share = this.#shareOf(takesTurns ? TURN_READ_BYTES : PASS_BYTES / 2);
+    const maxBytes = Math.min(share, Math.max(1, nearby) * READ_BYTES_MIN);
     const excerpt =
       nearby <= EXCERPT_CANDIDATES_MAX ? hub.topicIndex.readExcerpt(partition, offset) : undefined;
     const range: ReadResult =
@@ -287,27 +322,110 @@ export class QueueReader {
     if (range.refused === undefined && range.nextOffset > offset) {
       bytes = Math.max(bytes, range.end - range.start);
       this.#ranges.open(cursor, range, this.#merged.size > 1);
-    } else {
-      if (range.refused === undefined) range.release?.();
-      if (cursor.heapIndex >= 0 && !source.closed && offset >= partition.logStartOffset) {
-        // Continue without this partition, so that it does not stall the others.
-        this.#merged.delete(cursor);
-        this.#consumer.onUnreadable();
-      }
-    }
+    } else this.#onFailedRead(cursor, range);
     const turn = yieldIfDue('backlog', this.#subscriber.owner);
     if (turn !== undefined) await turn;
     return bytes;
   }
 
+  async #readShared(cursor: QueueCursor): Promise<void> {
+    const { source, offset } = cursor;
+    const range = await readCommitted(
+      source.partition,
+      offset,
+      this.#shareOf(PASS_BYTES / 2),
+      this.#options.mappings,
+    );
+    await yieldIfDue('backlog', this.#subscriber.owner);
+    if (range.refused === undefined && range.nextOffset > offset && cursor.heapIndex >= 0) {
+      this.#steps += Math.ceil((range.end - range.start) / BLOCK_BYTES_PER_STEP);
+      this.sharing!.addRange(cursor, this.#merged.size, range);
+    } else this.#onFailedRead(cursor, range);
+  }
+
+  /** One partition's part of the bytes that all may read. */
+  #shareOf(bytes: number): number {
+    return Math.min(
+      this.#options.followBytesMax,
+      Math.max(READ_BYTES_MIN, Math.floor(bytes / this.#merged.size)),
+    );
+  }
+
+  #onFailedRead(cursor: QueueCursor, result: ReadResult): void {
+    const { source, offset } = cursor;
+    if (result.refused === undefined) result.release?.();
+    if (cursor.heapIndex < 0 || source.closed || offset < source.partition.logStartOffset) return;
+    // Continue without this partition, so that it does not stall the others.
+    this.#merged.delete(cursor);
+    this.#consumer.onUnreadable();
+  }
+
+  /** Offers up to {@link RECORDS_PER_CHECK} steps of messages from shared blocks, in arrival order. */
+  #consumeShared(): 'paused' | 'refused' | undefined {
+    if (!mayRun('backlog', this.#subscriber.owner)) return 'paused';
+    const merged = this.#merged;
+    const nowMs = this.#options.hub.clock.now();
+    const stepsMax = this.#steps + RECORDS_PER_CHECK;
+    for (let cursor = merged.first; cursor !== undefined && this.#steps < stepsMax; cursor = merged.first) {
+      const place = placeOf(cursor);
+      if (place === undefined) break;
+      this.#isStamped = true;
+      const isRefused = !this.#offerBlock(cursor, place, nowMs, stepsMax);
+      if (cursor.heapIndex >= 0) this.#reposition(cursor);
+      if (isRefused) return 'refused';
+      if (cursor.place === undefined && cursor.heapIndex >= 0 && cursor.offset >= cursor.end)
+        this.#end(cursor);
+    }
+    return undefined;
+  }
+
+  /** Like `#offerRange`. Returns false if the consumer has refused a message. */
+  #offerBlock(cursor: QueueCursor, place: BlockPlace, nowMs: number, stepsMax: number): boolean {
+    const { block, indexes } = place;
+    const sharing = this.sharing!;
+    const stampMax = this.#merged.lowestStampExcept(cursor);
+    while (place.next < indexes.length) {
+      const record = block.records[indexes[place.next]!]!;
+      cursor.offset = record.offset;
+      this.#isStamped = record.stamp > 0;
+      if (isPreceded(cursor, record.stamp, stampMax) || this.#steps++ >= stepsMax) return true;
+      let result: Offer = 'taken';
+      try {
+        record.advanceTo(nowMs);
+        result = this.#present(cursor, record, record.topic, sharing.deliveryOf(record));
+      } catch (error) {
+        this.#consumer.onFault(cursor.source, cursor.offset, error);
+      }
+      if (result === 'refused') return false;
+      assert(typeof result === 'string', 'a consumer that shares its reads answers at once');
+      sharing.denials = result === 'taken' ? 0 : sharing.denials + 1;
+      if (cursor.liveCount > 0) cursor.liveCount--;
+      cursor.offset++;
+      place.next++;
+      // A delivery can close the session or change its subscriptions.
+      if (cursor.place !== place || block.isEvicted) return true;
+    }
+    cursor.offset = Math.max(cursor.offset, Math.min(block.to, cursor.end));
+    cursor.place = undefined;
+    return true;
+  }
+
   /** Offers the range's messages until another partition may have an earlier one, and repositions the cursor. */
   #consume(cursor: QueueCursor, open: OpenRange): Stop | undefined {
-    if (this.#search?.isCurrent === false) this.resetSearch();
+    if (this.#search?.isCurrent === false) this.#resetSearch();
     this.#matcher.begin();
     this.#isStamped = true;
     const stop = this.#offerRange(cursor, open, this.#merged.lowestStampExcept(cursor));
     // The consumer may have closed the reader.
     if (cursor.heapIndex < 0) return stop;
+    this.#reposition(cursor);
+    if (stop !== undefined) return stop;
+    if (cursor.offset >= cursor.end) this.#end(cursor);
+    else this.#ranges.close(cursor);
+    return undefined;
+  }
+
+  #reposition(cursor: QueueCursor): void {
     if (!this.#isStamped && cursor.offset >= cursor.horizonOffset) {
       // A leader of release 0.5.0 writes no stamps, and its records must not starve the other partitions.
       cursor.stamp = Math.max(cursor.stamp, cursor.horizonStamp);
@@ -315,10 +433,6 @@ export class QueueReader {
       cursor.horizonStamp = this.#options.order.lowestPendingStamp;
     }
     this.#merged.set(cursor);
-    if (stop !== undefined) return stop;
-    if (cursor.offset >= cursor.end) this.#end(cursor);
-    else this.#ranges.close(cursor);
-    return undefined;
   }
 
   #offerRange(cursor: QueueCursor, { range, reader: record }: OpenRange, stampMax: number): Stop | undefined {
@@ -331,6 +445,7 @@ export class QueueReader {
           record.unread();
           return 'paused';
         }
+        this.#steps++;
         // Where partitions alternate, asking first saves matching each record twice.
         const result: Offer =
           followsMatch && isPreceded(cursor, record.stamp, stampMax)
@@ -367,21 +482,38 @@ export class QueueReader {
       if (isPreceded(cursor, stamp, stampMax)) return 'preceded';
       record.read(match);
       record.isReplay = offset < cursor.replayEnd;
-      const wait = this.#wait;
-      wait.wasOffline = offset < cursor.offlineEnd;
-      wait.isDisplaced = offset < cursor.displacedEnd;
-      wait.isTooOld =
-        this.#oldestMs > 0 && !cursor.isReplay && arrivalMs(this.#options.hub, record) < this.#oldestMs;
-      const mayRead = this.#subscriber.mayRead(match.topic, source.partition.topic);
-      if (!mayRead && isForOthers(this.#subscriber, match.topic, source.partition.topic)) return 'unrelated';
-      const verdict = verdictOf(this.#subscriber, delivery, record.message, mayRead, wait);
-      const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);
-      return taken === true ? 'taken' : taken || 'refused';
+      return this.#present(cursor, record, match.topic, delivery);
     } catch (error) {
       this.#consumer.onFault(source, offset, error);
       return 'taken';
     }
   }
+
+  /** Gives the consumer a matching message and its verdict. */
+  #present(cursor: QueueCursor, record: DecodedRecord, topic: string, delivery: Delivery<unknown>): Offer {
+    const { source, offset } = cursor;
+    const { message } = record;
+    this.#steps += ((message.payloadEnd - message.payloadStart) / STEP_BYTES) | 0;
+    const wait = this.#wait;
+    wait.wasOffline = offset < cursor.offlineEnd;
+    wait.isDisplaced = offset < cursor.displacedEnd;
+    wait.isTooOld =
+      this.#oldestMs > 0 && !cursor.isReplay && arrivalMs(this.#options.hub, record) < this.#oldestMs;
+    const mayRead = this.#subscriber.mayRead(topic, source.partition.topic);
+    if (!mayRead && isForOthers(this.#subscriber, topic, source.partition.topic)) return 'unrelated';
+    const verdict = verdictOf(this.#subscriber, delivery, message, mayRead, wait);
+    const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);
+    return taken === true ? 'taken' : taken || 'refused';
+  }
+}
+
+/** Returns the cursor's place, unless its block has been evicted or its records deleted. */
+function placeOf(cursor: QueueCursor): BlockPlace | undefined {
+  const { place, source } = cursor;
+  if (place === undefined) return undefined;
+  if (place.block.isEvicted || source.closed || cursor.offset < source.partition.logStartOffset)
+    cursor.place = undefined;
+  return cursor.place;
 }
 
 /** Also makes the stamp of the cursor's record, if it has one, the cursor's lower bound. */

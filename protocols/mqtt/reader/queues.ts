@@ -11,13 +11,13 @@ import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource, Origin, StartedSubscription } from '../subscriptions/log-source.ts';
+import type { DecodedRecord } from './decoded-record.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
 import { lossIn } from './losses.ts';
 import type { QueueOwner } from './matcher.ts';
 import { QueueCursor } from './queue-cursor.ts';
 import { PASSES_MAX, type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
 import { QueueSearch } from './queue-search.ts';
-import type { RecordReader } from './record-reader.ts';
 import { deliveredQos, type Verdict } from './rule.ts';
 
 export interface QueuesOptions extends QueueReaderOptions {
@@ -399,7 +399,7 @@ async function countIndexed(
   return total;
 }
 
-function toItem(record: RecordReader, qos: QoS, verdict: QueuedMessage['verdict']): QueuedMessage {
+function toItem(record: DecodedRecord, qos: QoS, verdict: QueuedMessage['verdict']): QueuedMessage {
   const { message, source: partition, offset } = record;
   return { message, origin: record, partition, offset, mqttTopic: message.topicName, qos, verdict };
 }

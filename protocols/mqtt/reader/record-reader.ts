@@ -1,14 +1,12 @@
 // Iterates over a range of records, decoding each into a message and its recipients. Used by live and catch-up
 // delivery.
-import { ageMs } from '../../../storage/base/wall-time.ts';
-import type { Clock, Partition, RecordCursor, RecordRange } from '../../port/index.ts';
+import type { Clock, RecordCursor, RecordRange } from '../../port/index.ts';
 import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
-import type { Delivery, Match } from '../subscriptions/deliveries.ts';
-import type { LogSource, Origin } from '../subscriptions/log-source.ts';
+import type { Match } from '../subscriptions/deliveries.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
-import { isForOthers } from './readable-filters.ts';
-import { applyNoLocal, type Verdict } from './rule.ts';
+import { DecodedRecord } from './decoded-record.ts';
 
 interface RecordReaderOptions {
   readonly cursor: RecordCursor;
@@ -18,16 +16,12 @@ interface RecordReaderOptions {
   readonly names?: RecordTopics<Session>;
 }
 
-export class RecordReader implements Origin {
-  readonly message = new MessageView();
-  isReplay = false;
+export class RecordReader extends DecodedRecord {
   readonly #cursor: RecordCursor;
-  readonly #clock: Clock;
   readonly #topics: RecordTopics<Session>;
   readonly #names: RecordTopics<Session>;
   /** The origin of `#lastMatch`. */
   #lastTopics: RecordTopics<Session> | undefined;
-  #nowMs = 0;
   /**
    * The previous record's match, if it depends only on the attributes at `#lastAttributesStart`. Consecutive records often have
    * identical attributes. Reset for each range, because range buffers are reused.
@@ -38,14 +32,13 @@ export class RecordReader implements Origin {
   /** The current record has the same attributes as the previous one, apart from its packet ID. */
   #hasSameAttributes = false;
   #isLastMatchDecoded = false;
-  #source: LogSource | undefined;
   #isUnread = false;
   /** A view of the cursor's bytes, created on demand. */
   #view: DataView | undefined;
 
   constructor(options: RecordReaderOptions) {
+    super(new MessageView(), options.clock);
     this.#cursor = options.cursor;
-    this.#clock = options.clock;
     this.#topics = options.topics;
     this.#names = options.names ?? options.topics;
   }
@@ -54,35 +47,12 @@ export class RecordReader implements Origin {
     return this.#cursor.offset;
   }
 
-  /** The time at which reading began or last resumed. */
-  get nowMs(): number {
-    return this.#nowMs;
-  }
-
-  ageMs(stampMs: number): number {
-    return ageMs(this.#clock, stampMs);
-  }
-
-  /** The arrival stamp of the current record; 0 if it has none. */
   get stamp(): number {
     return this.#cursor.arrivalStamp;
   }
 
-  /** The partition of the record last passed to `match`. */
-  get source(): Partition {
-    return (this.#source as LogSource).partition;
-  }
-
-  get logSource(): LogSource | undefined {
-    return this.#source;
-  }
-
-  get sourceOffset(): number {
-    return this.#cursor.offset;
-  }
-
   open(range: RecordRange): void {
-    this.#nowMs = this.#clock.now();
+    this.nowMs = this.clock.now();
     if (range.bytes !== this.#cursor.bytes) this.#view = undefined;
     this.#cursor.reset(range);
     this.isReplay = false;
@@ -106,7 +76,7 @@ export class RecordReader implements Origin {
     const cursor = this.#cursor;
     if (this.#isUnread) {
       this.#isUnread = false;
-      this.#nowMs = this.#clock.now();
+      this.nowMs = this.clock.now();
       if (cursor.offset >= fromOffset) return true;
     }
     for (;;) {
@@ -144,7 +114,7 @@ export class RecordReader implements Origin {
   }
 
   #match(source: LogSource, name: LogSource['name'], topics: RecordTopics<Session>): Match<Session> {
-    this.#source = source;
+    this.logSource = source;
     const cursor = this.#cursor;
     const lastMatch = this.#lastMatch;
     this.#hasSameAttributes =
@@ -185,26 +155,18 @@ export class RecordReader implements Origin {
     return true;
   }
 
-  /** Sends or drops the decoded message. Returns false if the session is blocked and the record must be retried. */
-  settle(session: Session, delivery: Delivery<Session>, verdict: Verdict): boolean {
-    const message = this.message;
-    if (verdict !== 'send') return verdict === 'own' || this.#drop(session, verdict);
-    if (session.retained?.admits(this.#source!, this.offset, message.topicName) === false) return false;
-    const own = session.prepared?.deliveryOf(message.topicName, delivery) ?? delivery;
-    if (typeof own === 'string') return own !== 'wait' && this.#drop(session, own);
-    if (session.version === 5) message.buildProperties(this.#cursor);
-    const wanted = applyNoLocal(session, own, message);
-    return wanted === null || session.deliver(message, wanted, this);
+  protected buildProperties(): void {
+    this.message.buildProperties(this.#cursor);
   }
 
-  #drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'> | 'unsubscribed'): boolean {
-    if (reason === 'not-authorized' && session.holdsDenied()) return false;
-    // Without an origin, the messages of other devices do not displace the session's recent outcomes.
-    const isForeign =
-      reason === 'not-authorized' && isForOthers(session, this.message.topicName, this.source.topic);
-    if (!session.drop(reason, this.message, isForeign ? undefined : this)) return false;
-    session.noteSkipped(this.#source!);
-    return true;
+  /** Decodes the record into a new message for several recipients. It is valid for as long as the range's bytes. */
+  readToKeep({ encodedTopic, defaultQos, ignoresRetain }: Match<Session>): MessageView {
+    const message = new MessageView();
+    message.read(this.#cursor, encodedTopic, this.clock, defaultQos);
+    message.detachFrom(this.#cursor);
+    message.isShared = true;
+    if (ignoresRetain) message.retain = false;
+    return message;
   }
 
   /** Decodes an in-flight message for resending. */
@@ -223,7 +185,7 @@ export class RecordReader implements Origin {
     )
       return;
     this.#isLastMatchDecoded = true;
-    this.message.read(this.#cursor, encodedTopic, this.#clock, defaultQos);
+    this.message.read(this.#cursor, encodedTopic, this.clock, defaultQos);
     if (ignoresRetain) this.message.retain = false;
   }
 }

@@ -53,6 +53,7 @@ export class MessageView implements PublishParts {
   /** That record, until {@link receiptId} has read it. */
   #receiptSource: RecordCursor | undefined;
   #receiptId: string | undefined;
+  #sharedPayload: Buffer | undefined;
   #sharedPacket3: Buffer | undefined;
   #sharedPacket5: Buffer | undefined;
 
@@ -115,12 +116,31 @@ export class MessageView implements PublishParts {
     this.payloadStart = cursor.valueEnd < 0 ? 0 : cursor.valueStart;
     this.payloadEnd = Math.max(cursor.valueEnd, 0);
     this.isShared = false;
+    this.#sharedPayload = undefined;
     this.#sharedPacket3 = undefined;
     this.#sharedPacket5 = undefined;
     if (this.#clientIdStart < 0) return true;
     this.#clientIdStart += shiftBytes;
     this.#clientIdEnd += shiftBytes;
     return true;
+  }
+
+  /** Decodes all that {@link read} has left for later, so that the cursor may move on. */
+  detachFrom(cursor: RecordCursor): void {
+    this.buildProperties(cursor);
+    this.#receiptId = this.receiptId;
+  }
+
+  /** Subtracts the time that a detached message has waited from its expiry interval [MQTT-3.3.2-6]. */
+  updateExpiry(clock: Clock): void {
+    if (this.#expirySeconds <= 0) return;
+    this.remainingMs = this.#expirySeconds * 1000 - messageAgeMs(clock, this.receivedAtMs);
+    const seconds = Math.min(Math.max(0, Math.ceil(this.remainingMs / 1000)), EXPIRY_SECONDS_MAX);
+    const { bytes } = this.#propertyBlock;
+    if (bytes.readUInt32BE(this.expiryAt) === seconds) return;
+    bytes.writeUInt32BE(seconds, this.expiryAt);
+    this.#portable = null;
+    this.#selected = this.#sharedPacket5 = undefined;
   }
 
   /** Loads a retained message, whose properties are already encoded; see retained/retained-record.ts. */
@@ -166,6 +186,7 @@ export class MessageView implements PublishParts {
     this.isShared = false;
     this.expiryAt = -1;
     this.packetIdAt = -1;
+    this.#sharedPayload = undefined;
     this.#sharedPacket3 = undefined;
     this.#sharedPacket5 = undefined;
     this.#clientIdStart = -1;
@@ -218,6 +239,12 @@ export class MessageView implements PublishParts {
     if (selected !== this.#selected) this.#sharedPacket5 = undefined;
     this.#selected = selected;
     return this.#invalidHeaders + (selected?.omittedCount ?? 0);
+  }
+
+  /** A view of the payload, which is allocated once for all recipients. */
+  get sharedPayload(): Buffer {
+    this.#sharedPayload ??= this.payload.subarray(this.payloadStart, this.payloadEnd);
+    return this.#sharedPayload;
   }
 
   /** The immutable QoS 0 packet, without subscription identifiers. */

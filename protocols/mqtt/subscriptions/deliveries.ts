@@ -44,8 +44,6 @@ export interface Match<Subscriber> {
   version: number;
   /** The Kafka topic with which `Scopes.observe` last saw this topic. */
   observedIn: string | object | undefined;
-  /** Lazily built index of `deliveries`. */
-  bySubscriber: Map<Subscriber, Delivery<Subscriber>> | undefined;
 }
 
 const CACHE_SLOTS = 16_384;
@@ -55,10 +53,13 @@ const CHANGES_PER_CLEAR = 10_000;
 /** A subscriber with more filters that match one topic has them deferred. */
 const OVERLAPS_MAX = 8;
 const FEW_FILTERS_MAX = 32;
+/** Up to this many deliveries are searched without an index, and are cheap to merge again. */
+const FEW_DELIVERIES_MAX = 3;
+const MERGES_MAX = 1024;
 
 type MatchedTree<Subscriber> = Pick<SubscriptionTree<Subscription<Subscriber>>, 'find' | 'defer' | 'version'>;
 
-interface Merge<Subscriber> extends Pick<Match<Subscriber>, 'deliveries' | 'version'> {
+interface Merge<Subscriber> extends Pick<Match<Subscriber>, 'deliveries'> {
   readonly subscriptions: readonly Subscription<Subscriber>[];
 }
 
@@ -70,7 +71,8 @@ export class MatchCache<Subscriber> {
   readonly #cachedSubscriptionsMax: number;
   #cachedSubscriptions = 0;
   #clearedAtVersion = 0;
-  #lastMerge: Merge<Subscriber> | undefined;
+  /** Recent merges by their last subscription, which has the longest filter. Small ones share one entry. */
+  readonly #merges = new Map<Subscription<Subscriber> | undefined, Merge<Subscriber>>();
 
   /** @param cachedSubscriptionsMax the cache is cleared when its matches have this many subscriptions in total */
   constructor(
@@ -132,7 +134,6 @@ export class MatchCache<Subscriber> {
       defaultQos: rule?.qos ?? DEFAULT_QOS,
       version: this.#tree.version,
       observedIn: undefined,
-      bySubscriber: undefined,
     };
     if (subscriptions.length >= match.deliveries.length + OVERLAPS_MAX) this.#deferOverlaps(subscriptions);
     // The match must name the subscribers that were just deferred, because the caller may search the tree again.
@@ -143,15 +144,16 @@ export class MatchCache<Subscriber> {
 
   /** A fleet's topics usually match the same subscriptions. They share their deliveries, which then stay in the CPU cache. */
   #merge(subscriptions: readonly Subscription<Subscriber>[]): readonly Delivery<Subscriber>[] {
-    const last = this.#lastMerge;
-    const { version } = this.#tree;
+    const key = subscriptions.length > FEW_DELIVERIES_MAX ? subscriptions.at(-1) : undefined;
+    const last = this.#merges.get(key);
     const isSame =
-      last?.version === version &&
-      last.subscriptions.length === subscriptions.length &&
+      last?.subscriptions.length === subscriptions.length &&
       subscriptions.every((subscription, index) => subscription === last.subscriptions[index]);
     if (isSame) return last.deliveries;
-    this.#lastMerge = { version, subscriptions, deliveries: mergeSubscriptions(subscriptions) };
-    return this.#lastMerge.deliveries;
+    const deliveries = mergeSubscriptions(subscriptions);
+    if (this.#merges.size >= MERGES_MAX) this.#merges.clear();
+    this.#merges.set(key, { subscriptions, deliveries });
+    return deliveries;
   }
 
   #deferOverlaps(subscriptions: readonly Subscription<Subscriber>[]): void {
@@ -169,7 +171,7 @@ export class MatchCache<Subscriber> {
 
   clear(): void {
     this.#cache.clear();
-    this.#lastMerge = undefined;
+    this.#merges.clear();
     this.#cachedSubscriptions = 0;
     this.#clearedAtVersion = this.#tree.version;
   }
@@ -208,16 +210,22 @@ export function scanSteps(
   return (subscriptions.size + endedCount) * (1 + (topic.length >> 3));
 }
 
+const deliveryIndexes = new WeakMap<readonly Delivery<unknown>[], ReadonlyMap<unknown, number>>();
+
 /** Ignores deferred filters. */
 export function findDelivery<Subscriber>(
-  match: Match<Subscriber>,
+  deliveries: readonly Delivery<Subscriber>[],
   subscriber: Subscriber,
 ): Delivery<Subscriber> | undefined {
-  // Most topics have one subscriber, and need no map.
-  const first = match.deliveries[0];
-  if (first === undefined || first.subscriber === subscriber) return first;
-  match.bySubscriber ??= new Map(match.deliveries.map((delivery) => [delivery.subscriber, delivery]));
-  return match.bySubscriber.get(subscriber);
+  if (deliveries.length <= FEW_DELIVERIES_MAX)
+    return deliveries.find((each) => each.subscriber === subscriber);
+  let indexes = deliveryIndexes.get(deliveries);
+  if (indexes === undefined) {
+    indexes = new Map(deliveries.map((each, index) => [each.subscriber, index]));
+    deliveryIndexes.set(deliveries, indexes);
+  }
+  const index = indexes.get(subscriber);
+  return index === undefined ? undefined : deliveries[index];
 }
 
 /** Returns one delivery per subscriber, in order of first appearance. */

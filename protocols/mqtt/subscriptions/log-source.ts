@@ -58,7 +58,9 @@ export interface Lag {
   defers(source: LogSource, offset: number, stamp: number): boolean;
   /** Makes catch-up send a record, although the client could take it now. */
   handOver(source: LogSource, offset: number, stamp: number, cause: HandOverCause): void;
-  /** Reports further matches, synchronously after {@link handOver}. */
+  /** Notes that other sessions lag on the same records. The rest of the backlog is then decoded once for all of them. */
+  shareReads(): void;
+  /** Reports further matches, synchronously after {@link handOver} or {@link defers}. */
   extend(source: LogSource, lastOffset: number, count: number): void;
   /** Marks the partition as lagging from `offset`, the first record that could not be sent. */
   begin(source: LogSource, offset: number): void;

@@ -48,7 +48,7 @@ export class RecordTopics<Subscriber> {
     const downlink = name.isDownlink ? this.#mappings.findDownlink(record.text, name.text) : undefined;
     const match = this.matchValidTopic(bytes, start, end, downlink && this.#mappings.rules.indexOf(downlink));
     if (record.isImitation(match.topic))
-      return { ...match, delivers: false, deliveries: [], deferred: undefined, bySubscriber: undefined };
+      return { ...match, delivers: false, deliveries: [], deferred: undefined };
     this.#observe(match, name);
     if (copy === 'followed' && !this.#hasReportedCopy) this.#reportCopy(name.text, match.topic);
     return copy === 'ignored' ? this.#withoutRetain(match) : match;

@@ -1,0 +1,64 @@
+// A record that has been decoded into a message, and can be sent to a session.
+import { ageMs } from '../../../storage/base/wall-time.ts';
+import type { Clock, Partition } from '../../port/index.ts';
+import type { MessageView } from '../records/message-view.ts';
+import type { Session } from '../session/session.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { LogSource, Origin } from '../subscriptions/log-source.ts';
+import { isForOthers } from './readable-filters.ts';
+import { applyNoLocal, type Verdict } from './rule.ts';
+
+export abstract class DecodedRecord implements Origin {
+  readonly message: MessageView;
+  isReplay = false;
+  /** The time at which reading began or last resumed. */
+  nowMs = 0;
+  /** Set once the record has been matched. */
+  logSource: LogSource | undefined;
+  abstract readonly offset: number;
+  /** The arrival stamp; 0 if the record has none. */
+  abstract readonly stamp: number;
+  protected readonly clock: Clock;
+
+  constructor(message: MessageView, clock: Clock) {
+    this.message = message;
+    this.clock = clock;
+  }
+
+  get source(): Partition {
+    return this.logSource!.partition;
+  }
+
+  get sourceOffset(): number {
+    return this.offset;
+  }
+
+  ageMs(stampMs: number): number {
+    return ageMs(this.clock, stampMs);
+  }
+
+  /** Sends or drops the decoded message. Returns false if the session is blocked and the record must be retried. */
+  settle(session: Session, delivery: Delivery<Session>, verdict: Verdict): boolean {
+    const message = this.message;
+    if (verdict !== 'send') return verdict === 'own' || this.#drop(session, verdict);
+    if (session.retained?.admits(this.logSource!, this.offset, message.topicName) === false) return false;
+    const own = session.prepared?.deliveryOf(message.topicName, delivery) ?? delivery;
+    if (typeof own === 'string') return own !== 'wait' && this.#drop(session, own);
+    if (session.version === 5) this.buildProperties();
+    const wanted = applyNoLocal(session, own, message);
+    return wanted === null || session.deliver(message, wanted, this);
+  }
+
+  #drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'> | 'unsubscribed'): boolean {
+    if (reason === 'not-authorized' && session.holdsDenied()) return false;
+    // Without an origin, the messages of other devices do not displace the session's recent outcomes.
+    const isForeign =
+      reason === 'not-authorized' && isForOthers(session, this.message.topicName, this.source.topic);
+    if (!session.drop(reason, this.message, isForeign ? undefined : this)) return false;
+    session.noteSkipped(this.logSource!);
+    return true;
+  }
+
+  /** Makes the message's MQTT 5 properties valid. */
+  protected abstract buildProperties(): void;
+}

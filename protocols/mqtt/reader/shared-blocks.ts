@@ -1,0 +1,154 @@
+// The decoded blocks of all partitions. The first recipient to reach an offset decodes a block, and the others find it here.
+import { assert } from '../../../storage/base/assert.ts';
+import type { Clock, RecordRange, Timer } from '../../port/index.ts';
+import type { LogSource } from '../subscriptions/log-source.ts';
+import { detach, type OpenRange } from './open-ranges.ts';
+import type { ReaderPool } from './reader-pool.ts';
+import { SharedBlock } from './shared-block.ts';
+
+/** The oldest blocks are evicted beyond this size. */
+export const SHARED_BYTES_MAX = 16 * 1024 * 1024;
+/** All blocks are evicted when no reader has asked for one during such an interval. */
+const IDLE_MS = 2000;
+/** A block is decoded without a pause, so it ends after this many matching steps. */
+const BLOCK_STEPS_MAX = 32_768;
+
+interface Entry {
+  readonly block: SharedBlock;
+  /** The undecoded rest of the block's range, until the next block takes it. */
+  rest: OpenRange | undefined;
+  /** A range counts towards its newest block, which is evicted last. */
+  rangeBytes: number;
+}
+
+interface MatchedTree {
+  readonly version: number;
+  readonly steps: number;
+}
+
+export class SharedBlocks {
+  readonly #readers: ReaderPool;
+  readonly #tree: MatchedTree;
+  readonly #clock: Clock;
+  /** In the order of their offsets, without overlaps. */
+  readonly #bySource = new Map<LogSource, Entry[]>();
+  readonly #oldestFirst = new Set<Entry>();
+  #bytes = 0;
+  #idleTimer: Timer | undefined;
+  #isUsed = false;
+
+  constructor(readers: ReaderPool, tree: MatchedTree, clock: Clock) {
+    this.#readers = readers;
+    this.#tree = tree;
+    this.#clock = clock;
+  }
+
+  find(source: LogSource, offset: number): SharedBlock | undefined {
+    this.#isUsed = true;
+    const entries = this.#bySource.get(source);
+    const block = entries?.[countEndedBy(entries, offset)]?.block;
+    return block !== undefined && block.from <= offset ? block : undefined;
+  }
+
+  /** Decodes the block at an offset that none covers. Returns undefined if that needs a read. */
+  decodeRest(source: LogSource, offset: number, recordsMax: number): SharedBlock | undefined {
+    const entries = this.#bySource.get(source);
+    const previous = entries?.[countEndedBy(entries, offset) - 1];
+    const rest = previous?.rest;
+    if (previous === undefined || rest === undefined || offset >= rest.range.nextOffset) return undefined;
+    this.#bytes -= previous.rangeBytes;
+    previous.rangeBytes = 0;
+    previous.rest = undefined;
+    return this.#decode(source, offset, recordsMax, rest);
+  }
+
+  /** Like {@link decodeRest}, from a range that was read at the offset. */
+  decodeRange(source: LogSource, offset: number, recordsMax: number, stored: RecordRange): SharedBlock {
+    const range = detach(stored);
+    return this.#decode(source, offset, recordsMax, { range, reader: this.#readers.open(range) });
+  }
+
+  /** Call when offsets may stand for other records, or records for other messages. */
+  clear(): void {
+    for (const { block } of this.#oldestFirst) block.evict();
+    this.#oldestFirst.clear();
+    this.#bySource.clear();
+    this.#bytes = 0;
+    this.#idleTimer?.cancel();
+    this.#idleTimer = undefined;
+  }
+
+  /** The block is empty if its first record is damaged. */
+  #decode(source: LogSource, offset: number, recordsMax: number, open: OpenRange): SharedBlock {
+    const entries = this.#bySource.get(source) ?? [];
+    const index = countEndedBy(entries, offset);
+    const end = Math.min(
+      source.position,
+      open.range.nextOffset,
+      entries[index]?.block.from ?? source.position,
+    );
+    assert(offset < end, 'a new block has dispatched records that no other block has');
+    const block = new SharedBlock(source, offset, this.#tree.version, this.#clock);
+    const hasRest = this.#fill(block, open, end, recordsMax);
+    if (!hasRest) this.#readers.close(open.reader, open.range);
+    if (block.to === offset) return block;
+    const entry = { block, rest: hasRest ? open : undefined, rangeBytes: open.range.bytes.length };
+    entries.splice(index, 0, entry);
+    this.#bySource.set(source, entries);
+    this.#bytes += block.bytes + entry.rangeBytes;
+    for (const oldest of this.#oldestFirst) {
+      if (this.#bytes <= SHARED_BYTES_MAX) break;
+      this.#evict(oldest);
+    }
+    this.#oldestFirst.add(entry);
+    if (this.#idleTimer === undefined) this.#clearWhenIdle();
+    return block;
+  }
+
+  /** Returns whether the range has further records. */
+  #fill(block: SharedBlock, { reader }: OpenRange, end: number, recordsMax: number): boolean {
+    const stepsMax = this.#tree.steps + BLOCK_STEPS_MAX;
+    try {
+      for (let count = 0; reader.next(block.to); count++) {
+        if (reader.offset >= end || count === recordsMax || this.#tree.steps > stepsMax) {
+          block.to = Math.min(reader.offset, end);
+          reader.unread();
+          return true;
+        }
+        block.add(reader);
+      }
+      block.to = end;
+    } catch {
+      // The block ends before the damage. Each recipient reads that itself, and reports its loss.
+    }
+    return false;
+  }
+
+  #evict(entry: Entry): void {
+    const { block } = entry;
+    const entries = this.#bySource.get(block.source)!;
+    entries.splice(countEndedBy(entries, block.from), 1);
+    if (entries.length === 0) this.#bySource.delete(block.source);
+    this.#oldestFirst.delete(entry);
+    this.#bytes -= block.bytes + entry.rangeBytes;
+    block.evict();
+  }
+
+  #clearWhenIdle(): void {
+    this.#isUsed = false;
+    this.#idleTimer = this.#clock.setTimer(IDLE_MS, () =>
+      this.#isUsed ? this.#clearWhenIdle() : this.clear(),
+    );
+  }
+}
+
+/** The number of blocks that lie wholly below the offset. */
+function countEndedBy(entries: readonly Entry[], offset: number): number {
+  let low = 0;
+  for (let high = entries.length; low < high; ) {
+    const middle = (low + high) >> 1;
+    if (entries[middle]!.block.to <= offset) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
