@@ -1,0 +1,177 @@
+// The lagging recipients of the same records decode them once, and take turns.
+import { afterEach, describe, expect, it, vi } from 'vitest';
+import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
+import { SharedBlock } from '../../../../protocols/mqtt/reader/shared-block.ts';
+import { SHARED_BYTES_MAX } from '../../../../protocols/mqtt/reader/shared-blocks.ts';
+import { countDecodedRecords } from '../../../helpers/decoded-records.ts';
+import { untilTrue } from '../../../helpers/wait.ts';
+import { useWorkClock } from '../../../helpers/work-turns.ts';
+import { type FakeClient, settle } from './delivery-fixture.ts';
+import { close, expectAll, numbers, Plant } from './plant.ts';
+
+afterEach(() => vi.restoreAllMocks());
+
+/** Slices then depend on the deliveries, and not on the machine. */
+function createPlant(): Plant {
+  const plant = new Plant();
+  useWorkClock(() => plant.counters.messagesDelivered / 1000);
+  return plant;
+}
+
+describe('the number of decoded records', () => {
+  it.each([
+    { name: 'QoS 0', qos: 0, inflightMax: 1000, groups: 1 },
+    { name: 'QoS 1 with small windows', qos: 1, inflightMax: 20, groups: 1 },
+    { name: 'three groups', qos: 0, inflightMax: 1000, groups: 3 },
+  ] as const)('does not grow with the recipients of a burst: $name', async ({ qos, inflightMax, groups }) => {
+    const payloads = numbers(1500);
+    const decoded = countDecodedRecords('feed');
+    for (const size of [24, 72]) {
+      const earlierCount = decoded();
+      const plant = createPlant();
+      plant.subscriber(['feed/idle']);
+      const fleets = numbers(groups).map((group) => plant.fleet(size, `feed/${group}/#`, { inflightMax }));
+      for (const [index, payload] of payloads.entries())
+        plant.send(`feed/${index % groups}/${index % 10}`, payload, { qos, partition: index % 2 });
+      await untilTrue(() => plant.dispatchers.lagging.size > 0);
+      for (const [group, fleet] of fleets.entries())
+        await expectAll(
+          fleet,
+          payloads.filter((_, index) => index % groups === group),
+        );
+      // Once by the dispatcher, and once for the recipients.
+      expect(decoded() - earlierCount).toBeLessThan(2.2 * payloads.length);
+      expect(plant.dispatchers.lagging.size).toBe(0);
+    }
+  });
+
+  it('does not grow with the recipients that wait for another topic', async () => {
+    const decoded = countDecodedRecords('feed');
+    const decodedFor = async (size: number) => {
+      const earlierCount = decoded();
+      const plant = createPlant();
+      plant.hub.flushMode = 'manual';
+      plant.subscriber(['feed/idle']);
+      const fleet = numbers(size).map(() => plant.subscriber(['feed/all', 'orders/1']));
+      plant.send('orders/2', 'unflushed');
+      for (const payload of numbers(200)) plant.send('feed/all', payload);
+      plant.partition('feed').flush();
+      await untilTrue(() => plant.dispatchers.lagging.size === size);
+      plant.partition('orders').flush();
+      await expectAll(fleet, numbers(200));
+      return decoded() - earlierCount;
+    };
+    expect(await decodedFor(50)).toBeLessThan(1.1 * (await decodedFor(5)));
+  });
+});
+
+it.each(['shared blocks', 'their own readers'])(
+  'recipients with %s all start before any is far ahead',
+  async (way) => {
+    if (way === 'their own readers') vi.spyOn(CatchUp.prototype, 'shareReads').mockReturnValue();
+    const plant = createPlant();
+    plant.subscriber(['feed/idle']);
+    const fleet = plant.fleet(12, 'feed/all');
+    for (const { session } of fleet) session.lag!.pause();
+    for (let index = 0; index < 6000; index++) {
+      plant.send('feed/all', '', { qos: 0 });
+      if (index % 200 === 199) plant.partition('feed').flush();
+    }
+    await untilTrue(() => plant.dispatchers.sourceOf(plant.partition('feed'))!.position === 6000);
+    for (const { session } of fleet) session.lag!.start();
+    await untilTrue(() => fleet.every(({ session }) => session.delivered > 0));
+    expect(Math.max(...fleet.map(({ session }) => session.delivered))).toBeLessThan(3000);
+    close(fleet);
+  },
+);
+
+describe('a recipient that is blocked inside a shared block', () => {
+  const COUNT = 300;
+
+  async function blocked(send = (plant: Plant, payload: string) => plant.send('feed/all', payload)) {
+    const plant = createPlant();
+    const fleet = plant.fleet(6, 'feed/all', { inflightMax: 10 });
+    const client = fleet.pop()!;
+    const entries = vi.spyOn(SharedBlock.prototype, 'indexesOf');
+    client.acknowledges = false;
+    for (const payload of numbers(COUNT)) {
+      send(plant, payload);
+      plant.send('feed/other', 'old');
+    }
+    await untilTrue(() => fleet.every(({ packets }) => packets.length === COUNT));
+    client.acknowledge();
+    await untilTrue(() => client.packets.length === 20);
+    expect(entries.mock.calls.some(([session]) => session === client.session)).toBe(true);
+    return { plant, client };
+  }
+
+  async function finish(plant: Plant, client: FakeClient): Promise<string[]> {
+    client.resumeAcknowledging();
+    await untilTrue(() => plant.dispatchers.lagging.size === 0);
+    await settle();
+    return client.payloads;
+  }
+
+  it('gets only the later messages of a new subscription', async () => {
+    const { plant, client } = await blocked();
+    plant.subscribe(client, 'feed/other');
+    plant.send('feed/other', 'new');
+    expect(await finish(plant, client)).toEqual([...numbers(COUNT), 'new']);
+  });
+
+  it('gets only the earlier messages of an ended subscription', async () => {
+    const { plant, client } = await blocked();
+    plant.unsubscribe(client, 'feed/all');
+    plant.send('feed/all', 'new');
+    expect(await finish(plant, client)).toEqual(numbers(COUNT));
+  });
+
+  it('gets the rest with the options of a replaced subscription', async () => {
+    const { plant, client } = await blocked();
+    plant.subscribe(client, 'feed/all', { identifier: 7 });
+    expect(await finish(plant, client)).toEqual(numbers(COUNT));
+    expect(client.publishes[20]!.properties?.subscriptionIdentifier).toBe(7);
+  });
+
+  it('gets nothing more once the rules deny it', async () => {
+    const { plant, client } = await blocked();
+    plant.hub.denied.add('read feed');
+    expect(await finish(plant, client)).toEqual(numbers(20));
+  });
+
+  it('gets no message that has expired since, and the remaining lifetime of the others', async () => {
+    const { plant, client } = await blocked(({ hub }, value) => {
+      void hub.produce('feed', {
+        key: 'feed/all',
+        value,
+        headers: [['mqtt.expiry', value === '21' ? '60' : '1']],
+      });
+    });
+    plant.hub.clock.advance(1500);
+    expect(await finish(plant, client)).toEqual([...numbers(20), '21']);
+    expect(client.publishes[20]!.properties?.messageExpiryInterval).toBe(59);
+  });
+
+  it('gets the rest after the idle blocks have been freed', async () => {
+    const { plant, client } = await blocked();
+    const evictions = vi.spyOn(SharedBlock.prototype, 'evict');
+    for (let second = 0; second < 5; second++) plant.hub.clock.advance(1000);
+    expect(evictions).toHaveBeenCalled();
+    expect(await finish(plant, client)).toEqual(numbers(COUNT));
+  });
+
+  it('gets the rest after a larger burst has evicted its block', async () => {
+    const { plant, client } = await blocked();
+    const evictions = vi.spyOn(SharedBlock.prototype, 'evict');
+    const others = plant.fleet(4, 'files/all');
+    for (const { session } of others) {
+      vi.spyOn(session, 'deliver').mockReturnValue(true);
+      session.lag!.pause();
+    }
+    for (let index = 0; index < 64; index++) plant.send('files/all', Buffer.alloc(SHARED_BYTES_MAX / 64));
+    await untilTrue(() => plant.dispatchers.sourceOf(plant.partition('files'))!.position === 64);
+    for (const { session } of others) session.lag!.start();
+    await untilTrue(() => evictions.mock.calls.length > 0);
+    expect(await finish(plant, client)).toEqual(numbers(COUNT));
+  });
+});
