@@ -17,6 +17,10 @@ export class ReadQuota {
     return this.#wait !== undefined;
   }
 
+  get isUnlimited(): boolean {
+    return this.#meter.rate('consumer_byte_rate') === Number.POSITIVE_INFINITY;
+  }
+
   /** Milliseconds until the client is within its quota. */
   delayMs(): number {
     return this.#hub.quotas.metersAllReads ? this.#meter.throttle(CONSUMER_QUOTAS) : 0;

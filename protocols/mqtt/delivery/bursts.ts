@@ -10,6 +10,8 @@ export const GROUP_SIZE_MIN = 4;
 const DELIVERIES_AHEAD_MIN = 16_384;
 /** A group first gets this many live deliveries, and at least one record, so a lone broadcast stays live. */
 const LIVE_DELIVERIES_MIN = 256;
+/** More recipients are handed over even if they delay nobody, because their readers need far fewer socket writes. */
+const LIVE_RECIPIENTS_MAX = 64;
 /** Recipients that are too few for a group each decode the range again, so they need this many records in a row. */
 const STREAK_RECORDS_MIN = 2048;
 
@@ -45,21 +47,17 @@ export class Bursts {
     const key = keyOf(recipients);
     const { length } = recipients;
     if (this.#handedOver.get(key) === length) return true;
-    if (!Bursts.isPossible(recipients, recordsAhead)) return false;
-    if (
-      length >= GROUP_SIZE_MIN
-        ? (this.#counts.get(key) ?? 0) < LIVE_DELIVERIES_MIN
-        : !this.#delaysOthers(recipients)
-    )
-      return false;
+    if (!Bursts.isPossible(recipients, recordsAhead) || !this.#isBusy(key, length)) return false;
+    this.#counts.delete(key);
+    this.#streakCount = 0;
+    if (length <= LIVE_RECIPIENTS_MAX && this.#audienceSize() <= length) return false;
     this.#handedOver.set(key, length);
     return true;
   }
 
-  #delaysOthers(recipients: Recipients): boolean {
-    if (keyOf(recipients) !== this.#streakKey || this.#streakCount < STREAK_RECORDS_MIN) return false;
-    this.#streakCount = 0;
-    return this.#audienceSize() > recipients.length;
+  #isBusy(key: Session, recipientCount: number): boolean {
+    if (recipientCount >= GROUP_SIZE_MIN) return (this.#counts.get(key) ?? 0) >= LIVE_DELIVERIES_MIN;
+    return key === this.#streakKey && this.#streakCount >= STREAK_RECORDS_MIN;
   }
 
   noteLive(recipients: Recipients): void {

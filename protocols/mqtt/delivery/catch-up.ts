@@ -12,7 +12,7 @@ import { type QueueConsumer, QueueReader } from '../reader/queue-reader.ts';
 import type { QueuesOptions } from '../reader/queues.ts';
 import type { Verdict } from '../reader/rule.ts';
 import type { SharedBlocks } from '../reader/shared-blocks.ts';
-import { SharedReading } from '../reader/shared-reading.ts';
+import { type RunGate, SharedReading } from '../reader/shared-reading.ts';
 import type { Session } from '../session/session.ts';
 import { type Delivery, hasFewFilters } from '../subscriptions/deliveries.ts';
 import {
@@ -61,7 +61,7 @@ const NEXT_STATES: Record<State, readonly State[]> = {
   closed: [],
 };
 
-export class CatchUp implements Lag, QueueConsumer {
+export class CatchUp implements Lag, QueueConsumer, RunGate {
   scope: Scope | undefined;
   readonly #session: Session;
   readonly #options: CatchUpOptions;
@@ -156,8 +156,9 @@ export class CatchUp implements Lag, QueueConsumer {
   }
 
   shareReads(): void {
-    if (this.#reader !== undefined)
-      this.#reader.sharing ??= new SharedReading(this.#session, this.#options.sharedBlocks);
+    if (this.#reader === undefined || this.#reader.sharing !== undefined) return;
+    const { sharedBlocks, hub } = this.#options;
+    this.#reader.sharing = new SharedReading(this.#session, sharedBlocks, hub.access, this);
   }
 
   extend(source: LogSource, lastOffset: number, count: number): void {
@@ -387,12 +388,19 @@ export class CatchUp implements Lag, QueueConsumer {
     return this.#options.queues.limitsOf(this.#session).queueAgeMaxMs;
   }
 
+  get admitsRuns(): boolean {
+    return this.#state === 'sending' && this.#pace?.handOver !== undefined;
+  }
+
+  mustWait(stamp: number): boolean {
+    return this.scope !== undefined && stamp > 0 && this.#options.order.hasPendingBefore(this.scope, stamp);
+  }
+
   take(cursor: QueueCursor, record: DecodedRecord, delivery: Delivery<unknown>, verdict: Verdict): boolean {
     if (this.#state !== 'sending') return false;
-    const { scope } = this;
     const { stamp } = record;
-    if (scope !== undefined && stamp > 0 && this.#options.order.hasPendingBefore(scope, stamp)) {
-      this.#waitForOrder(scope, stamp);
+    if (this.mustWait(stamp)) {
+      this.#waitForOrder(this.scope!, stamp);
       return false;
     }
     if (this.#sender!.send(cursor, record, delivery as Delivery<Session>, verdict)) return true;

@@ -40,6 +40,11 @@ export class PerClientState {
     return this.#version === 5 && (this.hasUnknownSkips || this.skippedOffsets > 0);
   }
 
+  /** Whether a message from the log may get properties of this client. */
+  get addsProperties(): boolean {
+    return this.#aliases !== undefined || this.#addsRecordTime || this.hasUnreportedSkips;
+  }
+
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
     const hasUserProperties =

@@ -1,14 +1,18 @@
 import { StampedItem } from '../order/stamp-heap.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import type { SearchWindow } from './queue-search.ts';
+import type { Selection } from './selection.ts';
 import type { SharedBlock } from './shared-block.ts';
 
 /** A cursor's position among its subscriber's records in a shared block. */
 export interface BlockPlace {
   readonly block: SharedBlock;
-  /** See {@link SharedBlock.indexesOf}. */
-  readonly indexes: readonly number[];
+  readonly selection: Selection;
+  /** An index into the selection's records. */
   next: number;
+  /** The result of {@link Selection.suitsRunsOf}, and the version of the access rules for which it holds. */
+  suitsRuns: boolean;
+  accessVersion: number | undefined;
 }
 
 /** A subscriber's position in one partition of its queue. */
@@ -52,6 +56,27 @@ export class QueueCursor extends StampedItem {
   /** No record from here to the dispatcher's position matches, so a cursor need not chase unrelated traffic. */
   get end(): number {
     return Math.min(this.#matchEnd, this.source.position);
+  }
+
+  /** Returns the place, unless its block has been evicted or its records deleted. */
+  validPlace(): BlockPlace | undefined {
+    const { place, source } = this;
+    if (place === undefined) return undefined;
+    if (place.block.isEvicted || source.closed || this.offset < source.partition.logStartOffset)
+      this.place = undefined;
+    return this.place;
+  }
+
+  /** Moves to a later record of the place, or past its block. */
+  advanceIn(place: BlockPlace, next: number): void {
+    const { records } = place.selection;
+    this.liveCount = Math.max(0, this.liveCount - (next - place.next));
+    place.next = next;
+    if (next < records.length) this.offset = records[next]!.offset;
+    else {
+      this.offset = Math.max(this.offset, Math.min(place.block.to, this.end));
+      this.place = undefined;
+    }
   }
 
   noteMatch(offset: number): void {

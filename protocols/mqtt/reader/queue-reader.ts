@@ -196,8 +196,8 @@ export class QueueReader {
     this.#steps = 0;
     for (let cursor = this.#merged.first; cursor !== undefined; cursor = this.#merged.first) {
       const open = this.#ranges.get(cursor);
-      if (open === undefined && this.#isTurnOver(passes, bytesRead)) break;
-      if (open !== undefined || placeOf(cursor) !== undefined) {
+      if (open === undefined && cursor.offset < cursor.end && this.#isTurnOver(passes, bytesRead)) break;
+      if (open !== undefined || cursor.validPlace() !== undefined) {
         const stop = open === undefined ? this.#consumeShared() : this.#consume(cursor, open);
         if (stop === 'refused' || stop === 'costly') return stop;
         if (stop instanceof Promise && !(await this.#finishTake(cursor, stop))) return 'refused';
@@ -360,32 +360,33 @@ export class QueueReader {
     this.#consumer.onUnreadable();
   }
 
-  /** Offers up to {@link RECORDS_PER_CHECK} steps of messages from shared blocks, in arrival order. */
+  /** Takes one run, or up to {@link RECORDS_PER_CHECK} steps of single messages, from shared blocks. */
   #consumeShared(): 'paused' | 'refused' | undefined {
     if (!mayRun('backlog', this.#subscriber.owner)) return 'paused';
     const merged = this.#merged;
+    const runBytes = this.sharing!.sendRun(merged);
+    this.#steps += Math.ceil(runBytes / STEP_BYTES);
+    if (runBytes > 0) return undefined;
     const nowMs = this.#options.hub.clock.now();
     const stepsMax = this.#steps + RECORDS_PER_CHECK;
     for (let cursor = merged.first; cursor !== undefined && this.#steps < stepsMax; cursor = merged.first) {
-      const place = placeOf(cursor);
+      const place = cursor.validPlace();
       if (place === undefined) break;
       this.#isStamped = true;
       const isRefused = !this.#offerBlock(cursor, place, nowMs, stepsMax);
       if (cursor.heapIndex >= 0) this.#reposition(cursor);
       if (isRefused) return 'refused';
-      if (cursor.place === undefined && cursor.heapIndex >= 0 && cursor.offset >= cursor.end)
-        this.#end(cursor);
     }
     return undefined;
   }
 
   /** Like `#offerRange`. Returns false if the consumer has refused a message. */
   #offerBlock(cursor: QueueCursor, place: BlockPlace, nowMs: number, stepsMax: number): boolean {
-    const { block, indexes } = place;
+    const { records } = place.selection;
     const sharing = this.sharing!;
     const stampMax = this.#merged.lowestStampExcept(cursor);
-    while (place.next < indexes.length) {
-      const record = block.records[indexes[place.next]!]!;
+    while (place.next < records.length) {
+      const record = records[place.next]!;
       cursor.offset = record.offset;
       this.#isStamped = record.stamp > 0;
       if (isPreceded(cursor, record.stamp, stampMax) || this.#steps++ >= stepsMax) return true;
@@ -403,10 +404,9 @@ export class QueueReader {
       cursor.offset++;
       place.next++;
       // A delivery can close the session or change its subscriptions.
-      if (cursor.place !== place || block.isEvicted) return true;
+      if (cursor.place !== place || place.block.isEvicted) return true;
     }
-    cursor.offset = Math.max(cursor.offset, Math.min(block.to, cursor.end));
-    cursor.place = undefined;
+    cursor.advanceIn(place, records.length);
     return true;
   }
 
@@ -505,15 +505,6 @@ export class QueueReader {
     const taken = verdict === 'own' || this.#consumer.take(cursor, record, delivery, verdict);
     return taken === true ? 'taken' : taken || 'refused';
   }
-}
-
-/** Returns the cursor's place, unless its block has been evicted or its records deleted. */
-function placeOf(cursor: QueueCursor): BlockPlace | undefined {
-  const { place, source } = cursor;
-  if (place === undefined) return undefined;
-  if (place.block.isEvicted || source.closed || cursor.offset < source.partition.logStartOffset)
-    cursor.place = undefined;
-  return cursor.place;
 }
 
 /** Also makes the stamp of the cursor's record, if it has one, the cursor's lower bound. */

@@ -1,57 +1,23 @@
 // Consecutive records of one partition, decoded and matched once for all their lagging recipients.
 import type { Clock } from '../../port/index.ts';
-import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
-import { type Delivery, findDelivery, type Match } from '../subscriptions/deliveries.ts';
+import { findDelivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
-import { DecodedRecord } from './decoded-record.ts';
 import type { RecordReader } from './record-reader.ts';
+import { Selection } from './selection.ts';
+import { type Recipients, SharedRecord } from './shared-record.ts';
 
 /** A block lists the sessions of groups up to this size. Each reader asks the larger groups whether it is a member. */
 const LISTED_RECIPIENTS_MAX = 32;
+/** Bounds the memory for sessions that are in several groups. Further ones read the block's records themselves. */
+const UNION_RECORDS_MAX = 64 * 1024;
 // Approximate memory.
 const BLOCK_BYTES = 2048;
 const RECORD_BYTES = 768;
 const RECIPIENT_BYTES = 96;
+const REFERENCE_BYTES = 12;
 /** Blocks share a large group's list until its members change, so each counts only a part of it. */
 const GROUP_BYTES_MAX = 8 * 1024;
-
-type Recipients = readonly Delivery<Session>[];
-
-/** The records that have the same recipients. */
-interface Group {
-  readonly recipients: Recipients;
-  /** Positions in {@link SharedBlock.records}. */
-  readonly indexes: number[];
-  /** False if all recipients are known to have passed the block. */
-  isWanted: boolean;
-}
-
-export class SharedRecord extends DecodedRecord {
-  readonly offset: number;
-  readonly stamp: number;
-  readonly topic: string;
-  readonly recipients: Recipients;
-
-  constructor(reader: RecordReader, match: Match<Session>, message: MessageView, clock: Clock) {
-    super(message, clock);
-    this.logSource = reader.logSource;
-    this.offset = reader.offset;
-    this.stamp = reader.stamp;
-    this.topic = match.topic;
-    this.recipients = match.deliveries;
-  }
-
-  /** Call before each offer, because the record can have been decoded long before. */
-  advanceTo(nowMs: number): void {
-    if (nowMs === this.nowMs) return;
-    this.nowMs = nowMs;
-    this.message.updateExpiry(this.clock);
-  }
-
-  /** `RecordReader.readToKeep` has built them. */
-  protected buildProperties(): void {}
-}
 
 export class SharedBlock {
   readonly source: LogSource;
@@ -60,16 +26,20 @@ export class SharedBlock {
   to: number;
   /** The version of the subscription tree when the records were matched. */
   readonly version: number;
-  /** Omits the records that no lagging session receives. */
-  readonly records: SharedRecord[] = [];
-  /** Excludes the range that holds the records. */
+  /** The block's memory, without the range that holds its records. */
   bytes = BLOCK_BYTES;
+  /** The approximate size of its messages. */
+  messageBytes = 0;
   isEvicted = false;
   readonly #clock: Clock;
-  readonly #groups = new Map<Recipients, Group>();
-  readonly #largeGroups: Group[] = [];
-  readonly #smallGroups = new Map<Session, Group[]>();
-  /** The sessions that must match some record themselves; see {@link Match.deferred}. */
+  /** The records by their recipients. Null if those have all passed the block. */
+  readonly #groups = new Map<Recipients, Selection | null>();
+  readonly #largeGroups: Recipients[] = [];
+  readonly #smallGroups = new Map<Session, Selection[]>();
+  /** By the IDs of their parts. */
+  readonly #unions = new Map<string, Selection>();
+  #unionRecords = 0;
+  /** The sessions that must match some record themselves; see `Match.deferred`. */
   readonly #deferred = new Set<Session>();
 
   constructor(source: LogSource, from: number, version: number, clock: Clock) {
@@ -83,48 +53,60 @@ export class SharedBlock {
   add(reader: RecordReader): void {
     const match = reader.match(this.source);
     if (match.deferred !== undefined) for (const session of match.deferred) this.#deferred.add(session);
-    const group = this.#groups.get(match.deliveries) ?? this.#addGroup(match.deliveries);
-    if (group.isWanted) {
-      const message = reader.readToKeep(match);
-      group.indexes.push(this.records.push(new SharedRecord(reader, match, message, this.#clock)) - 1);
-      const packetBytes = message.topic.length + message.payloadEnd - message.payloadStart;
-      this.bytes += RECORD_BYTES + packetBytes + 2 * message.properties.length;
+    const known = this.#groups.get(match.deliveries);
+    const group = known === undefined ? this.#addGroup(match.deliveries) : known;
+    if (group !== null) {
+      const record = new SharedRecord(reader, match, this.#clock);
+      const { topic, payloadStart, payloadEnd, properties, propertiesLength } = record.message;
+      const messageBytes = topic.length + propertiesLength + payloadEnd - payloadStart;
+      group.add(record);
+      this.messageBytes += messageBytes;
+      this.bytes += RECORD_BYTES + messageBytes + properties.length;
     }
     this.to = reader.offset + 1;
   }
 
-  #addGroup(recipients: Recipients): Group {
-    const group: Group = { recipients, indexes: [], isWanted: recipients.length > LISTED_RECIPIENTS_MAX };
-    this.#groups.set(recipients, group);
-    this.bytes += Math.min((1 + recipients.length) * RECIPIENT_BYTES, GROUP_BYTES_MAX);
-    if (group.isWanted) this.#largeGroups.push(group);
-    else
+  #addGroup(recipients: Recipients): Selection | null {
+    let group: Selection | null = null;
+    if (recipients.length > LISTED_RECIPIENTS_MAX) {
+      group = new Selection([recipients]);
+      this.#largeGroups.push(recipients);
+    } else
       for (const { subscriber } of recipients) {
         if (!subscriber.lag?.isLagging(this.source)) continue;
-        group.isWanted = true;
+        group ??= new Selection([recipients]);
         if (this.#smallGroups.get(subscriber)?.push(group) === undefined)
           this.#smallGroups.set(subscriber, [group]);
       }
+    this.#groups.set(recipients, group);
+    this.bytes += Math.min((1 + recipients.length) * RECIPIENT_BYTES, GROUP_BYTES_MAX);
     return group;
   }
 
-  /** The positions of the session's records, in order. Undefined if the block does not know them all. */
-  indexesOf(session: Session): readonly number[] | undefined {
+  /** The session's records, or undefined if it must find them itself. It can add to {@link bytes}. */
+  select(session: Session): Selection | undefined {
     if (this.#deferred.has(session)) return undefined;
-    const groups = this.#largeGroups.filter(({ recipients }) => findDelivery(recipients, session));
-    groups.push(...(this.#smallGroups.get(session) ?? []));
-    if (groups.length === 1) return groups[0]!.indexes;
-    return ([] as number[])
-      .concat(...groups.map(({ indexes }) => indexes))
-      .sort((left, right) => left - right);
+    const parts = this.#smallGroups.get(session)?.slice() ?? [];
+    for (const recipients of this.#largeGroups)
+      if (findDelivery(recipients, session) !== undefined) parts.push(this.#groups.get(recipients)!);
+    if (parts.length === 1) return parts[0];
+    const key = parts.map(({ id }) => id).join();
+    let union = this.#unions.get(key);
+    if (union === undefined && this.#unionRecords < UNION_RECORDS_MAX) {
+      union = Selection.union(parts);
+      this.#unions.set(key, union);
+      this.#unionRecords += union.records.length;
+      this.bytes += RECORD_BYTES + union.records.length * REFERENCE_BYTES;
+    }
+    return union;
   }
 
   /** Frees the records, although the cursors of blocked clients still refer to the block. */
   evict(): void {
     this.isEvicted = true;
-    this.records.length = this.#largeGroups.length = 0;
-    this.#groups.clear();
-    this.#smallGroups.clear();
-    this.#deferred.clear();
+    for (const selection of [...this.#groups.values(), ...this.#unions.values()]) selection?.clear();
+    this.#largeGroups.length = 0;
+    for (const collection of [this.#groups, this.#smallGroups, this.#unions, this.#deferred])
+      collection.clear();
   }
 }

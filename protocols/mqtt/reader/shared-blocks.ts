@@ -1,10 +1,13 @@
 // The decoded blocks of all partitions. The first recipient to reach an offset decodes a block, and the others find it here.
 import { assert } from '../../../storage/base/assert.ts';
 import type { Clock, RecordRange, Timer } from '../../port/index.ts';
+import type { Session } from '../session/session.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { detach, type OpenRange } from './open-ranges.ts';
 import type { ReaderPool } from './reader-pool.ts';
+import { countLeading, type Selection } from './selection.ts';
 import { SharedBlock } from './shared-block.ts';
+import { SharedRuns } from './shared-runs.ts';
 
 /** The oldest blocks are evicted beyond this size. */
 export const SHARED_BYTES_MAX = 16 * 1024 * 1024;
@@ -12,6 +15,8 @@ export const SHARED_BYTES_MAX = 16 * 1024 * 1024;
 const IDLE_MS = 2000;
 /** A block is decoded without a pause, so it ends after this many matching steps. */
 const BLOCK_STEPS_MAX = 32_768;
+/** A block of larger messages has fewer of them. */
+const MESSAGE_BYTES = 128;
 
 interface Entry {
   readonly block: SharedBlock;
@@ -27,6 +32,7 @@ interface MatchedTree {
 }
 
 export class SharedBlocks {
+  readonly runs = new SharedRuns();
   readonly #readers: ReaderPool;
   readonly #tree: MatchedTree;
   readonly #clock: Clock;
@@ -48,6 +54,14 @@ export class SharedBlocks {
     const entries = this.#bySource.get(source);
     const block = entries?.[countEndedBy(entries, offset)]?.block;
     return block !== undefined && block.from <= offset ? block : undefined;
+  }
+
+  select(block: SharedBlock, session: Session): Selection | undefined {
+    const earlierBytes = block.bytes;
+    const selection = block.select(session);
+    this.#bytes += block.bytes - earlierBytes;
+    this.#trim(block);
+    return selection;
   }
 
   /** Decodes the block at an offset that none covers. Returns undefined if that needs a read. */
@@ -73,6 +87,7 @@ export class SharedBlocks {
     for (const { block } of this.#oldestFirst) block.evict();
     this.#oldestFirst.clear();
     this.#bySource.clear();
+    this.runs.clear();
     this.#bytes = 0;
     this.#idleTimer?.cancel();
     this.#idleTimer = undefined;
@@ -96,11 +111,8 @@ export class SharedBlocks {
     entries.splice(index, 0, entry);
     this.#bySource.set(source, entries);
     this.#bytes += block.bytes + entry.rangeBytes;
-    for (const oldest of this.#oldestFirst) {
-      if (this.#bytes <= SHARED_BYTES_MAX) break;
-      this.#evict(oldest);
-    }
     this.#oldestFirst.add(entry);
+    this.#trim(block);
     if (this.#idleTimer === undefined) this.#clearWhenIdle();
     return block;
   }
@@ -110,7 +122,8 @@ export class SharedBlocks {
     const stepsMax = this.#tree.steps + BLOCK_STEPS_MAX;
     try {
       for (let count = 0; reader.next(block.to); count++) {
-        if (reader.offset >= end || count === recordsMax || this.#tree.steps > stepsMax) {
+        const isFull = count === recordsMax || block.messageBytes >= recordsMax * MESSAGE_BYTES;
+        if (reader.offset >= end || isFull || this.#tree.steps > stepsMax) {
           block.to = Math.min(reader.offset, end);
           reader.unread();
           return true;
@@ -122,6 +135,14 @@ export class SharedBlocks {
       // The block ends before the damage. Each recipient reads that itself, and reports its loss.
     }
     return false;
+  }
+
+  #trim(spared: SharedBlock): void {
+    if (this.#bytes <= SHARED_BYTES_MAX) return;
+    for (const oldest of this.#oldestFirst) {
+      if (oldest.block !== spared) this.#evict(oldest);
+      if (this.#bytes <= SHARED_BYTES_MAX) return;
+    }
   }
 
   #evict(entry: Entry): void {
@@ -144,11 +165,5 @@ export class SharedBlocks {
 
 /** The number of blocks that lie wholly below the offset. */
 function countEndedBy(entries: readonly Entry[], offset: number): number {
-  let low = 0;
-  for (let high = entries.length; low < high; ) {
-    const middle = (low + high) >> 1;
-    if (entries[middle]!.block.to <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return countLeading(entries, ({ block }) => block.to <= offset);
 }

@@ -1,10 +1,14 @@
 // Decides where one session takes its records from shared blocks. Everywhere else, its reader decodes them itself.
-import type { RecordRange } from '../../port/index.ts';
+import type { Access, RecordRange } from '../../port/index.ts';
+import type { StampHeap } from '../order/stamp-heap.ts';
 import type { Session } from '../session/session.ts';
 import { type Delivery, findDelivery } from '../subscriptions/deliveries.ts';
-import type { QueueCursor } from './queue-cursor.ts';
-import type { SharedBlock, SharedRecord } from './shared-block.ts';
+import type { BlockPlace, QueueCursor } from './queue-cursor.ts';
+import { countLeading } from './selection.ts';
+import type { SharedBlock } from './shared-block.ts';
 import type { SharedBlocks } from './shared-blocks.ts';
+import type { SharedRecord } from './shared-record.ts';
+import { findSpans } from './shared-runs.ts';
 
 /** A sparser backlog is cheaper to find through the topic index. */
 const RECORDS_PER_MATCH_MAX = 128;
@@ -14,16 +18,31 @@ const DENIALS_MAX = 128;
 const MERGED_RECORDS = 2048;
 const BLOCK_RECORDS_MIN = 8;
 const BLOCK_RECORDS_MAX = 512;
+/** Finding a run visits every partition of the merge, so a run pays only with few of them and several records. */
+const RUN_PARTITIONS_MAX = 64;
+const RUN_RECORDS_MIN = 4;
+
+/** The state of the session's delivery. */
+export interface RunGate {
+  /** False if a message could be dropped or refused for a reason that the session does not know. */
+  readonly admitsRuns: boolean;
+  /** Whether an undispatched record may precede one with this stamp. */
+  mustWait(stamp: number): boolean;
+}
 
 export class SharedReading {
   /** The number of consecutive records that the access rules have left to other sessions. */
   denials = 0;
   readonly #session: Session;
   readonly #blocks: SharedBlocks;
+  readonly #access: Access;
+  readonly #gate: RunGate;
   #recipients: SharedRecord['recipients'] | undefined;
   #delivery: Delivery<Session> | undefined;
 
-  constructor(session: Session, blocks: SharedBlocks) {
+  constructor(session: Session, blocks: SharedBlocks, access: Access, gate: RunGate) {
+    this.#access = access;
+    this.#gate = gate;
     this.#session = session;
     this.#blocks = blocks;
   }
@@ -43,12 +62,11 @@ export class SharedReading {
       if (block === undefined) return 'unread';
       noteDecoded(cursor, block);
     }
-    const indexes =
-      offset < block.to && block.version >= versionMin ? block.indexesOf(this.#session) : undefined;
-    if (indexes === undefined) return 'own';
-    let next = 0;
-    while (next < indexes.length && block.records[indexes[next]!]!.offset < offset) next++;
-    cursor.place = { block, indexes, next };
+    if (offset >= block.to || block.version < versionMin) return 'own';
+    const selection = this.#blocks.select(block, this.#session);
+    if (selection === undefined) return 'own';
+    const next = countLeading(selection.records, (record) => record.offset < offset);
+    cursor.place = { block, selection, next, suitsRuns: false, accessVersion: undefined };
     return 'entered';
   }
 
@@ -56,6 +74,44 @@ export class SharedReading {
     const { source, offset } = cursor;
     if (!this.#mayShare(cursor) || this.#blocks.find(source, offset) !== undefined) range.release?.();
     else noteDecoded(cursor, this.#blocks.decodeRange(source, offset, blockRecords(partitions), range));
+  }
+
+  /** Sends the next messages in one piece, and moves their cursors. Returns its size, or 0 if they must be sent singly. */
+  sendRun(merged: StampHeap<QueueCursor>): number {
+    const session = this.#session;
+    if (merged.size > RUN_PARTITIONS_MAX || !this.#gate.admitsRuns || !session.takesRuns) return 0;
+    if (this.#runPlaceOf(merged.first!) === undefined) return 0;
+    const spans = findSpans(
+      merged.items,
+      (cursor) => this.#runPlaceOf(cursor),
+      (stamp) => this.#gate.mustWait(stamp),
+    );
+    let count = 0;
+    let bytesMax = 0;
+    for (const { place, end } of spans) {
+      count += end - place.next;
+      bytesMax += Math.min(place.selection.totalBytes, (end - place.next) * place.selection.packetBytesMax);
+    }
+    if (count < RUN_RECORDS_MIN || !session.reserveForRun(bytesMax)) return 0;
+    const run = this.#blocks.runs.get(spans, session.version);
+    for (const { cursor, place, end } of spans) {
+      const { records } = place.selection;
+      cursor.advanceIn(place, end);
+      merged.place(cursor, records[Math.min(end, records.length - 1)]!.stamp);
+    }
+    this.denials = 0;
+    session.deliverRun(run);
+    return run.bytes.length;
+  }
+
+  #runPlaceOf(cursor: QueueCursor): BlockPlace | undefined {
+    const place = cursor.validPlace();
+    if (place === undefined) return undefined;
+    const { version, enforced } = this.#access;
+    if (place.accessVersion !== version)
+      place.suitsRuns = place.selection.suitsRunsOf(this.#session, enforced);
+    place.accessVersion = version;
+    return place.suitsRuns ? place : undefined;
   }
 
   deliveryOf({ recipients }: SharedRecord): Delivery<Session> {

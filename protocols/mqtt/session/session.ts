@@ -25,6 +25,7 @@ import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import type { ReceiptWriter } from '../outcomes/receipt-writer.ts';
 import { PerClientState, writeMessage } from '../output/message-output.ts';
 import type { Output } from '../output/output.ts';
+import type { PacketRun } from '../output/packet-run.ts';
 import { ACKNOWLEDGEMENT, acknowledgementLength, writeAcknowledgement } from '../packets/acknowledgement.ts';
 import { encodePublishRejection } from '../packets/cold-packets.ts';
 import type { QoS, Version } from '../packets/publish.ts';
@@ -498,6 +499,33 @@ export class Session implements Recipient {
     );
     message.isReferenced ||= isLarge;
     return true;
+  }
+
+  /** Whether the session has capacity, and nothing must examine or change its QoS 0 messages one by one. */
+  get takesRuns(): boolean {
+    return (
+      (this.retained ?? this.prepared ?? this.forwarder ?? this.#mayForward) === undefined &&
+      !this.perClient.addsProperties &&
+      this.durable?.isHolding !== true &&
+      this.#log.debugEnabled !== true &&
+      (this.#metering?.quotas.metersAllReads !== true || this.#readQuota?.isUnlimited === true) &&
+      this.hasCapacity
+    );
+  }
+
+  reserveForRun(bytes: number): boolean {
+    const pendingBytes = this.#pendingBytes() + bytes;
+    return pendingBytes <= this.#outputBytesMax && this.#mayHold(pendingBytes);
+  }
+
+  /** Requires {@link takesRuns} and {@link reserveForRun}. */
+  deliverRun({ bytes, count, payloadBytes, lastOrigins }: PacketRun): void {
+    if (this.#metering?.quotas.metersAllReads === true) this.#chargeQuota(this.#metering, bytes.length);
+    this.#counters.messagesDelivered += count;
+    this.#counters.publishBytesSent += payloadBytes;
+    this.delivered += count - lastOrigins.length;
+    for (const origin of lastOrigins) this.#outcomes.record(this, 'sent', undefined, origin, 0);
+    this.#output.writeShared(bytes);
   }
 
   qosOf(message: MessageView, delivery: Delivery<Session>): QoS {

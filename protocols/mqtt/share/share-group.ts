@@ -186,6 +186,10 @@ export class SharedGroup extends Session implements LeaseOwner {
     return false;
   }
 
+  override get takesRuns(): boolean {
+    return false;
+  }
+
   /** Sets a message aside for an offline member. Returns false if the message is not in a log. */
   #park(origin: Origin | undefined): boolean {
     if (origin?.logSource === undefined) return false;

@@ -143,6 +143,12 @@ describe('the recipients of a burst', () => {
           plant.subscriber(['#']),
           ...plant.fleet(5, 'commands/all'),
         ];
+        // These take their messages in runs.
+        for (const filters of [['#'], ['commands/all'], ['commands/all', 'config/1']]) {
+          const screen = plant.client(filters.join());
+          for (const filter of filters) plant.subscribe(screen, filter, { qos: 0 });
+          clients.push(screen);
+        }
         const slow = clients[0]!;
         slow.acknowledges = false;
         const sent: string[] = [];

@@ -1,12 +1,14 @@
 // The lagging recipients of the same records decode them once, and take turns.
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { Bursts } from '../../../../protocols/mqtt/delivery/bursts.ts';
 import { CatchUp } from '../../../../protocols/mqtt/delivery/catch-up.ts';
 import { SharedBlock } from '../../../../protocols/mqtt/reader/shared-block.ts';
 import { SHARED_BYTES_MAX } from '../../../../protocols/mqtt/reader/shared-blocks.ts';
+import { Session } from '../../../../protocols/mqtt/session/session.ts';
 import { countDecodedRecords } from '../../../helpers/decoded-records.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { useWorkClock } from '../../../helpers/work-turns.ts';
-import { type FakeClient, settle } from './delivery-fixture.ts';
+import { type ClientOptions, type FakeClient, OUTPUT_BYTES_MAX, settle } from './delivery-fixture.ts';
 import { close, expectAll, numbers, Plant } from './plant.ts';
 
 afterEach(() => vi.restoreAllMocks());
@@ -74,7 +76,7 @@ it.each(['shared blocks', 'their own readers'])(
     const fleet = plant.fleet(12, 'feed/all');
     for (const { session } of fleet) session.lag!.pause();
     for (let index = 0; index < 6000; index++) {
-      plant.send('feed/all', '', { qos: 0 });
+      plant.send('feed/all', 'x'.repeat(64), { qos: 0 });
       if (index % 200 === 199) plant.partition('feed').flush();
     }
     await untilTrue(() => plant.dispatchers.sourceOf(plant.partition('feed'))!.position === 6000);
@@ -85,6 +87,82 @@ it.each(['shared blocks', 'their own readers'])(
   },
 );
 
+describe('a burst at QoS 0', () => {
+  const COUNT = 2400;
+
+  function burst() {
+    const plant = createPlant();
+    plant.subscriber(['idle', 'feed/idle/1']);
+    const screen = (options: ClientOptions, subscription = {}, clientId = 'screen') => {
+      const client = plant.client(clientId, options);
+      plant.subscribe(client, 'feed/+', { qos: 0, ...subscription });
+      return client;
+    };
+    const screens = [
+      screen({ version: 4 }),
+      screen({ version: 5 }),
+      screen({}),
+      screen({ topicAliasMaximum: 2 }),
+      screen({ packetBytesMax: 14 }),
+      screen({}, { identifier: 3 }),
+      screen({}, { retainAsPublished: true }),
+      screen({}, { noLocal: true }, 'publisher'),
+    ];
+    plant.subscriber(['feed/1']);
+    for (const [index, payload] of numbers(COUNT).entries())
+      plant.send(`feed/${index % 3}`, payload, {
+        partition: index % 50 === 0 ? 1 : 0,
+        retain: index % 7 === 0,
+      });
+    return { plant, screens };
+  }
+
+  it('gives each client the packets and counts of live delivery, mostly in runs', async () => {
+    const receive = async () => {
+      const { plant, screens } = burst();
+      await untilTrue(() => screens[0]!.packets.length === COUNT && plant.dispatchers.lagging.size === 0);
+      await settle();
+      const results = screens.map(
+        ({ packets, session }) => `${session.delivered} ${JSON.stringify(packets)}`,
+      );
+      return { results, counters: plant.counters };
+    };
+    const runs = vi.spyOn(Session.prototype, 'deliverRun');
+    const handedOver = await receive();
+    expect(runs.mock.calls.reduce((sum, [{ count }]) => sum + count, 0)).toBeGreaterThan(2 * COUNT);
+    vi.spyOn(Bursts, 'isPossible').mockReturnValue(false);
+    expect(handedOver).toEqual(await receive());
+  });
+
+  it('ends with the present run when the rules deny it', async () => {
+    const { plant, screens } = burst();
+    const { deliverRun } = Session.prototype;
+    const delivered = () => screens.map(({ session }) => session.delivered);
+    let allowed: number[] | undefined;
+    vi.spyOn(Session.prototype, 'deliverRun').mockImplementationOnce(function (this: Session, run) {
+      deliverRun.call(this, run);
+      plant.hub.denied.add('read feed');
+      allowed = delivered();
+    });
+    await untilTrue(() => allowed !== undefined && plant.dispatchers.lagging.size === 0);
+    await settle();
+    expect(screens.map(({ packets }) => packets.length)).toEqual(allowed);
+  });
+
+  it('keeps the output of a stalled client within its limit, and does not wait for it', async () => {
+    const plant = createPlant();
+    plant.subscriber(['feed/idle']);
+    const [stalled, ...others] = plant.fleet(8, 'feed/all');
+    stalled!.stalled = true;
+    const payloads = numbers(COUNT).map((payload) => payload.padEnd(100));
+    for (const payload of payloads) plant.send('feed/all', payload, { qos: 0 });
+    await expectAll(others, payloads);
+    expect(stalled!.waitingMax).toBeLessThanOrEqual(OUTPUT_BYTES_MAX);
+    stalled!.stalled = false;
+    await expectAll([stalled!], payloads);
+  });
+});
+
 describe('a recipient that is blocked inside a shared block', () => {
   const COUNT = 300;
 
@@ -92,7 +170,7 @@ describe('a recipient that is blocked inside a shared block', () => {
     const plant = createPlant();
     const fleet = plant.fleet(6, 'feed/all', { inflightMax: 10 });
     const client = fleet.pop()!;
-    const entries = vi.spyOn(SharedBlock.prototype, 'indexesOf');
+    const entries = vi.spyOn(SharedBlock.prototype, 'select');
     client.acknowledges = false;
     for (const payload of numbers(COUNT)) {
       send(plant, payload);
