@@ -2,8 +2,9 @@
 
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer as createHttpsServer } from 'node:https';
-import { type AddressInfo, connect, createServer, type Server } from 'node:net';
+import type { RequestListener } from 'node:http';
+import { createServer as createHttpsServer, get } from 'node:https';
+import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
@@ -18,15 +19,42 @@ import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts
 
 const SHIPPED = readFileSync(new URL('../../config/deploy/cluster/haproxy.cfg', import.meta.url), 'utf8');
 const DEVICE_ADDRESS = '127.0.0.9';
+const NODE_ADDRESS = '127.0.0.8';
+const PORTS = [8883, 8084, 9093, 9643];
 
-async function writeConfig(directory: string, ca: string, serverOf: (nodeId: number) => string) {
-  const port = await freePort();
+/** Returns the free port that replaces each shipped one. */
+async function writeConfig(directory: string, ca: string, template: string) {
+  const ports: Record<string, number> = {};
+  for (const port of PORTS) ports[port] = await freePort();
   const file = join(directory, 'haproxy.cfg');
-  const config = SHIPPED.replace('bind :8883', `bind ${addressOf(port)}`)
-    .replace('/etc/haproxy/polylog-ca.pem', ca)
-    .replace(/polylog-(\d):8883 port 9643/g, (_, id) => serverOf(Number(id)));
+  const config = template
+    .replace(/polylog-\d/g, NODE_ADDRESS)
+    .replace(/bind :(\d+)/g, (_, port) => `bind ${addressOf(ports[port]!)}`)
+    .replaceAll(':9643"', `:${ports[9643]}"`)
+    .replace('/etc/haproxy/polylog-ca.pem', ca);
   writeFileSync(file, config);
-  return { port, file };
+  return { ports, file };
+}
+
+/** Starts HAProxy before a mock node, whose MQTT and Kafka ports answer with their number and the first bytes received. */
+async function startWithMockNode(onRequest: RequestListener, handshakeDelayMs = 0) {
+  const directory = temporaryDirectory();
+  onTestFinished(directory.remove);
+  const { cert, key, ca } = (await createCertificates(directory.path)).server.files;
+  const { ports, file } = await writeConfig(directory.path, ca, SHIPPED);
+  const admin = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, onRequest);
+  for (const port of PORTS) {
+    const server = createServer({ pauseOnConnect: port === 9643 }, (socket) => {
+      socket.on('error', () => {});
+      if (port === 9643) setTimeout(() => admin.emit('connection', socket), handshakeDelayMs);
+      else socket.once('data', (bytes) => socket.end(`${port} ${bytes.subarray(0, 12)}`));
+    });
+    onTestFinished(() => void server.close());
+    await once(server.listen(ports[port], NODE_ADDRESS), 'listening');
+  }
+  const haproxy = new Child('haproxy', ['-db', '-n', '100', '-f', file]);
+  onTestFinished(() => void haproxy.kill('SIGKILL'));
+  return { haproxy, ports, ca: readFileSync(ca) };
 }
 
 test('HAProxy moves the devices of a vanished node, with their sessions and addresses', async (context) => {
@@ -40,10 +68,11 @@ test('HAProxy moves the devices of a vanished node, with their sessions and addr
   });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   await cluster.createTopic('commands', 3);
-  const { port, file } = await writeConfig(directory.path, ca, (nodeId) => {
-    const hub = cluster.hubs[nodeId - 1]!;
-    return `${hub.address('mqtt')} port ${hub.port('https')}`;
-  });
+  const template = SHIPPED.replace(/"\$NODE_(\d)(:9643)?"/g, (_, nodeId, adminPort) =>
+    cluster.hubs[nodeId - 1]!.address(adminPort ? 'https' : 'mqtt'),
+  );
+  const { ports, file } = await writeConfig(directory.path, ca, template);
+  const port = ports[8883]!;
   const haproxy = cluster.startClient('haproxy', ['haproxy', '-db', '-n', '100', '-f', file]);
 
   // Without a keep alive, only HAProxy can end a connection to a silent node.
@@ -71,28 +100,30 @@ test('HAProxy moves the devices of a vanished node, with their sessions and addr
   expect(haproxy.log).not.toContain('has no server available');
 });
 
-test('HAProxy uses the live nodes while none is ready', async () => {
-  const directory = temporaryDirectory();
-  onTestFinished(directory.remove);
-  const { cert, key, ca } = (await createCertificates(directory.path)).server.files;
-  const admin = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, ({ url }, response) =>
-    response.writeHead(url === '/health/live' ? 200 : 503).end(),
+test.each([200, 503])('HAProxy forwards all four ports while readiness answers %i', async (status) => {
+  const { haproxy, ports, ca } = await startWithMockNode(({ url }, response) =>
+    response.writeHead(url === '/health/ready' ? status : 200).end(url),
   );
-  const mqtt = createServer((socket) =>
-    socket
-      .on('error', () => {})
-      .resume()
-      .end('node'),
-  );
-  const listen = async (server: Server) => {
-    onTestFinished(() => void server.close());
-    await once(server.listen(0, '127.0.0.1'), 'listening');
-    return (server.address() as AddressInfo).port;
+  if (status === 503) await haproxy.waitFor(/backend '?ready'? has no server available/);
+  const ask = (port: number) => {
+    const socket = connect(ports[port]!, '127.0.0.1');
+    socket.write('hello');
+    return text(socket);
   };
-  const node = `${addressOf(await listen(mqtt))} port ${await listen(admin)}`;
-  const { port, file } = await writeConfig(directory.path, ca, () => node);
-  const haproxy = new Child('haproxy', ['-db', '-n', '100', '-f', file]);
-  onTestFinished(() => void haproxy.kill('SIGKILL'));
-  await haproxy.waitFor(/backend '?ready'? has no server available/);
-  await until('a node is reached', async () => (await text(connect(port, '127.0.0.1'))) === 'node');
+  expect(await until('HAProxy listens', () => ask(9093))).toBe('9093 hello');
+  const proxySignature = '\r\n\r\n\0\r\nQUIT\n';
+  for (const port of [8883, 8084]) expect(await ask(port)).toBe(`${port} ${proxySignature}`);
+  const [response] = await once(get(`https://${addressOf(ports[9643]!)}/page`, { ca }), 'response');
+  expect(await text(response)).toBe('/page');
+});
+
+test('HAProxy keeps a busy node, whose handshakes and answers take seconds', async () => {
+  let answers = 0;
+  const { haproxy } = await startWithMockNode(
+    (_, response) => setTimeout(() => response.end(() => answers++), 2500),
+    2500,
+  );
+  // A server's first check decides alone, and there are six servers.
+  await until('every check has ended', () => answers >= 6 || haproxy.output.includes('DOWN'));
+  expect(haproxy.output).not.toContain('DOWN');
 });
