@@ -1,11 +1,14 @@
 // The etcd client against one real member: other writers, and connections that are never answered.
 import { ok } from 'node:assert/strict';
 import { once } from 'node:events';
+import { copyFileSync, mkdirSync } from 'node:fs';
 import net from 'node:net';
+import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
 import { openClusterStore } from '../../src/cluster/etcd/etcd-store.ts';
 import { connectEtcd } from '../../src/cluster/etcd/grpc-etcd.ts';
 import { SYSTEM_CLOCK } from '../../src/hub/clock.ts';
+import { createCertificates } from '../helpers/certificates.ts';
 import { recordingLogger } from '../helpers/hub.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { put } from '../helpers/meta-store-contract.ts';
@@ -64,4 +67,23 @@ test.each([
   const client = connect((proxy.address() as net.AddressInfo).port);
   await until('etcd responds', () => client.range({ start: 'a', end: 'b', limit: 1 }), 30_000);
   await until('the hung connection is closed', () => ok(hung?.destroyed), 10_000);
+});
+
+test('the client presents its renewed certificate once etcd refuses the expired one', async () => {
+  const home = join(directory.path, 'tls');
+  mkdirSync(home);
+  const { server, client: issue } = await createCertificates(home);
+  const secured = await EtcdCluster.start(home, { members: 1, tls: server.files });
+  onTestFinished(() => secured.stop());
+  const { files: tls } = await issue('hub', { expiresAtMs: Date.now() - 60_000 });
+  const client = connectEtcd(
+    { endpoints: [{ host: LOOPBACK, port: secured.members[0]!.port }], tls },
+    SYSTEM_CLOCK,
+  );
+  onTestFinished(() => client.close());
+  const read = () => client.range({ start: 'a', end: 'b', limit: 1 });
+  await expect(read()).rejects.toMatchObject({ code: 'unavailable' });
+  const renewed = await issue('hub');
+  for (const file of ['cert', 'key'] as const) copyFileSync(renewed.files[file], tls[file]);
+  await until('etcd responds', read);
 });

@@ -27,11 +27,24 @@ import {
 
 /** Connects on first use, and keeps the process alive until closed. @throws EtcdError if a TLS file is unusable */
 export function connectEtcd({ endpoints, tls, login }: EtcdConfig, clock: Clock): Etcd {
-  const context = tls && loadTlsFiles(tls);
+  const context = tls && currentTlsContext(tls);
   return new GrpcEtcd(
     endpoints.map((address) => new EtcdMember(address, context, login, clock)),
     clock,
   );
+}
+
+/** Each new channel reads the files again. A channel that etcd refuses is replaced, so a renewal needs no restart. */
+function currentTlsContext(files: NonNullable<EtcdConfig['tls']>): () => SecureContext {
+  let context = loadTlsFiles(files);
+  return () => {
+    try {
+      context = loadTlsFiles(files);
+    } catch {
+      // The files may be half replaced, and the previous certificate may still be valid.
+    }
+    return context;
+  };
 }
 
 function loadTlsFiles(files: NonNullable<EtcdConfig['tls']>): SecureContext {

@@ -25,10 +25,15 @@ export class EtcdMember {
   #token: string | undefined;
   #loggingIn: Promise<void> | undefined;
 
-  constructor(address: Address, tls: SecureContext | undefined, login: EtcdConfig['login'], clock: Clock) {
+  constructor(
+    address: Address,
+    tls: (() => SecureContext) | undefined,
+    login: EtcdConfig['login'],
+    clock: Clock,
+  ) {
     this.#address = formatAddress(address);
     this.#login = login;
-    this.#openChannel = () => new Channel(address, tls, clock);
+    this.#openChannel = () => new Channel(address, tls?.(), clock);
     this.#channel = this.#openChannel();
   }
 
