@@ -158,7 +158,8 @@ function resolve(
   };
 }
 
-async function readConfigFile(file: string, workingDirectory: string): Promise<string | ConfigIssue> {
+/** @internal */
+export async function readConfigFile(file: string, workingDirectory: string): Promise<string | ConfigIssue> {
   const source = { kind: 'file', file, line: undefined } as const;
   try {
     const absolute = path.resolve(workingDirectory, expandHome(file));

@@ -1,4 +1,4 @@
-// Finds the line of each key in a TOML document, which the parser does not expose. The input must be valid TOML.
+// Finds the position of each key and value in a TOML document, which the parser does not expose. The input must be valid TOML.
 import type { Path } from './schema-tree.ts';
 
 /** One-based line numbers by {@link pathKey}. */
@@ -9,12 +9,23 @@ export function pathKey(path: Path): string {
 }
 
 export function locateKeys(text: string): KeyLines {
-  return new Scanner(text).document();
+  return new Scanner(text).document().lines;
+}
+
+interface Span {
+  readonly start: number;
+  readonly end: number;
+}
+
+/** The offsets of each value, and of each table from its header to its last value, by {@link pathKey} in lower case. */
+export function locateValues(text: string): ReadonlyMap<string, Span> {
+  return new Scanner(text).document().spans;
 }
 
 class Scanner {
   readonly #text: string;
   readonly #lines = new Map<string, number>();
+  readonly #spans = new Map<string, Span>();
   /** The number of elements seen in each `[[array]]`, by path. */
   readonly #elementCounts = new Map<string, number>();
   #position = 0;
@@ -24,13 +35,17 @@ class Scanner {
     this.#text = text;
   }
 
-  document(): KeyLines {
+  document(): { lines: KeyLines; spans: ReadonlyMap<string, Span> } {
     let table: Path = [];
+    let tableStart = 0;
     for (this.#skipBlank(); this.#position < this.#text.length; this.#skipBlank()) {
-      if (this.#peek() === '[') table = this.#scanHeader();
-      else this.#scanPair(table);
+      if (this.#peek() === '[') {
+        tableStart = this.#position;
+        table = this.#scanHeader();
+      } else this.#scanPair(table);
+      this.#recordSpan(table, tableStart);
     }
-    return this.#lines;
+    return { lines: this.#lines, spans: this.#spans };
   }
 
   /** Scans `[a.b]` or `[[a.b]]` and returns the table's path. */
@@ -69,11 +84,13 @@ class Scanner {
 
   #scanValue(path: Path): void {
     this.#skipBlank();
+    const start = this.#position;
     const first = this.#peek();
     if (first === '"' || first === "'") this.#scanString();
     else if (first === '[') this.#scanArray(path);
     else if (first === '{') this.#scanInlineTable(path);
     else while (this.#position < this.#text.length && !/[,\]}#\n]/.test(this.#peek())) this.#advance();
+    this.#recordSpan(path, start);
   }
 
   #scanArray(path: Path): void {
@@ -155,6 +172,12 @@ class Scanner {
   #recordLine(path: Path): void {
     const key = pathKey(path);
     if (!this.#lines.has(key)) this.#lines.set(key, this.#line);
+  }
+
+  #recordSpan(path: Path, start: number): void {
+    let end = this.#position;
+    while (/\s/.test(this.#text.charAt(end - 1))) end--;
+    this.#spans.set(pathKey(path).toLowerCase(), { start, end });
   }
 
   #peek(): string {

@@ -5,8 +5,7 @@ import { InvalidArgumentError, Option } from 'commander';
 import { isWildcard } from '../../config/address.ts';
 import { exitCodeOf } from '../command-error.ts';
 import type { CommandLine } from '../subcommands.ts';
-import type { InitOptions } from './init.ts';
-import type { RenewOptions } from './renew.ts';
+import type { ClusterOptions } from './cluster/init-cluster.ts';
 
 const EXAMPLES = `
 Examples:
@@ -15,9 +14,11 @@ Examples:
   polylog init --secure                                  add TLS and an admin user, on loopback
   polylog init --secure --host hub.example,192.0.2.7 /etc/polylog
   polylog init --fleet --host hub.example                add topics and rules for devices and a backend
+  polylog init --cluster hub-1,hub-2,hub-3               spread this directory's fleet over three machines
+  polylog init --fleet --host hub.example --cluster hub-1,hub-2,hub-3
   polylog init --renew --host other.example              renew the certificate, and add a name to it
 
-Only --renew replaces an existing file, hub.pem.
+Only --renew replaces existing files: hub.pem, and each machine's hub.pem and etcd.pem.
 `;
 
 export function addInitCommand({ program, io, finish }: CommandLine): void {
@@ -37,22 +38,32 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
       ).implies({ secure: true }),
     )
     .option('--host <name>', 'accept remote clients under this name or IP address (repeatable)', addHosts)
+    .option(
+      '--cluster <machines>',
+      'write a directory for each of these comma-separated machines, with a node and an etcd member; the first takes over the data',
+      addHosts,
+    )
     .option('--rsa', 'use RSA keys instead of ECDSA, for devices such as the ESP8266')
     .addOption(
       new Option(
         '--renew',
-        'only issue a new hub.pem from the existing CA, for its names and each --host',
-      ).conflicts(['edge', 'rsa']),
+        'only issue a new hub.pem from the existing CA, for its names and each --host; also renews the machines of --cluster',
+      ).conflicts(['edge', 'rsa', 'cluster']),
     )
-    .option('--ca-key <file>', "with --renew: the CA's key (default: ca.key in the directory)")
+    .option('--ca-key <file>', "with --renew or --cluster: the CA's key (default: ca.key in the directory)")
     .addHelpText('after', EXAMPLES)
     .action(
-      async (directory: string, options: InitOptions & RenewOptions & { readonly renew?: true }, command) => {
+      async (directory: string, options: Partial<ClusterOptions> & { readonly renew?: true }, command) => {
         if (options.renew) {
           const { renew } = await import('./renew.ts');
           return finish(await exitCodeOf(io, () => renew(directory, options, io)));
         }
-        if (options.caKey !== undefined) command.error('error: --ca-key requires --renew');
+        const { cluster } = options;
+        if (cluster !== undefined) {
+          const { initCluster } = await import('./cluster/init-cluster.ts');
+          return finish(await exitCodeOf(io, () => initCluster(directory, { ...options, cluster }, io)));
+        }
+        if (options.caKey !== undefined) command.error('error: --ca-key requires --renew or --cluster');
         for (const name of ['host', 'rsa'] as const) {
           if (options[name] !== undefined && options.secure !== true)
             command.error(`error: --${name} requires --secure or --fleet`);

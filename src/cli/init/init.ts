@@ -19,7 +19,12 @@ export interface InitOptions {
 const KEEP_CA =
   'keep ca.pem, which clients trust. To renew the certificate or add a name, run polylog init --renew [--host NAME]. For a new hub, name another directory';
 
-export async function init(target: string, options: InitOptions, io: CliIo): Promise<number> {
+export async function init(
+  target: string,
+  options: InitOptions,
+  io: CliIo,
+  { showsNextSteps = true } = {},
+): Promise<number> {
   const directory = path.resolve(io.workingDirectory, expandHome(target));
   const dataDirectory = (!options.secure && io.environment['POLYLOG_DATA']) || 'data';
   const resize = options.edge
@@ -45,9 +50,8 @@ export async function init(target: string, options: InitOptions, io: CliIo): Pro
     return EXIT.failed;
   }
   const list = files.map(({ name, purpose }) => `  ${name.padEnd(16)} ${purpose}\n`).join('');
-  io.out(
-    `Created in ${directory}:\n${list}\n${resize ? resize(EDGE_NOTICE) : EDGE_OFFER}\nIn that directory, start the hub:\n  polylog start\n\n${instructions}`,
-  );
+  io.out(`Created in ${directory}:\n${list}\n${resize ? resize(EDGE_NOTICE) : EDGE_OFFER}\n`);
+  if (showsNextSteps) io.out(`In that directory, start the hub:\n  polylog start\n\n${instructions}`);
   return EXIT.done;
 }
 
@@ -59,7 +63,7 @@ function localSetup(content: string): Setup {
   };
 }
 
-export async function writeAll(directory: string, files: readonly NewFile[]): Promise<void> {
+export async function writeAll(directory: string, files: readonly Omit<NewFile, 'purpose'>[]): Promise<void> {
   await mkdir(directory, { recursive: true });
   const createdFiles: string[] = [];
   try {

@@ -36,6 +36,12 @@ export interface CertificateRequest {
   readonly expiresAtMs?: number;
 }
 
+/** A CA that was read from its files. */
+export interface Authority {
+  readonly certificate: X509Certificate;
+  readonly key: KeyObject;
+}
+
 export interface LocalCa extends KeyPair {
   issue(request: CertificateRequest): Promise<KeyPair>;
 }
@@ -80,20 +86,30 @@ export function hostsOf({ raw }: X509Certificate): string[] {
   return [...new Set(names.filter(({ type }) => type === 'dns' || type === 'ip').map(({ value }) => value))];
 }
 
-/** Returns a new server certificate for the key of `previous`, in PEM format. */
+/** Returns a certificate for a new key, which has the same type as the CA's. */
+export async function issue(ca: Authority, request: CertificateRequest, nowMs: number): Promise<KeyPair> {
+  const { algorithm, issuer, signingKey } = await importAuthority(ca);
+  const keys = await webcrypto.subtle.generateKey(algorithm, true, ['sign', 'verify']);
+  return toPem(await sign(issuer, signingKey, keys.publicKey, request, nowMs), keys);
+}
+
+/** Returns a new certificate for the key of `previous`, in PEM format. */
 export async function reissue(
-  ca: X509Certificate,
-  caKey: KeyObject,
+  ca: Authority,
   previous: X509Certificate,
-  hosts: readonly string[],
+  request: CertificateRequest,
   nowMs: number,
 ): Promise<string> {
-  const algorithm = ALGORITHMS[caKey.asymmetricKeyType === 'rsa' ? 'rsa' : 'ecdsa'];
-  const pkcs8 = caKey.export({ type: 'pkcs8', format: 'der' });
-  const signingKey = await webcrypto.subtle.importKey('pkcs8', pkcs8, algorithm, false, ['sign']);
+  const { issuer, signingKey } = await importAuthority(ca);
   const { publicKey } = new x509.X509Certificate(previous.raw);
-  const issuer = new x509.X509Certificate(ca.raw);
-  return (await sign(issuer, signingKey, publicKey, serverRequest(hosts), nowMs)).toString('pem');
+  return (await sign(issuer, signingKey, publicKey, request, nowMs)).toString('pem');
+}
+
+async function importAuthority({ certificate, key }: Authority) {
+  const algorithm = ALGORITHMS[key.asymmetricKeyType === 'rsa' ? 'rsa' : 'ecdsa'];
+  const pkcs8 = key.export({ type: 'pkcs8', format: 'der' });
+  const signingKey = await webcrypto.subtle.importKey('pkcs8', pkcs8, algorithm, false, ['sign']);
+  return { algorithm, issuer: new x509.X509Certificate(certificate.raw), signingKey };
 }
 
 async function sign(

@@ -1,69 +1,111 @@
-// `polylog init --renew`: issues a new hub.pem from the existing CA. The key stays, so a running hub never finds a
-// certificate and a key that do not match.
-import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { readFile, realpath, stat } from 'node:fs/promises';
+// `polylog init --renew`: issues new certificates from the existing CAs, for a hub or for every machine of a cluster.
+// The keys stay, so a running hub never finds a certificate and a key that do not match.
+import { X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { readdir, realpath, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { normalizePem } from '../../../protocols/net/pem.ts';
 import { expandHome } from '../../config/data-directory.ts';
 import { CommandError } from '../command-error.ts';
 import { replaceFile } from '../replace-file.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
-import { hostsOf, reissue } from './local-ca.ts';
+import { etcdRequest } from './cluster/etcd-member.ts';
+import { ETCD_FILES, MACHINES_DIRECTORY, MANUAL_PAGE } from './cluster/layout.ts';
+import { type Authority, type CertificateRequest, hostsOf, reissue, serverRequest } from './local-ca.ts';
+import { CA_KEY_HINT, expiryDate, readAuthority, readCertificate } from './pem-files.ts';
 
 export interface RenewOptions {
   readonly host?: readonly string[];
   readonly caKey?: string;
 }
 
-const DIRECTORY_HINT = 'Name the directory that polylog init wrote.';
+interface Renewal {
+  readonly file: string;
+  readonly previous: X509Certificate;
+  readonly renewed: X509Certificate;
+  readonly ca: Authority;
+}
 
 export async function renew(target: string, options: RenewOptions, io: CliIo): Promise<void> {
-  const resolve = (name: string, ...rest: string[]): string =>
-    path.resolve(io.workingDirectory, expandHome(name), ...rest);
-  const hubFile = resolve(target, 'hub.pem');
-  const caFile = resolve(target, 'ca.pem');
-  const keyFile = options.caKey === undefined ? resolve(target, 'ca.key') : resolve(options.caKey);
-  const ca = await readPem(caFile, (pem) => new X509Certificate(pem), DIRECTORY_HINT);
-  const previous = await readPem(hubFile, (pem) => new X509Certificate(pem), DIRECTORY_HINT);
-  const caKey = await readPem(keyFile, createPrivateKey, "Name the CA's unencrypted key with --ca-key.");
-  if (!ca.checkPrivateKey(caKey))
-    throw new CommandError(`${keyFile} is not the key of ${caFile}. Name that key with --ca-key.`);
-  if (!previous.verify(ca.publicKey))
-    throw new CommandError(`${hubFile} was not issued by ${caFile}. Renew it with its own CA.`);
-  if (Date.parse(ca.validTo) <= Date.now())
-    throw new CommandError(
-      `${caFile} expired on ${expiryDate(ca)}. Check the clock, or run polylog init in another directory for a new CA.`,
-    );
+  const resolve = (name: string): string => path.resolve(io.workingDirectory, expandHome(name));
+  const directory = resolve(target);
+  const keyFile = resolve(options.caKey ?? path.join(directory, 'ca.key'));
+  const localEtcdKey = path.join(directory, ETCD_FILES.caKey);
+  const etcdKeyFile = existsSync(localEtcdKey)
+    ? localEtcdKey
+    : path.join(path.dirname(keyFile), ETCD_FILES.caKey);
+  const machines = await machineDirectories(directory);
 
-  const previousHosts = hostsOf(previous);
-  const hosts = [...new Set([...previousHosts, ...(options.host ?? [])])];
-  let renewed: X509Certificate;
-  try {
-    renewed = new X509Certificate(await reissue(ca, caKey, previous, hosts, Date.now()));
-    await replaceFile(await realpath(hubFile), renewed.toString(), (await stat(hubFile)).mode & 0o777);
-  } catch (error) {
-    throw new CommandError(`Cannot renew ${hubFile}: ${(error as Error).message}`);
+  // Nothing is replaced until every certificate has been issued.
+  const renewals: Renewal[] = [];
+  for (const place of [directory, ...machines]) {
+    const at = (name: string): string => path.join(place, name);
+    renewals.push(
+      await prepare(at('hub.pem'), at('ca.pem'), keyFile, CA_KEY_HINT, (hosts) =>
+        serverRequest([...new Set([...hosts, ...(options.host ?? [])])]),
+      ),
+    );
+    if (!isMachineDirectory(place)) continue;
+    const hint = `Put the cluster's ${ETCD_FILES.caKey} beside ca.key.`;
+    renewals.push(await prepare(at(ETCD_FILES.cert), at(ETCD_FILES.ca), etcdKeyFile, hint, etcdRequest));
   }
-  io.out(`Renewed ${hubFile} until ${expiryDate(renewed)}, for ${hosts.join(', ')}.
-A running hub loads it within 5 seconds. Clients keep their ca.pem.
-`);
-  if (hosts.length > previousHosts.length)
+  for (const { file, renewed } of renewals) {
+    await explainFailure(file, async () =>
+      replaceFile(await realpath(file), renewed.toString(), (await stat(file)).mode & 0o777),
+    );
+    io.out(`Renewed ${file} until ${expiryDate(renewed)}, for ${hostsOf(renewed).join(', ')}.\n`);
+  }
+
+  io.out(
+    machines.length === 0
+      ? 'A running hub loads it within 5 seconds. Clients keep their ca.pem.\n'
+      : `Copy each machine's hub.pem and ${ETCD_FILES.cert} to it. Nothing needs a restart, and clients keep their ca.pem.\n`,
+  );
+  if (renewals.some(({ previous, renewed }) => hostsOf(renewed).length > hostsOf(previous).length))
     io.out('The listeners keep their "bind" and "advertised" addresses, which are in polylog.toml.\n');
-  if (renewed.validTo === ca.validTo)
-    io.err(`warning: the CA also expires on ${expiryDate(ca)}. Clients need a new CA before then.\n`);
-}
-
-async function readPem<Parsed>(file: string, parse: (pem: string) => Parsed, hint: string): Promise<Parsed> {
-  try {
-    return parse(normalizePem(await readFile(file)));
-  } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    throw new CommandError(
-      `Cannot read ${file}: ${code === 'ENOENT' ? 'it does not exist' : message}. ${hint}`,
+  const capped = renewals.find(({ renewed, ca }) => renewed.validTo === ca.certificate.validTo);
+  if (capped !== undefined)
+    io.err(
+      `warning: the CA also expires on ${expiryDate(capped.renewed)}. Clients need a new CA before then.\n`,
     );
-  }
+  if (renewals.length === 1 && existsSync(etcdKeyFile))
+    io.err(
+      `warning: no machine of the cluster was renewed, because ${MACHINES_DIRECTORY}/ has none. See ${MANUAL_PAGE}.\n`,
+    );
 }
 
-function expiryDate({ validTo }: X509Certificate): string {
-  return new Date(validTo).toISOString().slice(0, 10);
+function isMachineDirectory(directory: string): boolean {
+  return existsSync(path.join(directory, ETCD_FILES.settings));
+}
+
+async function machineDirectories(directory: string): Promise<string[]> {
+  const parent = path.join(directory, MACHINES_DIRECTORY);
+  if (!existsSync(path.join(parent, path.sep))) return [];
+  const names = await explainFailure(parent, () => readdir(parent));
+  return names
+    .sort()
+    .map((name) => path.join(parent, name))
+    .filter(isMachineDirectory);
+}
+
+async function prepare(
+  file: string,
+  caFile: string,
+  keyFile: string,
+  keyHint: string,
+  requestFor: (hosts: readonly string[]) => CertificateRequest,
+): Promise<Renewal> {
+  const ca = await readAuthority(caFile, keyFile, keyHint);
+  const previous = await readCertificate(file);
+  if (!previous.verify(ca.certificate.publicKey))
+    throw new CommandError(`${file} was not issued by ${caFile}. Renew it with its own CA.`);
+  const pem = await explainFailure(file, () =>
+    reissue(ca, previous, requestFor(hostsOf(previous)), Date.now()),
+  );
+  return { file, previous, renewed: new X509Certificate(pem), ca };
+}
+
+function explainFailure<Result>(file: string, action: () => Promise<Result>): Promise<Result> {
+  return action().catch((error: Error) => {
+    throw new CommandError(`Cannot renew ${file}: ${error.message}`);
+  });
 }

@@ -9,7 +9,7 @@ import { RECEIPTS_SETTING } from './profiles.ts';
 
 export interface NewFile {
   readonly name: string;
-  readonly content: string;
+  readonly content: string | Buffer;
   readonly purpose: string;
   readonly isSecret?: true;
 }

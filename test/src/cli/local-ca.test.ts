@@ -14,10 +14,9 @@ it.each(['new', 'renewed'])('a client that is 93 days behind accepts a %s certif
   let { cert, key } = await ca.issue(serverRequest(HOSTS));
   if (kind === 'renewed')
     cert = await reissue(
-      new X509Certificate(ca.cert),
-      createPrivateKey(ca.key),
+      { certificate: new X509Certificate(ca.cert), key: createPrivateKey(ca.key) },
       new X509Certificate(cert),
-      HOSTS,
+      serverRequest(HOSTS),
       hubNowMs,
     );
   const server = createServer({ cert, key }, (socket) => socket.end()).listen(0, HOSTS[0]);

@@ -1,0 +1,137 @@
+// `polylog init --cluster`: writes one directory for each machine, either all of them or none.
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { mkdir, rm } from 'node:fs/promises';
+import path from 'node:path';
+import { isLoopback } from '../../../config/address.ts';
+import { expandHome } from '../../../config/data-directory.ts';
+import { literalAt } from '../../../config/toml-edit.ts';
+import { CommandError } from '../../command-error.ts';
+import { type CliIo, EXIT } from '../../terminal/cli-io.ts';
+import { type InitOptions, init, writeAll } from '../init.ts';
+import { hostsOf } from '../local-ca.ts';
+import { CA_KEY_HINT, readAuthority, readCertificate } from '../pem-files.ts';
+import { besideConfig } from '../secure-setup.ts';
+import { directoryNameOf, ETCD_FILES, MACHINES_DIRECTORY } from './layout.ts';
+import { clusterFiles } from './machine-files.ts';
+import { remainingSteps } from './remaining-steps.ts';
+import { readFleet, type SourceFleet } from './source-fleet.ts';
+
+export interface ClusterOptions extends InitOptions {
+  readonly cluster: readonly string[];
+  readonly caKey?: string;
+}
+
+/** Two etcd members survive no failure, and etcd advises against more than seven. */
+const MACHINES = { min: 3, max: 7 };
+const SECRET_BYTES = 32;
+const NEEDS_HOST = 'The fleet has no name under which devices reach it. Add one, as in --host hub.example.';
+
+/** @throws CommandError */
+export async function initCluster(target: string, options: ClusterOptions, io: CliIo): Promise<void> {
+  checkMachines(options.cluster);
+  const directory = path.resolve(io.workingDirectory, expandHome(target));
+  const existing = [MACHINES_DIRECTORY, ETCD_FILES.caKey]
+    .map((name) => path.join(directory, name))
+    .find(existsSync);
+  if (existing !== undefined)
+    throw new CommandError(
+      `${existing} already exists. No files were written. To renew certificates, use --renew. If the cluster has never run, you can remove ${MACHINES_DIRECTORY}/ and ${ETCD_FILES.caKey}, and start again.`,
+    );
+  const isNew = !existsSync(path.join(directory, 'polylog.toml'));
+  if (isNew) await createFleet(directory, options, io);
+  else if (options.rsa || options.edge)
+    throw new CommandError(
+      `--rsa and --edge apply only to a new fleet, and ${directory} already has one.`,
+      EXIT.usage,
+    );
+  try {
+    await addMachines(directory, options, isNew, io);
+  } catch (error) {
+    if (!(error instanceof Error && 'syscall' in error)) throw error;
+    throw new CommandError(`Cannot write the machines' directories: ${error.message}`);
+  }
+}
+
+function checkMachines(machines: readonly string[]): void {
+  const refuse = (problem: string) => new CommandError(`--cluster ${problem}.`, EXIT.usage);
+  if (machines.length < MACHINES.min || machines.length > MACHINES.max)
+    throw refuse(
+      `needs ${MACHINES.min} to ${MACHINES.max} machines, not ${machines.length}, as in hub-1,hub-2,hub-3`,
+    );
+  for (const [index, machine] of machines.entries()) {
+    if (isLoopback(machine)) throw refuse(`names ${machine}, which the other machines cannot reach`);
+    if (machines.indexOf(machine) < index) throw refuse(`names ${machine} twice`);
+  }
+}
+
+async function createFleet(directory: string, options: ClusterOptions, io: CliIo): Promise<void> {
+  // A new CA in a mistaken directory would lock the existing devices out, so a new fleet must be asked for.
+  if (!options.secure || options.caKey !== undefined)
+    throw new CommandError(
+      `${directory} has no polylog.toml. Name the fleet's directory, or create a new fleet with --fleet --host NAME.`,
+    );
+  if ((options.host ?? []).every(isLoopback)) throw new CommandError(NEEDS_HOST, EXIT.usage);
+  if ((await init(directory, options, io, { showsNextSteps: false })) !== EXIT.done)
+    throw new CommandError('');
+}
+
+async function addMachines(
+  directory: string,
+  options: ClusterOptions,
+  isNew: boolean,
+  io: CliIo,
+): Promise<void> {
+  const at = (name: string): string => path.join(directory, name);
+  const { cluster: machines, host: addedHosts = [], caKey = at('ca.key') } = options;
+  const fleet = await readFleet(directory, io.environment);
+  const ca = await readAuthority(
+    at('ca.pem'),
+    path.resolve(io.workingDirectory, expandHome(caKey)),
+    CA_KEY_HINT,
+  );
+  const certificate = await readCertificate(at('hub.pem'));
+  if (!certificate.verify(ca.certificate.publicKey))
+    throw new CommandError(
+      `${at('hub.pem')} was not issued by ca.pem, so its clients would reject the machines' certificates. Give another CA's files other names.`,
+    );
+  const { server, listener } = fleet.config.validated;
+  const advertisedHosts = listener.map(({ advertised }) => advertised?.host);
+  const hosts = [...addedHosts, server.public_host, ...advertisedHosts, ...hostsOf(certificate)].filter(
+    (host): host is string => host !== undefined && !isLoopback(host),
+  );
+  const [publicHost] = hosts;
+  if (publicHost === undefined) throw new CommandError(NEEDS_HOST, EXIT.usage);
+  const plan = { machines, publicHost, secret: randomBytes(SECRET_BYTES).toString('hex') };
+  const files = await clusterFiles(fleet, plan, ca, hosts, io.environment);
+
+  await mkdir(at(MACHINES_DIRECTORY), { mode: 0o700 });
+  try {
+    for (const { name } of files) await mkdir(path.dirname(at(name)), { recursive: true });
+    await writeAll(directory, files);
+  } catch (error) {
+    await rm(at(MACHINES_DIRECTORY), { recursive: true });
+    throw error;
+  }
+  const rows = machines.map((machine, index) => [
+    `${MACHINES_DIRECTORY}/${directoryNameOf(machine)}/`,
+    `node ${server.node_id + index} and its etcd member`,
+  ]);
+  rows.push([ETCD_FILES.caKey, "key of etcd's CA, needed only to renew certificates; keep it beside ca.key"]);
+  const list = rows.map(([name, purpose]) => `  ${name!.padEnd(16)} ${purpose}\n`).join('');
+  io.out(`Created in ${directory}:\n${list}\n${remainingSteps(plan, isNew ? undefined : server.data_dir)}`);
+  for (const warning of [...fleet.warnings, ...ownCertificateWarnings(fleet, machines)])
+    io.err(`warning: ${warning}\n`);
+}
+
+function* ownCertificateWarnings(
+  { config, text }: SourceFleet,
+  machines: readonly string[],
+): Generator<string> {
+  for (const [index, { name, protocol, tls }] of config.validated.listener.entries()) {
+    if (tls === undefined || literalAt(text, ['listener', index, 'tls', 'cert']) === besideConfig('hub.pem'))
+      continue;
+    const names = protocol === 'kafka' ? ` It must also cover ${machines.join(', ')}.` : '';
+    yield `Listener "${name}" keeps your own certificate, so renew it on every machine.${names}`;
+  }
+}

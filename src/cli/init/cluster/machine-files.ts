@@ -1,0 +1,60 @@
+// Generates the files of `polylog init --cluster`.
+import path from 'node:path';
+import type { Environment } from '../../../config/interpolation.ts';
+import { CommandError } from '../../command-error.ts';
+import { type Authority, createLocalCa, issue, serverRequest } from '../local-ca.ts';
+import { LOOPBACK_NAMES, type NewFile } from '../secure-setup.ts';
+import { etcdRequest, etcdSettings } from './etcd-member.ts';
+import { directoryNameOf, ETCD_FILES, MACHINES_DIRECTORY } from './layout.ts';
+import { type ClusterPlan, nodeConfig } from './node-config.ts';
+import { parseConfig, type SourceFleet } from './source-fleet.ts';
+
+type GeneratedFile = Omit<NewFile, 'purpose'>;
+
+/** The fleet's files that each machine gets in its own version. */
+const REPLACED_FILES = ['hub.pem', 'hub.key'];
+
+/**
+ * Returns the files by their paths in the fleet's directory.
+ * @param hosts the names that every machine's certificate covers, besides its own
+ * @throws CommandError
+ */
+export async function clusterFiles(
+  fleet: SourceFleet,
+  plan: ClusterPlan,
+  ca: Authority,
+  hosts: readonly string[],
+  environment: Environment,
+): Promise<GeneratedFile[]> {
+  const copies: GeneratedFile[] = [];
+  for (const [name, content] of fleet.files) {
+    if (name === 'ca.key')
+      throw new CommandError("The configuration names ca.key, but the CA's key must not reach the machines.");
+    if (!REPLACED_FILES.includes(name)) copies.push({ name, content, isSecret: true });
+  }
+  if (!fleet.files.has('ca.pem')) copies.push({ name: 'ca.pem', content: ca.certificate.toString() });
+
+  const nowMs = Date.now();
+  // etcd admits every certificate of the CA that it trusts, and the fleet's CA may also sign those of devices.
+  const etcdCa = await createLocalCa(nowMs);
+  const files: GeneratedFile[] = [{ name: ETCD_FILES.caKey, content: etcdCa.key, isSecret: true }];
+  for (const machine of plan.machines) {
+    const directory = path.join(MACHINES_DIRECTORY, directoryNameOf(machine));
+    const config = nodeConfig(fleet, plan, machine);
+    // The owner's settings can conflict with the added ones, as a listener on the peer port does.
+    parseConfig(config, path.join(directory, 'polylog.toml'), environment);
+    const hub = await issue(ca, serverRequest([...new Set([...hosts, machine, ...LOOPBACK_NAMES])]), nowMs);
+    const etcd = await etcdCa.issue(etcdRequest([machine, ...LOOPBACK_NAMES]));
+    const own: GeneratedFile[] = [
+      { name: 'polylog.toml', content: config, isSecret: true },
+      { name: 'hub.pem', content: hub.cert },
+      { name: 'hub.key', content: hub.key, isSecret: true },
+      { name: ETCD_FILES.settings, content: etcdSettings(machine, plan.machines) },
+      { name: ETCD_FILES.ca, content: etcdCa.cert },
+      { name: ETCD_FILES.cert, content: etcd.cert },
+      { name: ETCD_FILES.key, content: etcd.key, isSecret: true },
+    ];
+    for (const file of [...own, ...copies]) files.push({ ...file, name: path.join(directory, file.name) });
+  }
+  return files;
+}
