@@ -1,0 +1,24 @@
+#!/bin/bash
+# Stands in for systemctl. Runs an installed unit's commands with its user, directories and variables, but without its sandbox.
+set -e
+unit=${!#}
+setting() { sed -n "s/^$1=//p" "/etc/systemd/system/$unit.service"; }
+
+case $1 in
+  daemon-reload | disable) ;;
+  enable | start)
+    user=$(setting User) variables=$(setting EnvironmentFile)
+    install -d -o "$user" -g "$user" -m 700 "/var/lib/$(setting StateDirectory)"
+    cd "$(setting WorkingDirectory)"
+    as_service="env -i PATH=$PATH $(sed '/^#/d' "${variables:-/dev/null}") setpriv --reuid $user --regid $user --clear-groups"
+    [[ -z $(setting ExecStartPre) ]] || $as_service $(setting ExecStartPre)
+    $as_service $(setting ExecStart) >> ~/"$unit.log" 2>&1 &
+    echo $! > ~/"$unit.pid"
+    ;;
+  stop)
+    pid=$(cat ~/"$unit.pid")
+    kill "$pid"
+    tail --pid "$pid" --sleep-interval 0.1 -f /dev/null
+    ;;
+  *) echo "systemctl $1 is not supported" >&2; exit 1 ;;
+esac
