@@ -18,7 +18,7 @@ Examples:
   polylog init --fleet --host hub.example --cluster hub-1,hub-2,hub-3
   polylog init --renew --host other.example              renew the certificate, and add a name to it
 
-Only --renew replaces existing files: hub.pem, and each machine's hub.pem and etcd.pem.
+Only --renew replaces existing files: hub.pem, and the certificates of a cluster's machines.
 `;
 
 export function addInitCommand({ program, io, finish }: CommandLine): void {

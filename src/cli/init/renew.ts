@@ -9,7 +9,7 @@ import { CommandError } from '../command-error.ts';
 import { replaceFile } from '../replace-file.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { etcdRequest } from './cluster/etcd-member.ts';
-import { ETCD_FILES, MACHINES_DIRECTORY, MANUAL_PAGE } from './cluster/layout.ts';
+import { ETCD_FILES, HUB_FILES, KAFKA_FILES, MACHINES_DIRECTORY, MANUAL_PAGE } from './cluster/layout.ts';
 import { type Authority, type CertificateRequest, hostsOf, reissue, serverRequest } from './local-ca.ts';
 import { CA_KEY_HINT, expiryDate, readAuthority, readCertificate } from './pem-files.ts';
 
@@ -34,13 +34,20 @@ export async function renew(target: string, options: RenewOptions, io: CliIo): P
     ? localEtcdKey
     : path.join(path.dirname(keyFile), ETCD_FILES.caKey);
   const machines = await machineDirectories(directory);
+  const [sample = directory] = machines;
+  const hasForeignHub =
+    isMachineDirectory(sample) &&
+    existsSync(path.join(sample, KAFKA_FILES.cert)) &&
+    !(await isLocallyIssued(sample));
+  const { cert } = hasForeignHub ? KAFKA_FILES : HUB_FILES;
 
   // Nothing is replaced until every certificate has been issued.
   const renewals: Renewal[] = [];
   for (const place of [directory, ...machines]) {
+    if (hasForeignHub && !isMachineDirectory(place)) continue;
     const at = (name: string): string => path.join(place, name);
     renewals.push(
-      await prepare(at('hub.pem'), at('ca.pem'), keyFile, CA_KEY_HINT, (hosts) =>
+      await prepare(at(cert), at('ca.pem'), keyFile, CA_KEY_HINT, (hosts) =>
         serverRequest([...new Set([...hosts, ...(options.host ?? [])])]),
       ),
     );
@@ -58,7 +65,7 @@ export async function renew(target: string, options: RenewOptions, io: CliIo): P
   io.out(
     machines.length === 0
       ? 'A running hub loads it within 5 seconds. Clients keep their ca.pem.\n'
-      : `Copy each machine's hub.pem and ${ETCD_FILES.cert} to it. Nothing needs a restart, and clients keep their ca.pem.\n`,
+      : `Copy each machine's ${cert} and ${ETCD_FILES.cert} to it. Nothing needs a restart, and clients keep their ca.pem.\n`,
   );
   if (renewals.some(({ previous, renewed }) => hostsOf(renewed).length > hostsOf(previous).length))
     io.out('The listeners keep their "bind" and "advertised" addresses, which are in polylog.toml.\n');
@@ -75,6 +82,11 @@ export async function renew(target: string, options: RenewOptions, io: CliIo): P
 
 function isMachineDirectory(directory: string): boolean {
   return existsSync(path.join(directory, ETCD_FILES.settings));
+}
+
+async function isLocallyIssued(directory: string): Promise<boolean> {
+  const { publicKey } = await readCertificate(path.join(directory, 'ca.pem'));
+  return (await readCertificate(path.join(directory, HUB_FILES.cert))).verify(publicKey);
 }
 
 async function machineDirectories(directory: string): Promise<string[]> {

@@ -13,7 +13,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { hostsOf } from '../../../src/cli/init/local-ca.ts';
+import { createLocalCa, hostsOf, serverRequest } from '../../../src/cli/init/local-ca.ts';
 import { certificateErrors, certificateWarnings } from '../../../src/config/certificate-checks.ts';
 import { loadConfig } from '../../../src/config/load.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
@@ -145,6 +145,19 @@ client_auth = "require"`;
     advertised: { host: 'hub-2', port: 9193 },
     tls: { ca: at('../moved/keys/factory.pem') },
   });
+});
+
+it("keeps a public CA's hub.pem for the devices, and issues and renews one for Kafka", async () => {
+  await succeed(FLEET);
+  const publicCa = await createLocalCa(Date.now());
+  const { cert, key } = await publicCa.issue(serverRequest(['hub.example']));
+  const files = Object.entries({ 'hub.pem': cert, 'hub.key': key, 'ca.pem': read('ca.pem') + publicCa.cert });
+  for (const [name, content] of files) writeFileSync(at(name), content);
+  expect((await succeed(CLUSTER)).err).toContain('another CA');
+  expect((await succeed('init --renew')).out).toMatch(/hub-3.kafka.pem.*\n.*hub-3.etcd.pem/);
+  for (const [name, content] of files) expect(read(`cluster/hub-3/${name}`)).toBe(content);
+  const [kafka, mqtt] = (await deploy('hub-3')).listener;
+  expect([kafka!.tls!.cert, mqtt!.tls!.cert]).toEqual([at('../moved/kafka.pem'), at('../moved/hub.pem')]);
 });
 
 it('creates a new fleet, with RSA keys and IPv6 addresses', async () => {

@@ -5,17 +5,16 @@ import { mkdir, rm } from 'node:fs/promises';
 import path from 'node:path';
 import { isLoopback } from '../../../config/address.ts';
 import { expandHome } from '../../../config/data-directory.ts';
-import { literalAt } from '../../../config/toml-edit.ts';
 import { CommandError } from '../../command-error.ts';
 import { type CliIo, EXIT } from '../../terminal/cli-io.ts';
 import { type InitOptions, init, writeAll } from '../init.ts';
 import { hostsOf } from '../local-ca.ts';
 import { CA_KEY_HINT, readAuthority, readCertificate } from '../pem-files.ts';
-import { besideConfig } from '../secure-setup.ts';
-import { directoryNameOf, ETCD_FILES, MACHINES_DIRECTORY } from './layout.ts';
+import { directoryNameOf, ETCD_FILES, HUB_FILES, KAFKA_FILES, MACHINES_DIRECTORY } from './layout.ts';
 import { clusterFiles } from './machine-files.ts';
+import type { ClusterPlan } from './node-config.ts';
 import { remainingSteps } from './remaining-steps.ts';
-import { readFleet, type SourceFleet } from './source-fleet.ts';
+import { readFleet, type SourceFleet, usesHubCertificate } from './source-fleet.ts';
 
 export interface ClusterOptions extends InitOptions {
   readonly cluster: readonly string[];
@@ -91,10 +90,7 @@ async function addMachines(
     CA_KEY_HINT,
   );
   const certificate = await readCertificate(at('hub.pem'));
-  if (!certificate.verify(ca.certificate.publicKey))
-    throw new CommandError(
-      `${at('hub.pem')} was not issued by ca.pem, so its clients would reject the machines' certificates. Give another CA's files other names.`,
-    );
+  const issued = certificate.verify(ca.certificate.publicKey) ? HUB_FILES : KAFKA_FILES;
   const { server, listener } = fleet.config.validated;
   const advertisedHosts = listener.map(({ advertised }) => advertised?.host);
   const hosts = [...addedHosts, server.public_host, ...advertisedHosts, ...hostsOf(certificate)].filter(
@@ -102,7 +98,7 @@ async function addMachines(
   );
   const [publicHost] = hosts;
   if (publicHost === undefined) throw new CommandError(NEEDS_HOST, EXIT.usage);
-  const plan = { machines, publicHost, secret: randomBytes(SECRET_BYTES).toString('hex') };
+  const plan = { machines, publicHost, issued, secret: randomBytes(SECRET_BYTES).toString('hex') };
   const files = await clusterFiles(fleet, plan, ca, hosts, io.environment);
 
   await mkdir(at(MACHINES_DIRECTORY), { mode: 0o700 });
@@ -120,17 +116,18 @@ async function addMachines(
   rows.push([ETCD_FILES.caKey, "key of etcd's CA, needed only to renew certificates; keep it beside ca.key"]);
   const list = rows.map(([name, purpose]) => `  ${name!.padEnd(16)} ${purpose}\n`).join('');
   io.out(`Created in ${directory}:\n${list}\n${remainingSteps(plan, isNew ? undefined : server.data_dir)}`);
-  for (const warning of [...fleet.warnings, ...ownCertificateWarnings(fleet, machines)])
+  for (const warning of [...fleet.warnings, ...ownCertificateWarnings(fleet, plan)])
     io.err(`warning: ${warning}\n`);
 }
 
 function* ownCertificateWarnings(
   { config, text }: SourceFleet,
-  machines: readonly string[],
+  { machines, issued }: ClusterPlan,
 ): Generator<string> {
+  if (issued === KAFKA_FILES)
+    yield `hub.pem is from another CA, so renew it on every machine. Kafka listeners use ${issued.cert} instead, which covers the machine's name; their clients need ca.pem.`;
   for (const [index, { name, protocol, tls }] of config.validated.listener.entries()) {
-    if (tls === undefined || literalAt(text, ['listener', index, 'tls', 'cert']) === besideConfig('hub.pem'))
-      continue;
+    if (tls === undefined || usesHubCertificate(text, index)) continue;
     const names = protocol === 'kafka' ? ` It must also cover ${machines.join(', ')}.` : '';
     yield `Listener "${name}" keeps your own certificate, so renew it on every machine.${names}`;
   }

@@ -12,6 +12,10 @@ export const ETCD_FILES = {
   key: 'etcd.key',
 } as const;
 
+export const HUB_FILES = { cert: 'hub.pem', key: 'hub.key' } as const;
+/** A machine's own certificate if hub.pem is from another CA. Only Kafka clients connect to the machines' names. */
+export const KAFKA_FILES = { cert: 'kafka.pem', key: 'kafka.key' } as const;
+
 export const CLUSTER_PORTS = { etcdClient: 2379, etcdPeer: 2380, peer: 9641 } as const;
 
 export const MANUAL_PAGE = 'docs/cluster/three-machines.md';

@@ -11,9 +11,6 @@ import { parseConfig, type SourceFleet } from './source-fleet.ts';
 
 type GeneratedFile = Omit<NewFile, 'purpose'>;
 
-/** The fleet's files that each machine gets in its own version. */
-const REPLACED_FILES = ['hub.pem', 'hub.key'];
-
 /**
  * Returns the files by their paths in the fleet's directory.
  * @param hosts the names that every machine's certificate covers, besides its own
@@ -30,9 +27,9 @@ export async function clusterFiles(
   for (const [name, content] of fleet.files) {
     if (name === 'ca.key')
       throw new CommandError("The configuration names ca.key, but the CA's key must not reach the machines.");
-    if (!REPLACED_FILES.includes(name)) copies.push({ name, content, isSecret: true });
+    if (!Object.values(plan.issued).includes(name))
+      copies.push({ name, content, ...(name !== 'ca.pem' && { isSecret: true }) });
   }
-  if (!fleet.files.has('ca.pem')) copies.push({ name: 'ca.pem', content: ca.certificate.toString() });
 
   const nowMs = Date.now();
   // etcd admits every certificate of the CA that it trusts, and the fleet's CA may also sign those of devices.
@@ -47,8 +44,8 @@ export async function clusterFiles(
     const etcd = await etcdCa.issue(etcdRequest([machine, ...LOOPBACK_NAMES]));
     const own: GeneratedFile[] = [
       { name: 'polylog.toml', content: config, isSecret: true },
-      { name: 'hub.pem', content: hub.cert },
-      { name: 'hub.key', content: hub.key, isSecret: true },
+      { name: plan.issued.cert, content: hub.cert },
+      { name: plan.issued.key, content: hub.key, isSecret: true },
       { name: ETCD_FILES.settings, content: etcdSettings(machine, plan.machines) },
       { name: ETCD_FILES.ca, content: etcdCa.cert },
       { name: ETCD_FILES.cert, content: etcd.cert },

@@ -5,7 +5,7 @@ import { addTable, setLiteral } from '../../../config/toml-edit.ts';
 import { CommandError } from '../../command-error.ts';
 import { besideConfig } from '../secure-setup.ts';
 import { CLUSTER_PORTS, ETCD_FILES } from './layout.ts';
-import { comesFromEnvironment, type SourceFleet } from './source-fleet.ts';
+import { comesFromEnvironment, type SourceFleet, usesHubCertificate } from './source-fleet.ts';
 
 export interface ClusterPlan {
   /** The first machine continues the single node, so it keeps that node's ID. */
@@ -13,12 +13,14 @@ export interface ClusterPlan {
   /** The name under which devices reach the fleet. */
   readonly publicHost: string;
   readonly secret: string;
+  /** The file names of each machine's own certificate. */
+  readonly issued: { readonly cert: string; readonly key: string };
 }
 
 /** @throws CommandError if a listener cannot run on several machines */
 export function nodeConfig(
   fleet: SourceFleet,
-  { machines, publicHost, secret }: ClusterPlan,
+  { machines, publicHost, secret, issued }: ClusterPlan,
   machine: string,
 ): string {
   const { server, listener: listeners } = fleet.config.validated;
@@ -52,6 +54,9 @@ export function nodeConfig(
       );
     if (protocol === 'kafka')
       set(key('advertised'), formatAddress({ host: machine, port: (advertised ?? bind).port }));
+    if (protocol === 'kafka' && usesHubCertificate(text, index))
+      for (const [setting, file] of Object.entries(issued))
+        text = setLiteral(text, [...key('tls'), setting], besideConfig(file));
     if (hosts !== undefined) set(key('hosts'), [...new Set([...hosts, machine])]);
   }
 

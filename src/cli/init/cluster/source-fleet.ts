@@ -9,12 +9,14 @@ import { type Path, type SchemaNode, schemaTree } from '../../../config/schema-t
 import { dottedKey, formatIssue, isTable } from '../../../config/sources.ts';
 import { literalAt, setLiteral } from '../../../config/toml-edit.ts';
 import { CommandError } from '../../command-error.ts';
+import { besideConfig } from '../secure-setup.ts';
+import { HUB_FILES } from './layout.ts';
 
 export interface SourceFleet {
   readonly config: LoadedConfig;
   /** The configuration, in which the paths of {@link files} are relative to its own directory. */
   readonly text: string;
-  /** The files in the directory that the configuration names, by relative path. */
+  /** ca.pem and the other files in the directory that the configuration names, by relative path. */
   readonly files: ReadonlyMap<string, Buffer>;
   /** The settings that need the owner's attention on the other machines. */
   readonly warnings: readonly string[];
@@ -30,8 +32,13 @@ export async function readFleet(directory: string, environment: Environment): Pr
   if (validated.cluster !== undefined)
     throw new CommandError(`${file} already belongs to a cluster. Name the directory of a single node.`);
 
+  if (!existsSync(path.join(directory, 'ca.pem')))
+    throw new CommandError(
+      `${directory} has no ca.pem. Name a directory that polylog init --fleet or --secure wrote.`,
+    );
+
   let text = original.replaceAll('\r\n', '\n');
-  const files = new Map<string, Buffer>();
+  const files = new Map([['ca.pem', readFileSync(path.join(directory, 'ca.pem'))]]);
   const warnings: string[] = [];
   const homes = [directory, ...formerHomes(config, directory)];
   for (const [key, value] of pathSettings(raw.values, schemaTree(configSchema))) {
@@ -76,6 +83,10 @@ export function parseConfig(text: string, file: string, environment: Environment
 export function comesFromEnvironment(text: string, key: Path): boolean {
   const literal = literalAt(text, key)?.replaceAll(`\${${CONFIG_DIR_VARIABLE}}`, '');
   return literal === undefined || /(?<!\$)\$\{/.test(literal);
+}
+
+export function usesHubCertificate(text: string, listenerIndex: number): boolean {
+  return literalAt(text, ['listener', listenerIndex, 'tls', 'cert']) === besideConfig(HUB_FILES.cert);
 }
 
 /** Before 0.8.0, `init` wrote absolute paths. In a directory that was moved or copied, they name its former place. */
