@@ -216,7 +216,7 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
         for (const address of NAMES.flatMap((name) => [8883, 2379, 2380].map((port) => `${name}:${port}`)))
           serials.push(
             await site.office.run(
-              `openssl s_client -connect ${address} 2> /dev/null | openssl x509 -noout -serial`,
+              `openssl s_client -no-CAfile -connect ${address} 2> /dev/null | openssl x509 -noout -serial`,
             ),
           );
         return serials;

@@ -26,7 +26,8 @@ def run(row):
     client.tls_set(ca_certs=row["ca_file"])
     client.username_pw_set(row["username"], row["password"])
     client.reconnect_delay_set(1, 1)
-    client.connect_async(row["host"], int(row["port"]), keepalive=3)
+    # Paho counts the 5 s that it spends on a silent address against the keep alive.
+    client.connect_async(row["host"], int(row["port"]), keepalive=10)
     client.loop_start()
     while True:
         reading = uuid.uuid4().hex
