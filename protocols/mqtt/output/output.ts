@@ -239,14 +239,28 @@ export class Output {
     }
   }
 
+  /**
+   * Writes immutable packets in the caller's slice. Readers produce runs far faster than sockets take them, so paced runs
+   * would fill every output, and the hub's own delay would count as that of the clients.
+   */
+  writeRun(packets: Buffer): void {
+    if (packets.length <= BUFFER_BYTES[1]) this.writeShared(packets);
+    else if (!this.#closed) this.#addChunk(packets);
+  }
+
   /** Appends bytes without copying them. */
   writeReference(bytes: Buffer): void {
     if (this.#closed) return;
     if (this.#sharedPacket !== undefined) this.#copyShared(0);
+    this.#hasReference = true;
+    this.#addChunk(bytes);
+  }
+
+  #addChunk(bytes: Buffer): void {
+    if (this.#sharedPacket !== undefined) this.#copyShared(0);
     this.#finishChunk();
     this.#chunks.push({ bytes, onWritten: undefined });
     this.#chunkBytes += bytes.length;
-    this.#hasReference = true;
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
     else this.#enqueue();
   }

@@ -513,9 +513,11 @@ export class Session implements Recipient {
     );
   }
 
+  /** If it returns false, single messages may still fit. */
   reserveForRun(bytes: number): boolean {
     const pendingBytes = this.#pendingBytes() + bytes;
-    return pendingBytes <= this.#outputBytesMax && this.#mayHold(pendingBytes);
+    if (pendingBytes > this.#outputBytesMax) return false;
+    return this.#allowance?.mayHoldOutput(pendingBytes + this.#inFlightBytes()) !== false;
   }
 
   /** Requires {@link takesRuns} and {@link reserveForRun}. */
@@ -525,7 +527,7 @@ export class Session implements Recipient {
     this.#counters.publishBytesSent += payloadBytes;
     this.delivered += count - lastOrigins.length;
     for (const origin of lastOrigins) this.#outcomes.record(this, 'sent', undefined, origin, 0);
-    this.#output.writeShared(bytes);
+    this.#output.writeRun(bytes);
   }
 
   qosOf(message: MessageView, delivery: Delivery<Session>): QoS {

@@ -53,6 +53,16 @@ function createOutput() {
 }
 
 describe('Output', () => {
+  it('writes a large run in order and at once, although the turn has no time left', () => {
+    let nowMs = 0;
+    useWorkClock(() => nowMs).mayRun('backlog', undefined);
+    nowMs += QUIET_BUDGET_MS;
+    const { sink, output } = createOutput();
+    const runs = ['a', 'b'.repeat(40_000), 'c', 'd'.repeat(40_000)];
+    for (const run of runs) output.writeRun(Buffer.from(run));
+    expect(sink.text).toBe(runs.join(''));
+  });
+
   it('coalesces writes within an event loop iteration', () => {
     const { sink, output, endTurn } = createOutput();
     for (const text of ['a', 'b', 'c']) output.write(Buffer.from(text));
