@@ -73,9 +73,8 @@ export class MessageView implements PublishParts {
   #selected: PortableProperties | undefined = undefined;
   /** Headers that are not valid MQTT strings, and so are not in the block. */
   #invalidHeaders = 0;
-  readonly #contentType = new Slice();
-  readonly #responseTopic = new Slice();
-  readonly #correlationData = new Slice();
+  /** Created by the first message that needs them, because a shared block has a view for each record. */
+  #slices: Record<'contentType' | 'responseTopic' | 'correlationData', Slice> | undefined;
 
   /**
    * Decodes the cursor's current record. `defaultQos` applies if it was not published over MQTT.
@@ -280,9 +279,11 @@ export class MessageView implements PublishParts {
       this.expiryAt = block.length - 4;
     }
     const bytes = cursor.bytes;
-    block.slice(PROPERTY.CONTENT_TYPE, bytes, this.#contentType);
-    block.slice(PROPERTY.RESPONSE_TOPIC, bytes, this.#responseTopic);
-    block.slice(PROPERTY.CORRELATION_DATA, bytes, this.#correlationData);
+    if (this.#slices !== undefined) {
+      block.slice(PROPERTY.CONTENT_TYPE, bytes, this.#slices.contentType);
+      block.slice(PROPERTY.RESPONSE_TOPIC, bytes, this.#slices.responseTopic);
+      block.slice(PROPERTY.CORRELATION_DATA, bytes, this.#slices.correlationData);
+    }
     cursor.rewindHeaders();
     for (let count = 0; count < DECODED_HEADERS_MAX && cursor.nextHeader(); count++) {
       if (omittedName !== undefined && nameIs(omittedName, bytes, cursor.nameStart, cursor.nameEnd)) continue;
@@ -294,9 +295,9 @@ export class MessageView implements PublishParts {
   /** Records from MQTT carry these fields as attributes. Other records may set them with headers of the same names. */
   #readFields(cursor: RecordCursor): void {
     this.#payloadFormat = -1;
-    this.#contentType.clear();
-    this.#responseTopic.clear();
-    this.#correlationData.clear();
+    this.#slices?.contentType.clear();
+    this.#slices?.responseTopic.clear();
+    this.#slices?.correlationData.clear();
     cursor.rewindAttributes();
     while (cursor.nextAttribute()) this.#readAttribute(cursor);
     if (this.#clientIdStart >= 0) return;
@@ -306,6 +307,11 @@ export class MessageView implements PublishParts {
         this.retain = parseDigit(cursor.bytes, cursor.itemStart, cursor.itemEnd, 1, 0) === 1;
       else this.#readProperty(cursor);
     }
+  }
+
+  #openSlices() {
+    this.#slices ??= { contentType: new Slice(), responseTopic: new Slice(), correlationData: new Slice() };
+    return this.#slices;
   }
 
   #isRetain({ bytes, nameStart, nameEnd }: RecordCursor): boolean {
@@ -341,13 +347,13 @@ export class MessageView implements PublishParts {
     } else if (nameIs(ATTRIBUTE_NAME.PAYLOAD_FORMAT, bytes, nameStart, nameEnd)) {
       this.#payloadFormat = parseDigit(bytes, itemStart, itemEnd, 1, -1);
     } else if (nameIs(ATTRIBUTE_NAME.CORRELATION_DATA, bytes, nameStart, nameEnd)) {
-      this.#correlationData.set(itemStart, itemEnd);
+      this.#openSlices().correlationData.set(itemStart, itemEnd);
     } else if (nameIs(ATTRIBUTE_NAME.CONTENT_TYPE, bytes, nameStart, nameEnd)) {
-      if (isMqttUtf8(bytes, itemStart, itemEnd)) this.#contentType.set(itemStart, itemEnd);
+      if (isMqttUtf8(bytes, itemStart, itemEnd)) this.#openSlices().contentType.set(itemStart, itemEnd);
       else this.#invalidHeaders++;
     } else if (nameIs(ATTRIBUTE_NAME.RESPONSE_TOPIC, bytes, nameStart, nameEnd)) {
       const isTopic = isMqttUtf8(bytes, itemStart, itemEnd) && !hasWildcard(bytes, itemStart, itemEnd);
-      if (isTopic) this.#responseTopic.set(itemStart, itemEnd);
+      if (isTopic) this.#openSlices().responseTopic.set(itemStart, itemEnd);
       else this.#invalidHeaders++;
     } else {
       return;
