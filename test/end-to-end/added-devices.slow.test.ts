@@ -314,6 +314,24 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     expect((await fleet.get('mqtt/devices?search=old-')).items).toMatchObject([{ clientId: 'old-kept' }]);
   });
 
+  test('a name that is added again starts afresh, and a user that is marked keeps its session', async () => {
+    await fleet.add('again');
+    await fleet.leave(await fleet.logIn('again'), 'again');
+    await fleet.command('again', 'old');
+    await fleet.remove('again');
+    await fleet.polylog('devices unblock again');
+    await fleet.add('again');
+    await fleet.command('again', 'new');
+    expect(await fleet.get('mqtt/devices/again')).toMatchObject({ neverConnected: true, queued: 1 });
+
+    await fleet.broker.hub.users.put(TEST_ACTOR, 'earlier', { password: 'secret' }, 'create');
+    await fleet.settle();
+    await fleet.leave(await fleet.logIn('earlier'), 'earlier');
+    await fleet.polylog('devices mark earlier');
+    await fleet.settle();
+    expect((await fleet.logIn('earlier')).connack.sessionPresent).toBe(true);
+  });
+
   if (nodeCount > 1)
     test("the states survive their coordinator's crash", async () => {
       await writeStates(fleet, 'moved');
@@ -435,6 +453,7 @@ test('reports the devices beyond the session limit, and prepares them once it is
     }),
   );
   expect(await fleet.get('mqtt/devices/c')).toMatchObject({ neverConnected: true, persistent: false });
+  expect((await fleet.logIn('backend')).connack.returnCode).toBe(0);
   await fleet.reload(tomlOf());
   await expect.poll(() => fleet.get('mqtt/devices/c'), POLL).toMatchObject({ persistent: true });
 });

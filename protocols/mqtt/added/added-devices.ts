@@ -143,8 +143,15 @@ export class AddedDevices {
       await this.#runRound(await this.#takeRound());
     }
     this.#isRunning = false;
-    if (this.#failed.size > 0 && !this.#isClosed)
-      this.#retry.schedule(() => this.#enqueue(this.#failed.keys()));
+    if (this.#failed.size > 0 && !this.#isClosed) this.#retry.schedule(() => this.#retryFailed());
+  }
+
+  /** A limit can last, so only one round tries it. A success makes the next retry prompt. */
+  #retryFailed(): void {
+    let limitedCount = 0;
+    for (const [name, { isLimit }] of this.#failed)
+      if (!isLimit || limitedCount++ < ROUND_SIZE) this.#due.add(name);
+    this.#enqueue([]);
   }
 
   #scan(): void {
@@ -178,7 +185,7 @@ export class AddedDevices {
     const apply = async (name: string): Promise<void> => {
       if (!isCurrent) throw new Error('The metadata store is unreachable');
       await runNextStep(this.#context, name, findStart);
-      this.#failed.delete(name);
+      if (this.#failed.delete(name)) this.#retry.reset();
       if (this.#hasWork(name)) this.#due.add(name);
     };
     await Promise.all(
@@ -189,6 +196,8 @@ export class AddedDevices {
   #noteFailure(name: string, error: Error): void {
     const sinceMs = this.#failed.get(name)?.sinceMs ?? this.#context.hub.clock.monotonic();
     const isLimit = error instanceof MqttError && error.code === 'sessions';
+    // Moves the name to the end, so that the others get their turn.
+    this.#failed.delete(name);
     this.#failed.set(name, { message: error.message, sinceMs, isLimit });
   }
 }

@@ -51,7 +51,7 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
       throw new Error('The connection of another user still has the client ID');
     // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
     if (store.index.has(name) || record?.isConnected || user === name) return write(store, name, { applied });
-    await sessions.limits.admit(owner, name, () =>
+    await sessions.limits.admitPrepared(owner, () =>
       write(store, name, { ...preparedSession(hub, owner, start), applied }),
     );
   });

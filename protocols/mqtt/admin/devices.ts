@@ -10,7 +10,6 @@ import type {
   DeviceWarning,
   MqttDeviceAdmin,
 } from '../../port/index.ts';
-import type { AddedDevices } from '../added/added-devices.ts';
 import type { Context } from '../client.ts';
 import { isUnused } from '../state-records/session-records.ts';
 import { cancelForDevice } from './device-cancel.ts';
@@ -25,7 +24,17 @@ import type { QueueSizes, Refresh } from './queue-sizes.ts';
 const DEVICES_PER_CHECK = 256;
 const READ_CONCURRENCY = 16;
 
-export function createDeviceAdmin(context: Context, sizes: QueueSizes, added: AddedDevices): MqttDeviceAdmin {
+/** See added/added-devices.ts. */
+export interface DeviceChanges {
+  readonly problem: string | undefined;
+  settle(names: readonly string[]): Promise<boolean>;
+}
+
+export function createDeviceAdmin(
+  context: Context,
+  sizes: QueueSizes,
+  added: DeviceChanges,
+): MqttDeviceAdmin {
   const { hub, options, sessions, devices, directory } = context;
   const { records } = devices.history;
   const ranking = new QueueRanking(context, sizes);

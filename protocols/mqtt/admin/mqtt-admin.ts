@@ -1,11 +1,10 @@
 // Assembles the MQTT interface that the admin API uses.
 
 import type { MessagingDirectory } from '../../port/index.ts';
-import type { AddedDevices } from '../added/added-devices.ts';
 import type { Context } from '../client.ts';
 import { resolveDelayed } from '../system/direct-publish.ts';
 import { createClientAdmin } from './clients.ts';
-import { createDeviceAdmin } from './devices.ts';
+import { createDeviceAdmin, type DeviceChanges } from './devices.ts';
 import { createMappingAdmin } from './mappings.ts';
 import { messagePublisher } from './publisher.ts';
 import { QueueSizes } from './queue-sizes.ts';
@@ -17,7 +16,7 @@ import { createSubscriptionAdmin } from './subscriptions.ts';
 
 export function createMqttAdmin(
   context: Context,
-  added: AddedDevices,
+  added: DeviceChanges,
   subscribe: MessagingDirectory['subscribe'],
 ): Omit<MessagingDirectory, 'bridges'> {
   const mappings = createMappingAdmin(context);

@@ -11,6 +11,9 @@ import { type SessionIndex, sessionBytes } from './session-index.ts';
 
 type SessionLimitOptions = Pick<MqttOptions, 'sessionsMax' | 'sessionBytesTotalMax'>;
 
+/** Sessions are prepared only below this part of each limit. */
+const PREPARED_FRACTION = 0.75;
+
 export class SessionLimits {
   /** Every stored session. In a cluster, it follows the other coordinators with the delay of replication. */
   readonly stored: SessionIndex;
@@ -43,6 +46,22 @@ export class SessionLimits {
     } finally {
       this.#pending.release(owner);
     }
+  }
+
+  /**
+   * Like {@link admit}, for a device that has yet to connect. Such sessions leave room for the clients that do.
+   * @internal
+   */
+  async admitPrepared(owner: Principal, create: () => Promise<void>): Promise<void> {
+    const { sessionsMax, sessionBytesTotalMax } = this.#options;
+    if (
+      sessionsMax > 0 &&
+      this.#countCoordinated() + this.#pending.total + 1 > sessionsMax * PREPARED_FRACTION
+    )
+      throw limitError('mqtt.sessions_max');
+    if (this.stored.bytes.total > sessionBytesTotalMax * PREPARED_FRACTION)
+      throw limitError('memory for sessions');
+    return this.admit(owner, owner.name, create);
   }
 
   /** A login replaces the rules that a stored session keeps. @throws MqttError if the new ones do not fit */
