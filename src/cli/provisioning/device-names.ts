@@ -23,8 +23,12 @@ interface Entry {
 
 /** @throws CommandError if a name is invalid, or the column is ambiguous */
 export function namesIn(file: string, text: string, column: string | undefined): string[] {
-  const entries = nameCells(file, csvRows(text), column);
-  if (TOTAL_LABEL.test(entries.at(-1)?.name ?? '')) entries.pop();
+  const rows = csvRows(text);
+  const entries = nameCells(file, rows, column);
+  // A row of totals has a sum or nothing in the column of the names, unless its label is there.
+  const lastName = entries.at(-1)?.name ?? '';
+  const label = /^\d*$/.test(lastName) ? rows.at(-1)?.cells[0] : lastName;
+  if (TOTAL_LABEL.test(label ?? '')) entries.pop();
   rejectInvalidLines(
     file,
     entries.flatMap(({ line, name, doubt }) => {

@@ -15,8 +15,9 @@ const CONVERTED_FORMS = [
   /^(?:true|false)$/i,
 ];
 
-/** A name such as `12E45` is hexadecimal. A spreadsheet writes a decimal separator or a plus sign. */
-const FORMATTED_NUMBER = /^(?:\d[.,]\d{1,20}e[+-]?\d{1,3}|\de\+\d{1,3}|\d{7,30}[.,]00?)$/i;
+/** Scientific notation, added decimals or thousands separators. It excludes hexadecimal such as `12E45`, and IPv4 addresses. */
+const FORMATTED_NUMBER =
+  /^(?:\d[.,]\d{1,20}e[+-]?\d{1,3}|\de\+\d{1,3}|\d{7,30}[.,]00?|\d{1,3}(?:\.\d{3}){4,9})$/i;
 const FRACTION_AND_EXPONENT = /^\d+e\+\d+$/i;
 
 /** Whether opening and saving a CSV file in a spreadsheet can change the name. */

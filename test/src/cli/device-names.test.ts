@@ -14,6 +14,7 @@ test.each([
   ['a name beside a DevEUI', 'DevEUI,name\n1,007\n2,pump-2\n', undefined],
   ['a stray comma in a later column', 'id,site\n007,Hall 1, left\npump-2,B\n', undefined],
   ['a list with a chosen heading', 'Seriennummer\n007\npump-2\n', 'Seriennummer'],
+  ['a table that sums its names', 'site,id\nA,007\nB,pump-2\nTotal,7\n', undefined],
   ['a chosen column', 'id\tNummer\n1\t007\n2\tpump-2\n', 'nummer'],
 ])('reads the names from %s', (_, text, column) => {
   expect(namesIn('f', text, column)).toEqual(['007', 'pump-2']);
@@ -34,6 +35,7 @@ test.each([
   ['site,id\nHall 1, left,a\n', 'f:2: the row has 3 cells'],
   ['Seriennummer\nP-1\nP-2\n', 'f:1: "Seriennummer" looks like a heading'],
   ['kennung\n70B3D57ED0000001\n', 'f:1: "kennung" looks like a heading'],
+  ['IMEI\n356.938.035.643.809\n', 'f:2:'],
   ['backend-1\n', 'client IDs'],
   ['ANONYMOUS\n', 'reserved'],
   ['serial\n', 'no device names'],
