@@ -1,5 +1,5 @@
 // Reads and validates the PEM files of a TLS listener or client.
-import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
+import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { createSecureContext } from 'node:tls';
 import type { TlsOptions } from '../port/index.ts';
@@ -38,17 +38,40 @@ export interface TlsFiles {
   readonly expiresAtMs: number;
 }
 
+interface PemFile {
+  readonly setting: Setting;
+  readonly path: string;
+  readonly bytes: Buffer;
+}
+
+/** A reload reads the same files several times for each listener, and parsing them blocks the event loop. */
+let lastParsed: { readonly digests: string; readonly files: WeakRef<TlsFiles> } | undefined;
+
 /** @throws TlsFileError, whose message never quotes a file's content */
 export function readTlsFiles({ cert, key, ca, crl }: Pick<TlsOptions, Setting>): TlsFiles {
-  const certificates = readPemFile('cert', cert, parseCertificates);
-  const privateKey = readPemFile('key', key, parsePrivateKey);
+  const inputs = [
+    readPemFile('cert', cert),
+    readPemFile('key', key),
+    ca === undefined ? undefined : readPemFile('ca', ca),
+    crl === undefined ? undefined : readPemFile('crl', crl),
+  ] as const;
+  const digests = inputs.map((file) => file && createHash('sha256').update(file.bytes).digest('hex')).join();
+  const known = lastParsed?.digests === digests ? lastParsed.files.deref() : undefined;
+  const files = known ?? parseTlsFiles(...inputs);
+  lastParsed = { digests, files: new WeakRef(files) };
+  return files;
+}
+
+function parseTlsFiles(cert: PemFile, key: PemFile, ca?: PemFile, crl?: PemFile): TlsFiles {
+  const certificates = parsePemFile(cert, parseCertificates);
+  const privateKey = parsePemFile(key, parsePrivateKey);
   const certificate = certificates.find((candidate) => candidate.checkPrivateKey(privateKey));
   if (certificate === undefined)
-    throw new TlsFileError('key', key, `is not the private key of the certificate in ${cert}`);
+    throw new TlsFileError('key', key.path, `is not the private key of the certificate in ${cert.path}`);
   // Some authorities deliver the chain root first, but TLS sends the server's certificate first.
   const chain = [certificate, ...certificates.filter((other) => other !== certificate)];
-  const authorities = ca === undefined ? [] : readCertificates(ca);
-  const crls = crl === undefined ? [] : readPemFile('crl', crl, parseCrls);
+  const authorities = ca === undefined ? [] : parsePemFile(ca, parseCertificates);
+  const crls = crl === undefined ? [] : parsePemFile(crl, parseCrls);
   const pem = {
     cert: chain.join(''),
     key: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
@@ -60,7 +83,7 @@ export function readTlsFiles({ cert, key, ca, crl }: Pick<TlsOptions, Setting>):
   try {
     createSecureContext(pem);
   } catch (error) {
-    throw new TlsFileError('cert', cert, `cannot be used for TLS: ${(error as Error).message}`);
+    throw new TlsFileError('cert', cert.path, `cannot be used for TLS: ${(error as Error).message}`);
   }
   return {
     pem,
@@ -86,7 +109,7 @@ export function readClientTlsFiles({ cert, key, ca }: ClientTlsFiles): Partial<T
 
 /** @throws TlsFileError */
 export function readCertificates(caFile: string): X509Certificate[] {
-  return readPemFile('ca', caFile, parseCertificates);
+  return parsePemFile(readPemFile('ca', caFile), parseCertificates);
 }
 
 const READ_PROBLEMS: Readonly<Record<string, string>> = {
@@ -94,19 +117,29 @@ const READ_PROBLEMS: Readonly<Record<string, string>> = {
   EACCES: 'is not readable by this user',
 };
 
-function readPemFile<T>(setting: Setting, file: string, parse: (text: string, bytes: Buffer) => T): T {
+function readPemFile(setting: Setting, file: string): PemFile {
   try {
     const status = statSync(file);
     if (!status.isFile()) throw new Error('is not a regular file');
     const mibMax = setting === 'crl' ? CRL_MIB_MAX : FILE_MIB_MAX;
     if (status.size > mibMax * 1024 ** 2) throw new Error(`is larger than ${mibMax} MiB`);
-    const bytes = readFileSync(file);
+    return { setting, path: file, bytes: readFileSync(file) };
+  } catch (error) {
+    throw new TlsFileError(setting, file, problemOf(error));
+  }
+}
+
+function parsePemFile<T>({ setting, path, bytes }: PemFile, parse: (text: string, bytes: Buffer) => T): T {
+  try {
     return parse(normalizePem(bytes), bytes);
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    const problem = code === undefined ? message : (READ_PROBLEMS[code] ?? `cannot be read: ${message}`);
-    throw new TlsFileError(setting, file, problem);
+    throw new TlsFileError(setting, path, problemOf(error));
   }
+}
+
+function problemOf(error: unknown): string {
+  const { code, message } = error as NodeJS.ErrnoException;
+  return code === undefined ? message : (READ_PROBLEMS[code] ?? `cannot be read: ${message}`);
 }
 
 export function parseCertificates(text: string): X509Certificate[] {

@@ -96,6 +96,14 @@ async function expectEcho(socket: net.Socket): Promise<void> {
   expect(String(await once(socket, 'data'))).toBe('ping');
 }
 
+test('parses the TLS files again only when their content has changed', async () => {
+  const { server, renew } = await newCertificates();
+  const first = readTlsFiles(server.files);
+  expect(readTlsFiles(server.files)).toBe(first);
+  await renew({ expiresAtMs: 4e12 });
+  expect(readTlsFiles(server.files).expiresAtMs).toBe(4e12);
+});
+
 describe('handshake', () => {
   test('accepts TLS 1.2 and 1.3, and refuses TLS 1.1 and plaintext', async () => {
     const { connect, tcp, logged, connections } = await listen();
