@@ -347,8 +347,8 @@ describe('listener settings', () => {
     chmodSync(pathOf('hub.key'), 0o644);
     onTestFinished(() => chmodSync(pathOf('hub.key'), 0o600));
     expect([...certificateWarnings(parse(toml).config!, 5e12)].map(formatIssue)).toEqual(
-      ['expired at', 'host other.example', 'readable by every user'].map((part) =>
-        expect.stringContaining(part),
+      ['hub.pem expired at', 'ca.pem expired at', 'host other.example', 'readable by every user'].map(
+        (part) => expect.stringContaining(part),
       ),
     );
   });

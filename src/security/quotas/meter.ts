@@ -15,7 +15,9 @@ export interface MeterSource {
   /** Increases when any quota changes, or the devices that one selects. */
   readonly version: number;
   readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
-  readonly throttled: ThrottledWriters;
+  /** @internal */
+  readonly noteThrottled: ThrottledWriters['add'];
+  /** @internal */
   isDevice(user: string): boolean;
   find(entityId: string): Quota | undefined;
 }
@@ -55,7 +57,7 @@ export class Meter implements QuotaMeter {
       const delayMs = budget.delayMs(nowMs);
       if (delayMs === 0) continue;
       if (key !== 'consumer_byte_rate' && this.#account === '')
-        this.#source.throttled.add(budget, this.#user, this.#clientId, key, nowMs);
+        this.#source.noteThrottled(budget, this.#user, this.#clientId, key, nowMs);
       const usage = this.#source.usage[key];
       usage.throttles++;
       usage.throttledMs += delayMs;

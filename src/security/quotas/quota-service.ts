@@ -14,6 +14,7 @@ import type {
   Quota,
   QuotaChanges,
   QuotaEntity,
+  QuotaKey,
   QuotaMeter,
   Quotas,
   QuotaView,
@@ -35,7 +36,7 @@ import { UNLIMITED } from '../../hub/security-disabled.ts';
 import type { Audit } from '../audit.ts';
 import type { SecurityContext, SecurityService } from '../service.ts';
 import { StoredMap } from '../stored-map.ts';
-import { Budgets } from './budgets.ts';
+import { type Budget, Budgets } from './budgets.ts';
 import { type KeyUsage, Meter, type MeterSource } from './meter.ts';
 import { ThrottledWriters } from './throttled-writers.ts';
 import { WriteSamples } from './write-samples.ts';
@@ -63,7 +64,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     consumer_byte_rate: noUsage(),
     producer_message_rate: noUsage(),
   };
-  readonly throttled = new ThrottledWriters();
+  readonly #throttled = new ThrottledWriters();
   readonly #writes: WriteSamples;
   readonly #devices: DeviceMarks;
   readonly #allowsFeature: SecurityContext['allowsFeature'];
@@ -132,9 +133,15 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   }
 
   throttledWriters(): readonly ThrottledWriter[] {
-    return this.throttled.list(this.clock.monotonic());
+    return this.#throttled.list(this.clock.monotonic());
   }
 
+  /** @internal */
+  noteThrottled(budget: Budget, user: string, clientId: string, key: QuotaKey, nowMs: number): void {
+    this.#throttled.add(budget, user, clientId, key, nowMs);
+  }
+
+  /** @internal */
   isDevice(user: string): boolean {
     return this.#devices.added.has(user);
   }

@@ -12,10 +12,12 @@ const rates = { [KEY]: 1000 };
 
 function setUp(quotas: readonly Quota[], budgetsMax?: number) {
   const unused = () => ({ budgets: new Budgets(budgetsMax), throttles: 0, throttledMs: 0 });
+  const throttled = new ThrottledWriters();
   const source = {
     clock: new TestClock(),
     version: 0,
-    throttled: new ThrottledWriters(),
+    throttled,
+    noteThrottled: throttled.add.bind(throttled),
     isDevice: (user: string) => user.startsWith('pump'),
     usage: { producer_byte_rate: unused(), consumer_byte_rate: unused(), producer_message_rate: unused() },
     find: (id: string) => quotas.find((quota) => entityId(quota) === id),
