@@ -190,6 +190,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   onQueued(): void {
     this.#handshake.isQueued = true;
+    this.slot?.setQueued(true);
     this.#handshake.extendDeadline();
     this.#watchPendingConnect();
   }
