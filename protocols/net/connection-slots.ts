@@ -9,6 +9,12 @@ import type { ClientSocket } from './socket-source.ts';
 
 /** The time to log in that a connection has even on a full listener. */
 export const LOGIN_GRACE_MS = 1000;
+/**
+ * The oldest logins in progress, up to this share of the limit, keep their places until their own timeouts. Otherwise, if a
+ * login takes longer than the grace, the devices that do not fit would displace each other for ever.
+ */
+const SPARED_SHARE = 0.02;
+const SPARED_MAX = 64;
 /** A listener admits this many connections even while memory is short, so that stored state cannot lock everyone out. */
 export const SHORT_MEMORY_CONNECTIONS = 100;
 /** The reason of a temporary refusal. */
@@ -87,10 +93,14 @@ export class ConnectionSlots {
 
   /** Returns a connection to close in favour of a new one, so that silent connections cannot fill a listener. */
   takeOverdue(): ClientSocket | undefined {
-    const [socket, acceptedAtMs = Number.POSITIVE_INFINITY] = this.#unclaimed.entries().next().value ?? [];
-    if (socket === undefined || this.#clock.monotonic() - acceptedAtMs < LOGIN_GRACE_MS) return undefined;
-    this.#unclaimed.delete(socket);
-    return socket;
+    let sparedCount = Math.min(SPARED_MAX, Math.floor(this.#share.limit * SPARED_SHARE));
+    for (const [socket, acceptedAtMs] of this.#unclaimed) {
+      if (sparedCount-- > 0) continue;
+      if (this.#clock.monotonic() - acceptedAtMs < LOGIN_GRACE_MS) break;
+      this.#unclaimed.delete(socket);
+      return socket;
+    }
+    return undefined;
   }
 
   open(socket: ClientSocket): ConnectionSlot {
