@@ -38,10 +38,23 @@ export async function requestedNames(
 
 /** Also reads the output of `devices add`, which has each name twice and may be JSON. */
 function listedNames(file: string, text: string, column: string | undefined): string[] {
-  const isJson = /\.json$/i.test(file);
-  const rows = column === undefined ? parseDeviceRows(text, isJson) : undefined;
-  if (rows?.[0]?.['client_id'] === undefined) return namesIn(file, text, column);
-  return isJson ? rows.map(({ username }) => username) : namesIn(file, text, 'username');
+  if (column !== undefined) return namesIn(file, text, column);
+  if (!/^\s*\[\s*\{/.test(text))
+    return namesIn(
+      file,
+      text,
+      /^[^\w\n]*client_id\W+username\W+password\b/im.test(text) ? 'username' : undefined,
+    );
+  const rows = parseDeviceRows(text, true);
+  if (rows === undefined)
+    throw new CommandError(
+      `${file} is not a valid JSON list of devices with a username and a password each.`,
+    );
+  return rows.map(({ username }) => {
+    const problem = deviceNameProblem(username);
+    if (problem !== undefined) throw new CommandError(`${file}: the ${problem}.`);
+    return username;
+  });
 }
 
 export function warnOfSpreadsheetChanges(names: Iterable<string>, outputFile: string, io: CliIo): void {

@@ -90,6 +90,14 @@ test('devices mark takes the file of devices add, and keeps passwords and connec
   await expectIdle(device);
 });
 
+test.each([
+  ['[{"username":"a/b","password":""}]', 'device name "a/b"'],
+  ['[{"username":"a",', 'not a valid JSON list'],
+])('--from rejects %s', async (text, message) => {
+  write('bad.json', text);
+  expect(await polylog('devices mark --from bad.json')).toEqual(failure(message));
+});
+
 test.each(['mark', 'passwd', 'remove'])(
   'devices %s skips people and unknown names, but not the others',
   async (command) => {
