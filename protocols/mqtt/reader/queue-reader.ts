@@ -217,6 +217,7 @@ export class QueueReader {
 
   /** The next pass may have to read the open ranges again, so a turn first does work in proportion to their size. */
   #isTurnOver(passes: Semaphore, bytesRead: number): boolean {
+    if (this.sharing !== undefined && this.#steps >= PASS_BYTES / STEP_BYTES) return true;
     return passes.hasWaiters && this.#steps >= Math.max(TURN_STEPS, bytesRead / STEP_BYTES / 2);
   }
 
