@@ -1,5 +1,5 @@
 // The records of a shared block that some sessions all receive.
-import { fitsRun, lengthInRun } from '../output/packet-run.ts';
+import { fitsRun, lengthInRun } from '../session/packet-run.ts';
 import type { Session } from '../session/session.ts';
 import { findDelivery } from '../subscriptions/deliveries.ts';
 import type { Recipients, SharedRecord } from './shared-record.ts';

@@ -1,7 +1,8 @@
 // Finds the QoS 0 messages that a session can take from its shared blocks in one piece, and keeps the encoded pieces.
 // A run ends where the first of those blocks ends, so sessions that start at different offsets soon ask for the same runs.
-import { encodeRun, type PacketRun } from '../output/packet-run.ts';
+
 import type { Version } from '../packets/publish.ts';
+import { encodeRun, type PacketRun } from '../session/packet-run.ts';
 import type { BlockPlace, QueueCursor } from './queue-cursor.ts';
 import { countLeading } from './selection.ts';
 import type { SharedRecord } from './shared-record.ts';

@@ -25,7 +25,6 @@ import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import type { ReceiptWriter } from '../outcomes/receipt-writer.ts';
 import { PerClientState, writeMessage } from '../output/message-output.ts';
 import type { Output } from '../output/output.ts';
-import type { PacketRun } from '../output/packet-run.ts';
 import { ACKNOWLEDGEMENT, acknowledgementLength, writeAcknowledgement } from '../packets/acknowledgement.ts';
 import { encodePublishRejection } from '../packets/cold-packets.ts';
 import type { QoS, Version } from '../packets/publish.ts';
@@ -49,6 +48,7 @@ import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AccessHold } from './access-hold.ts';
 import type { Forwarder } from './forwarder.ts';
 import { AWAIT, InFlightMessages } from './in-flight.ts';
+import type { PacketRun } from './packet-run.ts';
 
 /** CONNECT details reported by the admin API. */
 interface ConnectInfo {
