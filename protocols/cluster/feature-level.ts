@@ -56,6 +56,8 @@ export const FEATURE_LEVELS = {
   'sink-counters': 4,
   /** An older leader of `__mqtt_births` would not accept its records. */
   'sparkplug-births': 5,
+  /** An older node would resume a session without the queued messages of its ended subscriptions. */
+  'stored-remainders': 8,
   /** An older node cannot relay a session with the field `hasUnknownLoss`. */
   'unknown-losses': 7,
   'volume-pool': 3,

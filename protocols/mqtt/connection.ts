@@ -25,7 +25,7 @@ import { MqttError, malformed, protocolError } from './errors.ts';
 import { handleConnect } from './handlers/connect.ts';
 import { HANDLERS } from './handlers/handlers.ts';
 import { retryPublish } from './handlers/publish.ts';
-import { dropRemainders } from './handlers/unsubscribe.ts';
+import { dropUnstoredRemainders } from './handlers/unsubscribe.ts';
 import { Handshake, type HandshakeHost } from './handshake.ts';
 import { KeepAlive, type KeepAliveHost } from './keep-alive.ts';
 import { ConnectionBuffers } from './limits/connection-buffers.ts';
@@ -680,7 +680,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (clients.get(session.clientId) === this) clients.delete(session.clientId);
     const { reason, detail } = this.#cause;
     session.dropInFlight();
-    if (session.remainders.length > 0) void dropRemainders(this as ConnectedClient, session.remainders);
+    if (session.remainders.length > 0) dropUnstoredRemainders(this as ConnectedClient);
     const departure = { reason, detail, activity: activityOf(session, this.receivedAtMs) };
     this.#accepted?.attachment.release(this.#will !== undefined, this.publishes, departure);
     session.close();

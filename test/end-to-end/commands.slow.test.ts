@@ -272,19 +272,22 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
   });
 
   it.each([[[]], [['kept']]])(
-    'records each queued command that is dropped by UNSUBSCRIBE and DISCONNECT, apart from %j',
+    'records each queued command that is dropped by a huge UNSUBSCRIBE and DISCONNECT, apart from %j',
     async (kept) => {
       const id = `heater${kept.length}`;
       const filter = `commands/${id}/#`;
       const first = await site.device(id);
       for (const topic of [filter, ...kept.map((name) => `commands/${id}/${name}`)])
         await subscribe(first, topic);
+      // Too large to be stored with the session once they have ended.
+      const others = numbered(140).map((name) => `commands/${name.padEnd(1000, '-')}`);
+      await subscribe(first, ...others);
       await leave(first);
       await site.send(id, numbered(48));
       for (const name of kept) await site.send(id, [name], {}, `commands/${id}/${name}`);
       let heater = await site.device(id, withWindow(10));
       await receive(heater, 10);
-      heater.send({ cmd: 'unsubscribe', messageId: 5, unsubscriptions: [filter] });
+      heater.send({ cmd: 'unsubscribe', messageId: 5, unsubscriptions: [filter, ...others] });
       await heater.expect('unsuback');
       await leave(heater);
       heater = await site.device(id, withWindow(10));

@@ -86,6 +86,43 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
     );
   });
 
+  /** Leaves 2 commands unacknowledged, and 10 queued. */
+  async function leaveUnsubscribed(id: string, otherFilter?: string): Promise<void> {
+    const device = await site.subscribed(id, withWindow(2));
+    await site.send(id, numbers(12));
+    await message(device).then(() => message(device));
+    if (otherFilter !== undefined) await change(device, 'subscribe', otherFilter);
+    await change(device, 'unsubscribe', `commands/${id}`);
+    await leave(device);
+  }
+
+  it('a device that moves to a wider filter keeps its queue while it is offline', async () => {
+    await leaveUnsubscribed('mover', 'commands/mover/#');
+    await site.send('mover', ['12']);
+    await expect.poll(() => site.api('mqtt/sessions/mover'), PATIENT).toMatchObject({ queued: 13 });
+    const device = await site.device('mover');
+    expect(await receiveUntil(device, '12')).toEqual(['0 again', '1 again', ...numbers(11, 2)]);
+    await site.expectReceipts(
+      'mover',
+      numbers(13).map((id) => `${id} acknowledged`),
+    );
+  });
+
+  it.each([
+    ['clean-start', undefined],
+    ['cancelled', undefined],
+    ['cancelled', 'replies/none'],
+  ])('the queue of an ended subscription gets the receipt %s (other filter: %s)', async (reason, filter) => {
+    const id = `${reason}${filter?.length ?? 0}`;
+    await leaveUnsubscribed(id, filter);
+    await site.send(id, ['after its end']);
+    if (reason === 'cancelled') await site.run(`devices cancel ${id}`);
+    const device = await site.subscribed(id, withWindow(2, reason === 'clean-start'));
+    await site.send(id, ['new']);
+    expect(await receiveUntil(device, 'new')).toEqual(['new']);
+    await site.expectReceipts(id, [...numbers(12).map((each) => `${each} ${reason}`), 'new acknowledged']);
+  });
+
   it.each([false, true])('an ended replay stops at once (after a reconnect: %s)', async (reconnects) => {
     const id = `replay-${reconnects}`;
     await send(`commands/${id}`, numbers(20));

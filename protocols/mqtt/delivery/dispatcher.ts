@@ -268,13 +268,16 @@ export class Dispatcher implements LogSource {
   }
 
   /**
-   * Ends subscriptions at the log end offset. They still receive earlier records, so a PUBLISH followed by an
+   * Ends subscriptions, by default at the log end. They still receive earlier records, so a PUBLISH followed by an
    * UNSUBSCRIBE takes effect in that order.
    * @param drains false ends them at once
    */
-  end(subscriptions: readonly SessionSubscription[], drains: boolean): void {
+  end(
+    subscriptions: readonly SessionSubscription[],
+    drains: boolean,
+    end = this.partition.logEndOffset,
+  ): void {
     for (const { starts } of subscriptions) this.#leaderlessStarts.delete(starts);
-    const end = this.partition.logEndOffset;
     if (end <= this.#position) return;
     for (const subscription of subscriptions) {
       this.#pendingStarts.delete(subscription.starts);

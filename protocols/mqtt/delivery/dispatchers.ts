@@ -18,7 +18,7 @@ import type { CursorSources } from '../state-records/cursor-changes.ts';
 import { fromEpochStart, isEpochStart, toEpochStart } from '../state-records/epoch-starts.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import { PositionSnapshots, toLogPosition } from '../state-records/position-snapshot.ts';
-import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
 import { type Lag, type LogSource, type Remainder, sessionCursor } from '../subscriptions/log-source.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import { remainderBytes } from '../subscriptions/remainder.ts';
@@ -350,8 +350,9 @@ export class Dispatchers {
     subscriptions: readonly StoredSubscription[],
     cursors: readonly LogPosition[],
     base?: CursorBase,
+    ended: readonly EndedSubscription[] = [],
   ): LogSource[] {
-    if (subscriptions.length === 0) return [];
+    if (subscriptions.length + ended.length === 0) return [];
     if (!this.#running) this.#start();
     session.lag?.pause();
     const startsBySubscription = new Map<SessionSubscription, ReadonlyMap<Dispatcher, number>>();
@@ -373,23 +374,31 @@ export class Dispatchers {
       }
       startsBySubscription.set(restored, starts);
     }
-    session.lag?.subscriptionsChanged(session.subscriptions.keys());
     const offsets = this.#offsetsByDispatcher(cursors);
+    const storedCursor = (source: Dispatcher) => offsets.get(source) ?? base?.offsetOf(source.partition) ?? 0;
+    const remainders = ended.map((each) => this.#restoreRemainder(session, each, storedCursor));
+    if (remainders.length > 0) {
+      session.remainders = remainders;
+      this.#options.draining.add(session);
+    }
+    session.lag?.subscriptionsChanged(session.subscriptions.keys());
+    if (ended.length > 0) session.lag?.subscriptionsChanged(ended.map(({ filter }) => filter));
     const candidates = this.#backlogSources.find(base, session.subscriptions);
+    for (const dispatcher of remainders.flatMap(({ ranges }) => [...ranges.keys()])) {
+      candidates.add(dispatcher);
+      resolved.delete(dispatcher);
+    }
     for (const listed of [offsets, ...startsBySubscription.values()])
       for (const dispatcher of listed.keys()) candidates.add(dispatcher);
-    const isClustered = this.#options.hub.cluster.multiNode !== undefined;
     const truncated: LogSource[] = [];
     for (const dispatcher of candidates) {
-      const { partition, position } = dispatcher;
-      // A crash may have truncated a log that is not flushed after every batch. In a cluster, this node may be behind.
-      const isEndUnknown = isClustered || partition.openError !== undefined;
-      const end = isEndUnknown ? Number.POSITIVE_INFINITY : partition.logEndOffset;
+      const { position } = dispatcher;
+      const end = this.#restoredOffsetMax(dispatcher);
       // Records before every subscription's start are no backlog, and must not count as dropped.
       const firstStart = resolved.has(dispatcher)
         ? lowestStart(startsBySubscription.values(), dispatcher)
         : 0;
-      const stored = Math.max(offsets.get(dispatcher) ?? base?.offsetOf(partition) ?? 0, firstStart);
+      const stored = Math.max(storedCursor(dispatcher), firstStart);
       if (stored > end) truncated.push(dispatcher);
       const cursor = Math.min(stored, end);
       const isLive = cursor === position || session.lag?.restoreCursor(dispatcher, cursor) !== true;
@@ -400,6 +409,32 @@ export class Dispatchers {
       }
     }
     return truncated;
+  }
+
+  /** A crash may have truncated a log that is not flushed after every batch. In a cluster, this node may be behind. */
+  #restoredOffsetMax({ partition }: Dispatcher): number {
+    const isEndUnknown =
+      this.#options.hub.cluster.multiNode !== undefined || partition.openError !== undefined;
+    return isEndUnknown ? Number.POSITIVE_INFINITY : partition.logEndOffset;
+  }
+
+  #restoreRemainder(
+    session: Session,
+    ended: EndedSubscription,
+    storedCursor: (source: Dispatcher) => number,
+  ) {
+    const subscription = createSubscription(session, ended);
+    const starts = this.#offsetsByDispatcher(ended.starts);
+    const ranges = new Map<Dispatcher, { from: number; to: number }>();
+    for (const [dispatcher, end] of this.#offsetsByDispatcher(ended.ends)) {
+      const from = Math.max(starts.get(dispatcher) ?? 0, storedCursor(dispatcher));
+      const to = Math.min(end, this.#restoredOffsetMax(dispatcher));
+      if (from >= to) continue;
+      ranges.set(dispatcher, { from, to });
+      subscription.starts.set(dispatcher, from);
+      dispatcher.end([subscription], true, to);
+    }
+    return { subscriptions: [subscription], ranges };
   }
 
   /** Omits epoch starts and deleted topics. */

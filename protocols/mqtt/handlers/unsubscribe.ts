@@ -1,5 +1,6 @@
 // UNSUBSCRIBE (section 3.10).
 
+import { allowsFeature } from '../../cluster/feature-level.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import { checkTopicFilter } from '../check-topic-filter.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
@@ -8,6 +9,7 @@ import { awaitTurn } from '../limits/packet-turns.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { encodeUnsuback } from '../packets/responses.ts';
 import { readUnsubscribe } from '../packets/unsubscribe.ts';
+import { storableRemainders } from '../persistence/stored-remainders.ts';
 import { unsubscribedBacklog } from '../persistence/unsubscribed-backlog.ts';
 import { REASON } from '../reason-codes.ts';
 import { splitReplayFilter } from '../replay.ts';
@@ -53,8 +55,18 @@ const preparedClients = new WeakSet<ConnectedClient>();
 /** A client's next UNSUBSCRIBE waits for these, so that it cannot pile up scans. */
 const pendingDrops = new WeakMap<ConnectedClient, Promise<void>>();
 
+/** Call when the connection ends, before the session's final write. */
+export function dropUnstoredRemainders(client: ConnectedClient): void {
+  const { session, context } = client;
+  const kept = allowsFeature(context.hub.cluster, 'stored-remainders') ? storableRemainders(session) : [];
+  const dropped = session.remainders.filter((remainder) => !kept.includes(remainder));
+  if (dropped.length === 0) return;
+  void dropRemainders(client, dropped);
+  session.remainders = kept;
+}
+
 /** Records the messages of ended subscriptions as dropped. If there can be any, resolves once their receipts are written. */
-export function dropRemainders(
+function dropRemainders(
   client: ConnectedClient,
   remainders: readonly Remainder[],
 ): Promise<void> | undefined {

@@ -19,11 +19,14 @@ export async function cancelMessages(
   clientId: string,
   write: (changes: SessionChanges) => Promise<AppendRejected | undefined>,
 ): Promise<Cancellation> {
-  const { delivery } = (await store.readForUpdate(clientId)) ?? {};
+  const { delivery, ended: unsubscribed = [] } = (await store.readForUpdate(clientId)) ?? {};
   const backlog = await ended.readBacklog(store, clientId);
   if (delivery === undefined || backlog === undefined) return { refused: 'no-session' };
   const { subscriptions } = backlog.queue.subscriber;
-  const { partitions } = mappingOf(hub).scopes.of(subscriptions.keys());
+  const { partitions } = mappingOf(hub).scopes.of([
+    ...subscriptions.keys(),
+    ...unsubscribed.map(({ filter }) => filter),
+  ]);
   if (!backlog.isCurrent || partitions.some(({ hasKnownEnd }) => !hasKnownEnd))
     return { refused: 'unavailable', message: 'A partition that the session subscribes to is unavailable' };
   const ends = backlog.queue.cursors.flatMap(({ source, offset, end }) =>

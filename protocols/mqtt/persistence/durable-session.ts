@@ -11,9 +11,10 @@ import type { StoredDelivery, StoredInFlight } from '../state-records/delivery-r
 import { byTopicPartition, type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import { type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
+import { type LogSource, type Remainder, sessionCursor } from '../subscriptions/log-source.ts';
 import { type ReceivedState, writePauseMs } from './received-state.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
+import { storableRemainders, toEndedSubscriptions } from './stored-remainders.ts';
 import { SubscriptionChunks } from './subscription-chunks.ts';
 
 /** The parts that all sessions share. */
@@ -61,6 +62,10 @@ export class DurableSession implements SessionPersistence {
   #isWritingBase = false;
   /** Subscription changes that have been taken but not stored. The final write includes them, to match its cursors. */
   #unstoredChunks: SessionChanges['subscriptions'];
+  /** The session's remainders when they were last taken for a write. Undefined if they must be written again. */
+  #takenRemainders: readonly Remainder[] | undefined;
+  /** Whether a record of ended subscriptions may exist. */
+  #hasEndedRecord: boolean;
   #drops: Promise<void> | undefined;
   #closed = false;
 
@@ -75,6 +80,7 @@ export class DurableSession implements SessionPersistence {
     this.#owner = stored.session.owner;
     this.#cursors = cursors;
     this.#chunks = new SubscriptionChunks(stored.chunkByFilter);
+    this.#hasEndedRecord = stored.ended !== undefined;
     this.#storage = storage;
     this.#host = host;
     this.sessionNumber = stored.session.sessionNumber;
@@ -155,6 +161,8 @@ export class DurableSession implements SessionPersistence {
   /** Records new or replaced subscriptions. All cursors are written with them. */
   recordSubscribed(filters: readonly string[]): void {
     for (const filter of filters) this.#chunks.set(filter);
+    // A replay moves the starts of the remainders.
+    this.#takenRemainders = undefined;
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
   }
@@ -219,6 +227,7 @@ export class DurableSession implements SessionPersistence {
     this.#pendingWrite = written;
     const failure = await written;
     if (failure === undefined) this.#unstoredChunks = undefined;
+    if (failure === undefined && changes.ended?.length === 0) this.#hasEndedRecord = false;
     const pauseMs =
       failure === undefined && !this.#closed ? writePauseMs(changes.received?.publishes.length ?? 0) : 0;
     if (pauseMs > 0) await new Promise<void>((resolve) => this.#host.hub.clock.setTimer(pauseMs, resolve));
@@ -254,6 +263,7 @@ export class DurableSession implements SessionPersistence {
     this.#heldPackets = [];
     // The base snapshot being written may fail, so the final write must not depend on it.
     if (this.#isWritingBase) this.#cursors.invalidateBase();
+    this.#takenRemainders = undefined;
     const { sessionNumber, expirySeconds, will } = this;
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
@@ -298,6 +308,7 @@ export class DurableSession implements SessionPersistence {
     return {
       session,
       subscriptions,
+      ended: change && this.#takeEnded(),
       base: change?.base,
       sharedSnapshot: change?.sharedSnapshot,
       delivery,
@@ -320,6 +331,14 @@ export class DurableSession implements SessionPersistence {
       if (starts.length > 0) this.#storedStarts = mergePositions(this.#storedStarts, starts);
     }
     return chunks;
+  }
+
+  #takeEnded(): SessionChanges['ended'] {
+    if (this.#session.remainders === this.#takenRemainders) return undefined;
+    this.#takenRemainders = this.#session.remainders;
+    const ended = storableRemainders(this.#session).flatMap(toEndedSubscriptions);
+    this.#hasEndedRecord ||= ended.length > 0;
+    return this.#hasEndedRecord ? ended : undefined;
   }
 
   #takeDelivery({ cursors, checkpoint }: CursorChange): StoredDelivery {
@@ -354,7 +373,8 @@ export class DurableSession implements SessionPersistence {
     const { clock, cluster } = this.#host.hub;
     const writeAll = this.#writeAllCursors;
     this.#writeAllCursors = false;
-    if (this.#session.subscriptions.size === 0) return cursors.takeUnsubscribed();
+    const { subscriptions, remainders } = this.#session;
+    if (subscriptions.size + remainders.length === 0) return cursors.takeUnsubscribed();
     return cursors.take(writeAll, clock.monotonic(), allowsFeature(cluster, 'session-checkpoints'));
   }
 

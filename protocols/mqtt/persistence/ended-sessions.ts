@@ -90,7 +90,7 @@ export class EndedSessions {
     const entry = store.index.get(clientId);
     if (entry === undefined || isBridgeSession(settings.bridges, clientId)) return undefined;
     const { subscriptionCount, inFlightCount } = store.index.summaryOf(clientId) ?? {};
-    if (!subscriptionCount && !inFlightCount) return undefined;
+    if (!subscriptionCount && !inFlightCount && entry.chunks.length === 0) return undefined;
     const ownCause = entry.expirySeconds === 0 ? 'disconnected' : reason;
     const cause = isDeleted(hub.users, entry.owner) ? 'session-deleted' : ownCause;
     let backlog: Promise<Backlog | undefined> | undefined;
@@ -144,7 +144,9 @@ export class EndedSessions {
     const { hub, queues } = this.#options;
     const stored = await store.peek(clientId);
     if (stored === undefined) return undefined;
-    const filters = stored.subscriptions.flatMap(({ filter }) => (isShared(filter) ? [] : filter));
+    const filters = [...stored.subscriptions, ...(stored.ended ?? [])].flatMap(({ filter }) =>
+      isShared(filter) ? [] : filter,
+    );
     const stale =
       (await hub.cluster.multiNode?.dataPlane.refreshScope(mappingOf(hub).scopes.of(filters))) ?? [];
     return {

@@ -42,7 +42,13 @@ export function restoreSession(
   session.passedStamp = delivery.checkpoint?.passedStamp;
   // Also without subscriptions, because the client may subscribe before the resends are complete.
   if (delivery.inFlight.length > 0) session.lag?.pause();
-  const truncated = dispatchers.restore(session, stored.subscriptions, ownCursors(delivery), stored.snapshot);
+  const truncated = dispatchers.restore(
+    session,
+    stored.subscriptions,
+    ownCursors(delivery),
+    stored.snapshot,
+    stored.ended,
+  );
   const cursors = new CursorChanges(
     dispatchers.cursorSources,
     session,

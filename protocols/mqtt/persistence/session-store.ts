@@ -31,9 +31,12 @@ import {
 } from '../state-records/session-records.ts';
 import type { GroupChanges, GroupRecords, GroupValues } from '../state-records/share-record.ts';
 import { decodeStampCeiling } from '../state-records/stamp-record.ts';
-import type { StoredSubscription } from '../state-records/subscription-record.ts';
+import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
 import {
+  decodeEnded,
   decodeSubscriptions,
+  ENDED_CHUNK,
+  encodeEnded,
   encodeSubscriptions,
   subscriptionsKey,
 } from '../state-records/subscription-record.ts';
@@ -48,6 +51,8 @@ export interface SessionChanges {
   readonly session?: StoredSession | null | undefined;
   /** Changed subscriptions by chunk number; see subscription-chunks.ts. An empty list deletes the chunk. */
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]> | undefined;
+  /** An empty list deletes their record. @internal */
+  readonly ended?: readonly EndedSubscription[] | undefined;
   /** The full cursor snapshot, which the delivery record overrides. */
   readonly base?: PositionSnapshot | null | undefined;
   /** The checkpoint to which `delivery` refers. It is written only if the state partition lacks it. */
@@ -61,6 +66,8 @@ export interface SessionChanges {
 export interface StoredRecords {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[];
+  /** Set if their record exists. @internal */
+  readonly ended?: readonly EndedSubscription[] | undefined;
   /** Chunk number by filter. */
   readonly chunkByFilter: ReadonlyMap<string, number>;
   readonly delivery: StoredDelivery;
@@ -72,6 +79,8 @@ export interface StoredRecords {
 
 export interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
+  /** @internal */
+  readonly ended?: readonly EndedSubscription[] | undefined;
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly LogPosition[];
   readonly lostToRetention: number;
@@ -309,9 +318,12 @@ export class SessionStore {
         chunkByFilter.set(subscription.filter, chunks[at]!.number);
       }
     }
+    const endedValue = chunkValues[chunks.findIndex(({ number }) => number === ENDED_CHUNK)];
     return {
       session,
       subscriptions: subscriptions ?? chunked,
+      // A cancellation, or release 0.7.0, can remove the cursors and leave this record.
+      ...(endedValue && { ended: delivery.cursors === undefined ? [] : decodeEnded(endedValue) }),
       chunkByFilter,
       delivery,
       baseId,
@@ -350,6 +362,7 @@ export class SessionStore {
     const { will } = stored.session;
     return {
       subscriptions: stored.subscriptions,
+      ...(stored.ended && { ended: stored.ended }),
       cursors,
       lostToRetention,
       hasUnknownLoss: stored.delivery.hasUnknownLoss,
@@ -566,6 +579,11 @@ export function encodeChanges(clientId: string, changes: SessionChanges): StateR
     const value = subscriptions.length === 0 ? null : encodeSubscriptions(subscriptions);
     records.push({ key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, chunkNumber, clientId), value });
   }
+  if (changes.ended !== undefined)
+    records.push({
+      key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, ENDED_CHUNK, clientId),
+      value: changes.ended.length === 0 ? null : encodeEnded(changes.ended),
+    });
   add(RECORD_KIND.CURSORS, changes.base, (base) => base.encoded);
   const { sharedSnapshot } = changes;
   if (sharedSnapshot !== undefined)

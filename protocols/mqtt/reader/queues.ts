@@ -9,8 +9,8 @@ import type { QoS } from '../packets/publish.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
-import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import type { LogSource, Origin, StartedSubscription } from '../subscriptions/log-source.ts';
+import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
+import type { LogSource, Origin, Remainder, StartedSubscription } from '../subscriptions/log-source.ts';
 import type { DecodedRecord } from './decoded-record.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
 import { lossIn } from './losses.ts';
@@ -37,6 +37,7 @@ export interface Queue {
 
 export interface StoredQueue {
   readonly subscriptions: readonly StoredSubscription[];
+  readonly ended?: readonly EndedSubscription[] | undefined;
   /** A partition without a cursor is read from its beginning. */
   readonly cursors: readonly LogPosition[];
   readonly passedStamp?: number | undefined;
@@ -108,11 +109,13 @@ export class Queues {
       const starts = { get: ({ partition }: LogSource) => offsets.get(partition) };
       subscriptions.set(subscription.filter, { ...subscription, subscriber: clientId, starts });
     }
+    const cursors = this.#offlineCursors(stored);
     const subscriber: QueueOwner = {
       clientIdBytes: Buffer.from(clientId),
       qosMin: bridge?.storeAndForward ? 1 : 0,
       owner: principal?.name,
       subscriptions,
+      remainders: stored.ended?.map((ended) => this.#remainderOf(clientId, ended, cursors)) ?? [],
       passedStamp: stored.passedStamp,
       readableParts: (...target) => principal && hub.access.readableParts(principal, ...target),
       mayRead: (...topics) =>
@@ -120,7 +123,6 @@ export class Queues {
         !hub.access.enforced ||
         hub.access.allowsMqtt(principal, 'read', ...topics),
     };
-    const cursors = subscriptions.size === 0 ? [] : this.#offlineCursors(stored);
     return { subscriber, cursors, limits: bridge === undefined ? settings : NO_LIMITS };
   }
 
@@ -343,9 +345,23 @@ export class Queues {
     return { count, byPartition, isExact };
   }
 
-  #offlineCursors({ subscriptions, cursors: positions }: StoredQueue): QueueCursor[] {
+  #remainderOf(clientId: string, ended: EndedSubscription, cursors: readonly QueueCursor[]): Remainder {
+    const starts = this.#byPartition(ended.starts);
+    const ends = this.#byPartition(ended.ends);
+    const ranges = new Map<LogSource, { from: number; to: number }>();
+    for (const { source } of cursors) {
+      const to = ends.get(source.partition);
+      if (to !== undefined) ranges.set(source, { from: starts.get(source.partition) ?? 0, to });
+    }
+    return { subscriptions: [{ ...ended, subscriber: clientId, starts: new Map() }], ranges };
+  }
+
+  #offlineCursors({ subscriptions, ended = [], cursors: positions }: StoredQueue): QueueCursor[] {
+    if (subscriptions.length + ended.length === 0) return [];
     const offsets = this.#byPartition(positions);
-    const scope = mappingOf(this.#options.hub).scopes.of(subscriptions.map(({ filter }) => filter));
+    const scope = mappingOf(this.#options.hub).scopes.of(
+      [...subscriptions, ...ended].map(({ filter }) => filter),
+    );
     const cursors: QueueCursor[] = [];
     for (const partition of scope.partitions) {
       const offset = offsets.get(partition) ?? 0;

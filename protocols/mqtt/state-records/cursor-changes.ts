@@ -43,6 +43,7 @@ export interface CursorChange {
 interface CursorOwner {
   readonly lag: Lag | undefined;
   readonly subscriptions: ReadonlyMap<string, unknown>;
+  readonly remainders?: readonly unknown[];
   readonly passedStamp?: number | undefined;
 }
 
@@ -121,7 +122,7 @@ export class CursorChanges {
 
   #rebase(nowMs: number, usesCheckpoint: boolean): CursorChange {
     const { all, snapshots, mappings, arrivals } = this.#sources;
-    const { lag, subscriptions } = this.#session;
+    const { lag, subscriptions, remainders } = this.#session;
     const previousBaseId = this.#baseId;
     this.#updatedAtMs = nowMs;
     this.#updatedAtMove = snapshots.moveCount;
@@ -133,7 +134,7 @@ export class CursorChanges {
     }
     const divergent = [...(lag?.divergentSources() ?? [])];
     // No one stamp separates the passed records of a lagging session from its queue.
-    const isLive = divergent.length === 0;
+    const isLive = divergent.length === 0 && !remainders?.length;
     const { snapshot, moved, isPartial } = snapshots.current(
       nowMs,
       usesCheckpoint && isLive ? subscriptions : undefined,

@@ -2,6 +2,9 @@
 //
 //   key: `u`; two-byte chunk number; client ID
 //   value: version = 1; count; per subscription: filter, QoS and option bits, identifier, start positions
+//
+// The last chunk number is for ended subscriptions. Its count is 0, and releases up to 0.7.0 ignore what follows:
+// a second count, and each subscription with its end positions.
 import type { QoS } from '../packets/publish.ts';
 import type { LogPosition } from './log-positions.ts';
 import { openRecord, readList, readPositions, writePositions } from './log-positions.ts';
@@ -27,8 +30,14 @@ export interface StoredSubscription {
   readonly starts: readonly LogPosition[];
 }
 
+/** A subscription that still has records to receive after its UNSUBSCRIBE. */
+export interface EndedSubscription extends StoredSubscription {
+  /** Exclusive. It receives nothing from other partitions. */
+  readonly ends: readonly LogPosition[];
+}
+
 /** Chunk numbers are two bytes. */
-export const SUBSCRIPTION_RECORDS_MAX = 0x1_0000;
+export const ENDED_CHUNK = 0xffff;
 const KEY_HEAD_BYTES = 3;
 
 export function subscriptionsKey(kind: number, chunkNumber: number, clientId: string): Buffer {
@@ -55,6 +64,24 @@ export function encodeSubscriptions(subscriptions: readonly StoredSubscription[]
 export function decodeSubscriptions(value: Buffer): StoredSubscription[] {
   const { parser } = openRecord(value, VERSION);
   return readList(parser, 4, () => readSubscription(parser));
+}
+
+export function encodeEnded(subscriptions: readonly EndedSubscription[]): Buffer {
+  const writer = new RecordWriter();
+  writer.byte(VERSION);
+  writer.integer(0);
+  writer.integer(subscriptions.length);
+  for (const subscription of subscriptions) {
+    writeSubscription(writer, subscription);
+    writePositions(writer, subscription.ends);
+  }
+  return writer.finish();
+}
+
+export function decodeEnded(value: Buffer): EndedSubscription[] {
+  const { parser } = openRecord(value, VERSION);
+  if (parser.integer() > 0) return [];
+  return readList(parser, 5, () => ({ ...readSubscription(parser), ends: readPositions(parser) }));
 }
 
 export function countSubscriptions(value: Buffer): number {

@@ -30,8 +30,7 @@ export const PACKETS: Record<string, { from: 'client' | 'hub' | 'both'; notes: s
   SUBACK: { from: 'hub', notes: 'Sent after a persistent session has stored the subscriptions' },
   UNSUBSCRIBE: {
     from: 'client',
-    notes:
-      'A client that keeps up gets the earlier messages, even after UNSUBACK. If it is behind or disconnects, they are dropped with the reason `unsubscribed`',
+    notes: 'The client [still gets the earlier messages](#changing-subscriptions), even after UNSUBACK',
   },
   UNSUBACK: {
     from: 'hub',

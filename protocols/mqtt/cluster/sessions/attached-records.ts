@@ -21,10 +21,19 @@ interface ExpandedRecords extends Omit<CommonFields, 'baseId'> {
 export type AttachedRecords = CompactRecords | ExpandedRecords;
 
 export function toAttachedRecords(records: StoredRecords, isCompact: boolean): AttachedRecords {
-  const { session, subscriptions, delivery, received, baseId, snapshot } = records;
+  const { session, subscriptions, ended, delivery, received, baseId, snapshot } = records;
   const chunkByFilter = [...records.chunkByFilter];
   if (isCompact)
-    return { session, subscriptions, chunkByFilter, delivery, received, baseId, snapshot: snapshot?.encoded };
+    return {
+      session,
+      subscriptions,
+      ...(ended && { ended }),
+      chunkByFilter,
+      delivery,
+      received,
+      baseId,
+      snapshot: snapshot?.encoded,
+    };
   return {
     session,
     subscriptions,
