@@ -332,6 +332,45 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     expect((await fleet.logIn('earlier')).connack.sessionPresent).toBe(true);
   });
 
+  test('an MQTT 5 device without a session expiry gets its commands', async () => {
+    await fleet.add('brief');
+    await fleet.command('brief', 'first');
+    const device = await fleet.logIn('brief', {}, 5);
+    expect(device.connack.sessionPresent).toBe(false);
+    await subscribe(device, 'commands/brief');
+    await expectCommands(device, 'first');
+    await fleet.leave(device, 'brief');
+    await fleet.expectReceipts('brief', 'first acknowledged');
+  });
+
+  test('commands wait although a deleted user had the name', async () => {
+    const { users } = fleet.broker.hub;
+    await users.put(TEST_ACTOR, 'trial', { password: 'secret' }, 'create');
+    await fleet.settle();
+    await fleet.leave(await fleet.logIn('trial'), 'trial');
+    await users.remove(TEST_ACTOR, 'trial');
+    await fleet.add('trial');
+    await fleet.command('trial', 'first');
+    expect(await fleet.get('mqtt/devices/trial')).toMatchObject({ neverConnected: true, queued: 1 });
+  });
+
+  test('a removal clears the last values below the status', async () => {
+    await fleet.add('hub');
+    await publish(await fleet.logIn('hub'), 'status/hub/sensor', { payload: 'online' });
+    await fleet.remove('hub');
+    const statuses = await fleet.history('status/hub/sensor');
+    await expect.poll(() => statuses().map(({ payload }) => `${payload}`)).toEqual(['online', '']);
+  });
+
+  if (nodeCount > 1)
+    test("the states are in the cluster's backup", async () => {
+      await writeStates(fleet, 'saved');
+      const restored = newDirectory();
+      await fleet.polylog(`backup ${restored}/hub.tar`);
+      await succeed('restore hub.tar data', restored);
+      await expectStates(await startFleet(restored), 'saved');
+    });
+
   if (nodeCount > 1)
     test("the states survive their coordinator's crash", async () => {
       await writeStates(fleet, 'moved');

@@ -49,8 +49,11 @@ function add(context: Context, store: SessionStore, name: string, start: QueueSt
       !hub.access.allowsClientId({ ...owner, name: user ?? ANONYMOUS }, name)
     )
       throw new Error('The connection of another user still has the client ID');
+    // A generation is the time of a deletion, so an earlier connection was that of the name's previous user.
+    const hasConnected =
+      user === name && (record?.connections[0]?.connectedAtMs ?? 0) >= hub.users.generationOf(name);
     // A user that is marked as a device later keeps the session that it has, or has chosen not to have.
-    if (store.index.has(name) || record?.isConnected || user === name) return write(store, name, { applied });
+    if (store.index.has(name) || record?.isConnected || hasConnected) return write(store, name, { applied });
     await sessions.limits.admitPrepared(owner, () =>
       write(store, name, { ...preparedSession(hub, owner, start), applied }),
     );
