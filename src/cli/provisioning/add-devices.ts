@@ -26,7 +26,7 @@ export async function addDevices(
   warnOfSpreadsheetChanges(names, options.out, io);
   const file = await DeviceFile.open(options.out, io);
   try {
-    const { passwordHash, awaitsUpgrade } = await readLoginSettings(admin);
+    const { passwordHash, marksDevices, awaitsUpgrade } = await readLoginSettings(admin);
     if (awaitsUpgrade)
       io.err(
         `warning: new devices get neither a mark nor a fast hash until you ${UPGRADE_ADVICE}. Then run polylog devices mark.\n`,
@@ -79,7 +79,7 @@ export async function addDevices(
       outcomes.set(name, isSuccess(created.get(name)) ? 'changed' : (created.get(name) ?? known.get(name)!));
     await printRows('Devices added', outcomes, byName(allRows), options, io);
     const sample = [...names].find((name) => isSuccess(outcomes.get(name)));
-    if (sample !== undefined) await warnOfMissingRules(admin, sample, io);
+    if (sample !== undefined) await warnOfMissingRules(admin, sample, marksDevices || awaitsUpgrade, io);
     rejectSkipped(
       outcomes,
       {

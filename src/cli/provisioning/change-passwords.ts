@@ -78,10 +78,11 @@ export async function changePasswords(
     await printRows('Passwords changed', outcomes, byName(rows), options, io);
     if (options.output === 'table' && changed.size + kept.length > 0)
       io.out(describeOldPasswords(options.oldUntil));
+    const deadline = options.oldUntil === undefined ? '' : ' --old-until still applies to its old password.';
     rejectSkipped(
       outcomes,
       {
-        changing: `The device has an unused new password, which is not in ${options.out}. To discard it, use --replace`,
+        changing: `The device has an unused new password, which is not in ${options.out}.${deadline} To discard the new one, use --replace`,
       },
       io,
     );

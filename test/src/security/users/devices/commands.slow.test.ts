@@ -30,6 +30,11 @@ async function add(name: string): Promise<string> {
 }
 
 describe('devices add', () => {
+  test('proposes a missing rule for devices, not for every user', async () => {
+    await succeed('access deny mute write --mqtt readings/#');
+    expect(await succeed('devices add mute')).toContain("access allow '@devices' write");
+  });
+
   test('does not print a password that no longer works', async () => {
     const dead = await add('dead');
     await hub.users.put(TEST_ACTOR, 'dead', { password: 'chosen' }, 'update');
@@ -182,6 +187,15 @@ describe('devices passwd', () => {
     expect((await polylog('devices passwd valve --old-until 2020-01-01')).code).toBe(2);
     await succeed('devices passwd valve --old-until now');
     expect([await accepts('valve', old), await accepts('valve')]).toEqual([false, true]);
+  });
+
+  test('says that the deadline also ends the old password of a skipped device', async () => {
+    const old = await add('gate');
+    await succeed('devices passwd gate --out elsewhere.csv');
+    expect(await polylog('devices passwd gate --old-until now')).toEqual(
+      failure('--old-until still applies'),
+    );
+    expect(await accepts('gate', old)).toBe(false);
   });
 
   test('is overridden by users passwd', async () => {
