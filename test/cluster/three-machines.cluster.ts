@@ -178,8 +178,8 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
     test("a new device's row has the fleet's name", async () => {
       const valves = NAMES.map((name) => `valve-${name}`).join(' ');
       const rows = await asAdmin(
-        site.machines[1]!,
-        `cd /etc/polylog; polylog devices add ${valves} > /dev/null; tail -n 3 devices.csv | tee -a ${site.office.home}/devices.csv`,
+        first,
+        `cd ~/fleet; polylog devices add ${valves} > /dev/null; tail -n 3 devices.csv | tee -a ${site.office.home}/devices.csv`,
       );
       expect(rows).toContain(`,${FLEET_NAME},8883,ca.pem,`);
     });

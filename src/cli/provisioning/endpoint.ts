@@ -55,7 +55,9 @@ export async function findEndpoint(
     path.dirname(settings.get(`listener.${mqtt.name}.tls.cert`) ?? ''),
     'ca.pem',
   );
-  const caFile = [options.ca ?? io.environment['POLYLOG_CA'], besideCertificate, 'ca.pem']
+  // A copy in the working directory goes to the devices with their rows. An older hub reports no chain to check it against.
+  const defaults = chain.length > 0 ? ['ca.pem', besideCertificate] : [besideCertificate, 'ca.pem'];
+  const caFile = [options.ca ?? io.environment['POLYLOG_CA'], ...defaults]
     .flatMap((file) => (file ? path.resolve(io.workingDirectory, file) : []))
     .find((file) => isAuthorityOf(chain, file));
   if (caFile === undefined) {
