@@ -107,6 +107,8 @@ describe('keys', () => {
       'volume.*.disk_reserve_size',
       'topics.state_partitions',
       'security.password_iterations',
+      'security.mark_devices',
+      'security.device_password_hash',
       'kafka.fetch_threads',
       'history.cache_size',
       'log.format',
