@@ -17,9 +17,13 @@ const IDLE_MS = 2000;
 const BLOCK_STEPS_MAX = 32_768;
 /** A block of larger messages has fewer of them. */
 const MESSAGE_BYTES = 128;
+/** This many consecutive fragments are replaced by one block. */
+const FRAGMENTS_MIN = 4;
 
 interface Entry {
   readonly block: SharedBlock;
+  /** The block ends where the dispatcher was, however small it is. */
+  readonly isFragment: boolean;
   /** The undecoded rest of the block's range, until the next block takes it. */
   rest: OpenRange | undefined;
   /** A range counts towards its newest block, which is evicted last. */
@@ -54,6 +58,22 @@ export class SharedBlocks {
     const entries = this.#bySource.get(source);
     const block = entries?.[countEndedBy(entries, offset)]?.block;
     return block !== undefined && block.from <= offset ? block : undefined;
+  }
+
+  /**
+   * Evicts the fragments from an offset on, so that they are decoded again as one block. A reader at the end of a steady
+   * feed leaves one for every few records, and each would cost the readers behind it as much as a full block.
+   */
+  evictFragments(source: LogSource, offset: number, recordsMax: number): void {
+    const entries = this.#bySource.get(source) ?? [];
+    const first = countEndedBy(entries, offset);
+    let end = first;
+    while (entries[end]?.isFragment && entries[end]!.block.to - offset <= recordsMax) end++;
+    if (end - first < FRAGMENTS_MIN) return;
+    const { from, to } = entries[first]!.block;
+    // The first block at least doubles, so a record is decoded only a few times.
+    if (entries[end - 1]!.block.to - to < to - from) return;
+    for (const entry of entries.slice(first, end)) this.#evict(entry);
   }
 
   select(block: SharedBlock, session: Session): Selection | undefined {
@@ -107,7 +127,12 @@ export class SharedBlocks {
     const hasRest = this.#fill(block, open, end, recordsMax);
     if (!hasRest) this.#readers.close(open.reader, open.range);
     if (block.to === offset) return block;
-    const entry = { block, rest: hasRest ? open : undefined, rangeBytes: open.range.bytes.length };
+    const entry = {
+      block,
+      isFragment: block.to === source.position,
+      rest: hasRest ? open : undefined,
+      rangeBytes: open.range.bytes.length,
+    };
     entries.splice(index, 0, entry);
     this.#bySource.set(source, entries);
     this.#bytes += block.bytes + entry.rangeBytes;

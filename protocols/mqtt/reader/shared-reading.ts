@@ -54,6 +54,7 @@ export class SharedReading {
   enter(cursor: QueueCursor, partitions: number, versionMin: number): 'entered' | 'unread' | 'own' {
     if (!this.#mayShare(cursor)) return 'own';
     const { source, offset } = cursor;
+    if (offset >= cursor.decodedEnd) this.#blocks.evictFragments(source, offset, blockRecords(partitions));
     let block = this.#blocks.find(source, offset);
     if (block === undefined) {
       // A client that is slower than the evictions would otherwise decode a whole block for every few messages.

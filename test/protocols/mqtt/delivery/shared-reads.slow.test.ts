@@ -87,6 +87,27 @@ it.each(['shared blocks', 'their own readers'])(
   },
 );
 
+it('recipients far behind a steady feed use large blocks, although another has taken each record singly', async () => {
+  const plant = createPlant();
+  const others = plant.fleet(7, 'feed/all');
+  const leader = plant.subscriber(['feed/all']);
+  for (const { session } of others) session.lag!.pause();
+  const entries = vi.spyOn(SharedBlock.prototype, 'select');
+  for (const payload of numbers(40)) {
+    leader.session.lag!.pause();
+    plant.send('feed/all', payload);
+    await untilTrue(() => plant.dispatchers.lagging.has(leader.session));
+    leader.session.lag!.start();
+    await untilTrue(
+      () => leader.payloads.includes(payload) && !plant.dispatchers.lagging.has(leader.session),
+    );
+  }
+  expect(entries.mock.calls.length).toBe(40);
+  for (const { session } of others) session.lag!.start();
+  await expectAll(others, numbers(40));
+  expect(entries.mock.calls.length).toBeLessThanOrEqual(40 + others.length);
+});
+
 describe('a burst at QoS 0', () => {
   const COUNT = 2400;
 
