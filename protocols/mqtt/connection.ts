@@ -190,7 +190,6 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   onQueued(): void {
     this.#handshake.isQueued = true;
-    this.slot?.setQueued(true);
     this.#handshake.extendDeadline();
     this.#watchPendingConnect();
   }

@@ -4,8 +4,6 @@ import type { MemoryPressure } from '../../storage/base/memory-budget.ts';
 import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import type { Owner } from '../access/owners.ts';
 import type { Clock, Principal, Quotas } from '../port/index.ts';
-import { HandshakeQueue } from './handshake-queue.ts';
-import type { ClientSocket } from './socket-source.ts';
 
 /** The time to log in that a connection has even on a full listener. */
 export const LOGIN_GRACE_MS = 1000;
@@ -27,8 +25,6 @@ export interface ConnectionSlot {
    * @param isReplacement the connection is about to close another of the same user, so no limit applies
    */
   claim(quotas: Quotas, principal: Principal, isReplacement?: boolean): string | undefined;
-  /** Reports whether the client, which has logged in, waits for the hub to start its session. @internal */
-  setQueued(isQueued: boolean): void;
   /** Ends the count for good. Idempotent. */
   release(): void;
 }
@@ -39,13 +35,13 @@ interface Claim {
   readonly owner: Owner;
 }
 
-class Slot implements ConnectionSlot {
-  readonly #slots: ConnectionSlots;
-  readonly socket: ClientSocket;
+class Slot<Socket> implements ConnectionSlot {
+  readonly #slots: ConnectionSlots<Socket>;
+  readonly socket: Socket;
   current: Claim | undefined;
   #isReleased = false;
 
-  constructor(slots: ConnectionSlots, socket: ClientSocket) {
+  constructor(slots: ConnectionSlots<Socket>, socket: Socket) {
     this.#slots = slots;
     this.socket = socket;
   }
@@ -55,24 +51,17 @@ class Slot implements ConnectionSlot {
     return this.#slots.claim(this, quotas, principal, isReplacement);
   }
 
-  setQueued(isQueued: boolean): void {
-    if (isQueued && !this.#isReleased) this.#slots.handshakes.addToBacklog(this.socket);
-    else this.#slots.handshakes.remove(this.socket);
-  }
-
   release(): void {
-    this.setQueued(false);
     this.#isReleased = true;
     this.#slots.replaceClaim(this, undefined);
   }
 }
 
-export class ConnectionSlots {
-  readonly handshakes: HandshakeQueue;
+export class ConnectionSlots<Socket> {
   readonly #clock: Clock;
   readonly #share = new FairShare(0);
   /** The connections that have not logged in, oldest first, with the time when each was accepted. */
-  readonly #unclaimed = new Map<ClientSocket, number>();
+  readonly #unclaimed = new Map<Socket, number>();
   readonly #reserve: ShortageReserve;
   readonly #onRefused: (reason: string) => void;
   #hasLogins = false;
@@ -81,7 +70,6 @@ export class ConnectionSlots {
     this.#reserve = new ShortageReserve(pressure);
     this.#onRefused = onRefused;
     this.#clock = clock;
-    this.handshakes = new HandshakeQueue(clock);
   }
 
   /** @param hasLogins false if the listener has only one user, who then has the whole limit */
@@ -92,7 +80,7 @@ export class ConnectionSlots {
   }
 
   /** Returns a connection to close in favour of a new one, so that silent connections cannot fill a listener. */
-  takeOverdue(): ClientSocket | undefined {
+  takeOverdue(): Socket | undefined {
     let sparedCount = Math.min(SPARED_MAX, Math.floor(this.#share.limit * SPARED_SHARE));
     for (const [socket, acceptedAtMs] of this.#unclaimed) {
       if (sparedCount-- > 0) continue;
@@ -103,18 +91,23 @@ export class ConnectionSlots {
     return undefined;
   }
 
-  open(socket: ClientSocket): ConnectionSlot {
+  open(socket: Socket): ConnectionSlot {
     if (this.#hasLogins) this.#unclaimed.set(socket, this.#clock.monotonic());
     return new Slot(this, socket);
   }
 
-  claim(slot: Slot, quotas: Quotas, principal: Principal, isReplacement: boolean): string | undefined {
+  claim(
+    slot: Slot<Socket>,
+    quotas: Quotas,
+    principal: Principal,
+    isReplacement: boolean,
+  ): string | undefined {
     const { name } = principal;
     const next = { quotas, name, owner: this.#hasLogins ? name : undefined };
     return (isReplacement ? undefined : this.#refusal(next, principal)) ?? this.replaceClaim(slot, next);
   }
 
-  replaceClaim(slot: Slot, next: Claim | undefined): undefined {
+  replaceClaim(slot: Slot<Socket>, next: Claim | undefined): undefined {
     this.#unclaimed.delete(slot.socket);
     if (slot.current !== undefined) this.#count(slot.current, -1);
     if (next !== undefined) this.#count(next, 1);

@@ -1,6 +1,6 @@
 // The TCP listener behind Kafka, MQTT, WebSocket and the admin API. An accepted socket passes these stages in order:
-// connection limit, PROXY header, per-address limit, connect rate limit, handshake queue, TLS handshake, WebSocket
-// upgrade, hand-over to the protocol.
+// connection limit, PROXY header, per-address limit, connect rate limit, TLS handshake, WebSocket upgrade, hand-over
+// to the protocol.
 
 import type { ServerOpts } from 'node:net';
 import { processDescriptors } from '../../storage/base/descriptors.ts';
@@ -91,7 +91,7 @@ export class Listener {
   #port: number;
   readonly #handler: ListenerHandler;
   readonly #rateLimiter: ConnectRateLimiter;
-  readonly #slots: ConnectionSlots;
+  readonly #slots: ConnectionSlots<ClientSocket>;
   readonly #reserve: ShortageReserve;
   readonly #source: SocketSource;
   readonly #boundPorts: BoundPort[] = [];
@@ -352,8 +352,7 @@ export class Listener {
     const proceed = (exceededLimit?: ExceededLimit) => {
       const peer = { remoteAddress, exceededLimit, slot };
       if (this.#security.tls === undefined) this.#upgradeIfWebSocket(socket, socket, peer);
-      else if (exceededLimit === 'connect-rate') this.#startTls(socket, peer);
-      else this.#slots.handshakes.enter(socket, () => this.#startTls(socket, peer));
+      else this.#startTls(socket, peer);
     };
     if (decision === 'reject') proceed('address-limit');
     else if (!this.#rateLimiter.enter(socket, proceed)) {

@@ -1,6 +1,5 @@
 // Performs server-side TLS handshakes. Its settings and results are plain data, so that it can run on an I/O thread.
 import type { Socket } from 'node:net';
-import type { Readable } from 'node:stream';
 import {
   createServer,
   type DetailedPeerCertificate,
@@ -59,14 +58,13 @@ function inPollPhase(callback: () => void): void {
 
 const HANDSHAKE_RECORD = 22;
 
-/** `readableEnded` stays false while input is buffered, and Node has no public accessor for the EOF behind it. */
-export function hasInputEnded(stream: Readable): boolean {
-  return (stream as Readable & { readonly _readableState: { readonly ended: boolean } })._readableState.ended;
-}
-
 /** Whether EOF follows a buffered ClientHello. Other input is cheap for OpenSSL to refuse, and its error is logged. */
 function isAbandonedHello(socket: Socket): boolean {
-  const first: Buffer | null = hasInputEnded(socket) && socket.readableLength > 1 ? socket.read(1) : null;
+  // `readableEnded` stays false while input is buffered, and Node has no public accessor for the EOF behind it.
+  const { _readableState: state } = socket as Socket & {
+    readonly _readableState: { readonly ended: boolean };
+  };
+  const first: Buffer | null = state.ended && socket.readableLength > 1 ? socket.read(1) : null;
   if (first === null) return false;
   socket.unshift(first);
   return first[0] === HANDSHAKE_RECORD;

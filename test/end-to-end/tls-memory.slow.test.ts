@@ -1,18 +1,14 @@
-// How a hub admits TLS connections, and how it counts, reports and frees their memory.
+// How a hub counts, reports and frees the memory of TLS connections.
 import { once } from 'node:events';
 import { connect as connectTcp } from 'node:net';
 import { connect, TLSSocket } from 'node:tls';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Connection } from '../../protocols/mqtt/connection.ts';
-import { Arrivals } from '../../protocols/mqtt/limits/arrivals.ts';
-import { BACKLOG_MAX } from '../../protocols/net/handshake-queue.ts';
-import { TlsAcceptor } from '../../protocols/net/tls-acceptor.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connectPacket } from '../helpers/mqtt-operations.ts';
 import { RawMqtt } from '../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
-import { eventually } from '../helpers/wait.ts';
 import { listener } from '../protocols/mqtt/security/fixture.ts';
 
 async function start(deviceCount: number, ioThreads = 0) {
@@ -22,7 +18,7 @@ async function start(deviceCount: number, ioThreads = 0) {
     `topics.state_partitions = 1\nserver = { memory_limit = "512MiB", io_threads = ${ioThreads} }\n` +
     listener('mqtts', 'tls = { cert = "hub.pem", key = "hub.key" }') +
     listener('admin', '', 'http');
-  const { hub, broker, port, stop } = await startSecureHub(config, { directory: path });
+  const { hub, port, stop } = await startSecureHub(config, { directory: path });
   onTestFinished(() => {
     vi.restoreAllMocks();
     return stop().finally(remove);
@@ -38,7 +34,7 @@ async function start(deviceCount: number, ioThreads = 0) {
       return device.socket;
     }),
   );
-  return { hub, broker, ca, port, sockets, tls: hub.memory.pressure.tls };
+  return { hub, port, sockets, tls: hub.memory.pressure.tls };
 }
 
 test.each([0, 1])('counts TLS connections until they close (%i I/O threads)', async (ioThreads) => {
@@ -77,38 +73,6 @@ test('frees each socket of a departing fleet before it reads the next, and answe
   expect(closingCounts).toEqual(Array(20).fill(1));
   expect(alertSizes).toEqual(Array(20).fill(24));
 });
-
-test.each([0, 1])(
-  'starts no handshake while many clients wait for sessions (%i I/O threads)',
-  async (ioThreads) => {
-    const { broker, port, ca, tls } = await start(0, ioThreads);
-    const starts: (() => void)[] = [];
-    const admit = vi.spyOn(Arrivals.prototype, 'admit').mockImplementation((_owner, client, startSession) => {
-      client.onQueued();
-      return new Promise((resolve) => starts.push(() => resolve(startSession())));
-    });
-    const arrive = () => {
-      const device = new RawMqtt(connect({ host: '127.0.0.1', port: port('mqtts'), ca }), 4);
-      device.send(connectPacket(4));
-      return device;
-    };
-    const early = Array.from({ length: BACKLOG_MAX }, arrive);
-    await eventually(() => expect(starts).toHaveLength(BACKLOG_MAX));
-    admit.mockRestore();
-    const handshake = vi.spyOn(TlsAcceptor.prototype, 'accept');
-    const [patient, impatient] = [arrive(), arrive()];
-    const untilOpen = (count: number) =>
-      eventually(() => expect(broker.listeners()[0].connections).toBe(count));
-    await untilOpen(BACKLOG_MAX + 2);
-    expect(handshake).not.toHaveBeenCalled();
-    impatient.socket.destroy();
-    for (const startSession of starts) startSession();
-    for (const device of [...early, patient])
-      expect(await device.expect('connack')).toMatchObject({ returnCode: 0 });
-    await untilOpen(BACKLOG_MAX + 1);
-    expect(tls.connections).toBe(BACKLOG_MAX + 1);
-  },
-);
 
 test('says how much memory the fleet needs before the limit is reached', async () => {
   const { hub, port, tls } = await start(0);

@@ -225,7 +225,6 @@ function claimSlot({ client, clientId, principal }: ConnectAttempt): void {
 
 function startSession(connect: ConnectAttempt): undefined | Promise<void> {
   const { client, clientId, principal, expirySeconds, packet } = connect;
-  client.slot?.setQueued(false);
   // The client may have connected again during a slow login or hook.
   checkNotAbandoned(connect);
   checkNotSuperseded(connect);
