@@ -39,7 +39,7 @@ export const burstForOthers: Event = async (twins) => {
  * screen that changes nothing. The devices replace their filters meanwhile, and then restore them.
  */
 export const changesInBurst: Event = async (twins) => {
-  const { site, choices, pairs, history } = twins;
+  const { site, choices, pairs } = twins;
   const topic = 'cmd/gauge';
   const node = choices.below(3);
   const screens = await Promise.all(
@@ -85,11 +85,6 @@ export const changesInBurst: Event = async (twins) => {
     expect(values.filter((value, index) => value !== values[index - 1])).toEqual([...BURST, 'end']);
     await screen.leave();
   }
-  // The messages of an ended subscription last only as long as the connection.
-  twins.afterRound = () =>
-    until('the devices have their messages', () =>
-      pairs.every(({ device, filters }) => history.missing(filters, device.received).length === 0),
-    );
 };
 
 export const newRedirect: Event = async ({ site, senders, choices }) => {

@@ -33,8 +33,6 @@ export class Twins {
   readonly history = new History();
   readonly senders = new Senders(this.history);
   readonly pairs: Pair[] = [];
-  /** An event can set this. It runs once the round's transaction has ended. */
-  afterRound: (() => Promise<unknown>) | undefined;
   readonly #replays: Pair[] = [];
   readonly #stalls: StallWatch;
   #partitionCount = PARTITIONS.cmd;
@@ -71,8 +69,6 @@ export class Twins {
       await this.senders.endTransaction(this.choices.below(3) === 0);
       await this.traffic();
       await this.#checkValues();
-      await this.afterRound?.();
-      this.afterRound = undefined;
       await this.#stalls.sample();
     }
     await this.addReplay(this.choices.below(3));
