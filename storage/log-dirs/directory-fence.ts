@@ -1,6 +1,7 @@
 // Ends all access to the data directory once its path leads elsewhere, as after a late mount. Writes through an open
 // descriptor cannot reach another disk, so only the calls that take a path are checked.
-import { join, sep } from 'node:path';
+import fs from 'node:fs/promises';
+import { dirname, join, sep } from 'node:path';
 import type { Logger } from '../base/environment.ts';
 import { ignoreMissing, StorageError } from '../errors.ts';
 import { NODE_FILE } from '../files/file-names.ts';
@@ -20,6 +21,8 @@ export class DirectoryFence {
   readonly #log: Logger;
   /** The data directory comes first. */
   #pins: PinnedDirectory[] = [];
+  /** For each pinned path, the devices that an unmount of its disk can uncover. */
+  readonly #coveredDevices = new Map<string, ReadonlySet<bigint>>();
 
   constructor(directory: string, log: Logger) {
     this.#directory = directory;
@@ -34,7 +37,9 @@ export class DirectoryFence {
   /** Watches a directory, if it exists. @param name relative to the data directory */
   async pin(name: string): Promise<void> {
     const pin = await PinnedDirectory.open(join(this.#directory, name)).catch(ignoreMissing);
-    if (pin !== undefined) this.#pins.push(pin);
+    if (pin === undefined) return;
+    this.#pins.push(pin);
+    this.#coveredDevices.set(pin.path, await coveredDevices(pin.path).catch(() => new Set<bigint>()));
   }
 
   /** Never rejects, because an I/O error says nothing about a directory's identity. */
@@ -44,8 +49,9 @@ export class DirectoryFence {
       this.#resolveRestartable(this.error);
   }
 
-  /** An unmounted disk leaves its empty mount point at the path, so the directory alone is not enough. */
+  /** An unmounted disk leaves its mount point at the path. That is empty, or has the data of a start without the disk. */
   async #hasData(): Promise<boolean> {
+    for (const [path, devices] of this.#coveredDevices) if (devices.has(await deviceOf(path))) return false;
     const paths = [join(this.#directory, NODE_FILE), ...this.#pins.map(({ path }) => path)];
     return !(await Promise.all(paths.map(inodeAt))).includes(undefined);
   }
@@ -98,4 +104,17 @@ export class DirectoryFence {
     }
     if (this.error !== undefined) throw this.error;
   }
+}
+
+/** The devices of a directory's ancestors, other than its own. */
+async function coveredDevices(directory: string): Promise<Set<bigint>> {
+  const devices = new Set<bigint>();
+  for (let path = await fs.realpath(directory); path !== dirname(path); path = dirname(path))
+    devices.add(await deviceOf(dirname(path)));
+  devices.delete(await deviceOf(directory));
+  return devices;
+}
+
+async function deviceOf(path: string): Promise<bigint> {
+  return (await fs.stat(path, { bigint: true })).dev;
 }

@@ -52,3 +52,38 @@ test.each([
   await fence.check();
   expect(restart).toHaveBeenCalled();
 });
+
+/** Makes the directory that is now at `path` appear to be on a disk of its own, wherever it is moved. */
+function putOnOwnDisk(path: string): void {
+  const { ino } = fs.statSync(path, { bigint: true });
+  const spy = vi.spyOn(fs.promises, 'stat').mockImplementation(async (name) => {
+    const status = fs.statSync(name, { bigint: true });
+    if (status.ino === ino) status.dev = -1n;
+    return status;
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
+test('waits for its disk if an unmount uncovers the data of an earlier start', async () => {
+  const { data, fence, restart } = await openFence([]);
+  putOnOwnDisk(data);
+  await fence.pin('.');
+  fs.renameSync(data, `${data}-away`);
+  fs.cpSync(`${data}-away`, data, { recursive: true });
+  for (let round = 0; round < 2; round++) await fence.check();
+  expect(fence.error).toBeDefined();
+  expect(restart).not.toHaveBeenCalled();
+  fs.rmSync(data, { recursive: true });
+  fs.renameSync(`${data}-away`, data);
+  await fence.check();
+  expect(restart).toHaveBeenCalled();
+});
+
+test('asks for a restart when its disk is mounted late', async () => {
+  const { data, fence, restart } = await openFence();
+  fs.renameSync(data, `${data}-away`);
+  fs.cpSync(`${data}-away`, data, { recursive: true });
+  putOnOwnDisk(data);
+  await fence.check();
+  expect(restart).toHaveBeenCalled();
+});
