@@ -28,7 +28,16 @@ test('devices keep their logins in version 0.7.0, and removed ones stay out', as
   const nameless = await site.logIn('revoked', '', { clientId: '' });
   expect(await publish(nameless, 'readings/revoked')).toBe(NOT_AUTHORIZED);
   expect(await subscribe(nameless, 'commands/revoked')).toEqual([NOT_AUTHORIZED]);
-  expect((await site.polylog('devices add late')).output).toContain('older than version 0.8.0');
+  expect(await site.succeed('devices add late added')).toContain('added: 1. Unchanged: 1.');
+  expect(await site.accepts('late')).toBe(true);
+  site.write('resumed.csv.pending', `username,password\nlate,${site.passwordOf('late')}\n`);
+  expect(await site.succeed('devices add late --out resumed.csv')).toContain('added: 1.');
+  await site.succeed('users delete late');
+  expect((await site.polylog('devices add late meanwhile admin')).output).toContain('Skipped: 3.');
+  expect(await site.succeed('devices add late --restore')).toContain('restored late');
+  expect(await site.accepts('late')).toBe(true);
+  expect((await site.polylog('devices add stolen --restore --out old.csv')).code).toBe(1);
+  expect((await site.polylog('devices passwd late')).output).toContain('older than version 0.8.0');
   await released.stop();
 
   const upgraded = await start();

@@ -4,9 +4,17 @@ import { generateDevicePassword } from '../../config/definitions/generated-passw
 import type { AdminClient } from '../admin-client.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { byName, DeviceFile, type DeviceRow } from './device-file.ts';
-import { isSuccess, loginOf, type Outcomes, readLoginSettings, sendDevices } from './device-requests.ts';
+import {
+  findLoginSettings,
+  isSuccess,
+  loginOf,
+  type Outcomes,
+  readLoginSettings,
+  sendDevices,
+} from './device-requests.ts';
 import { newRow, warnOfMissingRules } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
+import { sendToOlderNode } from './older-node.ts';
 import { type FileOptions, printRows, rejectSkipped } from './report.ts';
 import { requestedNames, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
 
@@ -26,7 +34,12 @@ export async function addDevices(
   warnOfSpreadsheetChanges(names, options.out, io);
   const file = await DeviceFile.open(options.out, io);
   try {
-    const { passwordHash, marksDevices, awaitsUpgrade } = await readLoginSettings(admin);
+    const settings = await (options.certificate ? readLoginSettings : findLoginSettings)(admin);
+    const { passwordHash = 'scram', marksDevices = false, awaitsUpgrade = false } = settings ?? {};
+    if (settings === undefined)
+      io.err(
+        'warning: this node is older than version 0.8.0, so new devices get neither a mark nor a fast hash.\n',
+      );
     if (awaitsUpgrade)
       io.err(
         `warning: new devices get neither a mark nor a fast hash until you ${UPGRADE_ADVICE}. Then run polylog devices mark.\n`,
@@ -36,7 +49,9 @@ export async function addDevices(
     const earlier = byName(earlierRows);
     const pending = byName((await file.readPending('add')).filter(({ username }) => !earlier.has(username)));
     const send = (action: 'add' | 'check', rows: readonly DeviceRow[]) =>
-      sendDevices(admin, action, { devices: rows.map(loginOf) }, io);
+      settings === undefined
+        ? sendToOlderNode(admin, action, rows)
+        : sendDevices(admin, action, { devices: rows.map(loginOf) }, io);
 
     // A device that an interrupted run did not reach is added only if it is named again. Its row stays pending, because
     // the hub may still store that run's request.

@@ -24,15 +24,20 @@ export const loginOf = ({ username, password }: DeviceRow) => ({
   password: password || null,
 });
 
-export async function readLoginSettings(admin: AdminClient): Promise<DeviceLoginSettings> {
+/** Returns undefined for a node older than version 0.8.0. */
+export async function findLoginSettings(admin: AdminClient): Promise<DeviceLoginSettings | undefined> {
   try {
     return await admin.request('GET', `${LOGINS_PATH}/settings`);
   } catch (error) {
     if (!(error instanceof CommandError) || error.code !== 'not_found') throw error;
-    throw new CommandError(
-      'This node is older than version 0.8.0. Name an upgraded node with --admin, or use the polylog command of its version.',
-    );
+    return undefined;
   }
+}
+
+export async function readLoginSettings(admin: AdminClient): Promise<DeviceLoginSettings> {
+  const settings = await findLoginSettings(admin);
+  if (settings !== undefined) return settings;
+  throw new CommandError('This node is older than version 0.8.0. Name an upgraded node with --admin.');
 }
 
 export async function sendDevices(
