@@ -558,6 +558,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const handler = HANDLER_BY_TYPE[type];
     // A second CONNECT [MQTT-3.1.0-2], or a packet that only servers send.
     if (handler === undefined) throw protocolError(`Unexpected packet type ${type} from a connected client`);
+    this.session?.prepared?.onPacket(type);
     const confirming =
       type === PACKET_TYPE.PUBLISH ? this.#accepted!.attachment.confirmHolder?.() : undefined;
     // The `connected` state guarantees a session.

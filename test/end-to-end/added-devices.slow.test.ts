@@ -4,7 +4,11 @@ import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
-import { NEXT_SUBSCRIBE_WAIT_MS } from '../../protocols/mqtt/session/prepared-subscriptions.ts';
+import {
+  NEXT_SUBSCRIBE_WAIT_MS,
+  SILENCE_WAIT_MS,
+  WAITING_RECONNECTIONS_MAX,
+} from '../../protocols/mqtt/session/prepared-subscriptions.ts';
 import { fleetTables } from '../../src/cli/init/fleet.ts';
 import type { Broker } from '../../src/lifecycle/running-broker.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
@@ -227,15 +231,40 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
     await fleet.leave(device, 'gateway');
   });
 
-  test('an unwanted command does not block a device that connects only briefly', async () => {
-    await fleet.add('sleepy');
-    for (const target of ['@all', 'sleepy']) await fleet.command(target, target);
-    const device = await fleet.logIn('sleepy');
-    await subscribe(device, 'commands/sleepy');
-    device.socket.destroy();
-    await expectCommands(await fleet.logIn('sleepy'), 'sleepy');
-    await fleet.expectReceipts('sleepy', '@all unsubscribed', 'sleepy acknowledged');
+  /** Each connection loses its link after its first SUBSCRIBE. */
+  async function loseLinks(name: string, count: number): Promise<void> {
+    for (let lost = 0; lost < count; lost++) {
+      const device = await fleet.logIn(name);
+      await subscribe(device, `commands/${name}/#`);
+      device.socket.destroy();
+    }
+  }
+
+  test('links that are lost between two SUBSCRIBEs drop no command', async () => {
+    await fleet.add('shaky');
+    for (const target of ['@all', 'shaky']) await fleet.command(target, target);
+    await loseLinks('shaky', WAITING_RECONNECTIONS_MAX);
+    const device = await fleet.logIn('shaky');
+    for (const target of ['shaky', '@all']) await subscribe(device, `commands/${target}/#`);
+    await expectCommands(device, '@all', 'shaky');
+    await fleet.expectReceipts('shaky', '@all acknowledged', 'shaky acknowledged');
   });
+
+  test.each(['orderly', 'abrupt'])(
+    'an unwanted command does not block brief, %s connections',
+    async (name) => {
+      await fleet.add(name);
+      for (const target of ['@all', name]) await fleet.command(target, target);
+      if (name === 'abrupt') await loseLinks(name, 1 + WAITING_RECONNECTIONS_MAX);
+      else {
+        const device = await fleet.logIn(name);
+        await subscribe(device, `commands/${name}`);
+        await fleet.leave(device, name);
+      }
+      await expectCommands(await fleet.logIn(name), name);
+      await fleet.expectReceipts(name, '@all unsubscribed', `${name} acknowledged`);
+    },
+  );
 
   test('cancels and expires commands before the first connection', async () => {
     await fleet.add('late');
@@ -424,13 +453,28 @@ test('the next start completes an addition and a removal that a crash interrupte
   expect((await restarted.get('mqtt/retained')).items).toEqual([]);
 });
 
-test('a device ends up with only its own subscriptions', async () => {
+test('a link that dies silently between two SUBSCRIBEs drops no command', async () => {
+  const fleet = await startFleet();
+  await fleet.add('pump');
+  await fleet.command('@all', 'first');
+  await subscribe(await fleet.logIn('pump', { keepalive: 60 }), 'commands/pump/#');
+  fleet.clock.skip(NEXT_SUBSCRIBE_WAIT_MS);
+  await fleet.command('@all', 'second');
+  const device = await fleet.logIn('pump');
+  for (const target of ['pump', '@all']) await subscribe(device, `commands/${target}/#`);
+  await expectCommands(device, 'first', 'second');
+});
+
+test.each(['talkative', 'silent'])('a %s device ends up with only its own subscriptions', async (kind) => {
   const fleet = await startFleet();
   await fleet.add('pump');
   for (const target of ['@all', 'pump']) await fleet.command(target, target);
   const device = await fleet.logIn('pump');
   await subscribe(device, 'commands/pump');
   fleet.clock.skip(NEXT_SUBSCRIBE_WAIT_MS);
+  if (kind === 'silent') fleet.clock.skip(SILENCE_WAIT_MS);
+  else
+    device.send({ cmd: 'publish', topic: 'readings/pump', payload: '1', qos: 0, dup: false, retain: false });
   await expectCommands(device, 'pump');
   await fleet.expectReceipts('pump', '@all unsubscribed', 'pump acknowledged');
   fleet.clock.skip(NEXT_SUBSCRIBE_WAIT_MS);

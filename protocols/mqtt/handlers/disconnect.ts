@@ -22,6 +22,7 @@ export const disconnectHandler: PacketHandler = {
       durable.expirySeconds = grantedExpirySeconds(sessionExpirySeconds, client.context.options);
     }
     client.session.queues?.onDisconnect(isFailure(packet.reasonCode) ? 'abrupt' : 'orderly');
+    if (!isFailure(packet.reasonCode)) client.session.prepared?.onDisconnect();
     // Only reason code 0x00 discards the will [MQTT-3.14.4-3].
     client.handleDisconnect(packet.reasonCode !== REASON.SUCCESS);
     return undefined;

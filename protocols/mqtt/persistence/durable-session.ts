@@ -324,7 +324,9 @@ export class DurableSession implements SessionPersistence {
       const chunk = this.#host.dispatchers
         .storedSubscriptions(this.#session, filters)
         .map((each) =>
-          this.#session.prepared?.isUnclaimed(each.filter) ? { ...each, isPrepared: true } : each,
+          this.#session.prepared?.isUnclaimed(each.filter)
+            ? { ...each, isPrepared: true, waitCount: this.#session.prepared.waitCount }
+            : each,
         );
       chunks.set(chunkNumber, chunk);
       const starts = chunk.flatMap((subscription) => subscription.starts);

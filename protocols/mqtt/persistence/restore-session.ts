@@ -60,12 +60,18 @@ export function restoreSession(
   const durable = new DurableSession(session, stored, cursors, storage, options);
   session.durable = durable;
   storage.connectedSessions.add(durable);
-  const prepared = stored.subscriptions.filter(({ isPrepared }) => isPrepared).map(({ filter }) => filter);
+  const prepared = stored.subscriptions.filter(({ isPrepared }) => isPrepared);
   if (prepared.length > 0)
-    session.prepared = new PreparedSubscriptions(session, prepared, options.hub.clock, (filters) => {
-      dispatchers.unsubscribe(session, filters);
-      durable.recordUnsubscribed(filters);
-      storage.connectedSessions.markDirty(durable);
+    session.prepared = new PreparedSubscriptions(session, prepared, options.hub.clock, {
+      store(filters) {
+        durable.recordSubscribed(filters);
+        storage.connectedSessions.markDirty(durable);
+      },
+      unsubscribe(filters) {
+        dispatchers.unsubscribe(session, filters);
+        durable.recordUnsubscribed(filters);
+        storage.connectedSessions.markDirty(durable);
+      },
     });
   for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
   void catchUp(session, delivery.inFlight, options); // never rejects

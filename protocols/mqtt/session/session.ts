@@ -108,6 +108,12 @@ export interface SharedListener {
 
 /** See prepared-subscriptions.ts. */
 export interface PreparedListener {
+  /** See `StoredSubscription.waitCount`. */
+  readonly waitCount: number;
+  /** Call before a packet of the client is handled. */
+  onPacket(type: number): void;
+  /** Call for a DISCONNECT without an error. */
+  onDisconnect(): void;
   /** Whether the session has this filter only because the hub prepared it. */
   isUnclaimed(filter: string): boolean;
   /** Call after SUBACK, with the filters that it grants. */

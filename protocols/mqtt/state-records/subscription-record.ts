@@ -2,6 +2,7 @@
 //
 //   key: `u`; two-byte chunk number; client ID
 //   value: version = 1; count; per subscription: filter, QoS and option bits, identifier, start positions
+//          then, per subscription with option bit 128: its `waitCount`, which releases up to 0.7.0 ignore
 //
 // The last chunk number is for ended subscriptions. Its count is 0, and releases up to 0.7.0 ignore what follows:
 // a second count, and each subscription with its end positions.
@@ -26,6 +27,8 @@ export interface StoredSubscription {
   readonly isLast?: boolean;
   /** The hub made the subscription for an added device. @internal */
   readonly isPrepared?: boolean;
+  /** How many reconnections have waited for the device to claim the prepared subscription. @internal */
+  readonly waitCount?: number;
   /** The subscription's first offset in partitions where the session's cursor may be earlier, and its epoch starts. */
   readonly starts: readonly LogPosition[];
 }
@@ -58,12 +61,15 @@ export function encodeSubscriptions(subscriptions: readonly StoredSubscription[]
   writer.byte(VERSION);
   writer.integer(subscriptions.length);
   for (const subscription of subscriptions) writeSubscription(writer, subscription);
+  for (const { waitCount } of subscriptions) if (waitCount) writer.integer(waitCount);
   return writer.finish();
 }
 
 export function decodeSubscriptions(value: Buffer): StoredSubscription[] {
   const { parser } = openRecord(value, VERSION);
-  return readList(parser, 4, () => readSubscription(parser));
+  return readList(parser, 4, () => readSubscription(parser)).map((each) =>
+    each.waitCount === undefined ? each : { ...each, waitCount: parser.integer() },
+  );
 }
 
 export function encodeEnded(subscriptions: readonly EndedSubscription[]): Buffer {
@@ -89,7 +95,7 @@ export function countSubscriptions(value: Buffer): number {
 }
 
 function writeSubscription(writer: RecordWriter, subscription: StoredSubscription): void {
-  const { qos, noLocal, retainAsPublished, isRetainedPending, isLast, isPrepared } = subscription;
+  const { qos, noLocal, retainAsPublished, isRetainedPending, isLast, isPrepared, waitCount } = subscription;
   writer.string(subscription.filter);
   writer.byte(
     qos |
@@ -97,7 +103,8 @@ function writeSubscription(writer: RecordWriter, subscription: StoredSubscriptio
       (retainAsPublished ? 8 : 0) |
       (isRetainedPending ? 16 : 0) |
       (isLast ? 32 : 0) |
-      (isPrepared ? 64 : 0),
+      (isPrepared ? 64 : 0) |
+      (waitCount ? 128 : 0),
   );
   writer.integer(subscription.identifier);
   writePositions(writer, subscription.starts);
@@ -118,6 +125,7 @@ export function readSubscription(parser: RecordParser): StoredSubscription {
     ...((bits & 16) === 0 ? {} : { isRetainedPending: true }),
     ...((bits & 32) === 0 ? {} : { isLast: true }),
     ...((bits & 64) === 0 ? {} : { isPrepared: true }),
+    ...((bits & 128) === 0 ? {} : { waitCount: 0 }),
   };
 }
 

@@ -19,3 +19,10 @@ it('reads the records of an added and a removed device', () => {
   ]);
   expect([added!, removed!].map(decodeApplied)).toEqual([7, 'removed']);
 });
+
+it('reads the count of waiting reconnections after the last subscription', () => {
+  expect(decodeSubscriptions(Buffer.from('01020161c10000016201000003', 'hex'))).toMatchObject([
+    { filter: 'a', isPrepared: true, waitCount: 3 },
+    { filter: 'b', qos: 1 },
+  ]);
+});
