@@ -57,7 +57,7 @@ export interface DeviceLoginSettings {
 /** @internal */
 export interface PasswordChangeOptions {
   readonly oldPasswordUntilMs?: number | undefined;
-  /** Discards an earlier new password that the device has not used yet. */
+  /** Discards an earlier new password that the device has not used yet, and allows a new one with a past deadline. */
   readonly replace?: boolean | undefined;
 }
 
@@ -74,6 +74,8 @@ export interface DeviceLogins {
     devices: readonly DevicePassword[],
     options: PasswordChangeOptions,
   ): DeviceOutcomes;
+  /** Sets when the old passwords of `changing` devices end. Other devices are `unchanged`. */
+  setDeadline(actor: Principal, names: readonly string[], oldUntilMs: number): DeviceOutcomes;
   mark(actor: Principal, names: readonly string[]): DeviceOutcomes;
   /** @param force also blocks the names that have no user */
   remove(actor: Principal, names: readonly string[], force: boolean): DeviceOutcomes;

@@ -58,8 +58,23 @@ const changeSchema = z
     replace: z
       .boolean()
       .optional()
-      .meta({ description: 'With true, discards earlier new passwords that are still unused.' }),
+      .meta({
+        description:
+          'With true, discards earlier new passwords that are still unused. Without it, a past deadline gives no device a new password.',
+      }),
+    deadlineOnly: z
+      .boolean()
+      .optional()
+      .meta({ description: 'With true, only applies `oldPasswordUntilMs` to the `changing` devices.' }),
   })
+  .refine(
+    ({ deadlineOnly, oldPasswordUntilMs, replace, devices }) =>
+      !deadlineOnly ||
+      (oldPasswordUntilMs !== undefined &&
+        !replace &&
+        devices.every(({ password }) => password === undefined)),
+    'deadlineOnly needs oldPasswordUntilMs, and allows neither replace nor passwords',
+  )
   .meta({ id: 'DevicePasswordChange', description: 'The hub generates an absent password.' });
 
 const resultsSchema = z
@@ -235,7 +250,9 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
       changeSchema,
     ),
     handler: ({ principal, body }) =>
-      withPasswords(body.devices, (devices) => logins().changePasswords(principal, devices, body)),
+      body.deadlineOnly
+        ? withNames(body.devices, (names) => logins().setDeadline(principal, names, body.oldPasswordUntilMs!))
+        : withPasswords(body.devices, (devices) => logins().changePasswords(principal, devices, body)),
   });
 
   server.post('/api/v1/device-logins::mark', {

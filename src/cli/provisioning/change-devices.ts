@@ -6,7 +6,7 @@ import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { DeviceFile } from './device-file.ts';
 import { isSuccess, type Outcomes, readLoginSettings, sendDevices } from './device-requests.ts';
-import { type FileOptions, rejectSkipped, summary } from './report.ts';
+import { type FileOptions, printOutcomes, rejectSkipped } from './report.ts';
 import { type NameOptions, requestedNames } from './requested-names.ts';
 
 export type ChangeOptions = AdminOptions & NameOptions & { readonly force?: true };
@@ -57,9 +57,7 @@ async function send(
     io.err(
       'warning: polylog devices add marks no further devices until you set security.mark_devices = true.\n',
     );
-  if (options.output === 'table') io.out(summary(LABELS[action], outcomes));
-  else
-    await io.write([...outcomes].map(([name, outcome]) => `${JSON.stringify({ name, outcome })}\n`).join(''));
+  await printOutcomes(LABELS[action], outcomes, options, io);
   return outcomes;
 }
 

@@ -1,12 +1,15 @@
 // `polylog devices passwd`: gives devices new passwords, and updates their rows.
+
+import type { DeviceLoginView } from '../../../protocols/port/index.ts';
 import { generateDevicePassword } from '../../config/definitions/generated-passwords.ts';
 import type { AdminClient } from '../admin-client.ts';
-import type { CliIo } from '../terminal/cli-io.ts';
+import { CommandError } from '../command-error.ts';
+import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { byName, DeviceFile } from './device-file.ts';
 import { isSuccess, loginOf, readLoginSettings, sendDevices } from './device-requests.ts';
 import { newRow } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
-import { type FileOptions, namesWith, printRows, rejectSkipped } from './report.ts';
+import { type FileOptions, namesWith, printOutcomes, printRows, rejectSkipped } from './report.ts';
 import { requestedNames, shortList } from './requested-names.ts';
 
 export interface PasswdOptions extends FileOptions {
@@ -14,6 +17,23 @@ export interface PasswdOptions extends FileOptions {
   /** In milliseconds since the epoch. */
   readonly oldUntil?: number;
   readonly replace?: true;
+  readonly deadlineOnly?: true;
+}
+
+export async function changeDeadlines(
+  admin: AdminClient,
+  operands: readonly string[],
+  options: PasswdOptions,
+  io: CliIo,
+): Promise<void> {
+  if (options.oldUntil === undefined)
+    throw new CommandError('--deadline-only needs --old-until.', EXIT.usage);
+  const devices = [...(await requestedNames(operands, options, io))].map((name) => ({ name }));
+  await readLoginSettings(admin);
+  const request = { devices, oldPasswordUntilMs: options.oldUntil, deadlineOnly: true };
+  const outcomes = await sendDevices(admin, 'passwd', request, io);
+  await printOutcomes('Deadlines changed', outcomes, options, io);
+  rejectSkipped(outcomes, {}, io);
 }
 
 export async function changePasswords(
@@ -37,9 +57,11 @@ export async function changePasswords(
         ({ username, password }) => earlier.get(username)?.password !== password,
       ),
     );
-    for (const username of names)
-      if (!pending.has(username))
-        pending.set(username, { username, password: generateDevicePassword(passwordHash) });
+    const unstarted = [...names].filter((name) => !pending.has(name));
+    // The hub itself guards a deadline of `now`, which is 0.
+    if (options.oldUntil && !options.replace) await rejectPartlySwitched(admin, unstarted);
+    for (const username of unstarted)
+      pending.set(username, { username, password: generateDevicePassword(passwordHash) });
     await file.writePending('passwd', [...pending.values()]);
 
     const due = [...names].map((name) => pending.get(name)!);
@@ -82,6 +104,8 @@ export async function changePasswords(
     rejectSkipped(
       outcomes,
       {
+        'other-password':
+          'The device has no unused new password, so its current one still works. To end only old passwords, use --deadline-only. To replace the current one and lock the device out, use --replace',
         changing: `The device has an unused new password, which is not in ${options.out}.${deadline} To discard the new one, use --replace`,
       },
       io,
@@ -89,6 +113,18 @@ export async function changePasswords(
   } finally {
     await file.close();
   }
+}
+
+/** A command that is repeated to move a deadline would also set one for the passwords that devices have just switched to. */
+async function rejectPartlySwitched(admin: AdminClient, names: readonly string[]): Promise<void> {
+  if (names.length < 2) return;
+  const others = new Set(names);
+  for await (const { name } of admin.items<DeviceLoginView>('/api/v1/device-logins?state=changing'))
+    others.delete(name);
+  if (others.size === 0 || others.size === names.length) return;
+  throw new CommandError(
+    `Nothing was changed, because some of these devices have an unused new password, but not ${shortList([...others])}. To move the deadline, use --deadline-only. To give the others new passwords too, first run the command without --old-until.`,
+  );
 }
 
 function describeOldPasswords(untilMs: number | undefined): string {

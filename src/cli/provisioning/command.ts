@@ -40,6 +40,7 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
   addNamesCommand(devices, 'passwd', 'generate new passwords; an old one works until the new one is used', [
     'devices passwd pump-7',
     'devices passwd --from devices.csv --old-until 30d',
+    'devices passwd --from devices.csv --old-until now --deadline-only',
   ])
     .option('--out <file>', 'the .csv or .json file to update', DEFAULT_FILE)
     .option('--host <name>', 'the address for devices that have no row yet', parseHost)
@@ -48,11 +49,14 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
       'when old passwords end at the latest: now, a duration or a date',
       parseDeadline,
     )
-    .option('--replace', 'discard earlier new passwords that are still unused')
+    .option('--replace', 'discard unused new passwords; with --old-until now, also those in use')
+    .addOption(
+      new Option('--deadline-only', 'apply --old-until, and generate no passwords').conflicts('replace'),
+    )
     .action(
       adminAction(cli, async (admin, options: PasswdOptions, names: string[]) => {
-        const { changePasswords } = await import('./change-passwords.ts');
-        await changePasswords(admin, names, options, cli.io);
+        const { changeDeadlines, changePasswords } = await import('./change-passwords.ts');
+        await (options.deadlineOnly ? changeDeadlines : changePasswords)(admin, names, options, cli.io);
       }),
     );
   addNamesCommand(devices, 'remove', 'lock devices out, whether they have a password or a certificate', [

@@ -26,7 +26,18 @@ export function namesWith(outcomes: Outcomes, outcome: DeviceOutcome): string[] 
   return [...outcomes.keys()].filter((name) => outcomes.get(name) === outcome);
 }
 
-export function summary(label: string, outcomes: Outcomes): string {
+export async function printOutcomes(
+  label: string,
+  outcomes: Outcomes,
+  { output }: AdminOptions,
+  io: CliIo,
+): Promise<void> {
+  if (output === 'table') io.out(summary(label, outcomes));
+  else
+    await io.write([...outcomes].map(([name, outcome]) => `${JSON.stringify({ name, outcome })}\n`).join(''));
+}
+
+function summary(label: string, outcomes: Outcomes): string {
   const changed = namesWith(outcomes, 'changed').length;
   const unchanged = namesWith(outcomes, 'unchanged').length;
   return `${label}: ${changed}. Unchanged: ${unchanged}. Skipped: ${outcomes.size - changed - unchanged}.\n`;

@@ -94,6 +94,20 @@ export class HubDeviceLogins implements DeviceLogins {
     });
   }
 
+  setDeadline(actor: Principal, names: readonly string[], oldUntilMs: number): DeviceOutcomes {
+    return this.#changeNames(actor, names, (name) => {
+      const found = this.#find(name);
+      if (typeof found === 'string') return found;
+      const { entry } = found;
+      if (entry.next === undefined || entry.next.oldUntilMs === oldUntilMs) return 'unchanged';
+      return {
+        entry: this.#withNext(entry, entry.next, oldUntilMs),
+        action: 'user-changed',
+        details: { passwordChanged: false, oldPasswordUntilMs: oldUntilMs },
+      };
+    });
+  }
+
   mark(actor: Principal, names: readonly string[]): DeviceOutcomes {
     return this.#changeNames(actor, names, (name) => {
       if (deviceNameProblem(name) !== undefined) return 'invalid';
@@ -212,18 +226,25 @@ export class HubDeviceLogins implements DeviceLogins {
     if (typeof found === 'string') return found;
     const { user, entry } = found;
     const outcome = await this.#check(actor, { name, password });
+    // A request that is repeated to cut off the last devices must not lock out those that have switched.
+    const endsAtOnce = oldPasswordUntilMs !== undefined && oldPasswordUntilMs <= this.#nowMs();
+    if (outcome === 'other-password' && endsAtOnce && !replace) return outcome;
     // The device may already have stored an unused password, so replacing that could lock it out.
     const isNew = outcome === 'other-password' || (outcome === 'changing' && replace === true);
     const next = isNew ? await this.#hash(actor, password, user.credentials) : entry.next;
     const oldUntilMs = oldPasswordUntilMs ?? entry.next?.oldUntilMs;
     if (next === undefined || (!isNew && oldUntilMs === entry.next?.oldUntilMs)) return outcome;
-    const isOver = oldUntilMs !== undefined && oldUntilMs <= plausibleTimes(this.#parts.clock).earliestMs;
     return {
-      entry: isOver ? withPassword(entry, next) : { ...entry, next: { ...next, oldUntilMs } },
+      entry: this.#withNext(entry, next, oldUntilMs),
       outcome: isNew ? 'changed' : outcome,
       action: 'user-changed',
       details: { passwordChanged: isNew, oldPasswordUntilMs: oldUntilMs },
     };
+  }
+
+  #withNext(entry: StoredUser, next: StoredPassword, oldUntilMs: number | undefined): StoredUser {
+    const isOver = oldUntilMs !== undefined && oldUntilMs <= plausibleTimes(this.#parts.clock).earliestMs;
+    return isOver ? withPassword(entry, next) : { ...entry, next: { ...next, oldUntilMs } };
   }
 
   async #matches(actor: Principal, password: string, [credential]: readonly Credential[]): Promise<boolean> {

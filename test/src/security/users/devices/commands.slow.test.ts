@@ -198,6 +198,40 @@ describe('devices passwd', () => {
     expect(await accepts('gate', old)).toBe(false);
   });
 
+  test.each([
+    ['cut-off', '--old-until now', failure('--deadline-only'), false],
+    ['moved', '--old-until 1d', failure('Nothing was changed'), true],
+    ['ended', '--old-until now --deadline-only', { code: 0 }, false],
+    [
+      'extended',
+      '--old-until 60d --deadline-only',
+      { output: 'Deadlines changed: 1. Unchanged: 1. Skipped: 0.\n' },
+      true,
+    ],
+    ['incomplete', '--deadline-only', { code: 2 }, true],
+  ])('spares a device that has switched (%s: %s)', async (name, flags, result, acceptsOld) => {
+    const [switched, straggler] = [`${name}-1`, `${name}-2`];
+    await add(switched);
+    const old = await add(straggler);
+    await succeed(`devices passwd ${switched} ${straggler} --old-until 30d`);
+    const device = await logIn(switched);
+    await eventually(async () => expect((await stateOf(switched)).state).toBe('active'));
+    const rows = read('devices.csv');
+    expect(await polylog(`devices passwd ${switched} ${straggler} ${flags}`)).toMatchObject(result);
+    expect(read('devices.csv')).toBe(rows);
+    await expectIdle(device);
+    expect((await stateOf(switched)).state).toBe('active');
+    expect([await accepts(straggler, old), await accepts(straggler)]).toEqual([acceptsOld, true]);
+  });
+
+  test('ends the only password of a device at once only with --replace', async () => {
+    const leaked = await add('leaky');
+    expect(await polylog('devices passwd leaky --old-until now')).toEqual(failure('still works'));
+    expect(await accepts('leaky', leaked)).toBe(true);
+    await succeed('devices passwd leaky --old-until now --replace');
+    expect([await accepts('leaky', leaked), await accepts('leaky')]).toEqual([false, true]);
+  });
+
   test('is overridden by users passwd', async () => {
     const old = await add('door');
     await succeed('devices passwd door');
