@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
+import { LastValues } from '../../protocols/mqtt/last/last-values.ts';
 import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
 import {
   NEXT_SUBSCRIBE_WAIT_MS,
@@ -386,6 +387,15 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
   test('a removal clears the last values below the status', async () => {
     await fleet.add('hub');
     await publish(await fleet.logIn('hub'), 'status/hub/sensor', { payload: 'online' });
+    // As after a restart, the index is incomplete at first.
+    const find = spyOn(LastValues.prototype, 'find').mockResolvedValue([]);
+    const { refresh } = LastValues.prototype;
+    spyOn(LastValues.prototype, 'refresh')
+      .mockResolvedValueOnce('indexing')
+      .mockImplementationOnce(function (filter) {
+        find.mockRestore();
+        return refresh.call(this, filter);
+      });
     await fleet.remove('hub');
     const statuses = await fleet.history('status/hub/sensor');
     await expect.poll(() => statuses().map(({ payload }) => `${payload}`)).toEqual(['online', '']);

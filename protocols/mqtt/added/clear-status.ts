@@ -23,7 +23,8 @@ export async function clearStatus(context: Context, name: string): Promise<void>
   const topics = new Set(hub.topics.get(mappings.map(status).kafkaTopic) === undefined ? [] : [status]);
   for await (const topic of createRetainedAdmin(context).topics(filter, principal, 'write'))
     topics.add(topic);
-  await lastValues.refresh(filter);
+  const gap = await lastValues.refresh(filter);
+  if (gap === 'indexing' || gap === 'unavailable') throw new Error('The last values are not up to date');
   for (const { topic, valueBytes } of await lastValues.find({
     filter,
     principal,
