@@ -11,9 +11,10 @@ import type { MqttCounters } from '../counters.ts';
 import { busyError, closeDelayMs } from '../errors.ts';
 import type { Session } from '../session/session.ts';
 
-const BACK_OFF = { minMs: 100, maxMs: 5000 };
-/** Attempts before a failed partition is passed. They take 3 to 6 s, in which it reopens after a single I/O error. */
-const ORDERED_DISK_FAULTS_MAX = 6;
+/** A failed partition tests its disk every 3 s, so writes resume within 5 s of the end of a fault. */
+const BACK_OFF = { minMs: 100, maxMs: 2000 };
+/** Attempts before a failed partition is passed. They take 3.5 to 7 s, in which it reopens after a single I/O error. */
+const ORDERED_DISK_FAULTS_MAX = 7;
 /** Approximate memory of a waiting publish, apart from its packet and topic. */
 const ENTRY_BYTES = 512;
 

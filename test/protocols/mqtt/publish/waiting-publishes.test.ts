@@ -71,6 +71,18 @@ it.each([4, 5] as const)(
   },
 );
 
+it('retries within 2 s, however long the fault has lasted', async () => {
+  const { hub, a, device, publish, retry, expectAnswers } = await start();
+  await publish('a', 1);
+  for (let attempt = 0; attempt < 12; attempt++) {
+    retry();
+    await ping(device);
+  }
+  a.rejection = undefined;
+  hub.clock.advance(2000);
+  await expectAnswers(1);
+});
+
 it('keeps the order when partitions recover at different times', async () => {
   const { a, b, publish, retry, expectAnswers, expectDelivered } = await start();
   for (const [index, topic] of [...'aaba'].entries()) await publish(topic, index + 1);
@@ -89,7 +101,7 @@ it('lets other topics pass a disk that keeps failing, and still answers in order
   a.rejection = { refused: 'storage', message: 'EIO' };
   await publish('a', 1);
   await publish('b', 2, { qos: 2 });
-  for (let attempt = 0; attempt < 6; attempt++) {
+  for (let attempt = 0; attempt < 7; attempt++) {
     expect(b.logEndOffset).toBe(0);
     retry();
     await ping(device);
