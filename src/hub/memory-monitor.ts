@@ -67,6 +67,7 @@ export class MemoryMonitor implements Service {
     this.#limitBytes = limitBytes;
     this.#process = process;
     this.#shedder = new SocketShedder(hub, SOCKET_MEMORY);
+    if (process !== undefined) hub.memory.pressure.describeUse = () => this.#describeUse(process);
   }
 
   async start(): Promise<void> {
@@ -97,6 +98,19 @@ export class MemoryMonitor implements Service {
       this.#cgroup ?? { limitBytes: this.#limitBytes, usedBytes: 0, socketBytes: 0, outsideBytes: 0 },
     );
   };
+
+  /** The heap or the cgroup can be full while the process is far below its own limit. */
+  #describeUse(process: ProcessMemory): string {
+    const { residentBytes, heapBytes, heapBytesMax } = process.measure();
+    const usedBytes = process.measureAnonymous?.() ?? residentBytes;
+    const cgroup = this.#cgroup;
+    const parts = [`The process uses ${formatUse(usedBytes, this.#limitBytes)}`];
+    if (heapBytes >= RECOVERY_LEVEL * HEAP_SHARE_MAX * heapBytesMax)
+      parts.push(`its JavaScript heap uses ${formatUse(heapBytes, heapBytesMax)}`);
+    if (cgroup !== undefined && cgroup.usedBytes >= RECOVERY_LEVEL * TIGHT_SHARE * cgroup.limitBytes)
+      parts.push(`its cgroup uses ${formatUse(cgroup.usedBytes, cgroup.limitBytes)}`);
+    return parts.join(', and ');
+  }
 
   #schedule(process: ProcessMemory): void {
     this.#timer = this.#hub.clock.setTimer(MEMORY_CHECK_MS, () => {
@@ -192,4 +206,8 @@ export class MemoryMonitor implements Service {
       heapBytes / HEAP_SHARE_MAX / heapBytesMax,
     );
   }
+}
+
+function formatUse(usedBytes: number, limitBytes: number): string {
+  return `${Math.round(usedBytes / 1024 ** 2)} of ${Math.round(limitBytes / 1024 ** 2)} MiB`;
 }

@@ -20,6 +20,8 @@ export interface MemoryPressure {
   isTight: boolean;
   /** While this is set, work that would keep more memory is refused. Work on existing state continues. */
   isShort: boolean;
+  /** @internal States the current use and its limits. Set if the process is monitored. */
+  describeUse?: () => string;
   /** @internal */
   readonly tls: TlsMemory;
   /** Each function empties a cache or stops idle threads. They are called before any work is refused. */

@@ -58,6 +58,8 @@ it('refuses new state and connections, serves existing state, and recovers', asy
   for (let count = 1; count < SHORT_MEMORY_CONNECTIONS; count++) await connect(`client-${count}`);
   expect(await (await rawMqtt(current().mqttPort, 5)).end()).toEqual([]);
   expect(await problems()).toEqual(['memory-short', 'publishes-waiting', 'connections-refused']);
+  pressure.describeUse = () => 'The process uses 470 of 512 MiB';
+  expect(JSON.stringify(await http('GET', 'problems'))).toMatch(/470 of 512 MiB[^"]+server\.memory_limit/);
 
   pressure.isShort = false;
   pressure.isTight = false;

@@ -294,12 +294,14 @@ function* volumes({ target: { hub }, principal }: CheckContext): Generator<Probl
 
 function* overload({ target }: CheckContext): Generator<Problem> {
   const link = pageLink('overview');
-  if (target.hub.memory.pressure.isShort) {
-    const message = 'the hub is near its memory limit and refuses new work. Add memory, or reduce the load';
+  const { isShort, isTight, describeUse } = target.hub.memory.pressure;
+  const advice = () =>
+    `${describeUse ? `${describeUse()}. ` : ''}Add memory and raise server.memory_limit if it is set, or reduce the load`;
+  if (isShort) {
+    const message = `the hub is near its memory limit and refuses new work. ${advice()}`;
     yield error('memory-short', message, link);
-  } else if (target.hub.memory.pressure.isTight) {
-    const message =
-      'the hub is near its memory limit, so backlogs and history are read more slowly. Add memory, or reduce the load';
+  } else if (isTight) {
+    const message = `the hub is near its memory limit, so backlogs and history are read more slowly. ${advice()}`;
     yield warning('memory-tight', message, link);
   }
   const fleetMemory = fleetMemoryProblem(target);

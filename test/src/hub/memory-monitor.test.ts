@@ -148,3 +148,32 @@ it.each([
   clock.advance(600_000);
   expect([pressure.isTight, state.collections]).toEqual([isTight, collections]);
 });
+
+it.each([
+  [470, 50, 500, 'The process uses 470 of 512 MiB'],
+  [300, 190, 500, 'The process uses 300 of 512 MiB, and its JavaScript heap uses 190 of 256 MiB'],
+  [100, 50, 1000, 'The process uses 100 of 512 MiB, and its cgroup uses 1000 of 1024 MiB'],
+])('states the use of each limit that is near (%i, %i, %i MiB)', async (resident, heap, cgroup, text) => {
+  const MIB = 1024 ** 2;
+  const clock = new TestClock();
+  const memory = createMemoryBudget(clock);
+  const monitor = new MemoryMonitor({ clock, log: new TestLog(), memory, keepElsewhere() {} }, 512 * MIB, {
+    measure: () => ({
+      residentBytes: resident * MIB,
+      heapBytes: heap * MIB,
+      heapBytesMax: 256 * MIB,
+      bufferBytes: 0,
+    }),
+    measureCgroup: () => ({
+      usedBytes: cgroup * MIB,
+      limitBytes: 1024 * MIB,
+      socketBytes: 0,
+      outsideBytes: 0,
+    }),
+    collectGarbage() {},
+  });
+  await monitor.start();
+  onTestFinished(() => monitor.close());
+  clock.advance(MEMORY_CHECK_MS);
+  expect(memory.pressure.describeUse!()).toBe(text);
+});
