@@ -17,6 +17,7 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { scanSubscriptions } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
+import { ResendBatches } from './resend-batches.ts';
 
 export interface InFlightCopies {
   /** Returns undefined unless the message is still retained. Rejects if the retained table cannot be read. */
@@ -48,21 +49,29 @@ export async function resendInFlight(
 ): Promise<Postponed> {
   const copies = options.copiesOf(session, inFlight);
   const postponed: Postponed = { entries: [], partitions: new Set() };
-  for (const entry of inFlight) {
-    const { packetId, awaited } = entry;
-    if (!session.inFlight.awaitsResend(packetId)) continue;
-    if (awaited === 'pubcomp') {
-      if (session.inFlight.reactivate(packetId) === 'pubcomp') session.resendPubrel(packetId);
-      continue;
+  const batches = new ResendBatches(inFlight);
+  try {
+    for (const entry of inFlight) {
+      const { packetId, awaited } = entry;
+      if (!session.inFlight.awaitsResend(packetId)) continue;
+      if (awaited === 'pubcomp') {
+        if (session.inFlight.reactivate(packetId) === 'pubcomp') session.resendPubrel(packetId);
+        continue;
+      }
+      const partition = options.sourceOf(entry)?.partition;
+      const followsPostponed = partition !== undefined && postponed.partitions.has(partition);
+      if (
+        followsPostponed ||
+        (await resendWhenAllowed(session, entry, copies, batches, options)) === 'failed'
+      ) {
+        session.inFlight.postpone(packetId);
+        postponed.entries.push(entry);
+        if (partition !== undefined) postponed.partitions.add(partition);
+      }
+      if (session.closed) break;
     }
-    const partition = options.sourceOf(entry)?.partition;
-    const followsPostponed = partition !== undefined && postponed.partitions.has(partition);
-    if (followsPostponed || (await resendWhenAllowed(session, entry, copies, options)) === 'failed') {
-      session.inFlight.postpone(packetId);
-      postponed.entries.push(entry);
-      if (partition !== undefined) postponed.partitions.add(partition);
-    }
-    if (session.closed) break;
+  } finally {
+    batches.clear();
   }
   return postponed;
 }
@@ -71,6 +80,7 @@ async function resendWhenAllowed(
   session: Session,
   entry: StoredInFlight,
   copies: InFlightCopies,
+  batches: ResendBatches,
   options: ResumptionOptions,
 ): Promise<'failed' | undefined> {
   // Other messages must not fill the window while the record is read.
@@ -78,9 +88,11 @@ async function resendWhenAllowed(
   const turn = yieldIfDue('backlog', session.owner);
   if (turn !== undefined) await turn;
   for (;;) {
+    // A stalled client must not hold the memory that all sessions share.
+    if (!session.canResend) batches.clear();
     while (!session.canResend && !session.closed) await session.waitForCapacity();
     if (session.closed) return undefined;
-    const result = await resendPublish(session, entry, copies, options);
+    const result = await resendPublish(session, entry, copies, batches, options);
     if (result !== 'blocked') return result;
   }
 }
@@ -89,11 +101,15 @@ async function resendPublish(
   session: Session,
   entry: StoredInFlight,
   copies: InFlightCopies,
+  batches: ResendBatches,
   { hub, reader, queues, sourceOf }: ResumptionOptions,
 ): Promise<'blocked' | 'failed' | undefined> {
   const { offset } = entry;
   const source = sourceOf(entry);
-  const range = source && (await untilAvailable(hub, () => readOnce(hub, session, source.partition, offset)));
+  const range: ReadResult | undefined =
+    source &&
+    (batches.get(source.partition, offset) ??
+      (await untilAvailable(hub, () => readOnce(hub, session, source.partition, offset))));
   if (source && range && isPartitionFailure(range, source.partition, offset)) return 'failed';
   if (source !== undefined && range !== undefined && range.refused === undefined) {
     try {
@@ -107,7 +123,7 @@ async function resendPublish(
         return resend(hub, session, entry, message, source.partition.topic, isTooOld);
       }
     } finally {
-      range.release?.();
+      batches.release(source.partition, entry, range);
     }
   }
   try {
