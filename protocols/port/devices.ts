@@ -181,9 +181,10 @@ export interface MqttDeviceAdmin {
   /**
    * Waits until commands queue for those of the devices that are added, and the removed ones have no session or status.
    * False after 10 s; the work then continues.
+   * @param onLimit called for each device that a limit leaves without a session, which is not waited for
    * @internal
    */
-  settle(names: readonly string[]): Promise<boolean>;
+  settle(names: readonly string[], onLimit?: (name: string, message: string) => void): Promise<boolean>;
   /** The added or removed devices whose sessions this node cannot update, with the cause. @internal */
   changeProblem(): string | undefined;
   /** Why some of this node's client events cannot be written now. */

@@ -72,7 +72,10 @@ export class AddedDevices {
   }
 
   /** See `MqttDeviceAdmin.settle`. */
-  async settle(names: readonly string[]): Promise<boolean> {
+  async settle(
+    names: readonly string[],
+    onLimit?: (name: string, message: string) => void,
+  ): Promise<boolean> {
     const { clock, users } = this.#context.hub;
     const waiting = new Set(
       names.filter((name) => users.devices.added.has(name) || users.devices.removed.has(name)),
@@ -82,8 +85,11 @@ export class AddedDevices {
       if (this.#isClosed || clock.monotonic() >= endMs) return false;
       await delay(clock, backOffMs(SETTLE_POLL, polls));
       // A coordinator that has yet to see the change reports the previous state.
-      for (const [name, isAdded] of await this.#askCoordinators([...waiting]))
-        if (isAdded === users.devices.added.has(name)) waiting.delete(name);
+      for (const [name, isAdded, limit] of await this.#askCoordinators([...waiting])) {
+        if (isAdded !== users.devices.added.has(name)) continue;
+        waiting.delete(name);
+        if (limit) onLimit?.(name, limit);
+      }
     }
     return true;
   }
@@ -117,8 +123,11 @@ export class AddedDevices {
     const { added, removed } = hub.users.devices;
     return names
       .filter((name) => (added.has(name) || removed.has(name)) && sessions.storeOf(name) !== undefined)
-      .filter((name) => !this.#hasWork(name) || this.#failed.get(name)?.isLimit)
-      .map((name) => [name, added.has(name)]);
+      .flatMap((name): Settled => {
+        if (!this.#hasWork(name)) return [[name, added.has(name)]];
+        const failure = this.#failed.get(name);
+        return failure?.isLimit && added.has(name) ? [[name, true, failure.message]] : [];
+      });
   }
 
   #hasWork(name: string): boolean {
@@ -202,4 +211,4 @@ export class AddedDevices {
   }
 }
 
-type Settled = (readonly [name: string, isAdded: boolean])[];
+type Settled = (readonly [name: string, isAdded: boolean, limit?: string])[];

@@ -27,7 +27,7 @@ const READ_CONCURRENCY = 16;
 /** See added/added-devices.ts. */
 export interface DeviceChanges {
   readonly problem: string | undefined;
-  settle(names: readonly string[]): Promise<boolean>;
+  readonly settle: MqttDeviceAdmin['settle'];
 }
 
 export function createDeviceAdmin(
@@ -154,7 +154,7 @@ export function createDeviceAdmin(
         ? { refused: 'no-session' }
         : cancelForDevice(context, clientId),
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
-    settle: (names) => added.settle(names),
+    settle: (names, onLimit) => added.settle(names, onLimit),
     changeProblem: () => added.problem,
     overtaken: () => overtaken.clientIds(),
     eventProblem: () => devices.eventProblem,

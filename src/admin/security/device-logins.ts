@@ -55,13 +55,10 @@ const changeSchema = z
       description:
         'When the old passwords end at the latest; 0 means at once. It also applies to `changing` devices.',
     }),
-    replace: z
-      .boolean()
-      .optional()
-      .meta({
-        description:
-          'With true, discards earlier new passwords that are still unused. Without it, a past deadline gives no device a new password.',
-      }),
+    replace: z.boolean().optional().meta({
+      description:
+        'With true, discards earlier new passwords that are still unused. Without it, a past deadline gives no device a new password.',
+    }),
     deadlineOnly: z
       .boolean()
       .optional()
@@ -100,6 +97,13 @@ const resultsSchema = z
           .string()
           .optional()
           .meta({ description: 'A password that the hub has generated. It cannot be retrieved again.' }),
+        sessionError: z
+          .string()
+          .optional()
+          .meta({
+            description:
+              'Set if a limit leaves the device without a session, so commands do not wait for it.',
+          }),
       }),
     ),
   })
@@ -194,7 +198,12 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
     const names = results.flatMap(({ name, outcome }) =>
       outcome === 'changed' || outcome === 'unchanged' ? name : [],
     );
-    return { results, isSettled: (await target.messaging?.devices.settle(names)) ?? true };
+    const limits = new Map<string, string>();
+    const isSettled = await target.messaging?.devices.settle(names, (name, limit) => limits.set(name, limit));
+    return {
+      results: results.map((result) => ({ ...result, sessionError: limits.get(result.name) })),
+      isSettled: isSettled ?? true,
+    };
   };
 
   server.get('/api/v1/device-logins', {

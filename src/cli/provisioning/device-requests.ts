@@ -51,6 +51,7 @@ export async function sendDevices(
 ): Promise<Outcomes> {
   const progress = new Progress(io);
   const outcomes: Outcomes = new Map();
+  const sessionErrors = new Map<string, string>();
   const status = (): string =>
     `${action === 'check' ? 'checking ' : ''}${outcomes.size} of ${devices.length} devices`;
   try {
@@ -59,7 +60,10 @@ export async function sendDevices(
         body: { devices: devices.slice(start, start + DEVICES_PER_REQUEST), ...options },
         signal: AbortSignal.timeout(TIMEOUT_MS),
       });
-      for (const { name, outcome } of results) outcomes.set(name, outcome);
+      for (const { name, outcome, sessionError } of results) {
+        outcomes.set(name, outcome);
+        if (sessionError !== undefined) sessionErrors.set(name, sessionError);
+      }
       if (isSettled === false)
         io.err(
           `warning: the hub is still updating the sessions of ${shortList(results.map(({ name }) => name))}. Before you send them commands, check polylog devices list.\n`,
@@ -77,5 +81,15 @@ export async function sendDevices(
     );
   } finally {
     progress.end();
+    warnOfMissingSessions(sessionErrors, io);
+  }
+}
+
+function warnOfMissingSessions(errorByName: ReadonlyMap<string, string>, io: CliIo): void {
+  for (const error of new Set(errorByName.values())) {
+    const names = [...errorByName.keys()].filter((name) => errorByName.get(name) === error);
+    io.err(
+      `warning: commands do not wait for ${shortList(names)}. ${error}. Before you send commands, raise that limit; the memory for sessions grows with server.memory_limit.\n`,
+    );
   }
 }
