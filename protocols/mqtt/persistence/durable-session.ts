@@ -41,6 +41,7 @@ export class DurableSession implements SessionPersistence {
   will: StoredWill | undefined;
   readonly #session: Session;
   readonly #owner: StoredSession['owner'];
+  readonly #wasPrepared: boolean | undefined;
   readonly #cursors: CursorChanges;
   readonly #chunks: SubscriptionChunks;
   readonly #storage: SessionStorage;
@@ -78,6 +79,7 @@ export class DurableSession implements SessionPersistence {
   ) {
     this.#session = session;
     this.#owner = stored.session.owner;
+    this.#wasPrepared = stored.session.wasPrepared;
     this.#cursors = cursors;
     this.#chunks = new SubscriptionChunks(stored.chunkByFilter);
     this.#hasEndedRecord = stored.ended !== undefined;
@@ -267,7 +269,14 @@ export class DurableSession implements SessionPersistence {
     const { sessionNumber, expirySeconds, will } = this;
     this.#writeAllCursors = true;
     this.#deliveryChanged = true;
-    const session = { sessionNumber, expirySeconds, disconnectedAtMs, will, owner: this.#owner };
+    const session = {
+      sessionNumber,
+      expirySeconds,
+      disconnectedAtMs,
+      will,
+      owner: this.#owner,
+      wasPrepared: this.#wasPrepared,
+    };
     const changes = this.#takeChanges(session);
     assert(!this.#session.closed, "a session's final cursors are taken before it is unregistered");
     this.#storage.connectedSessions.delete(this);

@@ -61,7 +61,7 @@ export function restoreSession(
   session.durable = durable;
   storage.connectedSessions.add(durable);
   const prepared = stored.subscriptions.filter(({ isPrepared }) => isPrepared);
-  if (prepared.length > 0)
+  if (prepared.length > 0 && stored.session.wasPrepared)
     session.prepared = new PreparedSubscriptions(session, prepared, options.hub.clock, {
       store(filters) {
         durable.recordSubscribed(filters);

@@ -72,7 +72,8 @@ export function connectedSession(
   const staysUnowned = resumed !== undefined && resumed.owner === undefined && isUnverified(principal);
   const owner = isAccessEnforced && !staysUnowned ? principal : resumed?.owner;
   const session = { sessionNumber, expirySeconds, disconnectedAtMs: -1, will, owner };
-  return isUnused(resumed) ? { ...session, isPrepared: true } : session;
+  if (isUnused(resumed)) return { ...session, isPrepared: true, wasPrepared: true };
+  return resumed?.wasPrepared ? { ...session, wasPrepared: true } : session;
 }
 
 /** Whether a will waits after its connection has ended: for its delay or the session's end (section 3.1.3.2.2). */

@@ -74,6 +74,11 @@ export interface StoredSession {
   readonly owner?: Principal | undefined;
   /** The hub made the session for an added device, and no connection that got a CONNACK has ended since. @internal */
   readonly isPrepared?: boolean | undefined;
+  /**
+   * Set from the first CONNECT to a prepared session. Release 0.7.0 drops it when it serves the device, which may then
+   * rely on the prepared subscriptions as its own. @internal
+   */
+  readonly wasPrepared?: boolean | undefined;
 }
 
 /** Whether no client knows of the session. */
@@ -127,7 +132,7 @@ export function idOfKey(key: Buffer): string {
 }
 
 /** Session record flags. OWNER needs no new record version: release 0.1.0 ignores unknown flags and trailing bytes. */
-const FLAG = { WILL: 1, CONNECTED: 2, OWNER: 4, PREPARED: 8 } as const;
+const FLAG = { WILL: 1, CONNECTED: 2, OWNER: 4, PREPARED: 8, WAS_PREPARED: 16 } as const;
 
 export function encodeSession(session: StoredSession): Buffer {
   const { will, owner, disconnectedAtMs } = session;
@@ -137,7 +142,8 @@ export function encodeSession(session: StoredSession): Buffer {
     (will ? FLAG.WILL : 0) |
       (disconnectedAtMs < 0 ? FLAG.CONNECTED : 0) |
       (owner ? FLAG.OWNER : 0) |
-      (session.isPrepared ? FLAG.PREPARED : 0),
+      (session.isPrepared ? FLAG.PREPARED : 0) |
+      (session.wasPrepared ? FLAG.WAS_PREPARED : 0),
   );
   writer.integer(session.sessionNumber);
   writer.integer(session.expirySeconds);
@@ -182,6 +188,7 @@ type SessionHead = Pick<StoredSession, 'sessionNumber' | 'expirySeconds' | 'disc
   readonly hasWill: boolean;
   readonly hasOwner: boolean;
   readonly isPrepared: boolean;
+  readonly wasPrepared: boolean;
 };
 
 /** `subscriptions` is defined only for version 1 records, which embed them. */
@@ -190,7 +197,8 @@ export function decodeSession(value: Buffer): {
   readonly subscriptions: readonly StoredSubscription[] | undefined;
 } {
   const { version, parser } = openRecord(value, SESSION_VERSION);
-  const { hasWill, hasOwner, isPrepared, sessionNumber, expirySeconds, disconnectedAtMs } = readHead(parser);
+  const { hasWill, hasOwner, isPrepared, wasPrepared, sessionNumber, expirySeconds, disconnectedAtMs } =
+    readHead(parser);
   const will = hasWill ? readWill(parser, version) : undefined;
   const owner = hasOwner ? readOwner(parser) : undefined;
   const session =
@@ -203,6 +211,7 @@ export function decodeSession(value: Buffer): {
           will: will && withWillIdentity(will, owner),
           owner,
           ...(isPrepared && { isPrepared }),
+          ...(wasPrepared && { wasPrepared }),
         };
   if (version > 1) return { session, subscriptions: undefined };
   return { session, subscriptions: readList(parser, 4, () => readSubscription(parser)) };
@@ -253,6 +262,7 @@ function readHead(parser: RecordParser): SessionHead {
     hasWill: (flags & FLAG.WILL) !== 0,
     hasOwner: (flags & FLAG.OWNER) !== 0,
     isPrepared: (flags & FLAG.PREPARED) !== 0,
+    wasPrepared: (flags & FLAG.WAS_PREPARED) !== 0,
   };
 }
 

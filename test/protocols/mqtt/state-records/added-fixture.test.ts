@@ -5,7 +5,7 @@ import { decodeSession, isUnused } from '../../../../protocols/mqtt/state-record
 import { decodeSubscriptions } from '../../../../protocols/mqtt/state-records/subscription-record.ts';
 
 it('reads the records of an added and a removed device', () => {
-  const [session, subscriptions, added, removed] = readFileSync(
+  const [session, subscriptions, added, removed, used] = readFileSync(
     new URL('../../../fixtures/added-device-1.txt', import.meta.url),
     'utf8',
   )
@@ -13,6 +13,7 @@ it('reads the records of an added and a removed device', () => {
     .split('\n')
     .map((line) => Buffer.from(line.split(' ')[1]!, 'hex'));
   expect(isUnused(decodeSession(session!).session)).toBe(true);
+  expect(decodeSession(used!).session.wasPrepared).toBe(true);
   expect(decodeSubscriptions(subscriptions!)).toMatchObject([
     { filter: 'commands/pump/#', qos: 1, isPrepared: true },
     { filter: 'commands/@all/#', qos: 1, isPrepared: true },
