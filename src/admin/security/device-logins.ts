@@ -97,13 +97,9 @@ const resultsSchema = z
           .string()
           .optional()
           .meta({ description: 'A password that the hub has generated. It cannot be retrieved again.' }),
-        sessionError: z
-          .string()
-          .optional()
-          .meta({
-            description:
-              'Set if a limit leaves the device without a session, so commands do not wait for it.',
-          }),
+        sessionError: z.string().optional().meta({
+          description: 'Set if a limit leaves the device without a session, so commands do not wait for it.',
+        }),
       }),
     ),
   })

@@ -9,7 +9,8 @@ const GROUP_METRICS = new Set(['group_lag_max', 'groups']);
 const LINE = /^[a-z_0-9]+(?:\{(?:[a-z_]+="(?:[^"\\\n]|\\.)*",?)*\})? (?:[-+0-9.e]+|NaN|Nan|\+Inf)$/;
 
 /** Reported only by a hub with `auth` or `tls`. */
-const SECURITY_METRIC = /^(?:tls_|logins_|jwks_|access_|(?:users|device_passwords_changing|devices_removed)$)/;
+const SECURITY_METRIC =
+  /^(?:tls_|logins_|jwks_|access_|(?:users|device_passwords_changing|devices_removed)$)/;
 const CLUSTER_METRIC = /^(cluster_|replica|isr_|volume_)/;
 
 let admin: AdminFixture;
