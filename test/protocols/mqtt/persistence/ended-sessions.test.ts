@@ -4,7 +4,11 @@ import { nextTurn } from '../../../../storage/base/event-loop.ts';
 
 /** Sessions on a hub with receipts, numbered from 0. @param visit reads a queue's requests, and returns whether it could */
 function fleet(size: number, visit: () => Promise<boolean>) {
-  const entries = Array.from({ length: size }, () => ({ disconnectedAtMs: 0, subscriptionCount: 1 }));
+  const entries = Array.from({ length: size }, () => ({
+    disconnectedAtMs: 0,
+    subscriptionCount: 1,
+    chunks: [],
+  }));
   const entryOf = (clientId: string) => entries[Number(clientId)];
   const store = { index: { get: entryOf, summaryOf: entryOf }, peek: async () => ({ subscriptions: [] }) };
   const clock = { nowMs: 0, monotonic: () => clock.nowMs, setTimer: () => ({ cancel() {} }) };
