@@ -157,7 +157,7 @@ describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
   }, 60_000);
 });
 
-it('exits with an error when another directory takes the place of its data', async () => {
+it('leaves an empty mount point alone, and exits for a restart when its data returns', async () => {
   const data = join(temporaryDirectory(), 'data');
   const hub = spawn(
     process.execPath,
@@ -169,10 +169,13 @@ it('exits with an error when another directory takes the place of its data', asy
   await hub.waitFor(/"event":"ready"/);
   fs.renameSync(data, `${data}-hidden`);
   fs.mkdirSync(data);
+  await hub.waitFor(/"event":"data-directory\.changed"/);
+  expect(fs.readdirSync(data)).toEqual([]);
+  expect(hub.output).not.toContain('node-halted');
+  fs.renameSync(`${data}-hidden`, data);
   expect((await hub.finished).code).toBe(1);
   expect(hub.output).toContain('node-halted');
   expect(hub.output).not.toMatch(/crashed|stop-took-too-long/);
-  expect(fs.readdirSync(data)).toEqual([]);
 }, 60_000);
 
 it('serves clients while writes to its log file hang, and still logs a crash', async () => {
