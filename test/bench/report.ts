@@ -210,7 +210,6 @@ export function printSummary(rows: readonly Row[]): void {
 
 /** Prints one line of JSON, with at most two decimals in each number. */
 export function printJson(fields: object): void {
-  printLine(
-    JSON.stringify(fields, (_, value) => (typeof value === 'number' ? Number(value.toFixed(2)) : value)),
-  );
+  const round = (_: string, value: unknown) => (typeof value === 'number' ? Number(value.toFixed(2)) : value);
+  process.stdout.write(`${JSON.stringify(fields, round)}\n`);
 }
