@@ -2,7 +2,7 @@
 //
 // V8 collects the young generation when its buffers reach four times the value of the flag below, even if the generation
 // itself is smaller. That is 32 MiB up to Node 22, and 128 MiB in Node 24. The flag also sizes a new thread's young generation.
-// Node 26 no longer has the flag, and collects at about 80 MiB.
+// Node 26 has no such flag. It collects at 64 MiB, or later while it marks the old generation.
 import { setFlagsFromString } from 'node:v8';
 import { scaleToMemory } from '../../../storage/base/memory-budget.ts';
 

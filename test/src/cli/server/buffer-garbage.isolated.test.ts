@@ -2,12 +2,11 @@ import { pathToFileURL } from 'node:url';
 import { expect, it } from 'vitest';
 import { run } from '../../../helpers/child.ts';
 
-const hasFixedThreshold = Number.parseInt(process.versions.v8, 10) >= 14;
+/** The threshold is 32 MiB, but fixed at 64 MiB since V8 14. */
+const PEAK_MIB_MAX = Number.parseInt(process.versions.v8, 10) >= 14 ? 80 : 48;
 
-it.skipIf(hasFixedThreshold)(
-  'frees dead buffers before they take 48 MiB (V8 14 has no flag for it)',
-  async () => {
-    const script = `
+it(`frees dead buffers before they take ${PEAK_MIB_MAX} MiB`, async () => {
+  const script = `
     import { limitBufferGarbage } from '${pathToFileURL('dist/src/cli/server/buffer-garbage.js')}';
     limitBufferGarbage(Infinity);
     let peakBytes = 0;
@@ -16,8 +15,7 @@ it.skipIf(hasFixedThreshold)(
       peakBytes = Math.max(peakBytes, process.memoryUsage().arrayBuffers);
     }
     process.stdout.write(String(peakBytes / 2 ** 20));`;
-    // A background sweep would make the peak depend on the machine's load.
-    const flags = ['--no-concurrent-array-buffer-sweeping', '--input-type=module'];
-    expect(Number(await run(process.execPath, [...flags, '--eval', script]))).toBeLessThan(48);
-  },
-);
+  // A background sweep or incremental marking would make the peak depend on the machine's load.
+  const flags = ['--no-concurrent-array-buffer-sweeping', '--no-incremental-marking', '--input-type=module'];
+  expect(Number(await run(process.execPath, [...flags, '--eval', script]))).toBeLessThan(PEAK_MIB_MAX);
+});
