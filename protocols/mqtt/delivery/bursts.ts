@@ -11,7 +11,11 @@ const DELIVERIES_AHEAD_MIN = 16_384;
 /** A group first gets this many live deliveries, and at least one record, so a lone broadcast stays live. */
 const LIVE_DELIVERIES_MIN = 256;
 /** More recipients are handed over even if they delay nobody, because their readers need far fewer socket writes. */
-const LIVE_RECIPIENTS_MAX = 64;
+const LIVE_RECIPIENTS_MAX = 32;
+/** A burst goes on while its recipients wait for the hub to make this many deliveries. */
+const OWED_DELIVERIES_MIN = 2048;
+/** One recipient adds at most this many, so that a few long backlogs do not keep the others from live delivery. */
+const OWED_EACH_MAX = 64;
 /** Recipients that are too few for a group each decode the range again, so they need this many records in a row. */
 const STREAK_RECORDS_MIN = 2048;
 
@@ -36,6 +40,19 @@ export class Bursts {
 
   static isPossible(recipients: Recipients, recordsAhead: number): boolean {
     return (recordsAhead - 1) * recipients.length >= DELIVERIES_AHEAD_MIN;
+  }
+
+  /**
+   * Whether many of the recipients still wait for their turn. Live delivery to the others costs several times as much for
+   * each message, and would take the time that these need to catch up.
+   */
+  static isUnfinished(recipients: Recipients, source: LogSource): boolean {
+    if (recipients.length * OWED_EACH_MAX < OWED_DELIVERIES_MIN) return false;
+    let owed = 0;
+    return recipients.some(({ subscriber }) => {
+      owed += Math.min(subscriber.lag?.owedOfBurst(source) ?? 0, OWED_EACH_MAX);
+      return owed >= OWED_DELIVERIES_MIN;
+    });
   }
 
   get hasUnreported(): boolean {

@@ -116,6 +116,11 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
     return this.#reader?.cursors.has(source) === true;
   }
 
+  owedOfBurst(source: LogSource): number {
+    if (this.#state !== 'sending' || this.#pace?.handOver !== 'burst') return 0;
+    return this.#reader?.cursors.get(source)?.liveCount ?? 0;
+  }
+
   offsetOf(source: LogSource): number | undefined {
     const offset = this.#reader?.cursors.get(source)?.offset;
     if (offset !== undefined || this.#aheadOffsets === undefined) return offset;

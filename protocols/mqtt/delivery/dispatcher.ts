@@ -36,6 +36,7 @@ export interface DispatcherOptions {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly readers: ReaderPool;
   readonly sharedBlocks: SharedBlocks;
+  readonly burstPasses: { readonly hasWaiters: boolean };
   readonly order: PublishOrder;
   readonly audiences: Audiences;
   readonly counters: MqttCounters;
@@ -475,6 +476,7 @@ export class Dispatcher implements LogSource {
   }
 
   #isBurst(deliveries: readonly Delivery<Session>[], offset: number): boolean {
+    if (this.#options.burstPasses.hasWaiters && Bursts.isUnfinished(deliveries, this)) return true;
     const recordsAhead = this.#runEnd - offset;
     if (this.#bursts === undefined && !Bursts.isPossible(deliveries, recordsAhead)) return false;
     return this.#openBursts().includes(deliveries, recordsAhead);

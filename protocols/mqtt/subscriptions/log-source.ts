@@ -52,6 +52,8 @@ export interface Lag {
   /** Whether the hub has caused the backlog, and the client keeps up with it. No queue or lag limit applies then. */
   readonly isHandedOver: boolean;
   isLagging(source: LogSource): boolean;
+  /** The number of a burst's messages that wait for the hub, and not for the client. */
+  owedOfBurst(source: LogSource): number;
   /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
   /** Whether a live record must follow the session's backlog. If so, catch-up will send it. */

@@ -108,6 +108,37 @@ it('recipients far behind a steady feed use large blocks, although another has t
   expect(entries.mock.calls.length).toBeLessThanOrEqual(40 + others.length);
 });
 
+describe('a recipient that has caught up with a burst', () => {
+  it('takes its next turn after those that still wait for the hub', async () => {
+    const plant = createPlant();
+    const fleet = plant.fleet(300, 'feed/all', { inflightMax: 1000 });
+    const countWith = (length: number) => fleet.filter(({ packets }) => packets.length >= length).length;
+    for (const payload of numbers(200)) plant.send('feed/all', payload);
+    await untilTrue(() => countWith(200) > 0);
+    plant.send('feed/all', '200');
+    const first = fleet.find(({ packets }) => packets.length === 200)!;
+    expect(countWith(200)).toBeLessThan(100);
+    await untilTrue(() => first.packets.length === 201);
+    expect(countWith(200)).toBeGreaterThan(250);
+    await expectAll(fleet, numbers(201));
+    await untilTrue(() => plant.dispatchers.lagging.size === 0);
+  });
+
+  it('stays live while the others wait for their clients', async () => {
+    const plant = createPlant();
+    const prompt = plant.subscriber(['feed/all']);
+    const stalled = plant.fleet(100, 'feed/all', { inflightMax: 10 });
+    for (const client of stalled) client.acknowledges = false;
+    for (const payload of numbers(200)) plant.send('feed/all', payload);
+    await expectAll([prompt], numbers(200));
+    await expectAll(stalled, numbers(10));
+    const recipients = stalled.map(({ session }) => ({ subscriber: session }));
+    expect(stalled.every(({ session }) => session.lag!.isHandedOver)).toBe(true);
+    expect(Bursts.isUnfinished(recipients, plant.dispatchers.sourceOf(plant.partition('feed'))!)).toBe(false);
+    close(stalled);
+  });
+});
+
 describe('a burst at QoS 0', () => {
   const COUNT = 2400;
 
