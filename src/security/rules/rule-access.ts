@@ -12,9 +12,12 @@ import type {
 import { sum } from '../../../storage/base/sum.ts';
 import { DecisionCache } from './decision-cache.ts';
 import { isAllowed, type Policy } from './policy.ts';
+import { ReadablePrefixes } from './readable-prefixes.ts';
 import { createRecordGuard, RECORD_FLAGS } from './record-guard.ts';
 
 const PART_BYTES = 64;
+/** A device has fewer MQTT topics than this, so no readable prefix is sought for it. */
+const DECISIONS_PER_PREFIX_SEARCH = 16;
 
 interface RuleAccessOptions {
   /** Builds the policy from the current rules. Called on first use and on the first use after each change. */
@@ -42,6 +45,7 @@ export class RuleAccess implements Access {
   readonly #topics = new DecisionCache<TopicDecisions>();
   readonly #mqttTopics = new DecisionCache<MqttDecisions>();
   readonly #filters = new DecisionCache<{ readonly parts: ReadableParts | undefined }>();
+  #prefixes = new ReadablePrefixes();
   #policy: Policy | undefined;
   #version = 1;
 
@@ -68,6 +72,7 @@ export class RuleAccess implements Access {
     this.#topics.clear();
     this.#mqttTopics.clear();
     this.#filters.clear();
+    this.#prefixes = new ReadablePrefixes();
     this.#version++;
     for (const listener of this.#clientIdListeners) listener(clients);
     for (const listener of [...this.#listeners]) listener();
@@ -99,9 +104,23 @@ export class RuleAccess implements Access {
     mqttTopic: string,
     kafkaTopic: string | undefined,
   ): boolean {
+    if (operation === 'read' && this.#prefixes.covers(principal, mqttTopic, kafkaTopic)) return true;
     const decisions = this.#mqttDecisions(principal, mqttTopic, kafkaTopic);
-    decisions[operation] ??= isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic));
+    decisions[operation] ??= this.#decideMqtt(principal, operation, mqttTopic, kafkaTopic);
     return decisions[operation];
+  }
+
+  #decideMqtt(
+    principal: Principal,
+    operation: 'read' | 'write',
+    mqttTopic: string,
+    kafkaTopic: string | undefined,
+  ): boolean {
+    if (!isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic))) return false;
+    const isSearchDue = this.#mqttTopics.countOf(principal) % DECISIONS_PER_PREFIX_SEARCH === 0;
+    if (isSearchDue && operation === 'read' && kafkaTopic !== undefined)
+      this.#prefixes.learn(this.policy, principal, mqttTopic, kafkaTopic);
+    return true;
   }
 
   allowsPublishFlags(

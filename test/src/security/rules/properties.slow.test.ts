@@ -5,6 +5,7 @@ import { Mappings } from '../../../../protocols/mapping/mappings.ts';
 import { OVERFLOW_TOPIC } from '../../../../protocols/mapping/overflow-topic.ts';
 import { RecordTopic } from '../../../../protocols/mapping/record-topic.ts';
 import type { AccessRule, Operation, Principal } from '../../../../protocols/port/index.ts';
+import { ReadablePrefixes } from '../../../../src/security/rules/readable-prefixes.ts';
 import { mappingRule } from '../../../protocols/mapping/rule-fixture.ts';
 import { naiveMatches } from '../../../protocols/mqtt/subscriptions/naive-matcher.ts';
 import { accessOf, allow, ann, deny } from './rule-fixture.ts';
@@ -140,6 +141,21 @@ test.prop([ruleLists, principals, mappingLists, fc.array(filterOf(), { minLength
       ),
     );
     expect(misjudged).toEqual([]);
+  },
+);
+
+test.prop([ruleLists, filterOf(), principals, mappingLists], RUNS)(
+  'a readable prefix covers only readable topics',
+  (otherRules, filter, principal, mappingRules) => {
+    const rules = [...otherRules, allow('read', 'mqtt', filter)];
+    const { policy } = accessOf(rules, mappingRules);
+    const messages = TOPICS.flatMap((mqtt) => ['a', 'b'].map((topic) => ({ mqtt, topic })));
+    const denied = messages.filter((message) => !bruteForce(rules, principal, 'read', message));
+    for (const readable of messages.filter((message) => !denied.includes(message))) {
+      const prefixes = new ReadablePrefixes();
+      prefixes.learn(policy, principal, readable.mqtt, readable.topic);
+      expect(denied.filter(({ mqtt, topic }) => prefixes.covers(principal, mqtt, topic))).toEqual([]);
+    }
   },
 );
 
