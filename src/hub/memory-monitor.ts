@@ -20,6 +20,11 @@ const RESIDENT_SHARE_MAX = 0.9;
 const HEAP_SHARE_MAX = 0.7;
 /** The allocator keeps freed pages for reuse, so a high resident size counts only while this share is in use. */
 const LIVE_SHARE_MIN = 0.5;
+/**
+ * The freed memory of TLS connections does not count towards a shortage, or a fleet could not return after an outage.
+ * The heap cannot use that memory, so the level falls by at most this much.
+ */
+const FREED_TLS_LEVEL_MAX = 0.08;
 /** Either state ends below this level, so that it does not flap. */
 const RECOVERY_LEVEL = 0.95;
 /** After a forced garbage collection, the next one waits this many times as long as the collection took. */
@@ -106,7 +111,7 @@ export class MemoryMonitor implements Service {
     const cgroup = this.#cgroup;
     const parts = [`The process uses ${formatUse(usedBytes, this.#limitBytes)}`];
     if (heapBytes >= RECOVERY_LEVEL * HEAP_SHARE_MAX * heapBytesMax)
-      parts.push(`its JavaScript heap uses ${formatUse(heapBytes, heapBytesMax)}`);
+      parts.push(`its JavaScript heap uses ${formatUse(heapBytes, heapBytesMax)} (see --max-old-space-size)`);
     if (cgroup !== undefined && cgroup.usedBytes >= RECOVERY_LEVEL * TIGHT_SHARE * cgroup.limitBytes)
       parts.push(`its cgroup uses ${formatUse(cgroup.usedBytes, cgroup.limitBytes)}`);
     return parts.join(', and ');
@@ -195,13 +200,14 @@ export class MemoryMonitor implements Service {
   }
 
   #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes, threadBytes = 0 }: MemoryUse): number {
-    const tlsBytes = this.#hub.memory.pressure.tls.nativeBytes;
+    const { nativeBytes: tlsBytes, freedBytes } = this.#hub.memory.pressure.tls;
+    const freedLevel = Math.min(FREED_TLS_LEVEL_MAX, freedBytes / (TIGHT_SHARE * this.#limitBytes));
     const neededBytes = (heapBytes + bufferBytes + threadBytes + tlsBytes) / LIVE_SHARE_MIN;
     const { usedBytes = 0, outsideBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
     const residentLevel = Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes;
     return Math.max(
       // Node's mapped code is a fifth of a small limit, and must not make memory short before it is tight.
-      Math.min(residentLevel, this.#anonymousLevelOf(residentBytes)),
+      Math.min(residentLevel, this.#anonymousLevelOf(residentBytes) - freedLevel),
       Math.min(usedBytes / RESIDENT_SHARE_MAX, neededBytes + outsideBytes) / limitBytes,
       heapBytes / HEAP_SHARE_MAX / heapBytesMax,
     );

@@ -7,11 +7,16 @@ export const TIGHT_SHARE = 0.85;
 /** A busy hub without connections, and the native part of that. */
 const BASE_BYTES = 110 * MIB;
 const BASE_NATIVE_BYTES = 50 * MIB;
-/** A device with a login, a persistent session, a will and two subscriptions, including room for garbage. */
-const DEVICE_HEAP_BYTES = 26 * KIB;
-const NATIVE_BYTES_MIN = 24 * KIB;
+/** The tail cache is emptied when memory is tight, but the allocator keeps its pages. */
+const CACHE_SHARE = 1 / 16;
+const CACHE_BYTES_MAX = 40 * MIB;
+/** A device with a login, a persistent session, a will and two subscriptions, including the garbage of a reconnection. */
+const DEVICE_HEAP_BYTES = 40 * KIB;
+const NATIVE_BYTES_MIN = 28 * KIB;
 /** Each direction keeps a further 16 KiB after a message above 1 KiB. A client certificate adds the rest. */
 const NATIVE_BYTES_MAX = 64 * KIB;
+/** A fleet briefly needs this multiple of its native memory while it connects or leaves. */
+const PEAK_FACTOR = 1.15;
 /** With fewer connections than this share of their peak, much of the native memory is free for reuse. */
 const MEASURED_SHARE_MIN = 0.95;
 
@@ -19,7 +24,7 @@ export class TlsMemory {
   /** The open Kafka and MQTT connections that have completed a TLS handshake. */
   connections = 0;
   readonly limitBytes: number;
-  #peakConnections = 1;
+  #peakConnections = 0;
   #nativeBytesEach = NATIVE_BYTES_MIN;
 
   /** @param limitBytes the memory of the process */
@@ -31,20 +36,28 @@ export class TlsMemory {
     return this.connections * this.#nativeBytesEach;
   }
 
+  /** The memory of closed connections and finished handshakes. The allocator keeps it, and new connections use it again. */
+  get freedBytes(): number {
+    return Math.max(0, PEAK_FACTOR * this.#peakConnections - this.connections) * this.#nativeBytesEach;
+  }
+
   /** The number of connected devices at which memory becomes tight. */
   get capacity(): number {
-    const roomBytes = Math.max(0, TIGHT_SHARE * this.limitBytes - BASE_BYTES);
+    const cacheBytes = Math.min(CACHE_BYTES_MAX, CACHE_SHARE * this.limitBytes);
+    const roomBytes = Math.max(0, TIGHT_SHARE * this.limitBytes - BASE_BYTES - cacheBytes);
     return Math.floor(roomBytes / (DEVICE_HEAP_BYTES + this.#nativeBytesEach));
   }
 
-  /** The memory limit whose {@link capacity} is this number of devices. */
+  /** A memory limit whose {@link capacity} is at least this number of devices. */
   limitFor(deviceCount: number): number {
-    return (BASE_BYTES + deviceCount * (DEVICE_HEAP_BYTES + this.#nativeBytesEach)) / TIGHT_SHARE;
+    return (
+      (BASE_BYTES + CACHE_BYTES_MAX + deviceCount * (DEVICE_HEAP_BYTES + this.#nativeBytesEach)) / TIGHT_SHARE
+    );
   }
 
   /** @param measureNative returns the anonymous memory of the process outside its heap and buffers */
   calibrate(measureNative: () => number): void {
-    if (this.connections < MEASURED_SHARE_MIN * this.#peakConnections) return;
+    if (this.connections <= MEASURED_SHARE_MIN * this.#peakConnections) return;
     this.#peakConnections = Math.max(this.#peakConnections, this.connections);
     const bytesEach = (measureNative() - BASE_NATIVE_BYTES) / this.#peakConnections;
     this.#nativeBytesEach = Math.min(NATIVE_BYTES_MAX, Math.max(NATIVE_BYTES_MIN, bytesEach));

@@ -81,5 +81,5 @@ test('says how much memory the fleet needs before the limit is reached', async (
   tls.connections = Math.floor(0.75 * tls.capacity);
   expect(await problems()).not.toContain('fleet-needs-memory');
   tls.connections = Math.floor(0.85 * tls.capacity);
-  expect(await problems()).toMatch(/fleet-needs-memory.*fit in 512 MiB.*connect 10000 .* 896 MiB/);
+  expect(await problems()).toMatch(/fleet-needs-memory.*fit in 512 MiB.*connect 10000 .* 1216 MiB/);
 });

@@ -21,8 +21,8 @@ it.each([
 
 it.each([
   ['mqtt', 128, 1000],
-  ['mqtt', 512, 6660],
-  ['kafka', 1024, 15_572],
+  ['mqtt', 512, 4415],
+  ['kafka', 1024, 10_848],
   ['http', 512, 10_000],
 ])('%s with TLS and %i MiB of memory accepts %i connections', (protocol, totalMiB, expected) => {
   const memory = { heapBytes: (totalMiB / 2) * MIB, totalBytes: totalMiB * MIB };

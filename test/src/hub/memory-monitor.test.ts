@@ -90,6 +90,36 @@ it.each([
   expect(admitFleet()).toBeGreaterThan(0.95 * admitted);
 });
 
+it.each([
+  ['readmits a fleet into the memory that it has freed', 3000, 462, false],
+  ['keeps serving a fleet that has returned', 4900, 448, false],
+  ['refuses a returning fleet if the process grows nevertheless', 3000, 475, true],
+])('%s', async (_name, connections, anonymousMiB, isShort) => {
+  const MIB = 1024 ** 2;
+  const clock = new TestClock();
+  const memory = createMemoryBudget(clock, 512 * MIB);
+  let anonymousBytes = 420 * MIB;
+  const monitor = new MemoryMonitor({ clock, log: new TestLog(), memory, keepElsewhere() {} }, 512 * MIB, {
+    measure: () => ({
+      residentBytes: anonymousBytes + 54 * MIB,
+      heapBytes: 150 * MIB,
+      heapBytesMax: 2048 * MIB,
+      bufferBytes: 42 * MIB,
+    }),
+    measureAnonymous: () => anonymousBytes,
+    measureNative: () => 180 * MIB,
+    collectGarbage() {},
+  });
+  await monitor.start();
+  onTestFinished(() => monitor.close());
+  memory.pressure.tls.connections = 4900;
+  clock.advance(MEMORY_CHECK_MS);
+  memory.pressure.tls.connections = connections;
+  anonymousBytes = anonymousMiB * MIB;
+  clock.advance(15_000);
+  expect(memory.pressure).toMatchObject({ isTight: true, isShort });
+});
+
 it('refuses nothing if shedding the caches is enough', async () => {
   const { pressure, state } = await check({ heapBytes: 360 }, 50);
   expect([pressure.isShort, state.collections, state.chargedBytes]).toEqual([false, 1, 0]);
@@ -151,7 +181,12 @@ it.each([
 
 it.each([
   [470, 50, 500, 'The process uses 470 of 512 MiB'],
-  [300, 190, 500, 'The process uses 300 of 512 MiB, and its JavaScript heap uses 190 of 256 MiB'],
+  [
+    300,
+    190,
+    500,
+    'The process uses 300 of 512 MiB, and its JavaScript heap uses 190 of 256 MiB (see --max-old-space-size)',
+  ],
   [100, 50, 1000, 'The process uses 100 of 512 MiB, and its cgroup uses 1000 of 1024 MiB'],
 ])('states the use of each limit that is near (%i, %i, %i MiB)', async (resident, heap, cgroup, text) => {
   const MIB = 1024 ** 2;
