@@ -106,10 +106,14 @@ async function resendPublish(
 ): Promise<'blocked' | 'failed' | undefined> {
   const { offset } = entry;
   const source = sourceOf(entry);
+  const read = async (log: Partition) => {
+    const result = await readOnce(hub, session, log, offset);
+    if (result === 'unavailable') batches.clear();
+    return result;
+  };
   const range: ReadResult | undefined =
     source &&
-    (batches.get(source.partition, offset) ??
-      (await untilAvailable(hub, () => readOnce(hub, session, source.partition, offset))));
+    (batches.get(source.partition, offset) ?? (await untilAvailable(hub, () => read(source.partition))));
   if (source && range && isPartitionFailure(range, source.partition, offset)) return 'failed';
   if (source !== undefined && range !== undefined && range.refused === undefined) {
     try {
