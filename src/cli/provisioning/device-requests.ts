@@ -89,7 +89,7 @@ function warnOfMissingSessions(errorByName: ReadonlyMap<string, string>, io: Cli
   for (const error of new Set(errorByName.values())) {
     const names = [...errorByName.keys()].filter((name) => errorByName.get(name) === error);
     io.err(
-      `warning: commands do not wait for ${shortList(names)}. ${error}. Before you send commands, raise that limit; the memory for sessions grows with server.memory_limit.\n`,
+      `warning: commands do not wait for ${shortList(names)}. ${error}. Devices that have never connected may use three quarters of that limit, so raise it before you send commands. The memory for sessions grows with server.memory_limit.\n`,
     );
   }
 }
