@@ -28,6 +28,7 @@ const COLUMNS = [
   'Load (s)',
   'Until idle (s)',
   'CPU (s)',
+  'MQTT deliveries',
 ];
 
 const { values } = parseArgs({
@@ -53,6 +54,13 @@ async function cpuShare(pid: number, seconds: number): Promise<number> {
   return (processCpuSeconds(pid) - before) / seconds;
 }
 
+/** Slow subscribers can leave the hub idle before it has delivered everything. */
+async function countDeliveries(clients: BulkClients): Promise<number> {
+  return Number(
+    /records_delivered_total\{.*sink="mqtt".*\} (\S+)/.exec(String(await clients.get('metrics')))?.[1],
+  );
+}
+
 /** Includes the messages that are still on their way. */
 async function stopAndTakeLatencies(fleet: Fleet) {
   await fleet.stopTraffic();
@@ -75,6 +83,7 @@ async function measure(
   await load.prepare?.(clients);
   await awaitIdle(0);
   await clients.run('sync');
+  const earlierDeliveries = await countDeliveries(clients);
   const [startMs, earlierCpuSeconds] = [performance.now(), processCpuSeconds(pid)];
   const elapsedSeconds = () => (performance.now() - startMs) / 1000;
   fleet.startTraffic();
@@ -82,6 +91,7 @@ async function measure(
   const loadSeconds = elapsedSeconds();
   await awaitIdle(fleetShare);
   const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
+  costs.push((await countDeliveries(clients)) - earlierDeliveries);
   const { commandsMs, readingsMs } = await stopAndTakeLatencies(fleet);
   await killChildrenExcept(children);
   return [percentile(commandsMs, 0.5), percentile(commandsMs, 0.99), percentile(readingsMs, 0.99), ...costs];

@@ -5,6 +5,8 @@ import type { Fleet } from './fleet.ts';
 import type { FleetTarget } from './target.ts';
 
 const POLL_MS = 50;
+/** Covers the acknowledgements, receipts and session writes that follow a delivery. */
+const SETTLE_MS = 2500;
 
 export interface PhaseOptions {
   readonly steadyMs: number;
@@ -45,10 +47,14 @@ export async function* runPhases(
   yield measure('first connection', connectAll);
   fleet.startTraffic();
   yield measure('steady traffic', () => sleep(options.steadyMs).then(() => fleet.isOnline));
+  await fleet.stopTraffic();
+  await sleep(SETTLE_MS);
   yield measure('broadcast', async () => {
     await fleet.broadcast();
     return reaches(() => devices.every((device) => device.hasBroadcast));
   });
+  yield measure('after broadcast', () => sleep(SETTLE_MS).then(() => fleet.isOnline));
+  fleet.startTraffic();
   yield measure('outage', async () => {
     for (const device of devices) device.stop();
     await sleep(options.outageMs);

@@ -27,6 +27,7 @@ const { values } = parseArgs({
     steady: { type: 'string', default: '60' },
     outage: { type: 'string', default: '15' },
     timeout: { type: 'string', default: '120' },
+    until: { type: 'string' },
     secure: { type: 'boolean', default: false },
     tls: { type: 'boolean', default: false },
     passwords: { type: 'boolean', default: false },
@@ -82,6 +83,7 @@ try {
     const passed = result.passed && result.peakMiB <= memoryMiB;
     hasPassed &&= passed;
     printJson({ ...result, passed });
+    if (result.phase === values.until) break;
     // The later phases need a complete fleet.
     if (!result.passed && result.phase !== 'clean stop') break;
   }

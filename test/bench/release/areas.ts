@@ -73,18 +73,20 @@ const fleet: Area = {
     (await run(process.execPath, [programOf(checkout), 'init', '--help'])).includes('--fleet'),
   measure: inTurn(async (checkout, [load]) => {
     const args = '--secure --devices 2000 --rate 500 --steady 12 --outage 2'.split(' ');
-    const phases = (await benchmark('fleet/run.ts', checkout, ...args)).map((line) => JSON.parse(line));
+    const lines = await benchmark('fleet/run.ts', checkout, ...args, '--until', 'return from SIGKILL');
+    const phases = lines.map((line) => JSON.parse(line));
     const result = (name: string) => phases.find(({ phase }) => phase === name);
     return [
       cost(load!, 'devices add (s)', result('devices add').seconds, 1),
-      ...[
-        'first connection',
-        'steady traffic',
-        'broadcast',
-        'outage',
-        'return from outage',
-        'return from SIGKILL',
-      ].map((phase) => cost(load!, `${phase}, CPU (s)`, result(phase).cpuSeconds, 0.3)),
+      ...['first connection', 'steady traffic', 'outage', 'return from outage', 'return from SIGKILL'].map(
+        (phase) => cost(load!, `${phase}, CPU (s)`, result(phase).cpuSeconds, 0.3),
+      ),
+      cost(
+        load!,
+        'broadcast, CPU (s)',
+        result('broadcast').cpuSeconds + result('after broadcast').cpuSeconds,
+        0.3,
+      ),
       cost(load!, 'return from SIGKILL (s)', result('return from SIGKILL').seconds, 2),
       cost(load!, 'Peak memory (MiB)', result('return from outage').peakMiB),
     ];
