@@ -134,7 +134,7 @@ export class MemoryMonitor implements Service {
     const isPaused = this.#hub.clock.monotonic() < this.#pauseEndMs;
     if (this.#hub.memory.pressure.isShort) return !isPaused;
     if (!isPaused && tightLevel >= this.#reclaimAtTightLevel) return true;
-    return this.#levelOf(use) >= (isPaused ? URGENT_LEVEL : 1);
+    return isPaused ? this.#levelOf(use, 0) >= URGENT_LEVEL : this.#levelOf(use) >= 1;
   }
 
   /** Memory stays tight only if it is still above the threshold without garbage and caches. */
@@ -199,9 +199,12 @@ export class MemoryMonitor implements Service {
     );
   }
 
-  #levelOf({ residentBytes, heapBytes, heapBytesMax, bufferBytes, threadBytes = 0 }: MemoryUse): number {
+  #levelOf(
+    { residentBytes, heapBytes, heapBytesMax, bufferBytes, threadBytes = 0 }: MemoryUse,
+    freedLevelMax = FREED_TLS_LEVEL_MAX,
+  ): number {
     const { nativeBytes: tlsBytes, freedBytes } = this.#hub.memory.pressure.tls;
-    const freedLevel = Math.min(FREED_TLS_LEVEL_MAX, freedBytes / (TIGHT_SHARE * this.#limitBytes));
+    const freedLevel = Math.min(freedLevelMax, freedBytes / (TIGHT_SHARE * this.#limitBytes));
     const neededBytes = (heapBytes + bufferBytes + threadBytes + tlsBytes) / LIVE_SHARE_MIN;
     const { usedBytes = 0, outsideBytes = 0, limitBytes = Infinity } = this.#cgroup ?? {};
     const residentLevel = Math.min(residentBytes / RESIDENT_SHARE_MAX, neededBytes) / this.#limitBytes;

@@ -14,6 +14,8 @@ const LIVE_DELIVERIES_MIN = 256;
 const LIVE_RECIPIENTS_MAX = 32;
 /** A burst goes on while its recipients wait for the hub to make this many deliveries. */
 const OWED_DELIVERIES_MIN = 2048;
+/** In a large group, they must also average this many, or a turn would cost more than live delivery. */
+const OWED_AVERAGE_MIN = 4;
 /** One recipient adds at most this many, so that a few long backlogs do not keep the others from live delivery. */
 const OWED_EACH_MAX = 64;
 /** Recipients that are too few for a group each decode the range again, so they need this many records in a row. */
@@ -48,10 +50,11 @@ export class Bursts {
    */
   static isUnfinished(recipients: Recipients, source: LogSource): boolean {
     if (recipients.length * OWED_EACH_MAX < OWED_DELIVERIES_MIN) return false;
+    const owedMin = Math.max(OWED_DELIVERIES_MIN, OWED_AVERAGE_MIN * recipients.length);
     let owed = 0;
     return recipients.some(({ subscriber }) => {
       owed += Math.min(subscriber.lag?.owedOfBurst(source) ?? 0, OWED_EACH_MAX);
-      return owed >= OWED_DELIVERIES_MIN;
+      return owed >= owedMin;
     });
   }
 

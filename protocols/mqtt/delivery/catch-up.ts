@@ -118,7 +118,7 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
 
   owedOfBurst(source: LogSource): number {
     if (this.#state !== 'sending' || this.#pace?.handOver !== 'burst') return 0;
-    return this.#reader?.cursors.get(source)?.liveCount ?? 0;
+    return Math.min(this.#reader?.cursors.get(source)?.liveCount ?? 0, this.#session.freeWindow);
   }
 
   offsetOf(source: LogSource): number | undefined {

@@ -46,6 +46,7 @@ interface DispatchersOptions
     | 'waiting'
     | 'readers'
     | 'sharedBlocks'
+    | 'burstPasses'
     | 'audiences'
   > {
   readonly topics: RecordTopics<Session>;

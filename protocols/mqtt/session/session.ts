@@ -507,6 +507,11 @@ export class Session implements Recipient {
     return true;
   }
 
+  /** The number of QoS 1 or 2 messages that the client would accept now. */
+  get freeWindow(): number {
+    return Math.max(0, this.#inflightMax - this.inFlight.windowCount);
+  }
+
   /** Whether the session has capacity, and nothing must examine or change its QoS 0 messages one by one. */
   get takesRuns(): boolean {
     return (

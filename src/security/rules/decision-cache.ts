@@ -21,10 +21,6 @@ export class DecisionCache<Value> {
     return value;
   }
 
-  countOf(principal: Principal): number {
-    return this.#entries.get(principal)?.size ?? 0;
-  }
-
   clear(): void {
     this.#entries = new WeakMap();
     this.#bytes = 0;

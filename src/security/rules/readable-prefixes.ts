@@ -3,6 +3,8 @@
 import type { Principal } from '../../../protocols/port/index.ts';
 import type { Policy } from './policy.ts';
 
+/** A device reads fewer MQTT topics than this, so no prefix is sought for it. */
+const MISSES_PER_SEARCH = 16;
 const PREFIXES_MAX = 8;
 const LEVELS_MAX = 4;
 /** A prefix can keep its whole topic in memory. */
@@ -17,6 +19,7 @@ interface Prefix {
 /** Valid for one {@link Policy}. */
 export class ReadablePrefixes {
   readonly #byPrincipal = new WeakMap<Principal, readonly Prefix[]>();
+  readonly #missCounts = new WeakMap<Principal, number>();
 
   covers(principal: Principal, mqttTopic: string, kafkaTopic: string | undefined): boolean {
     const prefixes = this.#byPrincipal.get(principal);
@@ -24,6 +27,13 @@ export class ReadablePrefixes {
     for (const prefix of prefixes)
       if (prefix.kafkaTopic === kafkaTopic && mqttTopic.startsWith(prefix.text)) return true;
     return false;
+  }
+
+  /** Counts a read that needed its own decision. Returns whether it is time to call {@link learn}. */
+  countMiss(principal: Principal): boolean {
+    const count = ((this.#missCounts.get(principal) ?? 0) + 1) % MISSES_PER_SEARCH;
+    this.#missCounts.set(principal, count);
+    return count === 0;
   }
 
   /** Adds the shortest wholly readable prefix, if any, of a topic that the principal may read. */

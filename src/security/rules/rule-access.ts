@@ -16,8 +16,6 @@ import { ReadablePrefixes } from './readable-prefixes.ts';
 import { createRecordGuard, RECORD_FLAGS } from './record-guard.ts';
 
 const PART_BYTES = 64;
-/** A device has fewer MQTT topics than this, so no readable prefix is sought for it. */
-const DECISIONS_PER_PREFIX_SEARCH = 16;
 
 interface RuleAccessOptions {
   /** Builds the policy from the current rules. Called on first use and on the first use after each change. */
@@ -117,8 +115,7 @@ export class RuleAccess implements Access {
     kafkaTopic: string | undefined,
   ): boolean {
     if (!isAllowed(this.policy.mqtt({ principal, operation }, mqttTopic, kafkaTopic))) return false;
-    const isSearchDue = this.#mqttTopics.countOf(principal) % DECISIONS_PER_PREFIX_SEARCH === 0;
-    if (isSearchDue && operation === 'read' && kafkaTopic !== undefined)
+    if (operation === 'read' && kafkaTopic !== undefined && this.#prefixes.countMiss(principal))
       this.#prefixes.learn(this.policy, principal, mqttTopic, kafkaTopic);
     return true;
   }

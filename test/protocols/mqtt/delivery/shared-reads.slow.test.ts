@@ -124,6 +124,25 @@ describe('a recipient that has caught up with a burst', () => {
     await untilTrue(() => plant.dispatchers.lagging.size === 0);
   });
 
+  it('stays live while the others can take only one message each', async () => {
+    const plant = createPlant();
+    const fleet = plant.fleet(100, 'feed/all', { inflightMax: 1 });
+    for (const payload of numbers(200)) plant.send('feed/all', payload);
+    await untilTrue(() => fleet.every(({ packets }) => packets.length > 2));
+    const recipients = fleet.map(({ session }) => ({ subscriber: session }));
+    expect(plant.dispatchers.lagging.size).toBe(fleet.length);
+    expect(Bursts.isUnfinished(recipients, plant.dispatchers.sourceOf(plant.partition('feed'))!)).toBe(false);
+    close(fleet);
+  });
+
+  it.each([
+    [1, false],
+    [8, true],
+  ])('in a group of 10,000 that are each owed %i messages, is handed over again: %s', (owed, expected) => {
+    const recipients = Array(10_000).fill({ subscriber: { lag: { owedOfBurst: () => owed } } });
+    expect(Bursts.isUnfinished(recipients, undefined)).toBe(expected);
+  });
+
   it('stays live while the others wait for their clients', async () => {
     const plant = createPlant();
     const prompt = plant.subscriber(['feed/all']);
