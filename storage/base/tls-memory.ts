@@ -15,8 +15,8 @@ const DEVICE_HEAP_BYTES = 40 * KIB;
 const NATIVE_BYTES_MIN = 28 * KIB;
 /** Each direction keeps a further 16 KiB after a message above 1 KiB. A client certificate adds the rest. */
 const NATIVE_BYTES_MAX = 64 * KIB;
-/** A fleet briefly needs this multiple of its native memory while it connects or leaves. */
-const PEAK_FACTOR = 1.15;
+/** While a fleet connects or leaves, it briefly needs this much more for each device. */
+const TRANSIENT_BYTES = 4 * KIB;
 /** With fewer connections than this share of their peak, much of the native memory is free for reuse. */
 const MEASURED_SHARE_MIN = 0.95;
 
@@ -38,7 +38,8 @@ export class TlsMemory {
 
   /** The memory of closed connections and finished handshakes. The allocator keeps it, and new connections use it again. */
   get freedBytes(): number {
-    return Math.max(0, PEAK_FACTOR * this.#peakConnections - this.connections) * this.#nativeBytesEach;
+    const closedCount = Math.max(0, this.#peakConnections - this.connections);
+    return closedCount * this.#nativeBytesEach + this.#peakConnections * TRANSIENT_BYTES;
   }
 
   /** The number of connected devices at which memory becomes tight. */
