@@ -52,8 +52,8 @@ export class Bursts {
     if (recipients.length * OWED_EACH_MAX < OWED_DELIVERIES_MIN) return false;
     const owedMin = Math.max(OWED_DELIVERIES_MIN, OWED_AVERAGE_MIN * recipients.length);
     let owed = 0;
-    return recipients.some(({ subscriber }) => {
-      owed += Math.min(subscriber.lag?.owedOfBurst(source) ?? 0, OWED_EACH_MAX);
+    return recipients.some(({ subscriber, qos }) => {
+      owed += Math.min(subscriber.lag?.owedOfBurst(source, qos > 0) ?? 0, OWED_EACH_MAX);
       return owed >= owedMin;
     });
   }

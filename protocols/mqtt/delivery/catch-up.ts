@@ -116,9 +116,10 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
     return this.#reader?.cursors.has(source) === true;
   }
 
-  owedOfBurst(source: LogSource): number {
+  owedOfBurst(source: LogSource, usesWindow: boolean): number {
     if (this.#state !== 'sending' || this.#pace?.handOver !== 'burst') return 0;
-    return Math.min(this.#reader?.cursors.get(source)?.liveCount ?? 0, this.#session.freeWindow);
+    const count = this.#reader?.cursors.get(source)?.liveCount ?? 0;
+    return usesWindow ? Math.min(count, this.#session.freeWindow) : count;
   }
 
   offsetOf(source: LogSource): number | undefined {

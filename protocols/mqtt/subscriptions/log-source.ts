@@ -53,7 +53,7 @@ export interface Lag {
   readonly isHandedOver: boolean;
   isLagging(source: LogSource): boolean;
   /** The number of a burst's messages that wait for the hub, and not for the client. */
-  owedOfBurst(source: LogSource): number;
+  owedOfBurst(source: LogSource, usesWindow: boolean): number;
   /** The next offset to send, or undefined if the partition is live. */
   offsetOf(source: LogSource): number | undefined;
   /** Whether a live record must follow the session's backlog. If so, catch-up will send it. */

@@ -129,9 +129,15 @@ describe('a recipient that has caught up with a burst', () => {
     const fleet = plant.fleet(100, 'feed/all', { inflightMax: 1 });
     for (const payload of numbers(200)) plant.send('feed/all', payload);
     await untilTrue(() => fleet.every(({ packets }) => packets.length > 2));
-    const recipients = fleet.map(({ session }) => ({ subscriber: session }));
-    expect(plant.dispatchers.lagging.size).toBe(fleet.length);
-    expect(Bursts.isUnfinished(recipients, plant.dispatchers.sourceOf(plant.partition('feed'))!)).toBe(false);
+    const source = plant.dispatchers.sourceOf(plant.partition('feed'))!;
+    const isUnfinishedAt = (qos) =>
+      Bursts.isUnfinished(
+        fleet.map(({ session }) => ({ subscriber: session, qos })),
+        source,
+      );
+    // The window does not limit QoS 0.
+    await untilTrue(() => isUnfinishedAt(0));
+    expect(isUnfinishedAt(1)).toBe(false);
     close(fleet);
   });
 
