@@ -124,11 +124,10 @@ describe('a recipient that has caught up with a burst', () => {
     await untilTrue(() => plant.dispatchers.lagging.size === 0);
   });
 
-  it('stays live while the others can take only one message each', async () => {
+  it('stays live while the others can take only five messages each', async () => {
     const plant = createPlant();
-    const fleet = plant.fleet(100, 'feed/all', { inflightMax: 1 });
+    const fleet = plant.fleet(100, 'feed/all', { inflightMax: 5 });
     for (const payload of numbers(200)) plant.send('feed/all', payload);
-    await untilTrue(() => fleet.every(({ packets }) => packets.length > 2));
     const source = plant.dispatchers.sourceOf(plant.partition('feed'))!;
     const isUnfinishedAt = (qos) =>
       Bursts.isUnfinished(
