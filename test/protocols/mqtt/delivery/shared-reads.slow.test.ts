@@ -127,6 +127,7 @@ describe('a recipient that has caught up with a burst', () => {
   it('stays live while the others can take only five messages each', async () => {
     const plant = createPlant();
     const fleet = plant.fleet(100, 'feed/all', { inflightMax: 5 });
+    for (const client of fleet) client.acknowledges = false;
     for (const payload of numbers(200)) plant.send('feed/all', payload);
     const source = plant.dispatchers.sourceOf(plant.partition('feed'))!;
     const isUnfinishedAt = (qos) =>
@@ -134,9 +135,10 @@ describe('a recipient that has caught up with a burst', () => {
         fleet.map(({ session }) => ({ subscriber: session, qos })),
         source,
       );
+    await untilTrue(() => source.position === 200 && fleet.every(({ packets }) => packets.length === 5));
+    for (const client of fleet) client.acknowledge();
     // The window does not limit QoS 0.
-    await untilTrue(() => isUnfinishedAt(0));
-    expect(isUnfinishedAt(1)).toBe(false);
+    expect([isUnfinishedAt(0), isUnfinishedAt(1)]).toEqual([true, false]);
     close(fleet);
   });
 
