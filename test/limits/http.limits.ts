@@ -79,6 +79,10 @@ it('closes connections that pipeline more requests than the budget holds', async
   await load.times(100, () => send(hub, requests));
   await expect.poll(() => closedConnections(hub), { timeout: 60_000 }).toBeGreaterThan(0);
   await assertOthersServed(hub);
+  // Each connection logs in once, however many requests it has sent.
+  const logins = await hub.metric('polylog_logins_total{mechanism="plain",result="accepted"}');
+  expect(logins).toBeGreaterThan(0);
+  expect(logins + (await hub.metric('polylog_logins_pending'))).toBeLessThan(400);
 });
 
 it('bounds the reads and tails of large records that a user does not consume', async () => {

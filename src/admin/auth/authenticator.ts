@@ -26,6 +26,11 @@ export class HttpAuthenticator {
   readonly #sessions: Sessions;
   /** Caches each connection's last login, to avoid hashing the password and auditing a login on every request. */
   readonly #lastLogins = new WeakMap<Socket, { readonly key: string; readonly login: Login }>();
+  /** A connection has one check at a time, or its pipelined requests would fill the login queue of their address. */
+  readonly #checks = new WeakMap<
+    Socket,
+    { readonly key: string; readonly result: Promise<Login | LoginFailure> }
+  >();
   readonly #closeSignals = new WeakMap<Socket, AbortSignal>();
 
   /** @param listener returns the current configuration, which a reload can change */
@@ -114,9 +119,17 @@ export class HttpAuthenticator {
     const key = `${period} ${principal.remoteAddress} ${credential}`;
     const lastLogin = this.#lastLogins.get(socket);
     if (lastLogin?.key === key && lastLogin.login.isValid()) return { login: lastLogin.login };
-    const login = requireLogin(await verify());
-    this.#lastLogins.set(socket, { key, login });
-    return { login };
+    const pending = this.#checks.get(socket);
+    const check =
+      pending?.key === key ? pending : { key, result: pending?.result.then(verify, verify) ?? verify() };
+    this.#checks.set(socket, check);
+    try {
+      const login = requireLogin(await check.result);
+      this.#lastLogins.set(socket, { key, login });
+      return { login };
+    } finally {
+      if (this.#checks.get(socket) === check) this.#checks.delete(socket);
+    }
   }
 
   #verify(request: FastifyRequest, credentials: Credentials): Promise<Login | LoginFailure> {

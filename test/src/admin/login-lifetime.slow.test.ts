@@ -47,3 +47,17 @@ test("a connection's credentials are verified again after 12 hours", async () =>
   skipMonotonic(12 * HOUR_MS);
   await expect(identify()).rejects.toThrow('invalid credentials');
 });
+
+test('pipelined requests have one login in progress, which equal credentials share', async () => {
+  const { hub, authenticator, request } = await start();
+  const checks = vi.spyOn(hub.authenticator, 'password');
+  const names = ['ann', 'ann', 'unknown', 'ann'].map((name) =>
+    authenticator.identify(request(basic(name))).then(
+      (caller) => caller.login.principal.name,
+      ({ code }) => code,
+    ),
+  );
+  expect(checks.mock.calls.length).toBe(1);
+  expect(await Promise.all(names)).toEqual(['ann', 'ann', 'unauthorized', 'ann']);
+  expect(checks.mock.calls.length).toBe(3);
+});

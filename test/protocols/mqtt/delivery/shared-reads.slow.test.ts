@@ -158,7 +158,7 @@ describe('a recipient that has caught up with a burst', () => {
     for (const payload of numbers(200)) plant.send('feed/all', payload);
     await expectAll([prompt], numbers(200));
     await expectAll(stalled, numbers(10));
-    const recipients = stalled.map(({ session }) => ({ subscriber: session }));
+    const recipients = stalled.map(({ session }) => ({ subscriber: session, qos: 1 }));
     expect(stalled.every(({ session }) => session.lag!.isHandedOver)).toBe(true);
     expect(Bursts.isUnfinished(recipients, plant.dispatchers.sourceOf(plant.partition('feed'))!)).toBe(false);
     close(stalled);
