@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { TestClock } from '../helpers/clocks.ts';
 import { type Fault, FaultyFileSystem, seededRandom } from '../helpers/faulty-file-system.ts';
 import { untilTrue } from '../helpers/wait.ts';
-import { append, createTopic, openTestHub, readTexts, temporaryDirectory } from '../src/hub/hub-fixture.ts';
+import { append, openTestHub, readTexts, temporaryDirectory } from '../src/hub/hub-fixture.ts';
 
 const FLUSH: Fault = { kind: 'datasync-fails' };
 const JOURNAL: Fault = { kind: 'datasync-fails', files: /\.journal$/ };
@@ -30,7 +30,14 @@ test.each(CASES)(
     // The flush timeout must not expire when the test skips a back-off.
     const clock = Object.assign(new TestClock(), { realTime: new TestClock() });
     const { hub, store, log, close } = await openTestHub(directory, { fileSystem: files.process(), clock });
-    const { partitions } = await createTopic(hub, 't', PARTITIONS);
+    // The records are dated 1970, and the skipped back-offs can reach a retention check.
+    await hub.topics.create({
+      name: 't',
+      partitions: PARTITIONS,
+      replicationFactor: -1,
+      config: { 'retention.ms': '-1' },
+    });
+    const { partitions } = hub.topics.get('t')!;
     const acknowledged = partitions.map((): string[] => []);
     let count = 0;
     const appendToAll = () =>
