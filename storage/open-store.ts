@@ -5,7 +5,7 @@ import { BufferPool } from './base/buffer-pool.ts';
 import { processDescriptors } from './base/descriptors.ts';
 import { KeyedMutex } from './base/keyed-mutex.ts';
 import { LruList } from './base/lru-list.ts';
-import { scaleToMemory } from './base/memory-budget.ts';
+import { scaleToMemory } from './base/memory-scale.ts';
 import { Semaphore } from './base/semaphore.ts';
 import { ReadAheadBudget } from './cache/read-ahead.ts';
 import { TailCache } from './cache/tail-cache.ts';

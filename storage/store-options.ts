@@ -1,7 +1,7 @@
 // Store options and their defaults.
 
 import type { Clock, Logger, Random } from './base/environment.ts';
-import { FULL_COMPACTION_MAP_BYTES, FULL_TAIL_CACHE_BYTES } from './base/memory-budget.ts';
+import { FULL_COMPACTION_MAP_BYTES, FULL_TAIL_CACHE_BYTES } from './base/memory-scale.ts';
 import type { FileSystem } from './files/file-system.ts';
 import type { FormatFeature } from './files/format-features.ts';
 import type { IndexDatabase } from './indexes/database.ts';

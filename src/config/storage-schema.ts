@@ -4,7 +4,7 @@ import {
   FULL_COMPACTION_MAP_BYTES,
   FULL_TAIL_CACHE_BYTES,
   scaleToMemory,
-} from '../../storage/base/memory-budget.ts';
+} from '../../storage/base/memory-scale.ts';
 import type { AvailableMemory } from './memory.ts';
 import { DAY_MS, duration, GIB, MIB, size } from './value-kinds.ts';
 

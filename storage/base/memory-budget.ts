@@ -2,6 +2,7 @@
 // processed, however many others are still arriving.
 import { ClientBuffers } from './client-buffers.ts';
 import type { Clock } from './environment.ts';
+import { scaleToMemory } from './memory-scale.ts';
 import { TlsMemory } from './tls-memory.ts';
 import { WorkMemory } from './work-memory.ts';
 
@@ -9,10 +10,6 @@ const MEBIBYTE = 1024 ** 2;
 /** The smallest budget fits the largest HTTP upload. */
 const BUDGET_BYTES_MIN = 64 * MEBIBYTE;
 const BUDGET_BYTES_MAX = 2048 * MEBIBYTE;
-/** With less memory, caches and the buffers of background work shrink in proportion. */
-const FULL_SIZE_MEMORY_BYTES = 640 * MEBIBYTE;
-export const FULL_TAIL_CACHE_BYTES = 40 * MEBIBYTE;
-export const FULL_COMPACTION_MAP_BYTES = 32 * MEBIBYTE;
 
 /** The state of the whole process, whose separate limits add up to more than its memory. */
 export interface MemoryPressure {
@@ -34,11 +31,6 @@ export interface MemoryBudget {
   readonly work: WorkMemory;
   /** @internal See {@link scaleToMemory}. */
   scale(fullBytes: number): number;
-}
-
-/** The size of a cache or of a background task's buffer in a process with this much memory. */
-export function scaleToMemory(fullBytes: number, memoryBytes: number): number {
-  return Math.floor(fullBytes * Math.min(1, memoryBytes / FULL_SIZE_MEMORY_BYTES));
 }
 
 /** @param memoryBytes the memory of the process, a quarter of which becomes the budget */

@@ -1,4 +1,5 @@
 // Estimates the memory of TLS connections. OpenSSL's part is native, so V8's statistics omit it.
+import { FULL_TAIL_CACHE_BYTES, scaleToMemory } from './memory-scale.ts';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -7,9 +8,6 @@ export const TIGHT_SHARE = 0.85;
 /** A busy hub without connections, and the native part of that. */
 const BASE_BYTES = 110 * MIB;
 const BASE_NATIVE_BYTES = 50 * MIB;
-/** The tail cache is emptied when memory is tight, but the allocator keeps its pages. */
-const CACHE_SHARE = 1 / 16;
-const CACHE_BYTES_MAX = 40 * MIB;
 /** A device with a login, a persistent session, a will and two subscriptions, including the garbage of a reconnection. */
 const DEVICE_HEAP_BYTES = 40 * KIB;
 const NATIVE_BYTES_MIN = 28 * KIB;
@@ -44,7 +42,8 @@ export class TlsMemory {
 
   /** The number of connected devices at which memory becomes tight. */
   get capacity(): number {
-    const cacheBytes = Math.min(CACHE_BYTES_MAX, CACHE_SHARE * this.limitBytes);
+    // The tail cache is emptied when memory is tight, but the allocator keeps its pages.
+    const cacheBytes = scaleToMemory(FULL_TAIL_CACHE_BYTES, this.limitBytes);
     const roomBytes = Math.max(0, TIGHT_SHARE * this.limitBytes - BASE_BYTES - cacheBytes);
     return Math.floor(roomBytes / (DEVICE_HEAP_BYTES + this.#nativeBytesEach));
   }
@@ -52,7 +51,8 @@ export class TlsMemory {
   /** A memory limit whose {@link capacity} is at least this number of devices. */
   limitFor(deviceCount: number): number {
     return (
-      (BASE_BYTES + CACHE_BYTES_MAX + deviceCount * (DEVICE_HEAP_BYTES + this.#nativeBytesEach)) / TIGHT_SHARE
+      (BASE_BYTES + FULL_TAIL_CACHE_BYTES + deviceCount * (DEVICE_HEAP_BYTES + this.#nativeBytesEach)) /
+      TIGHT_SHARE
     );
   }
 

@@ -4,7 +4,7 @@
 // itself is smaller. That is 32 MiB up to Node 22, and 128 MiB in Node 24. The flag also sizes a new thread's young generation.
 // Node 26 has no such flag. It collects at 64 MiB, or later while it marks the old generation.
 import { setFlagsFromString } from 'node:v8';
-import { scaleToMemory } from '../../../storage/base/memory-budget.ts';
+import { scaleToMemory } from '../../../storage/base/memory-scale.ts';
 
 const FULL_CAPACITY_MIB = 8;
 
