@@ -1,6 +1,7 @@
 // Uses a real log, because the fake one has a batch for each record.
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { inProcessPrincipal } from '../../../../protocols/access/principals.ts';
+import { nextSlice } from '../../../../storage/base/scheduler.ts';
 import { kafkajs } from '../../../helpers/kafka-clients.ts';
 import { type Connected, connect, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
@@ -19,12 +20,17 @@ async function receiveAll(client: Connected): Promise<string[]> {
   return messages;
 }
 
-it.each(['Kafka batches', 'interleaved publishes'])('reads each batch once to resend %s', async (kind) => {
+async function leaveWithMessagesInFlight(kind: string) {
   const { hub, broker, port, stop } = await startSecureHub(
     `topics.partitions = 1\n${listener('mqtt', '')}\n${listener('kafka', '', 'kafka')}\n[[topic]]\nname = "a"\n[[topic]]\nname = "b"`,
   );
   onTestFinished(async () => void (await stop()));
-  const logIn = () => connect(port('mqtt'), { clientId: 'pump', ...PERSISTENT });
+  const logIn = (limits = {}) =>
+    connect(port('mqtt'), {
+      clientId: 'pump',
+      ...PERSISTENT,
+      properties: { ...PERSISTENT.properties, ...limits },
+    });
   const first = await logIn();
   await subscribe(first, 'a/#', 'b/#');
   const publish = async (topic: string, payload: Buffer) =>
@@ -48,10 +54,30 @@ it.each(['Kafka batches', 'interleaved publishes'])('reads each batch once to re
   await leave(first);
 
   const reads = TOPICS.map((name) => vi.spyOn(hub.topics.get(name)!.partitions[0]!, 'read'));
+  // Only resends read a single batch.
+  const countReads = () =>
+    reads.map(({ mock }) => mock.calls.filter(([{ maxBytes }]) => maxBytes === 1).length);
+  return { logIn, sent, countReads };
+}
+
+it.each(['Kafka batches', 'interleaved publishes'])('reads each batch once to resend %s', async (kind) => {
+  const { logIn, sent, countReads } = await leaveWithMessagesInFlight(kind);
   const second = await logIn();
   expect(await receiveAll(second)).toEqual(sent);
-  // Only resends read a single batch.
-  const counts = reads.map(({ mock }) => mock.calls.filter(([{ maxBytes }]) => maxBytes === 1).length);
-  expect(counts).toEqual([2, 2]);
+  expect(countReads()).toEqual([2, 2]);
+  await leave(second);
+});
+
+it("does not keep a batch while the client's window is full", async () => {
+  const { logIn, sent, countReads } = await leaveWithMessagesInFlight('Kafka batches');
+  const second = await logIn({ receiveMaximum: 1 });
+  const first = await second.expect('publish');
+  // The second resend may be waiting for its turn, and not yet for the window.
+  await nextSlice('backlog');
+  expect(countReads()).toEqual([1, 0]);
+  second.send({ cmd: 'puback', messageId: first.messageId });
+  const { topic, messageId, payload } = await second.expect('publish');
+  expect(`${topic} ${messageId} ${payload}`).toBe(sent[1]);
+  expect(countReads()).toEqual([2, 0]);
   await leave(second);
 });

@@ -19,6 +19,8 @@ import {
 } from '../hub-fixture.ts';
 
 const FIRST_BATCH = { offset: 0, maxBytes: 1, upTo: 'highWatermark' } as const;
+/** The date of the records, so that they survive the retention checks that `until` reaches. */
+const START_MS = 1000;
 const MIB = 1024 * 1024;
 const TEXT = 'x'.repeat(10_000);
 
@@ -33,7 +35,7 @@ async function openMachine(
   const directory = temporaryDirectory();
   const files = new FaultyFileSystem([directory]);
   files.capacityBytes = options.capacityBytes ?? Number.POSITIVE_INFINITY;
-  const clock = new TestClock();
+  const clock = new TestClock(START_MS);
   return {
     ...(await openTestHub(directory, { fileSystem: files.process(), clock, ...options })),
     files,
@@ -200,7 +202,7 @@ describe('without a reserve', () => {
       return free.cold;
     };
     const fileSystem = { ...files.process(), freeBytes, totalBytes: async () => 100 * MIB };
-    const clock = new TestClock();
+    const clock = new TestClock(START_MS);
     const logDirs = [{ name: 'cold', path, isDefault: true, isCordoned: false, reserveBytes: 0 }];
     const opened = await openTestHub(directory, { fileSystem, clock, logDirs });
     const machine = { ...opened, files, clock };
@@ -276,7 +278,7 @@ describe.each(['EMFILE', 'ENFILE'])('%s', (code) => {
           /\/topics\/.+\/\w*0$/.test(path) && failuresLeft-- > 0
             ? Promise.reject(Object.assign(new Error(code), { code }))
             : call(path);
-      const clock = new TestClock();
+      const clock = new TestClock(START_MS);
       const open = () =>
         openTestHub(directory, {
           fileSystem: {
