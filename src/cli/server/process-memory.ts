@@ -33,8 +33,9 @@ process.on('worker', (worker) => {
 
 function measureAnonymous(): number {
   try {
+    // Other encodings take 16 KiB from Node's buffer pool, which brings the next full garbage collection closer.
     return (
-      Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1]) * 1024 ||
+      Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]) * 1024 ||
       residentBytes
     );
   } catch {
