@@ -54,6 +54,19 @@ async function cpuShare(pid: number, seconds: number): Promise<number> {
   return (processCpuSeconds(pid) - before) / seconds;
 }
 
+/** The window slides, because consecutive windows would round each duration up to whole seconds. */
+async function awaitIdle(pid: number, fleetShare: number): Promise<void> {
+  const samples: { seconds: number; cpuSeconds: number }[] = [];
+  const isIdle = () => {
+    const last = { seconds: performance.now() / 1000, cpuSeconds: processCpuSeconds(pid) };
+    const first = samples.findLast(({ seconds }) => seconds <= last.seconds - 1);
+    samples.push(last);
+    if (first === undefined) return false;
+    return (last.cpuSeconds - first.cpuSeconds) / (last.seconds - first.seconds) < fleetShare + IDLE_MARGIN;
+  };
+  await until('the hub is idle', isIdle, TIMEOUT_MS);
+}
+
 /** Slow subscribers can leave the hub idle before it has delivered everything. */
 async function countDeliveries(clients: BulkClients): Promise<number> {
   return Number(
@@ -77,11 +90,9 @@ async function measure(
   pid: number,
   fleetShare: number,
 ): Promise<number[]> {
-  const awaitIdle = (share: number) =>
-    until('the hub is idle', async () => (await cpuShare(pid, 1)) < share + IDLE_MARGIN, TIMEOUT_MS);
   const children = runningChildren();
   await load.prepare?.(clients);
-  await awaitIdle(0);
+  await awaitIdle(pid, 0);
   await clients.run('sync');
   const earlierDeliveries = await countDeliveries(clients);
   const [startMs, earlierCpuSeconds] = [performance.now(), processCpuSeconds(pid)];
@@ -89,7 +100,7 @@ async function measure(
   fleet.startTraffic();
   await load.work(clients);
   const loadSeconds = elapsedSeconds();
-  await awaitIdle(fleetShare);
+  await awaitIdle(pid, fleetShare);
   const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
   costs.push((await countDeliveries(clients)) - earlierDeliveries);
   const { commandsMs, readingsMs } = await stopAndTakeLatencies(fleet);

@@ -69,11 +69,24 @@ export class BulkClients {
   }
 
   mqttLoad(messages: number, args: string): Promise<unknown> {
-    const broker = { ...this.#hub, name: 'hub', stop: async () => undefined };
-    return this.#generators.run(
-      { generator: 'mqtt-load', args: `--qos 1 --seconds ${TIMEOUT_MS / 1000} ${args}`.split(' ') },
-      { broker, topic: 'feed/line/1', records: messages },
+    return this.#generators.run(...this.#mqttLoad('feed/line/1', messages, `--qos 1 ${args}`));
+  }
+
+  /** Fills a topic, and waits until each of the QoS 0 subscribers has received every record. */
+  async broadcast(topic: string, dataset: Dataset, subscribers: number): Promise<void> {
+    const receiver = this.#generators.start(
+      ...this.#mqttLoad(topic, dataset.records, `--qos 0 --publishers 0 --subscribers ${subscribers}`),
     );
+    await receiver.waitFor(/^ready$/m);
+    await this.fill(topic, dataset);
+    await receiver.waitFor(new RegExp(`"delivered":${subscribers * dataset.records},`), TIMEOUT_MS);
+  }
+
+  #mqttLoad(topic: string, records: number, args: string): Parameters<Generators['run']> {
+    return [
+      { generator: 'mqtt-load', args: `--seconds ${TIMEOUT_MS / 1000} ${args}`.split(' ') },
+      { broker: { ...this.#hub, name: 'hub', stop: async () => undefined }, topic, records },
+    ];
   }
 
   /** Receives that many messages at QoS 0. */
@@ -81,15 +94,13 @@ export class BulkClients {
     return this.run('sh', ...this.#subscriberArguments(filter, '-C', `${messages}`));
   }
 
-  /** Connects QoS 0 subscribers, which run until they are killed. */
-  async watch(filter: string, subscribers: number): Promise<void> {
-    for (let index = 0; index < subscribers; index++) {
-      const id = `watcher-${index}`;
-      new Child('nice', ['sh', ...this.#subscriberArguments(filter, '-i', id)], this.#options);
-      await until(`${id} has subscribed`, async () =>
-        (await this.get(`api/v1/mqtt/clients/${id}`)).includes(JSON.stringify(filter)),
-      );
-    }
+  /** Connects a QoS 0 subscriber, which runs at a low priority until it is killed. */
+  async watch(filter: string): Promise<void> {
+    const id = 'watcher';
+    new Child('nice', ['sh', ...this.#subscriberArguments(filter, '-i', id)], this.#options);
+    await until(`${id} has subscribed`, async () =>
+      (await this.get(`api/v1/mqtt/clients/${id}`)).includes(JSON.stringify(filter)),
+    );
   }
 
   #subscriberArguments(filter: string, ...args: string[]): string[] {

@@ -69,7 +69,7 @@ export const BULK_LOADS: readonly BulkLoad[] = [
   },
   {
     name: 'The same, with a subscriber to `#`',
-    prepare: (clients) => clients.writeInput(INVOICES).then(() => clients.watch('#', 1)),
+    prepare: (clients) => clients.writeInput(INVOICES).then(() => clients.watch('#')),
     work: (clients) => clients.fill('audited', INVOICES),
   },
   {
@@ -91,8 +91,8 @@ export const BULK_LOADS: readonly BulkLoad[] = [
   },
   {
     name: '200,000 records go to 20 subscribers at QoS 0',
-    prepare: (clients) => clients.writeInput(FEW_INVOICES).then(() => clients.watch('displayed', 20)),
-    work: (clients) => clients.fill('displayed', FEW_INVOICES),
+    prepare: (clients) => clients.writeInput(FEW_INVOICES),
+    work: (clients) => clients.broadcast('displayed', FEW_INVOICES, 20),
   },
   { name: '5,000 more clients connect', work: (clients) => clients.mqttLoad(1, '--idle 5000') },
   {

@@ -11,6 +11,7 @@ import {
 import { keepDefaultIoThreads } from '../../helpers/io-threads.ts';
 import { describeMachine } from '../machine.ts';
 import { printJson } from '../report.ts';
+import { percentile } from '../statistics.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
@@ -82,7 +83,12 @@ try {
   for await (const result of runPhases(target, fleet, durations)) {
     const passed = result.passed && result.peakMiB <= memoryMiB;
     hasPassed &&= passed;
-    printJson({ ...result, passed });
+    // The p99 of a short phase shows only whether a full garbage collection fell into it.
+    const latencies = result.phase === 'steady traffic' && {
+      readingP95Ms: percentile(fleet.readings.takeLatencies(), 0.95),
+      commandP95Ms: percentile(fleet.commands.takeLatencies(), 0.95),
+    };
+    printJson({ ...result, ...latencies, passed });
     if (result.phase === values.until) break;
     // The later phases need a complete fleet.
     if (!result.passed && result.phase !== 'clean stop') break;

@@ -87,6 +87,8 @@ const fleet: Area = {
         result('broadcast').cpuSeconds + result('after broadcast').cpuSeconds,
         0.3,
       ),
+      cost(load!, 'steady traffic, reading p95 (ms)', result('steady traffic').readingP95Ms, 10),
+      cost(load!, 'steady traffic, command p95 (ms)', result('steady traffic').commandP95Ms, 10),
       cost(load!, 'return from SIGKILL (s)', result('return from SIGKILL').seconds, 2),
       cost(load!, 'Peak memory (MiB)', result('return from outage').peakMiB),
     ];
