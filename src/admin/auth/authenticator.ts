@@ -9,6 +9,7 @@ import type { AuthMechanism, Hub, Login, LoginFailure, Origin } from '../../../p
 import { systemTimeMs } from '../../../storage/base/wall-time.ts';
 import type { ListenerConfig } from '../../config/broker-config.ts';
 import { AdminError } from '../http/errors.ts';
+import { ConnectionChecks } from './connection-checks.ts';
 import { type Credentials, parseAuthorization, requiredMechanism } from './credentials.ts';
 import { digest, type Session, Sessions } from './sessions.ts';
 
@@ -26,11 +27,7 @@ export class HttpAuthenticator {
   readonly #sessions: Sessions;
   /** Caches each connection's last login, to avoid hashing the password and auditing a login on every request. */
   readonly #lastLogins = new WeakMap<Socket, { readonly key: string; readonly login: Login }>();
-  /** A connection has one check at a time, or its pipelined requests would fill the login queue of their address. */
-  readonly #checks = new WeakMap<
-    Socket,
-    { readonly key: string; readonly result: Promise<Login | LoginFailure> }
-  >();
+  readonly #checks = new ConnectionChecks();
   readonly #closeSignals = new WeakMap<Socket, AbortSignal>();
 
   /** @param listener returns the current configuration, which a reload can change */
@@ -63,16 +60,23 @@ export class HttpAuthenticator {
     if (this.mechanisms.length === 0) return undefined;
     const { authorization } = request.headers;
     if (authorization !== undefined) {
-      const credentials = this.#requireEnabledMechanism(parseAuthorization(authorization));
+      const credentials = parseAuthorization(authorization);
+      if (credentials === undefined)
+        throw new AdminError(
+          'unauthorized',
+          'the Authorization header must hold Basic or Bearer credentials',
+        );
+      this.#requireAvailable(requiredMechanism(credentials));
       return this.#reuseLogin(request, digest(authorization), () => this.#verify(request, credentials));
     }
     const session = this.#findSession(request);
     if (session !== undefined) return { login: session, session };
     const name = this.mechanisms.includes('mtls') ? request.certificateName : undefined;
     if (name === undefined) return undefined;
-    return this.#reuseLogin(request, 'certificate', async () =>
-      this.#hub.authenticator.certificate(this.#origin(request), name, request.certificateSubject),
-    );
+    return this.#reuseLogin(request, 'certificate', async () => {
+      this.#requireAvailable('mtls');
+      return this.#hub.authenticator.certificate(this.#origin(request), name, request.certificateSubject);
+    });
   }
 
   /** Replaces the request's session. `cookie` is the Set-Cookie value. @throws AdminError */
@@ -80,8 +84,9 @@ export class HttpAuthenticator {
     request: FastifyRequest,
     credentials: Credentials,
   ): Promise<{ session: Session; cookie: string }> {
-    this.#requireCurrent();
-    const login = requireLogin(await this.#verify(request, this.#requireEnabledMechanism(credentials)));
+    const login = requireLogin(
+      await this.#checks.run(request.socket, () => this.#verify(request, credentials)),
+    );
     this.#findSession(request)?.end();
     const { secret, session } = this.#sessions.open(login, requiredMechanism(credentials));
     return {
@@ -100,11 +105,10 @@ export class HttpAuthenticator {
     if (this.isStale) throw new AdminError('not_ready', STALE_SECURITY_MESSAGE, { hint: 'use another node' });
   }
 
-  #requireEnabledMechanism(credentials: Credentials | undefined): Credentials {
-    if (credentials === undefined)
-      throw new AdminError('unauthorized', 'the Authorization header must hold Basic or Bearer credentials');
-    const mechanism = requiredMechanism(credentials);
-    if (this.mechanisms.includes(mechanism)) return credentials;
+  /** A check repeats this when it starts, because it may have waited for earlier requests on its connection. */
+  #requireAvailable(mechanism: AuthMechanism): void {
+    this.#requireCurrent();
+    if (this.mechanisms.includes(mechanism)) return;
     throw new AdminError('unauthorized', `this listener's \`auth\` does not include "${mechanism}"`);
   }
 
@@ -119,20 +123,13 @@ export class HttpAuthenticator {
     const key = `${period} ${principal.remoteAddress} ${credential}`;
     const lastLogin = this.#lastLogins.get(socket);
     if (lastLogin?.key === key && lastLogin.login.isValid()) return { login: lastLogin.login };
-    const pending = this.#checks.get(socket);
-    const check =
-      pending?.key === key ? pending : { key, result: pending?.result.then(verify, verify) ?? verify() };
-    this.#checks.set(socket, check);
-    try {
-      const login = requireLogin(await check.result);
-      this.#lastLogins.set(socket, { key, login });
-      return { login };
-    } finally {
-      if (this.#checks.get(socket) === check) this.#checks.delete(socket);
-    }
+    const login = requireLogin(await this.#checks.run(socket, verify, key));
+    this.#lastLogins.set(socket, { key, login });
+    return { login };
   }
 
   #verify(request: FastifyRequest, credentials: Credentials): Promise<Login | LoginFailure> {
+    this.#requireAvailable(requiredMechanism(credentials));
     const { authenticator } = this.#hub;
     const origin = this.#origin(request);
     if (credentials.kind === 'password')
@@ -155,7 +152,8 @@ export class HttpAuthenticator {
     const controller = new AbortController();
     // Pipelined requests share the signal.
     setMaxListeners(0, controller.signal);
-    socket.once('close', () => controller.abort());
+    // The default reason has a stack trace, which would keep the socket and its requests in memory.
+    socket.once('close', () => controller.abort('closed'));
     this.#closeSignals.set(socket, controller.signal);
     return controller.signal;
   }

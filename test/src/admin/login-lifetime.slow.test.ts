@@ -19,6 +19,8 @@ async function start() {
   const socket = new Socket();
   return {
     hub,
+    socket,
+    listener,
     authenticator: new HttpAuthenticator(hub, () => listener as ListenerConfig),
     request: (headers: object) => ({ socket, headers, principal: ORIGIN }) as FastifyRequest,
     skipMonotonic: (durationMs: number) => {
@@ -60,4 +62,38 @@ test('pipelined requests have one login in progress, which equal credentials sha
   expect(checks.mock.calls.length).toBe(1);
   expect(await Promise.all(names)).toEqual(['ann', 'ann', 'unauthorized', 'ann']);
   expect(checks.mock.calls.length).toBe(3);
+});
+
+const codeOf = (attempt: Promise<unknown>) =>
+  attempt.then(
+    () => 'accepted',
+    ({ code }) => code,
+  );
+
+test('pipelined session logins are checked one at a time, each with its own password', async () => {
+  const { hub, authenticator, request } = await start();
+  const checks = vi.spyOn(hub.authenticator, 'password');
+  const codes = [PASSWORD, 'wrong', PASSWORD].map((password) =>
+    codeOf(
+      authenticator.logIn(request({}), { kind: 'password', user: 'ann', password: Buffer.from(password) }),
+    ),
+  );
+  expect(checks).toHaveBeenCalledTimes(1);
+  expect(await Promise.all(codes)).toEqual(['accepted', 'unauthorized', 'accepted']);
+});
+
+test('closing a connection ends its waiting requests without checking them', async () => {
+  const { hub, authenticator, request, socket } = await start();
+  const checks = vi.spyOn(hub.authenticator, 'password').mockReturnValue(new Promise(() => {}));
+  const codes = ['a', 'a', 'b', 'c'].map((name) => codeOf(authenticator.identify(request(basic(name)))));
+  socket.destroy();
+  expect(await Promise.all(codes)).toEqual(Array(4).fill('too_many_requests'));
+  expect(checks).toHaveBeenCalledTimes(1);
+});
+
+test('a waiting request is refused if its mechanism is removed meanwhile', async () => {
+  const { authenticator, request, listener } = await start();
+  const codes = ['unknown', 'ann'].map((name) => codeOf(authenticator.identify(request(basic(name)))));
+  Object.assign(listener, { auth: ['jwt'] });
+  expect(await Promise.all(codes)).toEqual(['unauthorized', 'unauthorized']);
 });
