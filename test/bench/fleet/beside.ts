@@ -74,15 +74,6 @@ async function countDeliveries(clients: BulkClients): Promise<number> {
   );
 }
 
-/** Includes the messages that are still on their way. */
-async function stopAndTakeLatencies(fleet: Fleet) {
-  await fleet.stopTraffic();
-  const { commands, readings } = fleet;
-  const hasAll = () => [commands, readings].every(({ sent, received }) => sent === received);
-  await until('the messages have all arrived', hasAll, TIMEOUT_MS);
-  return { commandsMs: commands.takeLatencies(), readingsMs: readings.takeLatencies() };
-}
-
 async function measure(
   load: BulkLoad,
   fleet: Fleet,
@@ -103,7 +94,7 @@ async function measure(
   await awaitIdle(pid, fleetShare);
   const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
   costs.push((await countDeliveries(clients)) - earlierDeliveries);
-  const { commandsMs, readingsMs } = await stopAndTakeLatencies(fleet);
+  const { commandsMs, readingsMs } = await fleet.stopAndTakeLatencies(TIMEOUT_MS);
   await killChildrenExcept(children);
   return [percentile(commandsMs, 0.5), percentile(commandsMs, 0.99), percentile(readingsMs, 0.99), ...costs];
 }
@@ -139,7 +130,7 @@ try {
   fleet.startTraffic();
   await sleep(WARM_UP_MS);
   const fleetShare = await cpuShare(hub.pid, 3);
-  await stopAndTakeLatencies(fleet);
+  await fleet.stopAndTakeLatencies(TIMEOUT_MS);
   printRow(COLUMNS);
   printRow(COLUMNS.map(() => '---'));
   const results: object[] = [];

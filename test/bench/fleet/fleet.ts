@@ -89,6 +89,15 @@ export class Fleet {
     await Promise.all(this.#pendingSends);
   }
 
+  /** Includes the messages that are still on their way. */
+  async stopAndTakeLatencies(timeoutMs: number) {
+    await this.stopTraffic();
+    const { commands, readings } = this;
+    const hasAll = () => [commands, readings].every(({ sent, received }) => sent === received);
+    await until('the messages have all arrived', hasAll, timeoutMs);
+    return { commandsMs: commands.takeLatencies(), readingsMs: readings.takeLatencies() };
+  }
+
   /** Resolves to whether the command was acknowledged. */
   broadcast(): Promise<boolean> {
     for (const device of this.devices) device.hasBroadcast = false;

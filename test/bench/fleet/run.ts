@@ -51,6 +51,13 @@ const durations = {
 if (values.secure && (values.settings || values.nodes !== '1' || unrelatedPartitions > 0))
   throw new Error('--secure runs the generated file, so it excludes --settings, --nodes and --unrelated.');
 
+/** The p99 of a short phase would show only whether a full garbage collection fell into it. */
+async function steadyLatencies(fleet: Fleet) {
+  const { readingsMs, commandsMs } = await fleet.stopAndTakeLatencies(durations.timeoutMs);
+  fleet.overlapsCommands = false;
+  return { readingP95Ms: percentile(readingsMs, 0.95), commandP95Ms: percentile(commandsMs, 0.95) };
+}
+
 keepDefaultIoThreads();
 const machine = {
   ...describeMachine(memoryMiB * 2 ** 20),
@@ -80,14 +87,11 @@ try {
     commandsPerSecond: 0.1 * rate,
     unrelatedPerSecond: unrelatedPartitions / 10,
   });
+  fleet.overlapsCommands = true;
   for await (const result of runPhases(target, fleet, durations)) {
     const passed = result.passed && result.peakMiB <= memoryMiB;
     hasPassed &&= passed;
-    // The p99 of a short phase shows only whether a full garbage collection fell into it.
-    const latencies = result.phase === 'steady traffic' && {
-      readingP95Ms: percentile(fleet.readings.takeLatencies(), 0.95),
-      commandP95Ms: percentile(fleet.commands.takeLatencies(), 0.95),
-    };
+    const latencies = result.passed && result.phase === 'steady traffic' && (await steadyLatencies(fleet));
     printJson({ ...result, ...latencies, passed });
     if (result.phase === values.until) break;
     // The later phases need a complete fleet.

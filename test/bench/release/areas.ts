@@ -114,6 +114,7 @@ const beside: Area = {
   loads: [
     'Nothing',
     'A Kafka producer writes 2 million records',
+    'The same, with a subscriber to `#`',
     'A gateway publishes 300,000 messages',
     '20,000 messages go to 50 subscribers',
     '2,000 messages go to 1,000 subscribers',

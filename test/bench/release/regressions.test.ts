@@ -27,6 +27,8 @@ describe('the comparison with a release', () => {
 
   it('does not pass a load without a result', async () => {
     expect(await judge({ broken: [NaN, NaN, NaN] })).toEqual([['broken', 3, true]]);
+    // JSON turns NaN into null.
+    expect(await judge({ broken: [null, 100, 100] })).toEqual([['broken', 3, true]]);
     await expect(judgeLoads(['renamed'], async () => [])).rejects.toThrow('renamed');
   });
 });

@@ -21,7 +21,7 @@ export interface Judged extends Row {
 
 /** A value that is not a number counts as worse. */
 const isWorse = ({ own, released, noise }: Row): boolean =>
-  !(own <= RATIO_MAX * released || own - released <= noise);
+  !Number.isFinite(own) || !(own <= RATIO_MAX * released || own - released <= noise);
 
 /** Measures the loads, repeats those with a worse row, and judges each row by the medians of its runs. */
 export async function judgeLoads(
@@ -39,7 +39,7 @@ export async function judgeLoads(
     const runs = all.filter(({ load, figure }) => load === row.load && figure === row.figure);
     const medians = {
       ...row,
-      own: median(runs.map(({ own }) => own)),
+      own: runs.every(({ own }) => Number.isFinite(own)) ? median(runs.map(({ own }) => own)) : NaN,
       released: median(runs.map(({ released }) => released)),
     };
     return { ...medians, runs: runs.length, isRegression: isWorse(medians) };
