@@ -9,6 +9,7 @@ import { until } from '../../helpers/wait.ts';
 import { Generators } from '../generators.ts';
 import { describeMachine } from '../machine.ts';
 import { builtProgramOf } from '../paired/other-checkout.ts';
+import { rendezvous } from '../paired/rendezvous.ts';
 import { processCpuSeconds } from '../process-usage.ts';
 import { formatNumber, percentile } from '../statistics.ts';
 import { BulkClients, TIMEOUT_MS } from './bulk-clients.ts';
@@ -36,6 +37,7 @@ const { values } = parseArgs({
     devices: { type: 'string', default: '2000' },
     memory: { type: 'string', default: '4096' },
     only: { type: 'string', default: '' },
+    pair: { type: 'string' },
     json: { type: 'string' },
     checkout: { type: 'string', default: OWN_CHECKOUT },
   },
@@ -46,6 +48,7 @@ const program = builtProgramOf(values.checkout);
 const loads = BULK_LOADS.filter(({ name }) => new RegExp(values.only).test(name));
 if (loads.length === 0) throw new Error(`No row's name matches "${values.only}".`);
 
+const awaitPair = rendezvous(values.pair, TIMEOUT_MS);
 const printRow = (cells: readonly string[]) => process.stdout.write(`| ${cells.join(' | ')} |\n`);
 
 async function cpuShare(pid: number, seconds: number): Promise<number> {
@@ -86,16 +89,19 @@ async function measure(
   await awaitIdle(pid, 0);
   await clients.run('sync');
   const earlierDeliveries = await countDeliveries(clients);
+  await awaitPair();
   const [startMs, earlierCpuSeconds] = [performance.now(), processCpuSeconds(pid)];
   const elapsedSeconds = () => (performance.now() - startMs) / 1000;
   fleet.startTraffic();
   await load.work(clients);
   const loadSeconds = elapsedSeconds();
+  await load.settle?.(clients);
   await awaitIdle(pid, fleetShare);
   const costs = [loadSeconds, elapsedSeconds(), processCpuSeconds(pid) - earlierCpuSeconds];
   costs.push((await countDeliveries(clients)) - earlierDeliveries);
   const { commandsMs, readingsMs } = await fleet.stopAndTakeLatencies(TIMEOUT_MS);
   await killChildrenExcept(children);
+  await awaitPair();
   return [percentile(commandsMs, 0.5), percentile(commandsMs, 0.99), percentile(readingsMs, 0.99), ...costs];
 }
 
@@ -127,6 +133,7 @@ try {
   });
   fleet.overlapsCommands = true;
   await fleet.connect(TIMEOUT_MS);
+  await awaitPair();
   fleet.startTraffic();
   await sleep(WARM_UP_MS);
   const fleetShare = await cpuShare(hub.pid, 3);

@@ -1,7 +1,8 @@
 // The programs that load a hub beside its fleet. They run in their own processes, so that they do not delay the devices.
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
+import { COMPRESSED_SEGMENT_BYTES_MAX } from '../../../storage/limits.ts';
 import { Child, run } from '../../helpers/child.ts';
 import type { HubProcess } from '../../helpers/hub-process.ts';
 import { addressOf, LOOPBACK } from '../../helpers/ports.ts';
@@ -66,6 +67,19 @@ export class BulkClients {
     this.#filledTopics.add(topic);
     await this.writeInput(dataset);
     await this.kcat('-P', '-t', topic, '-K', '=', '-l', dataset.name);
+  }
+
+  /** Waits until every closed segment has shrunk. Each dataset compresses to less than half. */
+  async awaitCompression(): Promise<void> {
+    const { dataDirectory } = this.#hub;
+    const segments = readdirSync(dataDirectory, { recursive: true, encoding: 'utf8' })
+      .filter((path) => path.endsWith('.log'))
+      .sort();
+    const closed = segments.filter((path, index) => dirname(path) === dirname(segments[index + 1] ?? ''));
+    const bytesOf = (path: string) =>
+      statSync(join(dataDirectory, path), { throwIfNoEntry: false })?.size ?? 0;
+    const isDone = () => closed.every((path) => bytesOf(path) < COMPRESSED_SEGMENT_BYTES_MAX / 2);
+    await until('the closed segments are compressed', isDone, TIMEOUT_MS);
   }
 
   mqttLoad(messages: number, args: string): Promise<unknown> {

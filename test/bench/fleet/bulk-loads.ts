@@ -8,6 +8,8 @@ export interface BulkLoad {
   /** Not measured. */
   prepare?(clients: BulkClients): Promise<unknown>;
   work(clients: BulkClients): Promise<unknown>;
+  /** Waits for background work that may begin after the hub has been idle. */
+  settle?(clients: BulkClients): Promise<unknown>;
 }
 
 /** A repeatable value below `limit` that compresses like a random one. */
@@ -35,7 +37,8 @@ const MONITORED = [
   ...['topics', 'mqtt/clients', 'mqtt/sessions', 'mqtt/devices'].map((path) => `api/v1/${path}`),
 ];
 
-const fillTanks = (clients: BulkClients) => clients.fill('tanks', TANKS);
+const fillTanks = (clients: BulkClients) =>
+  clients.fill('tanks', TANKS).then(() => clients.awaitCompression());
 
 function maintenance(name: string, topic: string, options: string, initial?: string): BulkLoad {
   return {
@@ -66,11 +69,13 @@ export const BULK_LOADS: readonly BulkLoad[] = [
     name: 'A Kafka producer writes 2 million records',
     prepare: (clients) => clients.writeInput(INVOICES),
     work: (clients) => clients.fill('invoices', INVOICES),
+    settle: (clients) => clients.awaitCompression(),
   },
   {
     name: 'The same, with a subscriber to `#`',
     prepare: (clients) => clients.writeInput(INVOICES).then(() => clients.watch('#')),
     work: (clients) => clients.fill('audited', INVOICES),
+    settle: (clients) => clients.awaitCompression(),
   },
   {
     name: 'A Kafka consumer reads 2 million records',

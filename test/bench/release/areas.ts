@@ -122,14 +122,19 @@ const beside: Area = {
     '5,000 more clients connect',
     'A subscriber replays a million records',
   ],
-  measure: inTurn(async (checkout, loads, scratch) => {
-    const file = join(scratch, 'beside.json');
-    await benchmark('fleet/beside.ts', checkout, '--only', matching(loads), '--json', file);
-    const noises = { 'Command, p99 (ms)': 20, 'Until idle (s)': 1, 'CPU (s)': 0.3 };
-    return JSON.parse(readFileSync(file, 'utf8')).flatMap((row) =>
-      Object.entries(noises).map(([figure, noise]) => cost(row.Beside, figure, row[figure], noise)),
-    );
-  }),
+  // The builds run each load at the same time, because the machine's speed can change by half from one minute to the next.
+  measure: (checkouts, loads, scratch) =>
+    Promise.all(
+      checkouts.map(async (checkout, index) => {
+        const file = join(scratch, `beside-${index}.json`);
+        const args = ['--only', matching(loads), '--json', file, '--pair', join(scratch, 'pair')];
+        await benchmark('fleet/beside.ts', checkout, ...args);
+        const noises = { 'Command, p99 (ms)': 20, 'Until idle (s)': 1, 'CPU (s)': 0.3 };
+        return JSON.parse(readFileSync(file, 'utf8')).flatMap((row) =>
+          Object.entries(noises).map(([figure, noise]) => cost(row.Beside, figure, row[figure], noise)),
+        );
+      }),
+    ),
 };
 
 const smallMemory: Area = {
