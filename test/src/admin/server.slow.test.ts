@@ -294,7 +294,9 @@ describe('stopping', () => {
     const server = await open();
     const socket = connect(server.port, '127.0.0.1');
     await once(socket, 'connect');
-    socket.write('GET /health/live HTTP/1.1\r\nHost:');
+    // The first response shows that the server has read both requests. Closing with unread input would reset the connection.
+    socket.write('GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\nGET /health/live HTTP/1.1\r\nHost:');
+    expect(String(await once(socket, 'data'))).toMatch(/^HTTP\/1.1 200/);
     await Promise.all([once(socket.resume(), 'close'), server.close()]);
   });
 });
