@@ -41,7 +41,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
   #hasTaskFailed = false;
   /** Created at the first failure. */
   #retryTimer: RetryTimer | undefined;
-  /** Repeats the test of a failed disk. Unlike a reopen, a test moves no leadership, so its back-off is shorter. */
+  /** Repeats the test of a failed disk, or an open that it refused. Neither moves leadership, so this back-off is shorter. */
   #probeTimer: RetryTimer | undefined;
   /** Set while a withdrawal is being written, and for a pause afterwards. */
   #isWithdrawing = false;
@@ -306,7 +306,8 @@ export class Replica implements LeaderOwner, FollowerOwner {
     this.handle.failToOpen(
       error instanceof StorageError ? error : new StorageError('io', String(error), error),
     );
-    this.#retryLater(() => this.reopen());
+    if (this.local.log === undefined && this.handle.needsReopening) this.#probeLater(() => this.reopen());
+    else this.#retryLater(() => this.reopen());
   }
 
   async #open(): Promise<void> {
@@ -390,10 +391,14 @@ export class Replica implements LeaderOwner, FollowerOwner {
       (await log.mayRecover())
     )
       await this.reopen();
-    else if (log === this.local.log && !this.#isStopped) {
-      this.#probeTimer ??= new RetryTimer(this.#context.host.clock, REOPENING_BACK_OFF);
-      this.#probeTimer.schedule(() => void this.#reopenIfDiskWorks(log));
-    }
+    else if (log === this.local.log) this.#probeLater(() => this.#reopenIfDiskWorks(log));
+  }
+
+  /** @param retry must not reject */
+  #probeLater(retry: () => Promise<unknown>): void {
+    if (this.#isStopped) return;
+    this.#probeTimer ??= new RetryTimer(this.#context.host.clock, REOPENING_BACK_OFF);
+    this.#probeTimer.schedule(() => void retry());
   }
 
   /** @param retry must not reject */

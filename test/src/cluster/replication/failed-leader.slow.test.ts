@@ -85,3 +85,19 @@ it('a replica keeps its log open while its thin pool is full, and reopens it wit
   expect(set.clock.monotonic() - endMs).toBeLessThan(5000);
   await set.inSync();
 });
+
+it('a replica whose log cannot be opened for 34 s opens it within 5 s afterwards', async () => {
+  const set = await startReplicaSet();
+  await set.produce(1, 'a');
+  await stop(set, 2, [1, 3]);
+  const disk = set.disks.get(2)!;
+  disk.arm(...Array<Fault>(100).fill({ kind: 'open-fails', code: 'EIO' }));
+  await set.start(2);
+  for (let second = 0; second < 34; second++) await set.pass(1000);
+  const endMs = set.clock.monotonic();
+  expect(set.handle(2).log).toBeUndefined();
+  disk.arm();
+  await set.until(() => set.handle(2).log !== undefined);
+  expect(set.clock.monotonic() - endMs).toBeLessThan(5000);
+  await set.inSync();
+});
