@@ -9,6 +9,8 @@ import type { ProcessMemory } from '../../hub/memory-monitor.ts';
 const MIB = 1024 * 1024;
 /** About what a busy fetch, scan or I/O thread holds. Node 20 cannot measure a thread from outside. */
 const THREAD_BYTES = 15 * MIB;
+/** Returning the heap's freed pages takes two more collections, so smaller amounts stay. */
+const RETURNED_BYTES_MIN = 16 * MIB;
 
 /**
  * V8 reports only the sum of both generations. The young one's part is small by default, but can be a large share of a
@@ -19,12 +21,14 @@ function oldGenerationBytesMax(heapBytesMax: number): number {
   return Number(/^.*max[-_]old[-_]space[-_]size=(\d+)/.exec(flags)?.[1]) * MIB || heapBytesMax;
 }
 
-type Collector = (options?: { type: 'minor' }) => void;
+type Collector = (options?: { type: 'minor' } | { type: 'major'; flavor: 'last-resort' }) => void;
 
 let gc: Collector | undefined;
 let cgroup: Cgroup | undefined;
 let residentBytes = 0;
 let threadCount = 0;
+/** The largest size of the heap's pages since their last return to the kernel. */
+let peakHeapPageBytes = 0;
 
 process.on('worker', (worker) => {
   threadCount++;
@@ -43,6 +47,16 @@ function measureAnonymous(): number {
   }
 }
 
+/**
+ * Node 24 and later keep the pages that a collection frees, until V8 finds the process idle. After a fleet has left, those
+ * pages would count as a shortage, and keep the fleet from returning.
+ */
+function returnFreedPages(collect: Collector): void {
+  if (peakHeapPageBytes - getHeapStatistics().total_physical_size < RETURNED_BYTES_MIN) return;
+  collect({ type: 'major', flavor: 'last-resort' });
+  peakHeapPageBytes = 0;
+}
+
 export const PROCESS_MEMORY: ProcessMemory = {
   measure() {
     try {
@@ -50,7 +64,8 @@ export const PROCESS_MEMORY: ProcessMemory = {
     } catch {
       // On Linux this opens a file, which fails while no descriptor is free. The last value stays.
     }
-    const { used_heap_size, heap_size_limit, external_memory } = getHeapStatistics();
+    const { used_heap_size, heap_size_limit, external_memory, total_physical_size } = getHeapStatistics();
+    peakHeapPageBytes = Math.max(peakHeapPageBytes, total_physical_size);
     return {
       residentBytes,
       heapBytes: used_heap_size,
@@ -80,5 +95,6 @@ export const PROCESS_MEMORY: ProcessMemory = {
     gc();
     // V8 frees buffers in the background, and counts them until the next collection has waited for that.
     gc({ type: 'minor' });
+    returnFreedPages(gc);
   },
 };

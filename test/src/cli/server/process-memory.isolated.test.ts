@@ -11,3 +11,15 @@ it('does not count dropped buffers after a collection', () => {
   PROCESS_MEMORY.collectGarbage();
   expect(bufferBytes - PROCESS_MEMORY.measure().bufferBytes).toBeGreaterThan(90 * MIB);
 });
+
+it.runIf(process.platform === 'linux')('returns the pages of dropped objects to the kernel', async () => {
+  const objects = Array.from({ length: 2_000_000 }, (_, index) => ({ index, list: [index] }));
+  PROCESS_MEMORY.measure();
+  const fullBytes = PROCESS_MEMORY.measureAnonymous!();
+  objects.length = 0;
+  PROCESS_MEMORY.collectGarbage();
+  // Node 20 unmaps the pages in the background.
+  await expect
+    .poll(() => fullBytes - PROCESS_MEMORY.measureAnonymous!(), { timeout: 5000 })
+    .toBeGreaterThan(100 * MIB);
+});
