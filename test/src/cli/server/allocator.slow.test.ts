@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { restartWithFixedMmapThreshold } from '../../../../src/cli/server/allocator.ts';
@@ -79,3 +80,19 @@ it.runIf(process.platform === 'linux').each([
   expect((await hub.finished).code).toBe(0);
   expect(hub.output).not.toMatch(/Warning|config-warning/);
 });
+
+it.runIf(process.platform === 'linux')(
+  'starts with a small limit from a named pipe as --env-file',
+  async () => {
+    const directory = temporaryDirectory();
+    const [file, pipe] = [join(directory, 'polylog.toml'), join(directory, 'settings')];
+    writeFileSync(file, hubConfigText(join(directory, 'data'), ''));
+    execFileSync('mkfifo', [pipe]);
+    const args = [`--env-file=${pipe}`, OWN_PROGRAM, 'start', '--config', file];
+    const hub = new Child(process.execPath, args, { timeoutMs: 60_000 });
+    onTestFinished(() => void hub.kill('SIGKILL'));
+    await writeFile(pipe, 'POLYLOG__SERVER__MEMORY_LIMIT=256MiB\n');
+    await hub.waitFor(/"event":"ready"/);
+    expect(hub.output).not.toMatch(/Warning|config-warning/);
+  },
+);
