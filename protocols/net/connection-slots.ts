@@ -74,9 +74,13 @@ export class ConnectionSlots<Socket> {
 
   /** @param hasLogins false if the listener has only one user, who then has the whole limit */
   configure(connectionsMax: number, hasLogins: boolean): void {
-    this.#share.limit = connectionsMax;
+    this.setLimit(connectionsMax);
     this.#hasLogins = hasLogins;
     if (!hasLogins) this.#unclaimed.clear();
+  }
+
+  setLimit(connectionsMax: number): void {
+    this.#share.limit = connectionsMax;
   }
 
   /** Returns a connection to close in favour of a new one, so that silent connections cannot fill a listener. */

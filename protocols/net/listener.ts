@@ -110,6 +110,7 @@ export class Listener {
   readonly #countedAddresses = new Map<ClientSocket, string>();
   #security: ListenerSecurity;
   #connectionsMax = 0;
+  #isLimitEstimated = false;
   #trustedProxies: AddressList | undefined;
   #refusals = { count: 0, lastReason: '' };
   #refusedAtMs = Number.NEGATIVE_INFINITY;
@@ -213,9 +214,11 @@ export class Listener {
     }
   }
 
-  #setLimits({ connectionsMax, connectRateMax = 0, proxyTrusted, auth = [] }: ListenerOptions): void {
+  #setLimits(options: ListenerOptions): void {
+    const { connectionsMax, isLimitEstimated = false, connectRateMax = 0, proxyTrusted, auth = [] } = options;
     this.#slots.configure(connectionsMax, auth.length > 0);
     this.#connectionsMax = connectionsMax;
+    this.#isLimitEstimated = isLimitEstimated;
     this.#trustedProxies = proxyTrusted?.length ? addressList(proxyTrusted) : undefined;
     this.#rateLimiter.setRate(connectRateMax);
   }
@@ -296,7 +299,9 @@ export class Listener {
     this.#handler.onAccepted?.();
     socket.on('error', ignoreError);
     const address = plainAddress(socket.remoteAddress ?? 'unknown');
-    const refusal = this.#refusal();
+    const limit = this.#currentLimit();
+    this.#slots.setLimit(limit);
+    const refusal = this.#refusal(limit);
     if (refusal !== undefined) {
       this.#noteRefusal(refusal);
       const overdue = this.#slots.takeOverdue();
@@ -318,12 +323,18 @@ export class Listener {
     else this.#drop(socket, 'untrusted-proxy', address);
   }
 
+  #currentLimit(): number {
+    const measured = this.#isLimitEstimated ? this.#handler.pressure?.tls.connectionsMax : undefined;
+    return Math.min(this.#connectionsMax, measured ?? Infinity);
+  }
+
   /** Why there is no room for another socket. Its user is not known yet, so the login checks the reserve again. */
-  #refusal(): string | undefined {
+  #refusal(limit: number): string | undefined {
     const { size } = this.#sockets;
     const held = this.#security.auth?.length ? 0 : undefined;
     if (this.#reserve.refuses(size, held) && size >= SHORT_MEMORY_CONNECTIONS) return SHORT_MEMORY;
     if (size >= this.#connectionsMax) return `limits.connections (${this.#connectionsMax}) is reached`;
+    if (size >= limit) return `only ${limit} of these TLS connections fit into the hub's memory`;
     const descriptors = processDescriptors();
     if (descriptors.hasRoomForSocket(this.#handler.protocol === 'http')) return undefined;
     return `the clients of all listeners have their full share of the open-file limit (${descriptors.limit})`;

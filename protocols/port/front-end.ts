@@ -42,6 +42,8 @@ export interface ListenerOptions extends ListenerSecurity {
   /** 0 selects a free port. */
   readonly port: number;
   readonly connectionsMax: number;
+  /** `connectionsMax` is an estimate for TLS, which the measured memory of the connections can lower. @internal */
+  readonly isLimitEstimated?: boolean;
   /** New connections per second. Unlimited by default. */
   readonly connectRateMax?: number;
 }

@@ -66,6 +66,8 @@ export interface ListenerConfig extends ListenerSecurity {
   /** Defaults to the address that the client connected to. Never a wildcard. */
   readonly advertised?: { readonly host: string; readonly port: number };
   readonly connectionsMax: number;
+  /** `connectionsMax` is an estimate for TLS, which the measured memory of the connections can lower. @internal */
+  readonly isLimitEstimated?: boolean;
   /** Addresses and CIDR ranges of trusted proxies. Enables the PROXY protocol. */
   readonly proxyTrusted?: readonly string[];
   /** HTTP: addresses and CIDR ranges of the proxies whose X-Forwarded-For header is trusted. */

@@ -1,11 +1,10 @@
 // Derives the default of `listener.limits.connections` from the memory and the open-file limit of the process.
 import { Descriptors, processDescriptors } from '../../storage/base/descriptors.ts';
-import { TlsMemory } from '../../storage/base/tls-memory.ts';
+import { TLS_CONNECTIONS_MIN, TlsMemory } from '../../storage/base/tls-memory.ts';
 import type { AvailableMemory } from './memory.ts';
 
 /** For HTTP and peer listeners, and the lowest limit that the heap sets. Below it, the memory monitor protects the hub. */
 const BASE_CONNECTIONS = 10_000;
-const TLS_CONNECTIONS_MIN = 1000;
 export const CONNECTIONS_MAX = 1_000_000;
 /** Covers a device with a persistent session, a will and a subscription. */
 const HEAP_BYTES_PER_CONNECTION = 24 * 1024;

@@ -129,6 +129,8 @@ function resolveListener(
     port: listener.bind.port,
     ...(listener.advertised === undefined ? {} : { advertised: listener.advertised }),
     connectionsMax: listener.limits.connections ?? defaultConnections(listener, memory),
+    ...(listener.limits.connections === undefined &&
+      listener.tls !== undefined && { isLimitEstimated: true }),
     connectRateMax: listener.limits.connect_rate ?? 0,
     ...(listener.proxy_trusted === undefined
       ? {}

@@ -17,6 +17,8 @@ const NATIVE_BYTES_MAX = 64 * KIB;
 const TRANSIENT_BYTES = 4 * KIB;
 /** With fewer connections than this share of their peak, much of the native memory is free for reuse. */
 const MEASURED_SHARE_MIN = 0.95;
+/** The lowest default limit of a listener with TLS. Below it, the memory monitor protects the hub. */
+export const TLS_CONNECTIONS_MIN = 1000;
 
 export class TlsMemory {
   /** The open Kafka and MQTT connections that have completed a TLS handshake. */
@@ -24,6 +26,7 @@ export class TlsMemory {
   readonly limitBytes: number;
   #peakConnections = 0;
   #nativeBytesEach = NATIVE_BYTES_MIN;
+  #connectionsMax = Number.POSITIVE_INFINITY;
 
   /** @param limitBytes the memory of the process */
   constructor(limitBytes: number) {
@@ -48,6 +51,14 @@ export class TlsMemory {
     return Math.floor(roomBytes / (DEVICE_HEAP_BYTES + this.#nativeBytesEach));
   }
 
+  /**
+   * The {@link capacity} that the measured connections allow. It falls only while their number sets a new peak. A
+   * reconnection fragments the native memory, which the capacity allows for, so the whole fleet may still return.
+   */
+  get connectionsMax(): number {
+    return this.#connectionsMax;
+  }
+
   /** A memory limit whose {@link capacity} is at least this number of devices. */
   limitFor(deviceCount: number): number {
     return (
@@ -59,8 +70,10 @@ export class TlsMemory {
   /** @param measureNative returns the anonymous memory of the process outside its heap and buffers */
   calibrate(measureNative: () => number): void {
     if (this.connections <= MEASURED_SHARE_MIN * this.#peakConnections) return;
-    this.#peakConnections = Math.max(this.#peakConnections, this.connections);
+    const isNewPeak = this.connections > this.#peakConnections;
+    if (isNewPeak) this.#peakConnections = this.connections;
     const bytesEach = (measureNative() - BASE_NATIVE_BYTES) / this.#peakConnections;
     this.#nativeBytesEach = Math.min(NATIVE_BYTES_MAX, Math.max(NATIVE_BYTES_MIN, bytesEach));
+    this.#connectionsMax = Math.max(isNewPeak ? TLS_CONNECTIONS_MIN : this.#connectionsMax, this.capacity);
   }
 }

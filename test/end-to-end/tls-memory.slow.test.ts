@@ -11,12 +11,12 @@ import { RawMqtt } from '../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { listener } from '../protocols/mqtt/security/fixture.ts';
 
-async function start(deviceCount: number, ioThreads = 0) {
+async function start(deviceCount: number, ioThreads = 0, limits = '') {
   const { path, remove } = temporaryDirectory();
   const { ca } = await createCertificates(path);
   const config =
     `topics.state_partitions = 1\nserver = { memory_limit = "512MiB", io_threads = ${ioThreads} }\n` +
-    listener('mqtts', 'tls = { cert = "hub.pem", key = "hub.key" }') +
+    listener('mqtts', `tls = { cert = "hub.pem", key = "hub.key" }\n${limits}`) +
     listener('admin', '', 'http');
   const { hub, port, stop } = await startSecureHub(config, { directory: path });
   onTestFinished(() => {
@@ -72,6 +72,26 @@ test('frees each socket of a departing fleet before it reads the next, and answe
   for (const connection of departing) connection.finishDeparture();
   expect(closingCounts).toEqual(Array(20).fill(1));
   expect(alertSizes).toEqual(Array(20).fill(24));
+});
+
+test.each([
+  ['lowers the default limit', '', false],
+  ['leaves an explicit limit alone', 'limits = { connections = 5000 }', true],
+])('the measured memory of connections %s', async (_name, limits, isAdmitted) => {
+  const { port, sockets, tls } = await start(3, 0, limits);
+  const connectionsMax = vi.spyOn(tls, 'connectionsMax', 'get').mockReturnValue(3);
+  const isSecured = () =>
+    once(
+      connect({ host: '127.0.0.1', port: port('mqtts'), rejectUnauthorized: false }),
+      'secureConnect',
+    ).then(
+      () => true,
+      () => false,
+    );
+  expect(await isSecured()).toBe(isAdmitted);
+  expect(sockets.map(({ destroyed }) => destroyed)).toEqual([false, false, false]);
+  connectionsMax.mockReturnValue(4);
+  expect(await isSecured()).toBe(true);
 });
 
 test('says how much memory the fleet needs before the limit is reached', async () => {

@@ -16,7 +16,7 @@ import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
 import { runPhases } from './phases.ts';
-import { startSecuredTarget } from './secured-target.ts';
+import { SECURED_MEMORY_MIB, startSecuredTarget } from './secured-target.ts';
 
 const { values } = parseArgs({
   options: {
@@ -24,7 +24,7 @@ const { values } = parseArgs({
     rate: { type: 'string', default: '1000' },
     unrelated: { type: 'string', default: '0' },
     nodes: { type: 'string', default: '1' },
-    memory: { type: 'string', default: '1024' },
+    memory: { type: 'string' },
     steady: { type: 'string', default: '60' },
     outage: { type: 'string', default: '15' },
     timeout: { type: 'string', default: '120' },
@@ -42,7 +42,8 @@ const integer = (name: keyof typeof values, min: number) => integerOption(values
 const devices = integer('devices', 1);
 const rate = integer('rate', 0);
 const unrelatedPartitions = integer('unrelated', 0);
-const memoryMiB = integer('memory', 128);
+const defaultMemoryMiB = values.secure ? SECURED_MEMORY_MIB : 1024;
+const memoryMiB = values.memory === undefined ? defaultMemoryMiB : integer('memory', 128);
 const durations = {
   steadyMs: 1000 * integer('steady', 0),
   outageMs: 1000 * integer('outage', 0),

@@ -11,6 +11,8 @@ import { heapOptions, stopHub } from './hub-target.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
 import type { FleetTarget } from './target.ts';
 
+/** The devices offer a post-quantum key exchange, so 1 GiB holds fewer than 9,000 of them. */
+export const SECURED_MEMORY_MIB = 2048;
 const COMMAND_TIMEOUT_MS = 1_800_000;
 /** The file of release 0.7.0 has no topic for all devices. */
 const BROADCAST_RULE = `\n[[access]]\nuser = "*"\nallow = ["read"]\nmqtt = "${BROADCAST_TOPIC}"\n`;

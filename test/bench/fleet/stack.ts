@@ -9,12 +9,12 @@ import { formatNumber, median } from '../statistics.ts';
 import { Fleet } from './fleet.ts';
 import { startHubTarget } from './hub-target.ts';
 import { integerOption } from './options.ts';
-import { startSecuredTarget } from './secured-target.ts';
+import { SECURED_MEMORY_MIB, startSecuredTarget } from './secured-target.ts';
 import { measureFigures, type System } from './stack-figures.ts';
 import { prepareStack, startStackTarget } from './stack-target.ts';
 import type { FleetTarget } from './target.ts';
 
-const MEMORY_MIB = 1024;
+const OPEN_MEMORY_MIB = 1024;
 
 const { values } = parseArgs({
   options: {
@@ -30,6 +30,8 @@ const rate = integerOption(values, 'rate', 10);
 const steadyMs = 1000 * integerOption(values, 'steady', 1);
 const rounds = integerOption(values, 'rounds', 1);
 
+const memoryMiB = values.open ? OPEN_MEMORY_MIB : SECURED_MEMORY_MIB;
+
 const startHub = (directory: string) =>
   (values.open ? startHubTarget : startSecuredTarget)({
     directory,
@@ -39,7 +41,7 @@ const startHub = (directory: string) =>
     unrelatedPartitions: 0,
     usesTls: false,
     usesPasswords: false,
-    memoryMiB: MEMORY_MIB,
+    memoryMiB,
     connections: 2 * devices,
   });
 const print = (line: string) => process.stdout.write(`${line}\n`);
@@ -59,7 +61,7 @@ async function openSystem(name: string, target: FleetTarget): Promise<System> {
 const problem = await prepareStack();
 if (problem !== undefined) throw new Error(`The comparison cannot run: ${problem}.`);
 keepDefaultIoThreads();
-print(JSON.stringify(describeMachine(MEMORY_MIB * 2 ** 20)));
+print(JSON.stringify(describeMachine(memoryMiB * 2 ** 20)));
 const directory = temporaryDirectory();
 const systems: System[] = [];
 try {

@@ -120,6 +120,56 @@ it.each([
   expect(memory.pressure).toMatchObject({ isTight: true, isShort });
 });
 
+it.each([
+  ['small handshakes', 24, 4415],
+  ['post-quantum key shares', 46, 3800],
+])('a fleet with %s returns twice in full under a cgroup limit', async (_name, nativeKiB, expectedCount) => {
+  const [KIB, MIB] = [1024, 1024 ** 2];
+  const clock = new TestClock();
+  const memory = createMemoryBudget(clock, 512 * MIB);
+  const { tls } = memory.pressure;
+  const defaultLimit = tls.capacity;
+  let nativeBytes = 25 * MIB;
+  let bytesEach = nativeKiB * KIB;
+  const heapBytes = () => 85 * MIB + tls.connections * 19 * KIB;
+  const measureAnonymous = () => nativeBytes + heapBytes() + 35 * MIB;
+  const usedBytes = () => measureAnonymous() + tls.connections * 3 * KIB;
+  const monitor = new MemoryMonitor({ clock, log: new TestLog(), memory, keepElsewhere() {} }, 512 * MIB, {
+    measure: () => ({
+      residentBytes: measureAnonymous() + 54 * MIB,
+      heapBytes: 0.85 * heapBytes(),
+      heapBytesMax: 2048 * MIB,
+      bufferBytes: 35 * MIB,
+    }),
+    measureAnonymous,
+    measureNative: () => nativeBytes,
+    measureCgroup: () => ({
+      limitBytes: 512 * MIB,
+      usedBytes: usedBytes(),
+      socketBytes: 0,
+      outsideBytes: usedBytes() - measureAnonymous(),
+    }),
+    collectGarbage() {},
+  });
+  await monitor.start();
+  onTestFinished(() => monitor.close());
+  const admitFleet = () => {
+    tls.connections = 0;
+    for (let check = 0; check < 200; check++) {
+      if (!memory.pressure.isShort)
+        tls.connections = Math.min(tls.connections + 50, defaultLimit, tls.connectionsMax);
+      nativeBytes = Math.max(nativeBytes, 25 * MIB + tls.connections * bytesEach);
+      clock.advance(MEMORY_CHECK_MS);
+    }
+    return tls.connections;
+  };
+  const admitted = admitFleet();
+  expect(Math.abs(admitted - expectedCount)).toBeLessThan(100);
+  // A reconnection fragments the native memory.
+  bytesEach += 8 * KIB;
+  expect([admitFleet(), admitFleet(), memory.pressure.isShort]).toEqual([admitted, admitted, false]);
+});
+
 it('refuses nothing if shedding the caches is enough', async () => {
   const { pressure, state } = await check({ heapBytes: 360 }, 50);
   expect([pressure.isShort, state.collections, state.chargedBytes]).toEqual([false, 1, 0]);
