@@ -303,10 +303,11 @@ export class Replica implements LeaderOwner, FollowerOwner {
     this.#context.host.log.error('replica-failed', { partition: this.handle.name, error });
     this.#hasTaskFailed = true;
     this.handle.assign(undefined, this.handle.leaderEpoch, undefined);
-    this.handle.failToOpen(
-      error instanceof StorageError ? error : new StorageError('io', String(error), error),
-    );
-    if (this.local.log === undefined && this.handle.needsReopening) this.#probeLater(() => this.reopen());
+    const failure = error instanceof StorageError ? error : new StorageError('io', String(error), error);
+    this.handle.failToOpen(failure);
+    // A disk can stay full for hours, and each attempt runs recovery.
+    const mayPassSoon = this.handle.needsReopening && failure.code !== 'disk-full';
+    if (this.local.log === undefined && mayPassSoon) this.#probeLater(() => this.reopen());
     else this.#retryLater(() => this.reopen());
   }
 
