@@ -111,6 +111,7 @@ export class Listener {
   #security: ListenerSecurity;
   #connectionsMax = 0;
   #isLimitEstimated = false;
+  #secureCount = 0;
   #trustedProxies: AddressList | undefined;
   #refusals = { count: 0, lastReason: '' };
   #refusedAtMs = Number.NEGATIVE_INFINITY;
@@ -324,8 +325,8 @@ export class Listener {
   }
 
   #currentLimit(): number {
-    const measured = this.#isLimitEstimated ? this.#handler.pressure?.tls.connectionsMax : undefined;
-    return Math.min(this.#connectionsMax, measured ?? Infinity);
+    const tls = this.#isLimitEstimated ? this.#handler.pressure?.tls : undefined;
+    return Math.min(this.#connectionsMax, tls?.listenerLimit(this.#secureCount) ?? Infinity);
   }
 
   /** Why there is no room for another socket. Its user is not known yet, so the login checks the reserve again. */
@@ -456,6 +457,7 @@ export class Listener {
 
   #countTls(change: 1 | -1): void {
     const { pressure } = this.#handler;
+    this.#secureCount += change;
     if (pressure !== undefined) pressure.tls.connections += change;
   }
 

@@ -6,7 +6,7 @@ import { resolveBackup } from './backup.ts';
 import { resolveBridge } from './bridges.ts';
 import type { BrokerConfig, DeclaredOrigin, DeclaredTopic, ListenerConfig } from './broker-config.ts';
 import { resolveCluster } from './cluster.ts';
-import { defaultConnections } from './connection-limit.ts';
+import { defaultConnections, hasTlsLimit } from './connection-limit.ts';
 import { resolveDelayed } from './delayed-schema.ts';
 import { resolveHistory } from './history.ts';
 import { resolveKafka } from './kafka-schema.ts';
@@ -129,8 +129,7 @@ function resolveListener(
     port: listener.bind.port,
     ...(listener.advertised === undefined ? {} : { advertised: listener.advertised }),
     connectionsMax: listener.limits.connections ?? defaultConnections(listener, memory),
-    ...(listener.limits.connections === undefined &&
-      listener.tls !== undefined && { isLimitEstimated: true }),
+    ...(listener.limits.connections === undefined && hasTlsLimit(listener) && { isLimitEstimated: true }),
     connectRateMax: listener.limits.connect_rate ?? 0,
     ...(listener.proxy_trusted === undefined
       ? {}

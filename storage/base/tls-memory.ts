@@ -52,11 +52,11 @@ export class TlsMemory {
   }
 
   /**
-   * The {@link capacity} that the measured connections allow. It falls only while their number sets a new peak. A
-   * reconnection fragments the native memory, which the capacity allows for, so the whole fleet may still return.
+   * The number of connections that a listener may have beside those of the others, by their measured memory.
+   * @param ownCount the listener's part of {@link connections}
    */
-  get connectionsMax(): number {
-    return this.#connectionsMax;
+  listenerLimit(ownCount: number): number {
+    return Math.max(TLS_CONNECTIONS_MIN, this.#connectionsMax - (this.connections - ownCount));
   }
 
   /** A memory limit whose {@link capacity} is at least this number of devices. */
@@ -70,10 +70,11 @@ export class TlsMemory {
   /** @param measureNative returns the anonymous memory of the process outside its heap and buffers */
   calibrate(measureNative: () => number): void {
     if (this.connections <= MEASURED_SHARE_MIN * this.#peakConnections) return;
-    const isNewPeak = this.connections > this.#peakConnections;
-    if (isNewPeak) this.#peakConnections = this.connections;
+    this.#peakConnections = Math.max(this.#peakConnections, this.connections);
     const bytesEach = (measureNative() - BASE_NATIVE_BYTES) / this.#peakConnections;
     this.#nativeBytesEach = Math.min(NATIVE_BYTES_MAX, Math.max(NATIVE_BYTES_MIN, bytesEach));
-    this.#connectionsMax = Math.max(isNewPeak ? TLS_CONNECTIONS_MIN : this.#connectionsMax, this.capacity);
+    // A reconnection fragments the native memory, which the capacity allows for. Admitted connections keep their places.
+    const keptCount = Math.min(this.#connectionsMax, this.#peakConnections);
+    this.#connectionsMax = Math.max(keptCount, this.capacity);
   }
 }

@@ -79,7 +79,7 @@ test.each([
   ['leaves an explicit limit alone', 'limits = { connections = 5000 }', true],
 ])('the measured memory of connections %s', async (_name, limits, isAdmitted) => {
   const { port, sockets, tls } = await start(3, 0, limits);
-  const connectionsMax = vi.spyOn(tls, 'connectionsMax', 'get').mockReturnValue(3);
+  const listenerLimit = vi.spyOn(tls, 'listenerLimit').mockReturnValue(3);
   const isSecured = () =>
     once(
       connect({ host: '127.0.0.1', port: port('mqtts'), rejectUnauthorized: false }),
@@ -90,7 +90,8 @@ test.each([
     );
   expect(await isSecured()).toBe(isAdmitted);
   expect(sockets.map(({ destroyed }) => destroyed)).toEqual([false, false, false]);
-  connectionsMax.mockReturnValue(4);
+  expect(listenerLimit.mock.calls).toEqual(isAdmitted ? [] : [[3]]);
+  listenerLimit.mockReturnValue(4);
   expect(await isSecured()).toBe(true);
 });
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { defaultConnections } from '../../../src/config/connection-limit.ts';
+import { defaultConnections, hasTlsLimit } from '../../../src/config/connection-limit.ts';
 
 const MIB = 1024 ** 2;
 
@@ -27,4 +27,13 @@ it.each([
 ])('%s with TLS and %i MiB of memory accepts %i connections', (protocol, totalMiB, expected) => {
   const memory = { heapBytes: (totalMiB / 2) * MIB, totalBytes: totalMiB * MIB };
   expect(defaultConnections({ protocol, tls: {} }, memory, 65_536)).toBe(expected);
+});
+
+it.each([
+  [{ protocol: 'mqtt', tls: {} }, 65_536, true],
+  [{ protocol: 'mqtt' }, 65_536, false],
+  [{ protocol: 'http', tls: {} }, 65_536, false],
+  [{ protocol: 'mqtt', tls: {} }, Number.NaN, false],
+])('the limit of %j with %d open files follows the measured memory: %s', (listener, files, expected) => {
+  expect(hasTlsLimit(listener, files)).toBe(expected);
 });

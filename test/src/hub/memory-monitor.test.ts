@@ -157,7 +157,7 @@ it.each([
     tls.connections = 0;
     for (let check = 0; check < 200; check++) {
       if (!memory.pressure.isShort)
-        tls.connections = Math.min(tls.connections + 50, defaultLimit, tls.connectionsMax);
+        tls.connections = Math.min(tls.connections + 50, defaultLimit, tls.listenerLimit(tls.connections));
       nativeBytes = Math.max(nativeBytes, 25 * MIB + tls.connections * bytesEach);
       clock.advance(MEMORY_CHECK_MS);
     }
