@@ -1,7 +1,7 @@
 // A hub-wide limit that no single owner can use up.
 import { assert } from './assert.ts';
 
-const RESERVED_FRACTION = 0.1;
+export const RESERVED_FRACTION = 0.1;
 
 /**
  * Counts units (items or bytes) per owner against one limit. The first nine tenths are first come, first served. The

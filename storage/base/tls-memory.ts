@@ -1,4 +1,5 @@
 // Estimates the memory of TLS connections. OpenSSL's part is native, so V8's statistics omit it.
+import { RESERVED_FRACTION } from './fair-share.ts';
 import { FULL_TAIL_CACHE_BYTES, scaleToMemory } from './memory-scale.ts';
 
 const KIB = 1024;
@@ -51,6 +52,11 @@ export class TlsMemory {
     return Math.floor(roomBytes / (DEVICE_HEAP_BYTES + this.#nativeBytesEach));
   }
 
+  /** The {@link capacity}, or the higher number of connections that keep their places. */
+  get places(): number {
+    return Number.isFinite(this.#connectionsMax) ? this.#connectionsMax : this.capacity;
+  }
+
   /**
    * The number of connections that a listener may have beside those of the others, by their measured memory.
    * @param ownCount the listener's part of {@link connections}
@@ -71,10 +77,12 @@ export class TlsMemory {
   calibrate(measureNative: () => number): void {
     if (this.connections <= MEASURED_SHARE_MIN * this.#peakConnections) return;
     this.#peakConnections = Math.max(this.#peakConnections, this.connections);
+    const { places } = this;
     const bytesEach = (measureNative() - BASE_NATIVE_BYTES) / this.#peakConnections;
     this.#nativeBytesEach = Math.min(NATIVE_BYTES_MAX, Math.max(NATIVE_BYTES_MIN, bytesEach));
-    // A reconnection fragments the native memory, which the capacity allows for. Admitted connections keep their places.
-    const keptCount = Math.min(this.#connectionsMax, this.#peakConnections);
-    this.#connectionsMax = Math.max(keptCount, this.capacity);
+    // A reconnection fragments the native memory, which the capacity allows for. Admitted connections keep their places,
+    // even if they share one login, which cannot use the reserved part of the limit.
+    const keptCount = Math.ceil(this.#peakConnections / (1 - RESERVED_FRACTION));
+    this.#connectionsMax = Math.max(Math.min(places, keptCount), this.capacity);
   }
 }

@@ -103,4 +103,8 @@ test('says how much memory the fleet needs before the limit is reached', async (
   expect(await problems()).not.toContain('fleet-needs-memory');
   tls.connections = Math.floor(0.85 * tls.capacity);
   expect(await problems()).toMatch(/fleet-needs-memory.*fit in 512 MiB.*connect 10000 .* 1216 MiB/);
+  // The memory that a reconnection leaves behind does not take the places of admitted devices.
+  tls.connections = 4415;
+  for (const nativeMiB of [150, 220]) tls.calibrate(() => nativeMiB * 1024 * 1024);
+  expect(await problems()).toContain('4415 clients are connected over TLS, and about 4415 fit');
 });

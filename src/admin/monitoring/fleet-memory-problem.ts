@@ -10,8 +10,8 @@ const ADVICE_STEP_MIB = 64;
 
 export function fleetMemoryProblem({ hub, messaging }: AdminTarget): string | undefined {
   const { tls } = hub.memory.pressure;
-  const { connections, capacity, limitBytes } = tls;
-  if (connections < Math.max(CONNECTIONS_MIN, WARNING_SHARE * capacity)) return undefined;
+  const { connections, places, limitBytes } = tls;
+  if (connections < Math.max(CONNECTIONS_MIN, WARNING_SHARE * places)) return undefined;
   // Devices that share a login, or have certificates, are known only by their sessions.
   const knownCount = Math.max(hub.users.count, messaging?.sessions.count ?? 0);
   // A cluster must serve its fleet while one node is down.
@@ -21,7 +21,8 @@ export function fleetMemoryProblem({ hub, messaging }: AdminTarget): string | un
   const advisedMiB =
     (Math.floor(tls.limitFor((fleetSize + 1) / WARNING_SHARE) / MIB / ADVICE_STEP_MIB) + 1) * ADVICE_STEP_MIB;
   return (
-    `${connections} clients are connected over TLS, and about ${capacity} fit in ${Math.round(limitBytes / MIB)} MiB of memory. ` +
-    `To connect ${fleetSize} at once with room to spare, give this node ${advisedMiB} MiB (server.memory_limit)`
+    `${connections} clients are connected over TLS, and about ${places} fit in ${Math.round(limitBytes / MIB)} MiB of memory. ` +
+    `To connect ${fleetSize} at once with room to spare, give this node ${advisedMiB} MiB. ` +
+    'Raise the memory of its machine, container or systemd unit, and server.memory_limit if that is set'
   );
 }

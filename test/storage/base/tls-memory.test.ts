@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { FairShare } from '../../../storage/base/fair-share.ts';
 import { TlsMemory } from '../../../storage/base/tls-memory.ts';
 
 const MIB = 1024 * 1024;
@@ -21,10 +22,18 @@ describe('the measured limit of a listener', () => {
   });
 
   it('keeps the places of admitted devices when a reconnection has fragmented the memory', () => {
-    const tls = measure(measure(new TlsMemory(512 * MIB), 3600, 42), 3601, 50);
+    const tls = measure(new TlsMemory(512 * MIB), 3000, 42);
+    const limit = tls.listenerLimit(3000);
+    measure(measure(tls, 3600, 42), 3601, 50);
     expect(tls.capacity).toBeLessThan(3400);
     tls.connections = 0;
-    expect(tls.listenerLimit(0)).toBe(3601);
+    expect(tls.listenerLimit(0)).toBe(limit);
+  });
+
+  it('keeps the places of devices that share a login', () => {
+    const tls = measure(measure(new TlsMemory(512 * MIB), 3200, 42), 3200, 50);
+    expect(new FairShare(tls.listenerLimit(3200)).refusal('fleet', 3200)).toBeUndefined();
+    expect(tls.listenerLimit(3200)).toBeLessThan(3600);
   });
 
   it('does not rise with connections that other listeners add to a full hub', () => {
