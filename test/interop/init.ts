@@ -34,7 +34,7 @@ async function runPrintedCommands(workingDirectory: string): Promise<void> {
   const hub = new Child(process.execPath, [program, 'start'], { workingDirectory });
   try {
     await hub.waitFor(/Kafka clients; TLS; login: scram-sha-256/);
-    const commands = withFreePorts(output.slice(output.indexOf('mosquitto_pub')));
+    const commands = withFreePorts(output.slice(output.indexOf('mosquitto_pub')).split('\n\n')[0]);
     const script = `polylog() { "${process.execPath}" "${program}" "$@"; }\n${commands}`;
     const environment = { POLYLOG_ADMIN: withFreePorts('127.0.0.1:9640') };
     match(
