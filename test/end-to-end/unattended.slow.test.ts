@@ -124,7 +124,11 @@ describe.runIf(canMount)('a small disk (needs user namespaces)', () => {
     expect((await get('/health/live')).status).toBe(200);
     expect(await records()).toContain('before');
     expect((await hub.stop()).code).toBe(0);
-    expect(hub.log().split('"stopping"')[1]).not.toMatch(/stop-incomplete|ENOSPC|disk-full|low disk space/);
+    const [beforeStop, duringStop] = hub.log().split('"stopping"');
+    // The log's last lines count the repeats of earlier events, such as a background write to the full disk.
+    const isEarlierEvent = (line) => beforeStop.includes(`"event":${/"repeated":("[^"]+")/.exec(line)?.[1]}`);
+    const stopLines = duringStop.split('\n').filter((line) => !isEarlierEvent(line));
+    expect(stopLines.join('\n')).not.toMatch(/stop-incomplete|ENOSPC|disk-full|low disk space/);
     expect(reserveBytesOn(disk)).toBeGreaterThan(7 * MIB);
 
     fill(disk);
