@@ -23,13 +23,14 @@ type Listening = Server & { readonly _handle: { listen(backlog: number): number 
 
 const watches = new WeakMap<Server, OverloadWatch>();
 
-/** Call for an accepted socket whose client had given up before it was served. */
-export function noteAbandoned(socket: Socket): void {
+/** Call for an accepted socket whose client had given up before it was served. Returns whether the queue is short. */
+export function noteAbandoned(socket: Socket): boolean {
   const { server } = socket as Socket & { readonly server?: Listening | null };
-  if (!server || process.platform !== 'linux') return;
+  if (!server || process.platform !== 'linux') return false;
   const watch = watches.get(server) ?? new OverloadWatch(server);
   watches.set(server, watch);
   watch.abandonedCount++;
+  return watch.isShort;
 }
 
 const turnsSoFar = (): number => performance.nodeTiming.uvMetricsInfo.loopCount;
@@ -37,12 +38,12 @@ const turnsSoFar = (): number => performance.nodeTiming.uvMetricsInfo.loopCount;
 class OverloadWatch {
   /** The abandoned handshakes since the last check at which the hub kept pace. */
   abandonedCount = 0;
+  isShort = false;
   readonly #server: Listening;
   readonly #timer = setInterval(() => this.#check(), CHECK_MS).unref();
   #acceptedCount = 0;
   #checkedAtTurn = turnsSoFar();
   #calmChecks = 0;
-  #isShort = false;
 
   constructor(server: Listening) {
     this.#server = server;
@@ -73,7 +74,7 @@ class OverloadWatch {
 
   /** A further listen(2) changes only the limit, and keeps the queued connections. Node has no public method for it. */
   #setShort(isShort: boolean): void {
-    if (isShort !== this.#isShort) this.#server._handle?.listen(isShort ? SHORT_BACKLOG : ACCEPT_BACKLOG);
-    this.#isShort = isShort;
+    if (isShort !== this.isShort) this.#server._handle?.listen(isShort ? SHORT_BACKLOG : ACCEPT_BACKLOG);
+    this.isShort = isShort;
   }
 }

@@ -51,6 +51,13 @@ export interface HandshakeError {
   readonly certificateErrorCode: string | undefined;
 }
 
+const OVERLOADED: HandshakeError = {
+  code: undefined,
+  reason:
+    'the client gave up because the hub is overloaded; the accept queue is short until the hub catches up',
+  certificateErrorCode: undefined,
+};
+
 export interface HandshakeHandler<S> {
   /** The client has sent its first bytes. */
   onStarted?(): void;
@@ -59,7 +66,7 @@ export interface HandshakeHandler<S> {
    * @param session set if the client can resume only from a cache
    */
   onSecure(socket: S, presented: PresentedCertificate | undefined, session: TlsSession | undefined): void;
-  /** Not called for a client that disconnects before it has received anything, such as a TCP health check. */
+  /** Not called for a client that disconnects before it has received anything, such as a TCP health check, unless the hub is overloaded. */
   onFailed(error: HandshakeError): void;
 }
 
@@ -167,7 +174,7 @@ export class TlsHandshaker {
     for (const socket of this.#waiting) {
       this.#waiting.delete(socket);
       if (isAbandonedHello(socket)) {
-        noteAbandoned(socket);
+        if (noteAbandoned(socket)) this.#handshakes.get(socket)!.handler.onFailed(OVERLOADED);
         socket.destroy();
       }
       if (socket.readableLength === 0 || socket.destroyed) continue;

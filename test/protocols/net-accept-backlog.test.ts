@@ -21,10 +21,11 @@ async function listen(onAccepted = (_count: number) => {}) {
   );
   const handshaker = new TlsHandshaker({});
   let acceptedCount = 0;
+  const failures = new Set<string>();
   const onSocket = (socket: net.Socket) => {
     handshaker.accept(
       socket.on('error', () => {}),
-      { onSecure() {}, onFailed() {} },
+      { onSecure() {}, onFailed: ({ reason }) => failures.add(reason) },
     );
     onAccepted(++acceptedCount);
   };
@@ -49,7 +50,7 @@ async function listen(onAccepted = (_count: number) => {}) {
     expect(Number.parseInt(row![1]!, 16)).toBe(Math.min(limit, kernelLimit + 1));
   }
 
-  return { giveUp, expectQueueOf };
+  return { giveUp, expectQueueOf, failures };
 }
 
 /** A crowd connects and leaves. The hub checks its queue while a fifth of them are still in it. */
@@ -60,8 +61,10 @@ async function afterCrowd(bytes?: Buffer) {
 }
 
 describe.runIf(process.platform === 'linux')('the accept queue of a TLS port (Linux only)', () => {
-  it('is short while the hub is behind and clients give up', async () => {
-    await (await afterCrowd()).expectQueueOf(SHORT_BACKLOG + 1);
+  it('is short while the hub is behind and clients give up, and the failures say so', async () => {
+    const { expectQueueOf, failures } = await afterCrowd();
+    await expectQueueOf(SHORT_BACKLOG + 1);
+    expect([...failures]).toEqual([expect.stringContaining('the accept queue is short')]);
   });
 
   it('regains its length when the hub has caught up', async () => {
@@ -75,9 +78,10 @@ describe.runIf(process.platform === 'linux')('the accept queue of a TLS port (Li
   });
 
   it('ignores clients that give up while the hub keeps pace', async () => {
-    const { giveUp, expectQueueOf } = await listen();
+    const { giveUp, expectQueueOf, failures } = await listen();
     for (let count = 0; count < CROWD; count++) await giveUp();
     vi.advanceTimersByTime(CHECK_MS);
     await expectQueueOf(BURST);
+    expect([...failures]).toEqual([]);
   });
 });
