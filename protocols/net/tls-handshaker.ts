@@ -174,7 +174,8 @@ export class TlsHandshaker {
     for (const socket of this.#waiting) {
       this.#waiting.delete(socket);
       if (isAbandonedHello(socket)) {
-        if (noteAbandoned(socket)) this.#handshakes.get(socket)!.handler.onFailed(OVERLOADED);
+        if (noteAbandoned(socket) && !socket.destroyed)
+          this.#handshakes.get(socket)!.handler.onFailed(OVERLOADED);
         socket.destroy();
       }
       if (socket.readableLength === 0 || socket.destroyed) continue;
