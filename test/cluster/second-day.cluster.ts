@@ -20,9 +20,14 @@ import { type Host, Site } from './machines/site.ts';
 
 const SET_UP = readPage('cluster/three-machines.md');
 const CHANGES = readPage('cluster/fleet-machines.md');
+const [SAVE_ETCD, STOP_ETCD, RESTORE_ETCD, RECOVER] = blocksOf(
+  readPage('cluster/etcd.md'),
+  'Restore etcd',
+) as [Block, Block, Block, Block];
 const FLEET_NAME = 'hub.example';
 const SESSION_TIMEOUT_MS = /"session.timeout.ms": (\d+)/.exec(readPage('start/fleet.md'))![1];
 const PUMP = 'pump-1';
+const LATE_PUMP = 'pump-2';
 /** With librdkafka's default settings, the stalls are longer than this. */
 const STALL_MAX_MS = 40_000;
 /** A busy test machine must evict no node. */
@@ -56,6 +61,13 @@ const linesOf = ({ output }: Child, kind: string) =>
 const lastWord = (lines: readonly string[]) => lines.at(-1)?.split(' ').at(-1);
 
 const command = () => site.office.run(`${kafkaPythonInterpreter()} backend.py ${FLEET_NAME} ${PUMP} stop`);
+
+async function restoreEtcd(): Promise<void> {
+  for (const { home } of hubs.slice(1))
+    cpSync(join(first.home, 'etcd.snapshot'), join(home, 'etcd.snapshot'));
+  for (const block of [STOP_ETCD, RESTORE_ETCD]) await runBlock(block, hubs);
+  await step(6);
+}
 
 /** Waits until the device has stored new readings, and the backend has read one and stored new commands. */
 async function expectService(after: string, timeoutMs = 120_000): Promise<void> {
@@ -131,6 +143,9 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
       site.setAddresses(FLEET_NAME, hubs);
       await asAdmin(first, 'polylog partitions elect');
       await expectService('on three machines');
+      // The later changes and failovers make this snapshot stale.
+      await runBlock(SAVE_ETCD, hubs);
+      await asAdmin(first, `cd ~/fleet; polylog topics create late; polylog devices add ${LATE_PUMP}`);
     });
 
     test('Paho leaves a drained node, although its address comes first', async () => {
@@ -165,19 +180,38 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
       await machine('hub-3').run('systemctl stop polylog');
       await site.reconnect(machine('hub-3'));
       const stoppedAtMs = performance.now();
-      const [save, stop, restore, recover] = blocksOf(readPage('cluster/etcd.md'), 'Restore etcd');
-      await step(6);
-      await runBlock(save, hubs);
-      for (const { home } of hubs.slice(1))
-        cpSync(join(first.home, 'etcd.snapshot'), join(home, 'etcd.snapshot'));
-      for (const block of [stop, restore]) await runBlock(block, hubs);
-      await step(6);
-      for (const host of hubs) await runBlock(recover, [host]);
+      await restoreEtcd();
+      for (const host of hubs) await runBlock(RECOVER, [host]);
       // The outage must outlast the consumer's session, after which librdkafka forgets its member ID.
       await sleep(Math.max(0, stoppedAtMs + 15_000 - performance.now()));
       await step(8);
       await ready(hubs);
       await expectService('after all nodes were down', STALL_MAX_MS);
+      expect(await asAdmin(first, 'polylog topics list')).toMatch(/^late /m);
+    });
+
+    test('two lost machines are replaced, with every acknowledged reading and a later login', async () => {
+      const lost = hubs.slice(1);
+      await step(9);
+      const acknowledged = linesOf(device, 'reading').map((line) => line.split(' ').at(-1));
+      await onEach('kill -9 $(cat polylog.pid polylog-etcd.pid)', lost);
+      await onEach('until [ -s polylog.status -a -s polylog-etcd.status ]; do sleep 0.05; done', lost);
+      await onEach('rm -r /etc/polylog /var/lib/polylog /var/lib/polylog-etcd', lost);
+
+      await first.run('systemctl stop polylog');
+      await step(2, lost);
+      for (const { name } of lost) await first.run(`scp -r ~/fleet/cluster/${name} ${name}:/etc/polylog`);
+      await onEach('chgrp -R polylog /etc/polylog && chmod -R g+rX /etc/polylog', lost);
+      await restoreEtcd();
+      await first.run(`${RECOVER.script.trimEnd()} --without 2,3 --lose-data`);
+      for (const number of [8, 9]) await step(number);
+      await expectService('after two machines were lost');
+
+      expect(await asAdmin(first, 'cd ~/fleet; polylog devices add --from devices.csv --restore')).toContain(
+        'Devices added: 1.',
+      );
+      const stored = await asAdmin(first, 'polylog consume readings --format %v');
+      expect(acknowledged.filter((reading) => !stored.includes(reading))).toEqual([]);
     });
 
     test('a fourth machine joins with its own keys, and gets replicas', async () => {
