@@ -214,7 +214,9 @@ export class AdminClient {
     }
     const message = apiError.message ?? `${url.origin}${url.pathname} returned HTTP ${statusCode}`;
     const hint =
-      statusCode === 401 && !('authorization' in headers) ? ' (use --user, --cert or POLYLOG_TOKEN)' : '';
+      statusCode === 401 && !('authorization' in headers)
+        ? ' (use --user, --cert or POLYLOG_TOKEN, or set POLYLOG_USER and POLYLOG_PASSWORD)'
+        : '';
     // Request parameters come from the command line, so an invalid request is a usage error.
     const exitCode = apiError.code === 'invalid_request' ? EXIT.usage : EXIT.failed;
     throw new CommandError(message + hint, exitCode, apiError);

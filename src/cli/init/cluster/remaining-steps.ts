@@ -20,7 +20,7 @@ export function remainingSteps(
       ...(dataDirectory === undefined
         ? []
         : [
-            `On ${machines[0]}, keep the hub's present polylog.toml until step 4, so that the hub can restart.`,
+            `On ${machines[0]}, keep the hub's present polylog.toml until you convert its data, so that the hub can restart.`,
           ]),
     ],
     [
