@@ -79,7 +79,11 @@ test('HAProxy moves the devices of a vanished node, with their sessions and addr
   const cluster = await ProcessCluster.start({
     etcdMembers: 1,
     cluster: NO_FALSE_EVICTIONS,
-    listeners: { mqtt: { proxy_trusted: ['127.0.0.1'] }, https: { protocol: 'http', tls: { cert, key } } },
+    listeners: {
+      mqtt: { proxy_trusted: ['127.0.0.1'] },
+      // Unlike a fleet's listener, one on loopback accepts only the listed names.
+      https: { protocol: 'http', tls: { cert, key }, hosts: [FLEET_NAME] },
+    },
   });
   context.onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
   await cluster.createTopic('commands', 3);
