@@ -32,6 +32,10 @@ async function replaceProgram(twins: Twins, program: string, hasStamps: boolean)
   await offline.leave();
   await twins.traffic();
   await expect.poll(() => history.missing(twins.pairs[1].filters, caughtUp.received)).toEqual([]);
+  // Unfinished QoS 2 exchanges could fill the small window below, and leave no room for a new message.
+  await expect
+    .poll(() => history.missing(twins.pairs[3].filters, stalled.received).length + stalled.unreleasedCount)
+    .toBe(0);
   await Promise.all([caughtUp.leave(), roaming.leave(), stalled.leave()]);
   for (const isAborted of [true, false]) {
     await senders.beginTransaction(choices);

@@ -35,6 +35,11 @@ export class Client {
     this.#ports = ports;
   }
 
+  /** The QoS 2 messages whose PUBREL has not arrived. */
+  get unreleasedCount(): number {
+    return this.#unreleasedIds.size;
+  }
+
   /** Connects, and tries the next node after each failure. An earlier connection is abandoned, but stays open. */
   connect(node = 0): Promise<this> {
     this.#open(node);
