@@ -72,6 +72,14 @@ async function checkLostDevice(hub: Addresses): Promise<void> {
   );
 }
 
+/** A cluster shows a disconnection before its record is replicated, and a change of leader would lose the reason. */
+export async function untilLostDeviceIsReplicated(hub: Addresses): Promise<void> {
+  await until('the disconnection is replicated', async () => {
+    const values = await readValues(hub, '__mqtt_sessions');
+    return values.some((value) => Buffer.from(value ?? '', 'base64').includes('connection-lost'));
+  });
+}
+
 const willOf = (name: string) => ({ topic: `presence/${name}`, payload: Buffer.from(name), qos: 1 as const });
 
 /**

@@ -11,6 +11,7 @@ import { startArguments } from '../helpers/hub-process.ts';
 import { mergeToml } from '../helpers/merge-toml.ts';
 import { addressOf } from '../helpers/ports.ts';
 import { featureConfig, POOL_VOLUME } from './feature-data.ts';
+import { untilLostDeviceIsReplicated } from './fleet-data.ts';
 import { ADMIN_LOGIN, type Addresses, SECURED_CONFIG, SECURED_LISTENERS } from './secured-data.ts';
 
 export const CURRENT_PROGRAM = join(import.meta.dirname, '..', '..', 'dist', 'command', 'main.cjs');
@@ -61,8 +62,9 @@ export async function createFeatureCluster(
   return cluster;
 }
 
-/** Restarts every node cleanly, and returns the addresses of the first. */
+/** The restart of `writeFleetData`. Restarts every node cleanly, and returns the addresses of the first. */
 export async function restartCluster(cluster: ProcessCluster): Promise<Addresses> {
+  await untilLostDeviceIsReplicated(addressesOf(cluster.hubs[0]!));
   for (const hub of cluster.hubs) {
     await hub.stop('SIGTERM');
     await settleLeaders(cluster);
