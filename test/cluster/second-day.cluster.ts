@@ -42,6 +42,7 @@ let backend: Child;
 let hasFailed = false;
 let directory: ReturnType<typeof temporaryDirectory>;
 
+const program = (name: string) => join(import.meta.dirname, 'machines', name);
 const machine = (name: string) => site.machines.find((host) => host.name === name)!;
 const step = (number: number, machines = hubs) => runBlock(blocksOf(SET_UP, `${number}.`)[0]!, machines);
 const onEach = (script: string, machines = hubs) => Promise.all(machines.map((host) => host.run(script)));
@@ -133,7 +134,6 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
         first,
         `cd ~/fleet; polylog devices add ${PUMP}; cp devices.csv ca.pem backend.password ${site.office.home}`,
       );
-      const program = (name: string) => join(import.meta.dirname, 'machines', name);
       device = site.office.start(`exec ${mqttPythonInterpreter()} ${program('devices.py')} ${PUMP}`);
       backend = site.office.start(
         `exec ${kafkaPythonInterpreter()} ${program('steady-backend.py')} ${SESSION_TIMEOUT_MS}`,
@@ -193,7 +193,6 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
     test('two lost machines are replaced, with every acknowledged reading and a later login', async () => {
       const lost = hubs.slice(1);
       await step(9);
-      const acknowledged = linesOf(device, 'reading').map((line) => line.split(' ').at(-1));
       await onEach('kill -9 $(cat polylog.pid polylog-etcd.pid)', lost);
       await onEach('until [ -s polylog.status -a -s polylog-etcd.status ]; do sleep 0.05; done', lost);
       await onEach('rm -r /etc/polylog /var/lib/polylog /var/lib/polylog-etcd', lost);
@@ -210,6 +209,10 @@ describe.skipIf(process.platform !== 'linux' || process.getuid!() !== 0)(
       expect(await asAdmin(first, 'cd ~/fleet; polylog devices add --from devices.csv --restore')).toContain(
         'Devices added: 1.',
       );
+      await first.run(`cp ~/fleet/devices.csv ${site.office.home}`);
+      const late = site.office.start(`exec ${mqttPythonInterpreter()} ${program('devices.py')} ${LATE_PUMP}`);
+      await late.waitFor(/^reading /m);
+      const acknowledged = linesOf(device, 'reading').map((line) => line.split(' ').at(-1));
       const stored = await asAdmin(first, 'polylog consume readings --format %v');
       expect(acknowledged.filter((reading) => !stored.includes(reading))).toEqual([]);
     });
