@@ -32,7 +32,7 @@ export function limitOldGenerationGrowth(memoryBytes: number): void {
   const explicit = process.execArgv.join(' ').replaceAll('_', '-');
   if (explicit.includes('heap-growing')) return;
   const hasExternalFlag =
-    EXTERNAL_FLAG_VERSIONS.test(process.versions.v8) && !/external-memory|memory-reducer/.test(explicit);
+    EXTERNAL_FLAG_VERSIONS.test(process.versions.v8) && !explicit.includes('external-memory');
   let countsExternal = false;
   const update = (): void => {
     const { used_heap_size: heapBytes, external_memory: externalBytes } = getHeapStatistics();
@@ -41,8 +41,6 @@ export function limitOldGenerationGrowth(memoryBytes: number): void {
       const usage = { heapBytes, externalBytes, residentBytes: process.memoryUsage.rss() };
       countsExternal = shouldCountExternal(usage, memoryBytes, countsExternal);
       setFlagsFromString(`--${countsExternal ? '' : 'no-'}${EXTERNAL_FLAG}`);
-      // When the heap has stopped growing, V8 compacts it twice. The second time frees little, and delays a fleet as much.
-      setFlagsFromString(`--memory-reducer-gc-count=${countsExternal ? 1 : 2}`);
     }
     fullCollections.register({}, update);
   };
