@@ -1,9 +1,12 @@
 // Slices the output of an MQTT connection. Small slices bound the copies that TLS, WebSocket and I/O threads make, and show
 // the progress of a slow reader. They end between packets, because firmware such as lwIP parses each TLS record alone.
+//
+// The last TLS record before a pause holds only one packet. Paho in an event loop reads one packet whenever its socket is
+// readable, and OpenSSL takes a whole record from the socket, so further packets in that record would wait for more traffic.
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
-import { type Slicer, slicerOf, sliceWrites } from './sliced-writes.ts';
+import { type Slicer, slicerOf, sliceWrites, writtenPartOf } from './sliced-writes.ts';
 import type { ClientStream } from './socket-source.ts';
 import { TlsSlicer } from './tls-writes.ts';
 import { TokenBucket } from './token-bucket.ts';
@@ -43,7 +46,7 @@ export function slicePackets(stream: ClientStream): void {
   else if (stream.slicePacketsInThread !== undefined) {
     stream.slicePacketsInThread();
     sliceWrites(stream, new PacketSlicer(stream, PLAIN_SLICE_BYTES));
-  } else sliceWrites(stream, new PacketSlicer(stream, DEVICE_SLICE_BYTES));
+  } else sliceWrites(stream, new PacketSlicer(stream, DEVICE_SLICE_BYTES, 0, stream.isEncrypted));
 }
 
 export class PacketSlicer implements Slicer {
@@ -51,16 +54,20 @@ export class PacketSlicer implements Slicer {
   readonly #stream: Writable;
   /** 0 unless the stream is a TLS socket. */
   readonly #recordBytes: number;
+  readonly #isEncrypted: boolean;
   #sliceBytes: number;
   /** The rest of the packet that the previous slice has cut. */
   #restBytes = 0;
+  /** Where the last packet of the current slice starts; 0 if it began in an earlier slice. */
+  #lastPacketStart = 0;
   #bytesUntilPromotion = PROMOTION_BYTES;
   #earlyEnds: TokenBucket | undefined;
   /** Records are filled regardless of packets. */
   #isBulk = false;
 
-  constructor(stream: Writable, sliceBytes: number, recordBytes = 0) {
+  constructor(stream: Writable, sliceBytes: number, recordBytes = 0, isEncrypted = recordBytes > 0) {
     this.#stream = stream;
+    this.#isEncrypted = isEncrypted;
     this.#recordBytes = recordBytes;
     this.#sliceBytes = this.#inWholeRecords(sliceBytes);
   }
@@ -72,8 +79,9 @@ export class PacketSlicer implements Slicer {
 
   nextSlice(buffers: readonly Buffer[], offset: number, bytes: number): number {
     const bytesMax = Math.min(bytes, this.#sliceBytes);
-    const length = this.#isBulk ? bytesMax : this.#uncutBytes(buffers, offset, bytesMax);
+    const length = this.#uncutBytes(buffers, offset, bytesMax);
     if (length < bytesMax && this.#recordBytes > 0) this.#countEarlyEnd();
+    if (length === bytes && this.#sharesLastRecord(bytes)) return this.#lastPacketStart;
     if (length < bytes && this.#bytesUntilPromotion > 0) {
       this.#bytesUntilPromotion -= length;
       if (this.#bytesUntilPromotion <= 0) this.#promote();
@@ -87,18 +95,29 @@ export class PacketSlicer implements Slicer {
     let index = 0;
     let bufferStart = -offset;
     let start = this.#restBytes;
+    let lastStart = 0;
     while (start < bytesMax) {
       while (start - bufferStart >= buffers[index]!.length) bufferStart += buffers[index++]!.length;
       const length = packetLengthAt(buffers[index]!, start - bufferStart);
-      const roomBytes = recordBytes - (start % recordBytes);
-      if (length > roomBytes && (length <= recordBytes || roomBytes < HEAD_BYTES)) {
+      if (!this.#isBulk && isWronglyCut(length, recordBytes - (start % recordBytes), recordBytes)) {
         this.#restBytes = 0;
         return start;
       }
+      lastStart = start;
       start += length;
     }
+    this.#lastPacketStart = lastStart;
     this.#restBytes = start - bytesMax;
     return bytesMax;
+  }
+
+  /** Whether no output follows this slice, and its last record would hold more than one packet. */
+  #sharesLastRecord(bytes: number): boolean {
+    if (!this.#isEncrypted || this.#restBytes > 0) return false;
+    // The records of a WebSocket are not known here, but each slice starts a new one.
+    const recordStart = this.#recordBytes && bytes - 1 - ((bytes - 1) % this.#recordBytes);
+    const stream = this.#stream;
+    return this.#lastPacketStart > recordStart && stream.writableLength - writtenPartOf(stream) <= bytes;
   }
 
   /** Only the connection's own traffic counts. Most small firmware has TLS 1.2, which is exempt. */
@@ -122,6 +141,10 @@ export class PacketSlicer implements Slicer {
     this.#stream.once('close', () => size.freePlaces++);
     this.#sliceBytes = this.#inWholeRecords(size.bytes);
   }
+}
+
+function isWronglyCut(packetBytes: number, roomBytes: number, recordBytes: number): boolean {
+  return packetBytes > roomBytes && (packetBytes <= recordBytes || roomBytes < HEAD_BYTES);
 }
 
 /** An output never divides a fixed header among buffers. */

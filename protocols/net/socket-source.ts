@@ -22,6 +22,8 @@ export interface ClientStream extends Duplex {
   readonly partialBytes?: number;
   /** True as soon as a WebSocket's Close frame or EOF is read. The stream ends only after the closing handshake. */
   readonly isClosing?: boolean;
+  /** True for a WebSocket of this thread that runs over TLS. @internal */
+  readonly isEncrypted?: boolean;
   /** Present if another thread reads the socket. Resolves when the input that had reached the host has been emitted. */
   pollInput?(): Promise<void>;
   /** Present if another thread writes the socket. Makes it call `slicePackets`. @internal */

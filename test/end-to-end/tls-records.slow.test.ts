@@ -119,6 +119,27 @@ test.each([0, 1])('a record cuts no packet that fits in one (%i I/O threads)', a
   expect(cutBytes).toEqual(recordSizes.map(() => 0));
 });
 
+test.each([
+  ['mqtts', 0],
+  ['mqtts', 1],
+  ['wss', 0],
+  ['wss', 1],
+])('the last record before a pause holds only one packet (%s, %i I/O threads)', async (scheme, ioThreads) => {
+  const { device, backend, receive, recordSizes } = await start(scheme, ioThreads);
+  const frameHeaderBytes = scheme === 'wss' ? 2 : 0;
+  const payload = 'x'.repeat(80);
+  // The second count exceeds the early ends of a TLS 1.3 connection.
+  for (const [prefix, count] of Object.entries({ a: 5, b: 5000, c: 5 })) {
+    const topicOf = (index: number) => `${prefix}/${1000 + index}`;
+    for (let index = 1; index < count; index++)
+      backend.send({ cmd: 'publish', topic: topicOf(index), payload, retain: true });
+    await publish(backend, topicOf(0), { payload, retain: true });
+    await device.subscribeAsync(`${prefix}/#`);
+    await receive(count);
+    expect(recordSizes.at(-1)).toBeLessThanOrEqual(frameHeaderBytes + 4 + topicOf(0).length + payload.length);
+  }
+});
+
 test('a reload changes the record size of new connections', async () => {
   const { hub, device, backend, receive, largestRecord } = await start('mqtts', 0);
   expect(hub.broker.config.listeners[0].tls).not.toHaveProperty('recordBytesMax');

@@ -94,6 +94,33 @@ test.each([512, 1000, KIB, 16 * KIB])(
   },
 );
 
+test.each(['TLSv1.2', 'TLSv1.3'])(
+  'the last record of a write holds only one packet (%s)',
+  async (protocol) => {
+    const random = testRandom();
+    const transport = open(KIB, protocol);
+    for (let round = 0; round < 200; round++) {
+      const packets = Array.from({ length: 1 + random.below(40) }, () =>
+        packetOf(random.below(random.pick([60, 60, 1200, 10_000]))),
+      );
+      const slices = await transport.send(Buffer.concat(packets));
+      expect(Buffer.concat(slices).equals(Buffer.concat(packets))).toBe(true);
+      expect(slices.at(-1)!.length % KIB || KIB).toBeLessThanOrEqual(packets.at(-1)!.length);
+    }
+  },
+);
+
+test('the last packet needs no record of its own if another write is waiting', async () => {
+  const transport = open();
+  const pending: (() => void)[] = [];
+  transport.onSlice = (done) => void pending.push(done);
+  const packet = packetOf(10);
+  transport.write(Buffer.concat([packetOf(1000), packet, packet]));
+  transport.write(packet);
+  while (pending.length > 0) pending.shift()!();
+  expect(transport.slices.map(({ length }) => length)).toEqual([1022, 2 * packet.length, packet.length]);
+});
+
 test('an image goes out in small slices, and only a connection with far more output gets large ones', async () => {
   const transport = open();
   const largest = async () => Math.max(...(await transport.send(packetOf(1e6))).map(({ length }) => length));

@@ -1,5 +1,6 @@
 // The server's side of a WebSocket connection. It sees the socket's reads, so it can report incomplete messages.
 import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import type { WebSocket } from 'ws';
 import { stopTcpKeepalive } from '../tcp-keepalive.ts';
 import { WebSocketStream } from './stream.ts';
@@ -29,6 +30,10 @@ export class AcceptedWebSocket extends WebSocketStream {
 
   get bytesRead(): number {
     return this.#socket.bytesRead;
+  }
+
+  get isEncrypted(): boolean {
+    return this.#socket instanceof TLSSocket;
   }
 
   get isClosing(): boolean {
