@@ -18,6 +18,8 @@ export const DEFAULT_OPTIONS = {
   deniedAction: 'disconnect' as 'disconnect' | 'drop',
   /** Whether an added device's commands outlast its session, and wait for a subscription at QoS 0. */
   keepCommands: false,
+  /** Age at which a command without an expiry is dropped when its added device connects; 0 = no limit. */
+  commandLifetimeMs: 0,
   /** Largest accepted packet, including the fixed header. Advertised in CONNACK (section 3.2.2.3.6). */
   packetBytesMax: 1024 * 1024,
   /**

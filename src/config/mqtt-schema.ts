@@ -64,6 +64,12 @@ export const mqttSchema = z
       description:
         "Whether the commands of an added device [wait](../guides/commands.md#added-devices) through a clean start, and for a subscription at QoS 0 (recommended). Otherwise they follow MQTT's rules for sessions. It applies from a device's next connection.",
     }),
+    command_lifetime: duration(0, 3650 * DAY_MS)
+      .prefault('0s')
+      .meta({
+        description:
+          'Time for which a command [waits](../guides/commands.md#added-devices) for an added device. An older one is dropped as expired when the device connects, unless it is retained or has its own expiry. It must exceed the longest sleep of a device. "0s": unlimited.',
+      }),
     delayed_publish: z.boolean().prefault(false).meta({
       description:
         'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](../guides/delayed.md) (recommended). Otherwise that is an ordinary topic name.',
@@ -193,6 +199,7 @@ export function resolveMqtt(mqtt: z.output<typeof mqttSchema>) {
     deviceRetentionMs: mqtt.device_retention,
     deniedAction: mqtt.denied_action,
     keepCommands: mqtt.keep_commands,
+    commandLifetimeMs: mqtt.command_lifetime,
     delayedPublish: mqtt.delayed_publish,
     connectTimeoutMs: mqtt.connect_timeout,
     keepaliveMaxSeconds: Math.ceil(mqtt.keepalive_max / 1000),

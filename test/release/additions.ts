@@ -4,6 +4,7 @@ export const ADDITIONS = {
   'package entries': [],
   'declared types': [
     'polylog type PolylogConfig.device_topics',
+    'polylog type PolylogConfig.mqtt.command_lifetime',
     'polylog type PolylogConfig.mqtt.keep_commands',
     'polylog type PolylogOptions.config.device_topics',
   ],

@@ -7,6 +7,7 @@ import { exitCodeOf } from '../command-error.ts';
 import type { CommandLine } from '../subcommands.ts';
 import type { AddMachineOptions } from './cluster/add-machine.ts';
 import type { ClusterOptions } from './cluster/init-cluster.ts';
+import { lifetimeOption } from './command-lifetime.ts';
 import { TOPIC_OPTION_NAMES, topicOptions } from './topic-options.ts';
 
 const EXAMPLES = `
@@ -17,6 +18,7 @@ Examples:
   polylog init --secure --host hub.example,192.0.2.7 /etc/polylog
   polylog init --fleet --host hub.example                add topics and rules for devices and a backend
   polylog init --fleet --layout tasmota                  use a firmware's default topics
+  polylog init --fleet --command-lifetime 10m            drop commands that have waited for 10 minutes
   polylog init --fleet --readings '{user}/up/#' --status '{user}/state' --commands '{user}/down/#'
   polylog init --cluster hub-1,hub-2,hub-3               spread this directory's fleet over three machines
   polylog init --fleet --host hub.example --cluster hub-1,hub-2,hub-3
@@ -71,7 +73,8 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
       '--ca-key <file>',
       "with --renew, --cluster or --add-machine: the CA's key (default: ca.key in the directory)",
     );
-  for (const option of topicOptions()) initCommand.addOption(option.conflicts('renew'));
+  for (const option of [...topicOptions(), lifetimeOption()])
+    initCommand.addOption(option.conflicts('renew'));
   initCommand
     .addHelpText('after', EXAMPLES)
     .action(
@@ -87,6 +90,8 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
         const topicOption = TOPIC_OPTION_NAMES.find((name) => options[name] !== undefined);
         if (topicOption !== undefined && !options.fleet)
           command.error(`error: --${topicOption} requires --fleet`);
+        if (options.commandLifetime !== undefined && !options.fleet)
+          command.error('error: --command-lifetime requires --fleet');
         const { cluster, addMachine: name } = options;
         if (name !== undefined) {
           const { addMachine } = await import('./cluster/add-machine.ts');

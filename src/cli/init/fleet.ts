@@ -4,9 +4,10 @@ import { isDeepStrictEqual } from 'node:util';
 import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
 import { DEFAULT_TEMPLATES, DeviceTopics } from '../../../protocols/mapping/device-topics.ts';
 import type { DeviceTemplates } from '../../../protocols/port/index.ts';
+import { lifetimeSetting } from './command-lifetime.ts';
 import { tomlList, tomlString, topicTables, writableCommands } from './fleet-topics.ts';
 
-export function fleetMqttSettings(templates: DeviceTemplates): string {
+export function fleetMqttSettings(templates: DeviceTemplates, commandLifetimeMs = 0): string {
   const filters = isDeepStrictEqual(templates, DEFAULT_TEMPLATES)
     ? ['commands/#']
     : new DeviceTopics(templates).allCommandFilters;
@@ -14,7 +15,7 @@ export function fleetMqttSettings(templates: DeviceTemplates): string {
 receipts_for = ${tomlList(filters)}
 # Commands also wait for devices that start clean or subscribe at QoS 0, as most firmware does.
 keep_commands = true
-`;
+${lifetimeSetting(commandLifetimeMs)}`;
 }
 
 export const FLEET_INSTRUCTIONS = `Then add devices from the same directory:

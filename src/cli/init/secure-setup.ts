@@ -43,6 +43,7 @@ export async function secureSetup(
   keyType: KeyType,
   storageSections: string,
   fleetTopics: DeviceTemplates | undefined,
+  commandLifetimeMs: number,
 ): Promise<Setup> {
   const isFleet = fleetTopics !== undefined;
   const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
@@ -52,7 +53,7 @@ export async function secureSetup(
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
   const backendPassword = randomBytes(PASSWORD_BYTES).toString('hex');
   const fleet = fleetTopics && {
-    mqtt: fleetMqttSettings(fleetTopics),
+    mqtt: fleetMqttSettings(fleetTopics, commandLifetimeMs),
     tables: fleetTables(await hashPassword(backendPassword), fleetTopics),
   };
   const publicHost = remoteHosts[0] ?? hosts[0];

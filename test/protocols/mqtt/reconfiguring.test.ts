@@ -271,10 +271,11 @@ it.each(Object.entries(EFFECTS))('reloads %s', async (key, [value, expectEffect]
 });
 
 it('every MQTT configuration key has a reload test', () => {
-  // `keepCommands` needs added devices, so end-to-end/kept-commands.slow.test.ts reloads it.
+  // The keys for commands need added devices, so the tests in end-to-end/ reload them.
   const {
     mappings: _,
     keepCommands: _kept,
+    commandLifetimeMs: _lifetime,
     ...configured
   } = validConfig('[[listener]]\nname = "m"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"').broker.mqtt;
   expect(Object.keys(EFFECTS).sort()).toEqual(Object.keys(configured).sort());

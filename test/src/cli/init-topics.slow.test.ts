@@ -149,6 +149,10 @@ test.each([
   ['--fleet --commands cmnd/%u', '--commands "cmnd/%u" must have {user}'],
   ['--fleet --commands {user}/# --readings {user}/up', 'make that one narrower'],
   ['--fleet --host hub.example --cluster a,b,c --status status', '--status "status" must have {user}'],
+  ['--secure --command-lifetime 1m', '--command-lifetime requires --fleet'],
+  ['--fleet --command-lifetime 60', 'such as 90s, 10m or 2d'],
+  ['--fleet --command-lifetime 3651d', 'of up to 3650d'],
+  ['--renew --fleet --command-lifetime 1m', 'cannot be used with'],
   ['--renew --fleet --layout shelly', 'cannot be used with'],
 ])('init %s writes nothing', async (options, message) => {
   const { exitCode, err, path } = await init(options);
@@ -156,9 +160,30 @@ test.each([
   expect(existsSync(join(path, 'polylog.toml'))).toBe(false);
 });
 
+test.each([
+  ['', undefined, 'up to 7d, the retention of the topic "commands". If a late'],
+  ['--layout tasmota', '1m', 'up to 1m. If a device sleeps'],
+  ['--layout esphome', '1m', 'up to 1m.'],
+  ['--layout shelly', '1m', 'up to 1m.'],
+  ['--layout shelly --command-lifetime 0s', undefined, 'up to 7d'],
+  ['--command-lifetime 1h30m', '90m', 'up to 90m.'],
+  ['--command-lifetime 3650d', '3650d', 'up to 7d, the retention of the topic "commands". To reach 3650d'],
+])('init --fleet %s sets and prints how long commands wait', async (options, value, notice) => {
+  const { read, out } = await init(`--fleet ${options}`.trim());
+  expect(read().raw.values.mqtt.command_lifetime).toBe(value);
+  expect(out).toContain(notice);
+});
+
+test('every machine of a new cluster gets the lifetime of commands', async () => {
+  const { read, out } = await init('--fleet --command-lifetime 5m --host hub.example --cluster a,b,c');
+  expect(read(`${MACHINES_DIRECTORY}/b/polylog.toml`).broker.mqtt.commandLifetimeMs).toBe(300_000);
+  expect(out).toContain('up to 5m.');
+});
+
 test('--cluster does not ignore templates for an existing fleet', async () => {
   const { run } = await init('--fleet --host hub.example');
   expect((await run('--fleet --layout shelly --cluster a,b,c')).err).toContain('only for a new fleet');
+  expect((await run('--fleet --command-lifetime 1m --cluster a,b,c')).err).toContain('only to a new fleet');
 });
 
 test('the configuration refuses overlapping templates', () => {

@@ -50,6 +50,11 @@ export async function initCluster(target: string, options: ClusterOptions, io: C
       `The topics can be chosen only for a new fleet. The cluster gets those of the fleet in ${directory}.`,
       EXIT.usage,
     );
+  else if (options.commandLifetime !== undefined)
+    throw new CommandError(
+      `--command-lifetime applies only to a new fleet. Set mqtt.command_lifetime in ${path.join(directory, 'polylog.toml')} instead.`,
+      EXIT.usage,
+    );
   try {
     await addMachines(directory, options, isNew, io);
   } catch (error) {

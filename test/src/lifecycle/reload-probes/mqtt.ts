@@ -146,6 +146,10 @@ export const MQTT_PROBES: Probes = {
     file: 'end-to-end/kept-commands.slow.test.ts',
     title: 'a reload turns the key on and off for an existing fleet',
   },
+  'mqtt.command_lifetime': {
+    file: 'end-to-end/command-lifetime.slow.test.ts',
+    title: 'a reload sets the lifetime of an existing fleet',
+  },
   'mqtt.inflight_max': probe([1, 3], [1, 3], async (hub) => {
     const topic = await hub.newTopic();
     const [subscriber, client] = [await hub.subscriber(topic), await hub.mqtt()];
