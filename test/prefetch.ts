@@ -11,6 +11,7 @@ import {
   LEVEL_5_RELEASE,
   LEVEL_6_RELEASE,
   LEVEL_7_RELEASE,
+  LEVEL_8_RELEASE,
   releasedProgram,
 } from './release/released-program.ts';
 
@@ -20,6 +21,7 @@ const results = await Promise.allSettled([
   releasedProgram(LAST_RELEASE)
     .then(() => releasedProgram(LEVEL_6_RELEASE))
     .then(() => releasedProgram(LEVEL_7_RELEASE))
+    .then(() => releasedProgram(LEVEL_8_RELEASE))
     .then(() => releasedProgram(LEVEL_4_RELEASE))
     .then(() => releasedProgram(LEVEL_5_RELEASE))
     .then(() => releasedProgram(LEVEL_3_RELEASE))

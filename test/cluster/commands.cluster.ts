@@ -4,13 +4,11 @@ import { describe, onTestFinished, test } from 'vitest';
 import { modelSeeds, runCommandModel, type Site } from '../commands/model.ts';
 import { tomlOf } from '../end-to-end/added-fleet.ts';
 import { OWN_PROGRAM, temporaryDirectory } from '../helpers/hub-process.ts';
-import { releasedProgram } from '../release/released-program.ts';
+import { LEVEL_8_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { editConfig, startSingleNode } from './harness/released-fleet.ts';
 
-/** It has added devices, and lacks `mqtt.keep_commands`. */
-const LEVEL_8_RELEASE = '36d686c2';
 const KEY = 'keep_commands = true\n';
 const OPTIONS = { timeout: 900_000 };
 

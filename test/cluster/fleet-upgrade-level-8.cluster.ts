@@ -2,7 +2,7 @@
 // pending passwords.
 import { beforeAll, expect, test } from 'vitest';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
-import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
+import { LEVEL_8_RELEASE, releasedProgram } from '../release/released-program.ts';
 import {
   CONNECTED,
   expectLockedOut,
@@ -18,7 +18,7 @@ const CLEAN = { clean: true, hasSession: false };
 
 let released: string;
 beforeAll(async () => {
-  released = await releasedProgram(LAST_RELEASE);
+  released = await releasedProgram(LEVEL_8_RELEASE);
 }, 600_000);
 
 async function convert(fleet: Fleet): Promise<void> {

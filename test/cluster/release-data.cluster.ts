@@ -16,6 +16,7 @@ import {
   LEVEL_5_RELEASE,
   LEVEL_6_RELEASE,
   LEVEL_7_RELEASE,
+  LEVEL_8_RELEASE,
   releasedProgram,
 } from '../release/released-program.ts';
 import { checkSecuredData, writeSecuredData } from '../release/secured-data.ts';
@@ -61,6 +62,7 @@ const CASES = CLUSTER_MODES.flatMap((mode) => [
   [mode, LEVEL_5_RELEASE, true] as const,
   [mode, LEVEL_6_RELEASE, true] as const,
   [mode, LEVEL_7_RELEASE, true] as const,
+  [mode, LEVEL_8_RELEASE, true] as const,
   [mode, LAST_RELEASE, true] as const,
 ]);
 

@@ -11,6 +11,7 @@ import {
   LEVEL_5_RELEASE,
   LEVEL_6_RELEASE,
   LEVEL_7_RELEASE,
+  LEVEL_8_RELEASE,
   releasedProgram,
 } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
@@ -23,7 +24,7 @@ import { awaitProgress, HUB_CONFIG } from './rounds/rounds.ts';
 const versionOf = async (hub: HubNode) =>
   (await hub.request<{ version: string }>('GET', '/api/v1/info')).version;
 
-/** The placed admin operations that versions 0.4.0 to 0.8.0 lack. */
+/** The placed admin operations that versions 0.4.0 to 0.9.0 lack. */
 const NEW_OPERATIONS: string[] = [];
 /** The same for version 0.3.0. */
 const OPERATIONS_ABOVE_LEVEL_3 = [...NEW_OPERATIONS, 'getClock', 'getBackups'];
@@ -47,6 +48,7 @@ const MISSING_OPERATIONS: Readonly<Record<string, string[]>> = {
   [LEVEL_5_RELEASE]: NEW_OPERATIONS,
   [LEVEL_6_RELEASE]: NEW_OPERATIONS,
   [LEVEL_7_RELEASE]: NEW_OPERATIONS,
+  [LEVEL_8_RELEASE]: NEW_OPERATIONS,
   [LAST_RELEASE]: NEW_OPERATIONS,
 };
 
@@ -71,6 +73,7 @@ const CASES = withVariants(
     { release: LEVEL_5_RELEASE, mode: 'replicated' },
     { release: LEVEL_6_RELEASE, mode: 'replicated' },
     { release: LEVEL_7_RELEASE, mode: 'replicated' },
+    { release: LEVEL_8_RELEASE, mode: 'replicated' },
     { release: LAST_RELEASE, mode: 'replicated' },
   ],
   [{ release: LEVEL_2_RELEASE, mode: 'shared-volume' }],

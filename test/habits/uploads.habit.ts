@@ -3,7 +3,7 @@ import { expect } from 'vitest';
 import { run } from '../helpers/child.ts';
 import { publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { until } from '../helpers/wait.ts';
-import { LAST_RELEASE } from '../release/released-program.ts';
+import { LEVEL_8_RELEASE } from '../release/released-program.ts';
 import { cProgram } from './harness/c-program.ts';
 import { habit } from './harness/habit.ts';
 import type { Site } from './harness/site.ts';
@@ -65,8 +65,8 @@ habit('its receipt does not wait for a quota', { hubOnly: 'Mosquitto has no quot
 });
 
 habit(
-  'a fleet that the last release generated stores uploads without a delay',
-  { generatedBy: LAST_RELEASE, hubOnly: 'Mosquitto does not read the generated file', timeoutMs: 600_000 },
+  'a fleet that version 0.8.0 generated stores uploads without a delay',
+  { generatedBy: LEVEL_8_RELEASE, hubOnly: 'Mosquitto does not read the generated file', timeoutMs: 600_000 },
   async (site) => {
     const readings = readingsOf(24_400);
     await publishLines(site, TOPIC, readings.slice(0, 10_000));

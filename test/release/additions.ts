@@ -2,11 +2,6 @@
 // Make any other new member private, or mark it `@internal`.
 export const ADDITIONS = {
   'package entries': [],
-  'declared types': [
-    'polylog type PolylogConfig.device_topics',
-    'polylog type PolylogConfig.mqtt.command_lifetime',
-    'polylog type PolylogConfig.mqtt.keep_commands',
-    'polylog type PolylogOptions.config.device_topics',
-  ],
+  'declared types': ['polylog type PolylogConfig.mqtt.command_lifetime'],
   'runtime members': [],
 };

@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '36d686c2';
+export const LAST_RELEASE = '02658e27';
+/** Version 0.8.0, which has neither kept commands nor the other features of cluster level 9. */
+export const LEVEL_8_RELEASE = '36d686c2';
 /** Version 0.7.0, which has neither added devices nor the other features of cluster level 8. */
 export const LEVEL_7_RELEASE = 'cc2b5241';
 /** Version 0.6.0, which has arrival stamps, but not the features of cluster level 7. */

@@ -28,6 +28,7 @@ describe('the public surface', () => {
     '33eefbcc',
     'cc2b5241',
     '36d686c2',
+    '02658e27',
   ])('of release %s', (release) => {
     it.each(Object.entries(readSnapshot(release)))('keeps its %s', (section, graph) => {
       expect(missingNames(graph, current[section] ?? {})).toEqual([]);
