@@ -3,11 +3,10 @@
 // Each event is first stored as the client's presence record, then published, and then marked as published, or deleted
 // if it is a disconnection. So after a crash, the presence records name every client that the topic may show as
 // connected, and only a client's last event can be repeated.
-import type { DisconnectReason, Hub, Timer } from '../../port/index.ts';
+import type { Hub, Timer } from '../../port/index.ts';
 import { type ClientEvent, isConnectedEvent, isSameConnection, toJson } from '../events/event-record.ts';
 import type { EventTopic } from '../events/event-topic.ts';
 import { decodePresence, encodePresence, type PresenceRecords } from '../state-records/presence-record.ts';
-import { toConnection } from './device-record.ts';
 
 const WRITERS_MAX = 1024;
 const RETRY_DELAY_MS = 1000;
@@ -53,9 +52,12 @@ export class ClientEvents {
   /**
    * Queues the events that bring the topic up to date. Call it before {@link add}.
    * @param connected the open connections by client ID
-   * @param reason for connections that ended without an event
+   * @param endOf returns the event for a connection that ended without one
    */
-  recover(connected: ReadonlyMap<string, ClientEvent>, reason: DisconnectReason): void {
+  recover(
+    connected: ReadonlyMap<string, ClientEvent>,
+    endOf: (clientId: string, connection: ClientEvent) => ClientEvent,
+  ): void {
     const unannounced = new Map(connected);
     for (const [clientId, value] of this.#records.take()) {
       try {
@@ -64,7 +66,7 @@ export class ClientEvents {
         if (!isConnectedEvent(event)) continue;
         const current = connected.get(clientId);
         if (current !== undefined && isSameConnection(current, event)) unannounced.delete(clientId);
-        else this.add(clientId, toConnection(event, this.#hub.clock.now(), { reason }));
+        else this.add(clientId, endOf(clientId, event));
       } catch (error) {
         this.#hub.log.error('mqtt-session-unreadable', { clientId, error });
       }

@@ -31,6 +31,8 @@ export interface Activity {
 export interface Departure extends Cause {
   /** Absent if the connection's node did not report it. */
   readonly activity?: Activity | undefined;
+  /** Defaults to the time at which the departure is applied. */
+  readonly atMs?: number | undefined;
 }
 
 export function userOf(principal: Pick<Principal, 'name'> | undefined): string | undefined {

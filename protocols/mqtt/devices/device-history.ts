@@ -45,9 +45,17 @@ export class DeviceHistory {
     const record = this.#records.get(clientId);
     if (!record?.isConnected) return;
     this.#change(clientId, 0, () => record.disconnect(departure, this.#clock.now()));
-    // Each call of a tool such as mosquitto_pub would otherwise be listed as a dead device for months.
-    if (this.keepsStates && isOneOff(record) && ASSIGNED_CLIENT_ID.test(clientId))
-      this.#remove(clientId, record);
+    if (this.keepsStates && isTool(clientId, record)) this.#remove(clientId, record);
+  }
+
+  /** The state that {@link disconnected} would produce, and whether it would be kept. Changes nothing. */
+  preview(clientId: string, departure: Departure): { state: DeviceState; isKept: boolean } | undefined {
+    const record = this.#records.get(clientId);
+    if (!record?.isConnected) return undefined;
+    const copy = new DeviceRecord(record.partition);
+    copy.restore(record.state!);
+    copy.disconnect(departure, this.#clock.now());
+    return { state: copy.state!, isKept: this.keepsStates && !isTool(clientId, copy) };
   }
 
   refused(clientId: string, refusal: DeviceRefusal, partition = 0): void {
@@ -130,6 +138,11 @@ export class DeviceHistory {
 
 function isOneOff({ connectCount, connections: [last] }: DeviceRecord): boolean {
   return connectCount === 1 && last?.disconnectReason === 'client-disconnect';
+}
+
+/** Each call of a tool such as mosquitto_pub would otherwise be listed as a dead device for months. */
+function isTool(clientId: string, record: DeviceRecord): boolean {
+  return isOneOff(record) && ASSIGNED_CLIENT_ID.test(clientId);
 }
 
 /** Client IDs that were only refused count as one user, because anyone can invent them. */

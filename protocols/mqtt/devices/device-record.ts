@@ -91,9 +91,9 @@ export class DeviceRecord {
   }
 
   disconnect(departure: Departure, nowMs: number): void {
-    this.connections = this.connections.with(0, toConnection(this.connections[0]!, nowMs, departure));
-    const { activity } = departure;
-    this.lastSeenMs = activity?.lastSeenMs ?? nowMs;
+    const { activity, atMs = nowMs } = departure;
+    this.connections = this.connections.with(0, toConnection(this.connections[0]!, atMs, departure));
+    this.lastSeenMs = activity?.lastSeenMs ?? atMs;
     if (activity === undefined) return;
     this.published += activity.published;
     this.delivered += activity.delivered;

@@ -16,6 +16,8 @@ export class DeviceStore {
   readonly #changed = new Set<string>();
   /** The devices that may have a record. */
   readonly #stored = new Set<string>();
+  /** The values of {@link noteWriting}, until the device's next turn to be written. */
+  readonly #writtenElsewhere = new Map<string, Buffer>();
   #timer: Timer | undefined;
   #writing: Promise<void> | undefined;
   #nextWriteMs = 0;
@@ -29,6 +31,18 @@ export class DeviceStore {
 
   noteLoaded(clientId: string): void {
     this.#stored.add(clientId);
+  }
+
+  isStored(clientId: string): boolean {
+    return this.#stored.has(clientId);
+  }
+
+  /** The caller writes this value in the batch that will produce that state, so it need not be written again. */
+  noteWriting(clientId: string, value: Buffer): void {
+    // A pending write of the present state would overwrite the value.
+    this.#changed.delete(clientId);
+    this.#stored.add(clientId);
+    this.#writtenElsewhere.set(clientId, value);
   }
 
   /** Call when a device has connected, disconnected or left the history. */
@@ -82,7 +96,10 @@ export class DeviceStore {
       for (const clientId of clientIds.slice(start, start + DEVICES_PER_WRITE)) {
         if (!this.#changed.delete(clientId)) continue;
         const state = this.#stateOf(clientId);
-        values.set(clientId, state === undefined ? null : encodeDeviceState(state));
+        const value = state === undefined ? null : encodeDeviceState(state);
+        const written = this.#writtenElsewhere.get(clientId);
+        this.#writtenElsewhere.delete(clientId);
+        if (written === undefined || !value?.equals(written)) values.set(clientId, value);
         this.#stored.add(clientId);
       }
       const failure = await this.#records.write(values);

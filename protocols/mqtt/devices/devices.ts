@@ -9,6 +9,7 @@ import {
   type DeviceState,
   type DeviceStateRecords,
   decodeDeviceState,
+  encodeDeviceState,
 } from '../state-records/device-state.ts';
 import type { PresenceRecords } from '../state-records/presence-record.ts';
 import { ClientEvents } from './client-events.ts';
@@ -77,8 +78,15 @@ export class Devices {
     for (const [clientId, arrival] of connected) connections.set(clientId, toConnection(arrival));
     this.#restore(partition, devices, connections, reason);
     if (this.#topicName === undefined) records.take();
-    else events.recover(connections, reason);
+    else events.recover(connections, (clientId, connection) => this.#endOf(clientId, connection, reason));
     return events;
+  }
+
+  /** The stored end of a connection, or else an end with the given reason. */
+  #endOf(clientId: string, connection: ClientEvent, reason: DisconnectReason): ClientEvent {
+    const last = this.history.records.get(clientId)?.connections[0];
+    const isKnown = last !== undefined && !isConnectedEvent(last) && isSameConnection(last, connection);
+    return isKnown ? last : toConnection(connection, this.#hub.clock.now(), { reason });
   }
 
   /** Fills the history from the stored states, and corrects those that the open connections contradict. */
@@ -138,6 +146,23 @@ export class Devices {
     this.#earlyDrops.delete(clientId);
     this.#announce(clientId);
     this.#stores.get(partition)?.noteChanged(clientId);
+  }
+
+  /**
+   * The value of the device's record for the batch that commits this departure, or undefined if it needs none.
+   * The next coordinator then knows the reason, however soon it takes over.
+   */
+  recordOfDeparture(clientId: string, departure: Departure, partition: number): Buffer | null | undefined {
+    const store = this.#stores.get(partition);
+    if (store === undefined) return undefined;
+    const hasEvents = this.#topicName !== undefined;
+    const ended =
+      hasEvents || this.history.keepsStates ? this.history.preview(clientId, departure) : undefined;
+    if (ended === undefined) return undefined;
+    if (!ended.isKept && !hasEvents) return store.isStored(clientId) ? null : undefined;
+    const value = encodeDeviceState(ended.state);
+    store.noteWriting(clientId, value);
+    return value;
   }
 
   disconnected(clientId: string, departure: Departure): void {

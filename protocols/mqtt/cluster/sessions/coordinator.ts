@@ -6,6 +6,7 @@ import { KeyedMutex } from '../../../../storage/base/keyed-mutex.ts';
 import { correctedMs } from '../../../../storage/base/wall-time.ts';
 import type { Cancellation, PeerIdentity, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
+import type { Devices } from '../../devices/devices.ts';
 import { abandonedError, isStateClosed, MqttError, unavailableError } from '../../errors.ts';
 import { cancelMessages } from '../../persistence/cancel-messages.ts';
 import type { SessionLimits } from '../../persistence/session-limits.ts';
@@ -52,6 +53,7 @@ const REASON_BY_CAUSE = { takeover: 'taken-over', admin: 'administrator' } as co
 
 export interface CoordinatorOptions extends OfflineOptions {
   readonly limits: SessionLimits;
+  readonly devices: Devices;
   /** The size of each partition's cache of stored sessions. */
   readonly cacheBytes: number;
 }
@@ -303,7 +305,6 @@ export class Coordinator {
     finalRecords: readonly StateRecord[],
   ): Promise<void> {
     assert(this.#operations.pending.has(clientId), 'a holder is removed only within its queue');
-    this.state.holders.get(clientId)!.departure = departure ?? { reason: 'unknown' };
     const records = [...finalRecords, holderRecord(clientId, undefined)];
     const stored = await this.state.store.readSession(clientId);
     if (stored !== undefined) {
@@ -320,6 +321,10 @@ export class Coordinator {
     } else if (!keepsWill && this.state.wills.has(clientId)) {
       records.push({ key: recordKey(RECORD_KIND.WILL, connectionId), value: null });
     }
+    const ended: Departure = { reason: 'unknown', ...departure, atMs: this.#options.hub.clock.now() };
+    this.state.holders.get(clientId)!.departure = ended;
+    const value = this.#options.devices.recordOfDeparture(clientId, ended, this.state.partition);
+    if (value !== undefined) records.push({ key: recordKey(RECORD_KIND.DEVICE, clientId), value });
     await this.state.commit(records);
   }
 

@@ -25,7 +25,6 @@ export class Coordinators {
   /** Set by {@link open}. */
   table!: StateTable;
   readonly #options: CoordinatorOptions;
-  readonly #devices: Devices;
   readonly #handover: EventHandover;
   /** Loading and serving partitions. */
   readonly #states = new Map<number, PartitionState>();
@@ -34,12 +33,11 @@ export class Coordinators {
   #stopListening: (() => void)[] = [];
   #isOpen = false;
 
-  constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm'>, devices: Devices) {
-    this.#devices = devices;
+  constructor(options: Omit<CoordinatorOptions, 'scanner' | 'confirm' | 'devices'>, devices: Devices) {
     this.#handover = new EventHandover(options.hub, options.multiNode);
     const confirm = (partition: number) => this.table.confirm(partition);
     const scanner = new PublishScanner(options.hub, options.multiNode.dataPlane);
-    this.#options = { ...options, confirm, scanner };
+    this.#options = { ...options, confirm, scanner, devices };
   }
 
   async open(): Promise<void> {
@@ -114,7 +112,7 @@ export class Coordinators {
 
   #trackDevices(state: PartitionState): void {
     const { partition, holders, store } = state;
-    const devices = this.#devices;
+    const { devices } = this.#options;
     const connected = [...holders].flatMap(([clientId, holder]) =>
       holder.user.inProcess ? [] : [[clientId, arrivalOf(holder)] as const],
     );
@@ -127,7 +125,7 @@ export class Coordinators {
 
   #unload(partition: number): void {
     if (this.#serving.has(partition)) {
-      this.#devices.unload(partition);
+      this.#options.devices.unload(partition);
       this.#handover.end(partition);
     }
     const state = this.#states.get(partition);

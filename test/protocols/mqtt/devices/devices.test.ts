@@ -88,7 +88,9 @@ function eventSite() {
       take: () => [...stored],
       write,
     });
-    events.recover(new Map(Object.entries(connections)), 'hub-restarted');
+    events.recover(new Map(Object.entries(connections)), (_, connection) =>
+      toConnection(connection, clock.now(), { reason: 'hub-restarted' }),
+    );
     events.start();
     return events;
   };
