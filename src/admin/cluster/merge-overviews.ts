@@ -2,6 +2,7 @@
 import type { NodeReply } from '../http/nodes.ts';
 import type { Page } from '../http/paging.ts';
 import { largest } from '../http/ranking.ts';
+import { etcdMemberOf } from '../monitoring/etcd-problems.ts';
 import { type ByProtocol, byProtocol } from '../monitoring/history.ts';
 import { type HistoryItem, LISTED_MAX, type Overview } from '../monitoring/overview-routes.ts';
 import { errorsFirst, type Problem } from '../monitoring/problems.ts';
@@ -42,7 +43,26 @@ export function mergeProblems(replies: readonly NodeReply<Page<Problem>>[]): Pag
   const problems = replies.flatMap(({ reply }, index) =>
     reply.items.filter(({ nodeId }) => index === 0 || nodeId !== undefined),
   );
-  return { items: errorsFirst(problems), next: null };
+  return { items: errorsFirst(withEachEtcdMemberOnce(problems, replies.length)), next: null };
+}
+
+/** A member that fails for every node is the cluster's problem. Otherwise, the problem names the nodes. */
+function withEachEtcdMemberOnce(problems: readonly Problem[], nodeCount: number): Problem[] {
+  const others: Problem[] = [];
+  const byMember = new Map<string, Problem[]>();
+  for (const problem of problems) {
+    const member = problem.kind === 'etcd-member-down' ? etcdMemberOf(problem.message) : undefined;
+    if (member === undefined) others.push(problem);
+    else byMember.set(member, [...(byMember.get(member) ?? []), problem]);
+  }
+  const members = [...byMember.values()].map((reports): Problem => {
+    const first = reports[0]!;
+    if (reports.length === 1) return first;
+    const nodes = reports.map(({ nodeId }) => nodeId).join(', ');
+    const message = reports.length === nodeCount ? first.message : `for nodes ${nodes}, ${first.message}`;
+    return { ...first, message, nodeId: undefined };
+  });
+  return [...members, ...others];
 }
 
 /** Samples are aligned from the newest, so that the nodes' clocks need not agree. */

@@ -13,6 +13,11 @@ export function failingEtcdMembers({ members }: EtcdHealth): string[] {
     );
 }
 
+/** The address in a message of {@link failingEtcdMembers}. Each node may report another failure for it. */
+export function etcdMemberOf(message: string): string | undefined {
+  return /^the etcd member (\S+) does not work/.exec(message)?.[1];
+}
+
 /** Also describes a certificate that has expired. */
 export function expiringEtcdCertificate({ certificate }: EtcdHealth, nowMs: number): string | undefined {
   if (certificate === undefined || !isExpiring(certificate, nowMs)) return undefined;

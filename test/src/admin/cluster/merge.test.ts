@@ -1,7 +1,12 @@
 import { expect, it } from 'vitest';
-import { mergeHistories, mergeOverviews } from '../../../../src/admin/cluster/merge-overviews.ts';
+import {
+  mergeHistories,
+  mergeOverviews,
+  mergeProblems,
+} from '../../../../src/admin/cluster/merge-overviews.ts';
 import { mergePages } from '../../../../src/admin/cluster/merge-pages.ts';
 import { paginate } from '../../../../src/admin/http/paging.ts';
+import { failingEtcdMembers } from '../../../../src/admin/monitoring/etcd-problems.ts';
 
 it.each([1, 2, 3, 20])(
   'lists each item once with limit %i, although pages overlap and end early',
@@ -62,4 +67,28 @@ it('adds up the sizes before compression, which a 0.2.0 node does not report', (
     { nodeId: 2, reply: { ...common, logBytes: 7 } },
   ]);
   expect(merged).toMatchObject({ logBytes: 17, uncompressedLogBytes: 57 });
+});
+
+it('lists each failing etcd member once, and names the nodes unless it fails for all', () => {
+  const failures = [
+    { 'a:2379': 'refused', 'b:2379': 'timeout' },
+    { 'a:2379': 'timeout', 'c:2379': 'timeout' },
+    { 'a:2379': 'refused', 'b:2379': 'timeout' },
+  ];
+  const replies = failures.map((byAddress, index) => {
+    const members = Object.entries(byAddress).map(([address, failure]) => ({ address, failure }));
+    const items = failingEtcdMembers({ members }).map((message) => ({
+      kind: 'etcd-member-down',
+      severity: 'error' as const,
+      message,
+      link: '/',
+      nodeId: index + 1,
+    }));
+    return { nodeId: index + 1, reply: { items, next: null } };
+  });
+  expect(mergeProblems(replies).items.map(({ nodeId, message }) => [nodeId, message])).toEqual([
+    [undefined, expect.stringMatching(/^the etcd member a:2379 /)],
+    [undefined, expect.stringMatching(/^for nodes 1, 3, the etcd member b:2379 /)],
+    [2, expect.stringMatching(/^the etcd member c:2379 /)],
+  ]);
 });
