@@ -37,7 +37,6 @@ export interface QueueHost extends HeldHost {
 export class CommandQueue implements CommandListener<Session> {
   readonly isTransient: boolean;
   readonly isFirstConnection: boolean;
-  sendNumber: number | undefined;
   readonly #session: Session;
   readonly #host: QueueHost;
   readonly #isKept: boolean;
@@ -126,7 +125,8 @@ export class CommandQueue implements CommandListener<Session> {
     const isCommand = this.includes(message) && !this.#isReplay(record);
     if (isCommand && message.qos > 0 && deliveredQos(this.#session, own, message) === 0)
       return this.#held.add(record, true);
-    return !this.#held.blocksStream && this.#send(record, own, record, isCommand ? 0 : undefined);
+    if (this.#held.blocksStream) return false;
+    return isCommand ? this.#send(record, own, record, 0) : record.send(this.#session, own, record);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
@@ -209,14 +209,11 @@ export class CommandQueue implements CommandListener<Session> {
     return scanSubscriptions<Session, SessionSubscription>(this.#session, topic, isOwn);
   }
 
-  /** @param earlierSends undefined unless the message is a command */
-  #send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, earlierSends?: number): boolean {
-    this.sendNumber = earlierSends === undefined ? undefined : earlierSends + 1;
-    try {
-      return record.send(this.#session, delivery, origin);
-    } finally {
-      this.sendNumber = undefined;
-    }
+  #send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, earlierSends: number): boolean {
+    const { source, sourceOffset, logSource } = origin;
+    const commandSends = earlierSends + 1;
+    const { nowMs } = record;
+    return record.send(this.#session, delivery, { source, sourceOffset, logSource, nowMs, commandSends });
   }
 
   /** Handles a command that none of the device's own filters matches. */

@@ -5,7 +5,8 @@ import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
-import type { SentPosition, Session, SessionPersistence } from '../session/session.ts';
+import type { Session } from '../session/session.ts';
+import type { SentPosition, SessionPersistence } from '../session/session-persistence.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import {
   type StoredDelivery,
@@ -15,7 +16,7 @@ import {
 import { byTopicPartition, type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
-import { type LogSource, type Remainder, sessionCursor } from '../subscriptions/log-source.ts';
+import { type LogSource, type Origin, type Remainder, sessionCursor } from '../subscriptions/log-source.ts';
 import { type ReceivedState, writePauseMs } from './received-state.ts';
 import type { SessionChanges, StoredRecords } from './session-store.ts';
 import { storableRemainders, toEndedSubscriptions } from './stored-remainders.ts';
@@ -149,16 +150,12 @@ export class DurableSession implements SessionPersistence {
   }
 
   /** Records a new in-flight message. */
-  recordSent(
-    packetId: number,
-    { topicId, partition, offset }: LogPosition,
-    retain: boolean,
-    source: LogSource | undefined,
-  ): void {
+  recordSent(packetId: number, origin: Origin, retain: boolean): void {
+    const { topicId, partition } = origin.source;
+    const { sourceOffset: offset, logSource, commandSends } = origin;
     const wantsReceipt = this.#session.receipts?.expects(packetId);
-    const commandSends = this.#session.commands?.sendNumber;
     this.#positions.set(packetId, { topicId, partition, offset, retain, wantsReceipt, commandSends });
-    if (source !== undefined) this.#cursors.markMoved(source);
+    if (logSource !== undefined) this.#cursors.markMoved(logSource);
     this.#markDirty();
   }
 

@@ -3,7 +3,7 @@
 import { ATTRIBUTE, nameIs } from '../../mapping/attribute-names.ts';
 import type { Partition, RecordCursor, RecordRange } from '../../port/index.ts';
 import { PACKET_ID_BYTES, readPacketId } from '../records/record-mapping.ts';
-import type { ReceivedTracker } from '../session/session.ts';
+import type { ReceivedTracker } from '../session/session-persistence.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredReceived } from '../state-records/session-records.ts';
 

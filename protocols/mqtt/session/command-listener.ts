@@ -19,8 +19,6 @@ export interface CommandListener<Session> extends CommandScope {
   readonly awaitsSubscription: boolean;
   /** Commands behind the session's cursors are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
-  /** Set during the delivery of a command; see `StoredInFlight.commandSends`. */
-  readonly sendNumber: number | undefined;
   /** Call once the in-flight messages have been resent. */
   start(): void;
   /** Sends, holds or drops the decoded record at the session's cursor. After false, `Lag.resume` follows. */

@@ -38,11 +38,9 @@ import {
 } from '../packets/publish-writer.ts';
 import { describeReason, isFailure, REASON } from '../reason-codes.ts';
 import type { MessageView } from '../records/message-view.ts';
-import type { StoredInFlight } from '../state-records/delivery-record.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
-import type { StoredWill } from '../state-records/session-records.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
-import { type Lag, type LogSource, type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import type { Lag, LogSource, Origin } from '../subscriptions/log-source.ts';
 import { NO_REMAINDERS } from '../subscriptions/remainder.ts';
 import type { Subscription } from '../subscriptions/subscription-tree.ts';
 import { AccessHold } from './access-hold.ts';
@@ -50,6 +48,7 @@ import { type CommandListener, outlastsConnection } from './command-listener.ts'
 import type { Forwarder } from './forwarder.ts';
 import { AWAIT, InFlightMessages } from './in-flight.ts';
 import type { PacketRun } from './packet-run.ts';
+import type { SessionPersistence } from './session-persistence.ts';
 
 /** CONNECT details reported by the admin API. */
 interface ConnectInfo {
@@ -146,45 +145,6 @@ export interface RetainedRequest {
   readonly isLast?: boolean | undefined;
   /** The retained index's version before this node refreshed its offsets for the SUBSCRIBE. */
   readonly indexVersion?: number | undefined;
-}
-
-/** Follows a persistent session's inbound QoS 2 publishes into the log. */
-export interface ReceivedTracker {
-  /** Identifies the next record to a recovery scan: the session number, or in a cluster a number per publish. */
-  readonly nextNumber: number;
-  /** Call before each append. Returns a promise while a recovery scan would miss the record; call again afterwards. */
-  prepare(partition: Partition): undefined | Promise<unknown>;
-  stored(packetId: number): void;
-  refused(packetId: number): void;
-  /** In a cluster, the partition of a stored publish. Its topic may since map to another. */
-  positionOf?(packetId: number): Pick<Partition, 'topicId' | 'partition'> | undefined;
-}
-
-export type SentPosition = Omit<StoredInFlight, 'packetId' | 'awaited'>;
-
-/** Persists the changes of a session. Implemented and documented by `DurableSession`. */
-export interface SessionPersistence {
-  readonly sessionNumber: number;
-  expirySeconds: number;
-  will: StoredWill | undefined;
-  readonly received: ReceivedTracker;
-  readonly isHolding: boolean;
-  readonly heldBytes: number;
-  hold(packet: Buffer, payload?: Buffer): void;
-  recordSent(packetId: number, position: LogPosition, retain: boolean, source: LogSource | undefined): void;
-  readonly sentPositions: ReadonlyMap<number, SentPosition>;
-  pubrecReceived(): void;
-  recordCompleted(packetId: number): void;
-  markCursorMoved(source: LogSource): void;
-  recordSubscribed(filters: readonly string[]): void;
-  recordRetainedProgress(filter: string): void;
-  recordUnsubscribed(filters: readonly string[]): void;
-  recordPrepared(filters: readonly string[]): void;
-  recordHeld(): void;
-  whenStored(): Promise<void>;
-  writeAfter(drops: Promise<void>): void;
-  recordQos2Append(packetId: number, partition: Partition, offset: number): void;
-  recordPubrel(packetId: number): void;
 }
 
 /** `starts` holds the subscription's first offset in partitions where delivery has not yet reached it. */
@@ -459,8 +419,7 @@ export class Session implements Recipient {
       else this.#output.writeShared(packet);
       return true;
     }
-    if (qos > 0 && origin !== undefined && !isLent)
-      durable?.recordSent(packetId, positionOfOrigin(origin), retain, origin.logSource);
+    if (qos > 0 && origin !== undefined && !isLent) durable?.recordSent(packetId, origin, retain);
     // A QoS 2 packet ID is stored before it is sent, so that it is not reused for another message after a crash.
     if (durable === undefined || (qos < 2 && !durable.isHolding)) {
       writeMessage(

@@ -121,6 +121,8 @@ export interface Origin {
   readonly isReplay?: boolean;
   /** A recent reading of the clock, which saves one for each recipient. */
   readonly nowMs?: number;
+  /** Set for a command of an added device; see `StoredInFlight.commandSends`. */
+  readonly commandSends?: number;
 }
 
 export function positionOfOrigin({ source, sourceOffset }: Origin) {
