@@ -178,7 +178,7 @@ export class PointTaker {
     } catch (error) {
       if (this.#stopping.signal.aborted) return;
       const message = error instanceof Error ? error.message : String(error);
-      if (message !== this.#error) log[levelOf(error)]('backup-point-failed', { error });
+      if (message !== this.#error) log[levelOf(error)]('backup-point-failed', { error: loggable(error) });
       if (this.#state === 'starting') await this.#backdate();
       this.#counters.failures++;
       this.#state = 'failing';
@@ -387,6 +387,12 @@ export class PointTaker {
       Number.POSITIVE_INFINITY,
     );
   }
+}
+
+/** A stack trace suggests a defect, but a point also fails whenever too much of a cluster has stopped. */
+function loggable(error: unknown): unknown {
+  const isExpected = error instanceof BackupError || error instanceof StorageError;
+  return isExpected ? { code: error.code, message: error.message } : error;
 }
 
 function isOvertaken(error: unknown): boolean {
