@@ -22,7 +22,7 @@ import { createMqttAdmin } from './admin/mqtt-admin.ts';
 import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
 import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
-import { allCommandTopics, keepsCommands } from './commands/command-filters.ts';
+import { storedCommandTopics } from './commands/command-filters.ts';
 import { StoredQueues } from './commands/stored-queues.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
@@ -364,8 +364,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       counters,
       mappings,
       settings: options,
-      commandsOf: (clientId, owner) =>
-        keepsCommands(hub, options, clientId, owner) ? allCommandTopics(hub) : undefined,
+      commandsOf: (clientId, owner) => storedCommandTopics(hub, options, clientId, owner),
       followBytesMax: options.followBytesMax,
       qos0LagMaxMs: () => options.qos0LagMaxMs,
     });

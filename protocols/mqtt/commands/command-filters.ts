@@ -53,6 +53,17 @@ export function keepsCommands(
   return users.devices.added.has(clientId) && !isDeleted(users, user);
 }
 
+/** The commands of a stored session. Those of a removed device were waiting too, so they are not dropped as `offline`. */
+export function storedCommandTopics(
+  hub: Hub,
+  options: Pick<MqttOptions, 'keepCommands'>,
+  clientId: string,
+  owner: Principal | undefined,
+): CommandTopics | undefined {
+  const wasRemoved = options.keepCommands && owner?.name === clientId && isDeleted(hub.users, owner);
+  return wasRemoved || keepsCommands(hub, options, clientId, owner) ? allCommandTopics(hub) : undefined;
+}
+
 export function coversFilter(outer: string, inner: string): boolean {
   return covers(filterPattern(outer), filterPattern(inner));
 }

@@ -9,6 +9,7 @@ import type { DecodedRecord } from '../reader/decoded-record.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { CommandListener } from '../session/command-listener.ts';
+import { CommandPause } from '../session/command-pause.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { HeldCommand } from '../state-records/held-record.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
@@ -37,6 +38,7 @@ export interface QueueHost extends HeldHost {
 export class CommandQueue implements CommandListener<Session> {
   readonly isTransient: boolean;
   readonly isFirstConnection: boolean;
+  readonly pause = new CommandPause();
   readonly #session: Session;
   readonly #host: QueueHost;
   readonly #isKept: boolean;
@@ -71,6 +73,7 @@ export class CommandQueue implements CommandListener<Session> {
     const startsClean = this.isTransient || (isKept && session.connectInfo?.clean === true);
     this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
     this.#held = new HeldCommands(session, stored.delivery.held ?? [], host, {
+      pause: this.pause,
       deliveryOf: (topic) => this.#ownDelivery(topic),
       send: (...delivery) => this.#send(...delivery),
     });
@@ -115,6 +118,7 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   offer(origin: Origin, matched: Delivery<Session>): boolean {
+    if (this.pause.hasLeft) return false;
     const record = origin as DecodedRecord;
     const { message } = record;
     const topic = message.topicName;
@@ -180,6 +184,7 @@ export class CommandQueue implements CommandListener<Session> {
   end(): void {
     this.#fullTimer?.cancel();
     this.#held.stop();
+    this.pause.end();
     if (this.#phase === 'new') return;
     // Newer unmatched commands must not keep the filters of a persistent session beyond their own count.
     const isLastWait = this.#permanent.length === 0 && this.#haveAllWaited(LOST_LINKS_MAX);

@@ -13,6 +13,7 @@ import type { DecodedRecord } from '../reader/decoded-record.ts';
 import type { Queues } from '../reader/queues.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
+import type { CommandPause } from '../session/command-pause.ts';
 import type { Session } from '../session/session.ts';
 import type { SessionPersistence } from '../session/session-persistence.ts';
 import type { HeldCommand } from '../state-records/held-record.ts';
@@ -39,6 +40,7 @@ export interface HeldHost {
 }
 
 interface HeldOwner {
+  readonly pause: CommandPause;
   /** Considers only the device's own subscriptions. */
   deliveryOf(topic: string): Delivery<Session> | undefined;
   send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, earlierSends: number): boolean;
@@ -187,6 +189,8 @@ export class HeldCommands {
     await this.#awaitCapacity();
     await this.#announce(batch);
     for (const entry of batch) {
+      while (!this.#isStopped && this.#owner.pause.stops(entry.isAnnounced))
+        await this.#owner.pause.whenEnded();
       await this.#awaitCapacity();
       if (await this.#read(entry, (record) => this.#settle(entry, record))) {
         // It was blocked, and the others must not overtake it.
@@ -279,6 +283,7 @@ export class HeldCommands {
       return;
     }
     if (this.#durable.isHolding || (Math.min(message.qos, delivery.qos) === 0 && !entry.isAnnounced)) return;
+    if (this.#owner.pause.stops(entry.isAnnounced)) return;
     // A write to the socket can end the connection, whose final state must then lack the command.
     const index = this.#entries.indexOf(entry);
     this.#remove(entry);

@@ -15,6 +15,7 @@ import { shortened, userOf, VERSION_NAMES } from '../devices/departure.ts';
 import { chargeClientEvents } from '../devices/event-quota.ts';
 import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
 import { cacheEntriesPerClient } from '../limits/client-caches.ts';
+import { assignClientId } from '../packets/assigned-client-id.ts';
 import type { ConnectPacket, ConnectProgress } from '../packets/connect.ts';
 import { readConnect, UnsupportedVersion } from '../packets/connect.ts';
 import { hasValidFlags, PACKET_TYPE } from '../packets/framing.ts';
@@ -176,7 +177,7 @@ function accept(
   { principal, authenticationData }: Identified,
 ): undefined | Promise<void> {
   const { context } = client;
-  const clientId = packet.clientId === '' ? `auto-${context.hub.random.uuid()}` : packet.clientId;
+  const clientId = packet.clientId === '' ? assignClientId(context.hub) : packet.clientId;
   const identity = withGeneration(context.hub.users, extendPrincipal(principal, { clientId }));
   const connect = withoutForbiddenWill({
     client,

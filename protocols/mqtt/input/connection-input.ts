@@ -1,6 +1,7 @@
 // The input that a connection has received but not handled: its buffer, the read-ahead behind it, and a large packet's turn.
 import type { Context } from '../client.ts';
 import type { Cause } from '../devices/departure.ts';
+import type { Output } from '../output/output.ts';
 import { containsQos0Publish, findFrame, isQos0Publish } from '../packets/framing.ts';
 import { InputBuffer } from '../packets/input-buffer.ts';
 import type { Session } from '../session/session.ts';
@@ -11,6 +12,7 @@ import { UnhandledInput } from './unhandled-input.ts';
 interface InputHost extends SlowSender {
   readonly context: Context;
   readonly session: Session | undefined;
+  readonly output: Output;
 }
 
 const bounds = { bodyStart: 0, bodyEnd: 0 };

@@ -1,10 +1,11 @@
 // The input behind a PUBLISH that waits long. Reading on lets acknowledgements and PINGREQ overtake the waiting publishes,
 // and takes an upload out of the socket, where a reset would destroy it.
-import type { Owner } from '../../access/owners.ts';
 import type { Timer } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import type { Sink } from '../output/output.ts';
 import { containsQos0Publish, FRAME, findFrame, PACKET_TYPE } from '../packets/framing.ts';
 import { InputBuffer } from '../packets/input-buffer.ts';
+import type { Session } from '../session/session.ts';
 import { SOCKET_BYTES_MAX } from './final-input.ts';
 
 const MIB = 1024 * 1024;
@@ -32,7 +33,8 @@ interface Block {
 
 interface ReadAheadClient {
   readonly context: Pick<Context, 'hub' | 'budgets'>;
-  readonly session: { readonly owner: Owner } | undefined;
+  readonly session: Pick<Session, 'owner' | 'commands'> | undefined;
+  readonly output: { readonly sink: Sink & { readonly readableEnded?: boolean } };
   keepClientAlive(): void;
   /** {@link ReadAhead.checkRoom} or {@link ReadAhead.isDue} may have changed. */
   onInputTurn(): void;
@@ -130,6 +132,9 @@ export class ReadAhead {
       at = bounds.bodyEnd;
     }
     this.#isSearched = true;
+    const { session, output } = this.#client;
+    if (session?.commands && (this.#isAtBarrier || output.sink.readableEnded))
+      session.commands.pause.hasLeft = true;
     if (at === tail.start && tail.length > 0) return undefined;
     this.#storeUpTo(at);
     tail.release();

@@ -8,6 +8,7 @@ import type { Owner } from '../../access/owners.ts';
 import { RECEIPT_BYTES } from '../../mapping/receipts.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { EventTopic } from '../events/event-topic.ts';
+import { isAssignedClientId } from '../packets/assigned-client-id.ts';
 import { isDrop, type Outcome } from './outcome.ts';
 
 /** With this many unwritten receipts, the next message that asks for one waits in the log. */
@@ -188,7 +189,7 @@ export class ReceiptWriter {
   /** Returns the receipts that failed. */
   async #attempt(receipts: readonly Receipt[]): Promise<Receipt[]> {
     const { hub, topic } = this.#host;
-    const { clientId } = this.#client;
+    const clientId = recipientName(hub, this.#client);
     const failures = await Promise.all(
       receipts.map((receipt) =>
         topic
@@ -202,6 +203,16 @@ export class ReceiptWriter {
     this.problem = message;
     return receipts.filter((_, index) => failures[index] !== undefined);
   }
+}
+
+/** An added device that sends an empty client ID gets a new one for each connection, which no sender can know. */
+function recipientName(
+  { users: { devices } }: Hub,
+  { clientId, principal: { name } }: ReceiptClient,
+): string {
+  return isAssignedClientId(clientId) && (devices.added.has(name) || devices.removed.has(name))
+    ? name
+    : clientId;
 }
 
 function toJson(clientId: string, { request, outcome, detail, atMs }: Receipt): string {

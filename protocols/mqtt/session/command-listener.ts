@@ -1,8 +1,10 @@
 // A session's view of its added device's commands; see commands/command-queue.ts.
+
 import type { HeldCommand } from '../state-records/held-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
+import type { CommandPause } from './command-pause.ts';
 
 /** The messages that wait for a subscription at any QoS. */
 export interface CommandScope {
@@ -19,6 +21,7 @@ export interface CommandListener<Session> extends CommandScope {
   readonly awaitsSubscription: boolean;
   /** Commands behind the session's cursors are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
+  readonly pause: CommandPause;
   /** Call once the in-flight messages have been resent. */
   start(): void;
   /** Sends, holds or drops the decoded record at the session's cursor. After false, `Lag.resume` follows. */
