@@ -14,4 +14,5 @@ export const TIERS = {
   limits: { include: ['test/limits/*.limits.ts'] },
   browser: { include: ['test/browser/*.browser.ts'] },
   habits: { include: ['test/habits/*.habit.ts'] },
+  comparison: { include: ['test/commands/mosquitto/*.comparison.ts'] },
 };

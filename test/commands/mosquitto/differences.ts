@@ -1,0 +1,65 @@
+// Every intended difference between the hub and Mosquitto. properties.ts allows no other.
+import type { Arrival } from './play.ts';
+import type { Message, WakeUp } from './script.ts';
+
+/** One topic in one wake-up. */
+export interface TopicView {
+  readonly isAdded: boolean;
+  /** The topic's messages up to the end of the wake-up. */
+  readonly published: readonly Message[];
+  /** The wake-up's subscriptions that match the topic. */
+  readonly subscriptions: WakeUp['subscriptions'];
+  readonly hub: readonly Arrival[];
+  readonly mosquitto: readonly Arrival[];
+  /** The messages that the hub delivered in earlier wake-ups. */
+  readonly earlier: ReadonlySet<number>;
+}
+
+/**
+ * A command at QoS 1 or 2 waits until an added device subscribes to it, also through a clean start and for a
+ * subscription at QoS 0. That is the purpose of `mqtt.keep_commands`.
+ */
+export function waitsByItself(message: Message, view: TopicView): boolean {
+  return message.qos > 0 && precedesSubscription(message, view);
+}
+
+/** The newest command at QoS 0 waits behind a waiting one on its topic. Otherwise the older one would prevail. */
+export function waitsBehindAnother(message: Message, view: TopicView): boolean {
+  const waiting = view.published.filter(
+    (each) => precedesSubscription(each, view) && !isWithdrawn(each, view),
+  );
+  const isAhead = ({ message: older }: Arrival) =>
+    older.number < message.number && !view.earlier.has(older.number) && waitsByItself(older, view);
+  return waiting.findLast(({ qos }) => qos === 0)?.number === message.number && view.hub.some(isAhead);
+}
+
+/**
+ * A retained command that is replaced or cleared before the device subscribes does not wait, because Mosquitto
+ * delivers only the current value. The empty message that clears it is no command. Neither counts as a topic's newest.
+ */
+export function isWithdrawn(message: Message, view: TopicView): boolean {
+  if (message.kind === 'plain' || !precedesSubscription(message, view)) return false;
+  const latest = view.published.findLast((each) => each.kind !== 'plain' && precedesSubscription(each, view));
+  return message.kind === 'clear' || message.number < latest.number;
+}
+
+/**
+ * Each SUBSCRIBE gets the retained message [MQTT-3.8.4-3], even if an earlier subscription has delivered a newer
+ * command that waited. The device then ends on the same value as with Mosquitto.
+ */
+export function answersLaterSubscribe(index: number, { hub, subscriptions }: TopicView): boolean {
+  const { retain } = hub[index];
+  return retain && (subscriptions[0].isResumed || hub.slice(0, index).some((earlier) => earlier.retain));
+}
+
+/**
+ * Overlapping subscriptions get one copy at their highest QoS [MQTT-3.3.5-1]. Mosquitto sends a copy for each in
+ * MQTT 5, and may choose a lower QoS in MQTT 3.
+ */
+export function mayDifferInQos({ subscriptions }: TopicView): boolean {
+  return new Set(subscriptions.map(({ qos }) => qos)).size > 1;
+}
+
+function precedesSubscription({ number }: Message, { isAdded, subscriptions }: TopicView): boolean {
+  return isAdded && subscriptions.length > 0 && number < subscriptions[0].from;
+}
