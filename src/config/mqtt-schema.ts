@@ -62,13 +62,13 @@ export const mqttSchema = z
     }),
     keep_commands: z.boolean().prefault(false).meta({
       description:
-        "Whether the commands of an added device [wait](../guides/commands.md#added-devices) through a clean start, and for a subscription at QoS 0 (recommended). Otherwise they follow MQTT's rules for sessions. It applies from a device's next connection.",
+        "Whether the commands of an added device [wait](../reference/command-reference.md#added-devices) through a clean start, and for a subscription at QoS 0 (recommended). Otherwise they follow MQTT's rules for sessions. It applies from a device's next connection.",
     }),
     command_lifetime: duration(0, 3650 * DAY_MS)
       .prefault('0s')
       .meta({
         description:
-          'Time for which a command [waits](../guides/commands.md#added-devices) for an added device. An older one is dropped as expired when the device connects, unless it is retained or has its own expiry. It must exceed the longest sleep of a device. "0s": unlimited.',
+          'Time for which a command [waits](../reference/command-reference.md#added-devices) for an added device. An older one is dropped as expired when the device connects, unless it is retained or has its own expiry. It must exceed the longest sleep of a device. "0s": unlimited.',
       }),
     delayed_publish: z.boolean().prefault(false).meta({
       description:

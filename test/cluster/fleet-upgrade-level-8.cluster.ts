@@ -1,4 +1,4 @@
-// Follows "Upgrading from 0.8.0" in docs/operations/upgrading.md, with backlogs, devices that have never connected, and
+// Follows "Upgrading from 0.8.0" in docs/reference/older-releases.md, with backlogs, devices that have never connected, and
 // pending passwords.
 import { beforeAll, expect, test } from 'vitest';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
@@ -13,7 +13,7 @@ import {
 } from './harness/fleet-upgrade.ts';
 import { editConfig, type Fleet } from './harness/released-fleet.ts';
 
-const KEYS = tomlUnder('Converting a fleet of 0.8.0', 'upgrading.md');
+const KEYS = tomlUnder('Converting a fleet of 0.8.0', 'reference/older-releases.md');
 const CLEAN = { clean: true, hasSession: false };
 
 let released: string;

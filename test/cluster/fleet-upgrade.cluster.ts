@@ -1,4 +1,4 @@
-// Follows "Upgrading from 0.7.0" in docs/operations/upgrading.md, with connected devices and waiting commands.
+// Follows "Upgrading from 0.7.0" in docs/reference/older-releases.md, with connected devices and waiting commands.
 import { beforeAll, expect, test } from 'vitest';
 import { OWN_PROGRAM } from '../helpers/hub-process.ts';
 import { LEVEL_7_RELEASE, releasedProgram } from '../release/released-program.ts';
@@ -13,8 +13,8 @@ import {
 import { editConfig, type Fleet } from './harness/released-fleet.ts';
 
 const SECURITY = '[security]\nmark_devices = true\ndevice_password_hash = "sha-512"\n';
-const QUOTA = tomlUnder('Devices', 'quotas.md');
-const RULES = tomlUnder('Converting a fleet of 0.7.0', 'upgrading.md');
+const QUOTA = tomlUnder('Devices', 'operations/quotas.md');
+const RULES = tomlUnder('Converting a fleet of 0.7.0', 'reference/older-releases.md');
 
 let released: string;
 beforeAll(async () => {

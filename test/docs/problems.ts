@@ -39,7 +39,8 @@ const CONDITIONS: Record<string, string> = {
   'old-passwords-ending':
     'Devices have not used their new password, and the [old one ends](../operations/device-logins.md#changing-a-password) within three days',
   'publishes-waiting': 'MQTT publishes wait to be stored. The log event `mqtt-publish-waiting` has the cause',
-  'receipts-delayed': '[Receipts](../guides/commands.md#limits-and-failures) cannot be written now',
+  'receipts-delayed':
+    '[Receipts](../reference/command-reference.md#limits-and-failures) cannot be written now',
   'device-changes-delayed':
     'The sessions of [added or removed devices](devices.md#added-devices) cannot be updated now. The hub retries',
   'device-name-reserved':
@@ -71,19 +72,19 @@ const CONDITIONS: Record<string, string> = {
   'login-service-failing':
     'A request to the [login service](../operations/login-service.md) failed in the last minute',
   'fleet-needs-memory':
-    'A node has 80% of the TLS connections that fit in its memory. The message says [how much the fleet needs](../reference/limits.md#a-secured-fleet)',
+    'A node has 80% of the TLS connections that fit in its memory. The message says [how much the fleet needs](../reference/overload.md#a-secured-fleet)',
   'memory-short':
-    'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit) and refuses new work',
+    'A node is [near its memory limit](../reference/overload.md#near-the-memory-limit) and refuses new work',
   'memory-tight':
-    'A node is [near its memory limit](../reference/limits.md#near-the-memory-limit), and optional work gives way',
+    'A node is [near its memory limit](../reference/overload.md#near-the-memory-limit), and optional work gives way',
   'connections-refused':
-    'A listener turned a client away in the last five minutes. The message names the [limit](../reference/limits.md#connection-limit)',
+    'A listener turned a client away in the last five minutes. The message names the [limit](../reference/overload.md#connection-limit)',
   'mqtt-access-denied':
     "A device's request or client ID was [denied](../operations/devices.md#denied-requests) in the last hour, and the rules still deny it",
   'logins-failing':
     'A node rejected three or more logins in the last minute. The message names the last source',
   'client-not-reading':
-    'An MQTT client was disconnected in the last 15 minutes because it [read nothing](../reference/limits.md#slow-readers)',
+    'An MQTT client was disconnected in the last 15 minutes because it [read nothing](../reference/overload.md#slow-readers)',
   'messages-dropped':
     'MQTT messages were dropped in the last minute, other than expired or cancelled ones and QoS 0 messages for offline clients',
   'sessions-overtaken':
@@ -124,7 +125,7 @@ const CONDITIONS: Record<string, string> = {
     'In the last hour, a Kafka or HTTP client lacked the `create` right for a topic that is still missing',
   'transactions-stalled': 'Transactions have been open for over a minute',
   'publishes-lost':
-    'The hub has [not stored](../reference/device-limits.md#discarded-input) QoS 0 messages that a client published, in the last hour',
+    'The hub has [not stored](../reference/overload.md#discarded-input) QoS 0 messages that a client published, in the last hour',
   'writer-throttled':
     'A producer [quota](../operations/quotas.md#devices) has been delaying a client for a minute or more',
   'volume-low': 'Like `disk-low`, for a [volume](../operations/volumes.md)',

@@ -5,13 +5,14 @@ export type Step =
   | { readonly kind: 'until'; readonly command: string }
   | { readonly kind: 'stop'; readonly signal: NodeJS.Signals }
   | { readonly kind: 'output'; readonly prints: string[] }
+  | { readonly kind: 'continues'; readonly page: string }
   | { readonly kind: 'end-of-part' };
 
 type Mode = 'succeeds' | 'fails' | 'keeps running';
 
 const PART = /<!-- example: (.*?) -->([\s\S]*?)<!-- \/example -->/g;
 const ELEMENT =
-  /<!-- (until|run|stop): (.*?) -->|(?:<!-- (file|append|output)(?:: (\S+))? -->\s*)?^```(\w*)\n([\s\S]*?)^```$/gm;
+  /<!-- (until|run|stop|continues): (.*?) -->|(?:<!-- (file|append|output)(?:: (\S+))? -->\s*)?^```(\w*)\n([\s\S]*?)^```$/gm;
 
 export const withoutExamples = (page: string): string => page.replace(PART, '');
 
@@ -27,6 +28,7 @@ export function examplesOf(page: string): Map<string, Step[]> {
 function stepsOf([, hidden, command, role, name, language, text]: RegExpMatchArray): Step[] {
   if (hidden === 'until') return [{ kind: 'until', command: command! }];
   if (hidden === 'stop') return [{ kind: 'stop', signal: command as NodeJS.Signals }];
+  if (hidden === 'continues') return [{ kind: 'continues', page: command! }];
   if (hidden === 'run') return commandsOf(command!);
   if (role === 'output') return [{ kind: 'output', prints: text!.trim().split('\n') }];
   if (role === 'file' || role === 'append') return [{ kind: role, name: name!, text: text! }];

@@ -34,8 +34,15 @@ const NEEDS: readonly (readonly [RegExp, ...ProgramName[]])[] = [
   [/\bpython3\b/, 'python-kafka', 'python-mqtt'],
 ];
 
+const examplesIn = (file: string) => examplesOf(readFileSync(join(root, file), 'utf8'));
+
+function withEarlierPage(step: Step): Step[] {
+  return step.kind === 'continues' ? [...examplesIn(`docs/${step.page}`).values()].flat() : [step];
+}
+
 export const manualCases: readonly InteropCase[] = MANUAL_PAGES.flatMap((file) =>
-  [...examplesOf(readFileSync(join(root, file), 'utf8'))].map(([name, steps]) => {
+  [...examplesIn(file)].map(([name, ownSteps]) => {
+    const steps = ownSteps.flatMap(withEarlierPage);
     const commands = steps.map((step) => ('command' in step ? step.command : '')).join('\n');
     const needs = NEEDS.flatMap(([pattern, ...programs]) => (pattern.test(commands) ? programs : []));
     const hubSteps = STARTS_HUB.test(commands) ? [] : ['polylog init', 'polylog start'].map(commandStep);

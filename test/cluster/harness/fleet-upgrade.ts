@@ -7,7 +7,7 @@ export const CONNECTED = ['pump-1', 'pump-2'];
 const OFFLINE = ['sleeper', 'visitor', 'stolen', 'sold'];
 
 export function tomlUnder(heading: string, page: string): string {
-  const text = readFileSync(new URL(`../../../docs/operations/${page}`, import.meta.url), 'utf8');
+  const text = readFileSync(new URL(`../../../docs/${page}`, import.meta.url), 'utf8');
   return /```toml\n([^`]*)```/.exec(text.split(`# ${heading}\n`)[1]!)![1]!;
 }
 

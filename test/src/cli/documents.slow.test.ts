@@ -87,6 +87,8 @@ const HELP_ONLY_PAGES = [
   'docs/operations/backup.md',
   'docs/guides/bridges.md',
   'docs/operations/deployment.md',
+  'docs/operations/production.md',
+  'docs/operations/upgrading.md',
   'docs/operations/repair.md',
   'docs/operations/restore.md',
   'docs/guides/schemas.md',
