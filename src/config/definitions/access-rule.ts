@@ -26,6 +26,7 @@ export const CLUSTER_NAME = 'kafka-cluster';
 export const PLACEHOLDER = /\{(user|client_id)\}/;
 
 const PLACEHOLDERS = new RegExp(PLACEHOLDER, 'g');
+const FILTER_SYNTAX = /[+#/]/;
 const TOPIC_PATTERN = /^(\*|([\w.-]|\{user\})+)$/;
 const TEXT_LENGTH_MAX = 1024;
 const KINDS: readonly AccessRule['kind'][] = [
@@ -150,7 +151,9 @@ export function ruleView(rule: AccessRule, source: AccessRuleView['source']): Ac
 
 export function coversOperation({ effect, operations }: AccessRule, operation: Operation): boolean {
   const implying = effect === 'allow' ? IMPLIED_BY[operation] : undefined;
-  return operations.some((listed) => listed === operation || listed === 'all' || implying?.includes(listed));
+  for (const listed of operations)
+    if (listed === operation || listed === 'all' || implying?.includes(listed)) return true;
+  return false;
 }
 
 /** Whether a rule that is not an `mqtt` rule applies to every name. */
@@ -161,14 +164,21 @@ export function isWildcardRule({ kind, name, prefixed }: AccessRule): boolean {
 /** Fills in the placeholders. Returns undefined, which matches nothing, if a value is absent or would widen the rule. */
 export function expandName(name: string, principal: Principal): string | undefined {
   if (!name.includes('{')) return name;
-  const user = principal.name === ANONYMOUS ? undefined : principal.name;
   let isUsable = true;
-  const expanded = name.replace(PLACEHOLDERS, (_text, placeholder: string, at: number) => {
-    const value = (placeholder === 'user' ? user : principal.clientId) ?? '';
-    if (value === '' || /[+#/]/.test(value) || (at === 0 && value.startsWith('$'))) isUsable = false;
-    return value;
+  const expanded = name.replace(PLACEHOLDERS, (placeholder, _name, at: number) => {
+    const value = placeholderValue(placeholder, at, principal);
+    if (value === undefined) isUsable = false;
+    return value ?? '';
   });
   return isUsable ? expanded : undefined;
+}
+
+/** The value of the placeholder at position `at` of a rule's name. Undefined if it is absent or would widen the rule. */
+export function placeholderValue(placeholder: string, at: number, principal: Principal): string | undefined {
+  const user = principal.name === ANONYMOUS ? undefined : principal.name;
+  const value = placeholder === '{user}' ? user : principal.clientId;
+  if (!value || FILTER_SYNTAX.test(value) || (at === 0 && value.startsWith('$'))) return undefined;
+  return value;
 }
 
 /** Formats a rule for messages and the audit log. */

@@ -8,6 +8,7 @@ interface Node {
 }
 
 type Accept = (rule: AccessRuleView) => boolean;
+type AcceptTopic<Query> = (rule: AccessRuleView, query: Query, topic: string) => boolean;
 
 export class FilterIndex {
   readonly #root: Node = {};
@@ -32,6 +33,11 @@ export class FilterIndex {
    */
   find(levels: readonly string[], accept: Accept): AccessRuleView | undefined {
     return search(this.#root, levels, 0, accept);
+  }
+
+  /** Like {@link find} for a topic name, which it does not split. `accept` gets its arguments, so it need be no closure. */
+  findByTopic<Query>(topic: string, accept: AcceptTopic<Query>, query: Query): AccessRuleView | undefined {
+    return searchTopic(this.#root, topic, 0, accept, query);
   }
 }
 
@@ -58,5 +64,38 @@ function search(
     const found = search(child, levels, level === '#' ? depth : depth + 1, accept);
     if (found !== undefined) return found;
   }
+  return undefined;
+}
+
+/** @param start the position of the topic's next level, which is beyond its length after the last one */
+function searchTopic<Query>(
+  node: Node | undefined,
+  topic: string,
+  start: number,
+  accept: AcceptTopic<Query>,
+  query: Query,
+): AccessRuleView | undefined {
+  if (node === undefined) return undefined;
+  const { children, rules } = node;
+  const here = findAccepted(children?.get('#')?.rules, topic, accept, query);
+  if (start > topic.length) return here ?? findAccepted(rules, topic, accept, query);
+  if (here !== undefined || children === undefined) return here;
+  const slash = topic.indexOf('/', start);
+  const end = slash < 0 ? topic.length : slash;
+  const any = children.get('+');
+  const hasLiterals = children.size > (any === undefined ? 0 : 1);
+  const literal = hasLiterals ? children.get(topic.slice(start, end)) : undefined;
+  // A level that is itself `+` must not double the search.
+  const found = literal === any ? undefined : searchTopic(literal, topic, end + 1, accept, query);
+  return found ?? searchTopic(any, topic, end + 1, accept, query);
+}
+
+function findAccepted<Query>(
+  rules: readonly AccessRuleView[] | undefined,
+  topic: string,
+  accept: AcceptTopic<Query>,
+  query: Query,
+): AccessRuleView | undefined {
+  if (rules !== undefined) for (const rule of rules) if (accept(rule, query, topic)) return rule;
   return undefined;
 }

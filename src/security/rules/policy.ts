@@ -5,13 +5,7 @@ import { isBridgeStateTopic } from '../../../protocols/mapping/bridge-names.ts';
 import type { Mappings } from '../../../protocols/mapping/mappings.ts';
 import { OVERFLOW_TOPIC } from '../../../protocols/mapping/overflow-topic.ts';
 import { kafkaTopicsOf, mayStore } from '../../../protocols/mapping/overlap.ts';
-import {
-  covers,
-  intersection,
-  intersects,
-  matchPattern,
-  type Pattern,
-} from '../../../protocols/mapping/pattern.ts';
+import { covers, intersection, intersects, type Pattern } from '../../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mapping/reach.ts';
 import { isSystemTopic } from '../../../protocols/mapping/topic-filter.ts';
 import type {
@@ -129,14 +123,7 @@ export class Policy {
     if (role === 'admin') return role;
     const isSystem = isSystemTopic(mqttTopic);
     if (isSystem && query.operation !== 'read' && !isBridgeStateTopic(mqttTopic)) return undefined;
-    const matches = (filter: string) =>
-      matchPattern(filterPattern(filter), mqttTopic.split('/')) !== undefined;
-    const denial = this.#rules.byFilter(
-      query,
-      'deny',
-      mqttTopic,
-      (filter, rule) => matches(filter) && !this.#rules.isOverridden(query, rule, mqttTopic, matches),
-    );
+    const denial = this.#rules.byTopic(query, 'deny', mqttTopic);
     if (denial !== undefined) return denial;
     if (storedIn === DELAY_TOPIC && query.operation === 'write') {
       const target = parseDelayedName(mqttTopic)?.target;
@@ -149,7 +136,7 @@ export class Policy {
       const verdict = this.#byName(query, 'topic', kafkaTopic);
       if (verdict !== undefined || isReservedTopicName(kafkaTopic)) return verdict;
     }
-    return this.#rules.byFilter(query, 'allow', mqttTopic, matches) ?? byRole(role, query.operation, 'topic');
+    return this.#rules.byTopic(query, 'allow', mqttTopic) ?? byRole(role, query.operation, 'topic');
   }
 
   /**

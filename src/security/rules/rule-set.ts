@@ -5,6 +5,7 @@ import { kafkaTopicsOf, mayStore } from '../../../protocols/mapping/overlap.ts';
 import { covers } from '../../../protocols/mapping/pattern.ts';
 import { filterPattern } from '../../../protocols/mapping/reach.ts';
 import type { CompiledRule } from '../../../protocols/mapping/rule.ts';
+import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import { type AddressList, addressList } from '../../../protocols/net/address-list.ts';
 import type {
   AccessRule,
@@ -21,6 +22,7 @@ import { hasExceptions, holds, overrides, type RankedRule } from './login-rules.
 import { NameIndex } from './name-index.ts';
 import { addToGroups, type Group, type RuleGroups, type RulesByTopic } from './rule-groups.ts';
 import { subjectKey } from './subject-key.ts';
+import { matchesTopic } from './topic-match.ts';
 
 export interface Query {
   readonly principal: Principal;
@@ -32,6 +34,8 @@ type Effect = AccessRule['effect'];
 type Found = AccessRuleView | undefined;
 /** A further condition on a rule. `name` is the rule's name with its placeholders filled in. */
 type Condition = (name: string, rule: RankedRule) => boolean;
+/** Searches one group. It is given the query and the name, so that the check of a publish allocates no closure. */
+type Find = (group: Group, query: Query, name: string) => Found;
 
 export class RuleSet {
   readonly logins = new LoginRuleCache();
@@ -66,14 +70,42 @@ export class RuleSet {
     name: string,
     literalOnly = false,
   ): Found {
-    const accept = this.#acceptor(query, (pattern, rule) => {
-      if (literalOnly) return !rule.prefixed && rule.name === name;
-      return isWildcardRule(rule) || (rule.prefixed ? name.startsWith(pattern) : name === pattern);
-    });
-    return this.#search(query, effect, kind, (group) => {
-      group.names ??= new NameIndex(group.rules);
-      return group.names.find(name, accept);
-    });
+    return this.#search(query, effect, kind, literalOnly ? this.#findLiteral : this.#findName, name);
+  }
+
+  readonly #findName: Find = (group, query, name) =>
+    namesOf(group).find(
+      name,
+      this.#acceptor(
+        query,
+        (pattern, rule) =>
+          isWildcardRule(rule) || (rule.prefixed ? name.startsWith(pattern) : name === pattern),
+      ),
+    );
+
+  readonly #findLiteral: Find = (group, query, name) =>
+    namesOf(group).find(
+      name,
+      this.#acceptor(query, (_pattern, rule) => !rule.prefixed && rule.name === name),
+    );
+
+  /** Finds an `mqtt` rule that matches a topic name, and that no allow rule overrides there. */
+  byTopic(query: Query, effect: Effect, topic: string): Found {
+    return this.#search(query, effect, 'mqtt', this.#findTopic, topic);
+  }
+
+  readonly #findTopic: Find = (group, query, topic) =>
+    filtersOf(group).findByTopic(topic, this.#acceptsTopic, query);
+
+  readonly #acceptsTopic = (rule: RankedRule, query: Query, topic: string): boolean =>
+    coversOperation(rule, query.operation) &&
+    holds(rule, query.request) &&
+    matchesTopic(rule.name, query.principal, topic) &&
+    this.#coversAddress(rule, query.principal) &&
+    !(hasExceptions(rule) && this.#isOverriddenAt(query, rule, topic));
+
+  #isOverriddenAt(query: Query, deny: AccessRuleView, topic: string): boolean {
+    return this.#isOverridden(query, deny, topic, (name) => matchesFilter(name, topic));
   }
 
   /** Finds an `mqtt` rule that meets the condition, among those that may intersect a topic or filter. */
@@ -83,10 +115,7 @@ export class RuleSet {
       query,
       (name, rule) => name.startsWith('$') === filter.startsWith('$') && condition(name, rule),
     );
-    return this.#search(query, effect, 'mqtt', (group) => {
-      group.filters ??= new FilterIndex(group.rules);
-      return group.filters.find(filter.split('/'), accept);
-    });
+    return this.#search(query, effect, 'mqtt', (group) => filtersOf(group).find(filter.split('/'), accept));
   }
 
   /** Finds an `mqtt` deny rule that may match a message stored in the Kafka topic. */
@@ -105,12 +134,8 @@ export class RuleSet {
     return this.#search(query, effect, kind, ({ rules }) => rules.find(accept));
   }
 
-  #search(
-    { principal }: Query,
-    effect: Effect,
-    kind: AccessRule['kind'],
-    find: (group: Group) => Found,
-  ): Found {
+  #search(query: Query, effect: Effect, kind: AccessRule['kind'], find: Find, name = ''): Found {
+    const { principal } = query;
     const own = this.#users.get(principal.name)?.[effect][kind];
     const devices = this.#devices[effect][kind];
     const shared = this.#users.get('*')?.[effect][kind];
@@ -121,16 +146,16 @@ export class RuleSet {
         ? undefined
         : this.logins.get(principal.loginRules).groups[effect][kind];
     return (
-      (own && find(own)) ??
-      (certified && find(certified)) ??
-      (login && find(login)) ??
-      (devices && this.#isDevice(principal.name) ? find(devices) : undefined) ??
-      (shared && find(shared))
+      (own && find(own, query, name)) ??
+      (certified && find(certified, query, name)) ??
+      (login && find(login, query, name)) ??
+      (devices && this.#isDevice(principal.name) ? find(devices, query, name) : undefined) ??
+      (shared && find(shared, query, name))
     );
   }
 
   /** Whether an `mqtt` allow rule that takes precedence over the deny rule meets the condition. */
-  isOverridden(
+  #isOverridden(
     query: Query,
     deny: AccessRuleView,
     filter: string,
@@ -149,7 +174,7 @@ export class RuleSet {
       if (!coversOperation(rule, operation) || !holds(rule, request)) return false;
       const name = expandName(rule.name, principal);
       if (name === undefined || !condition(name, rule) || !this.#coversAddress(rule, principal)) return false;
-      return !this.isOverridden(query, rule, name, (own) => covers(filterPattern(own), filterPattern(name)));
+      return !this.#isOverridden(query, rule, name, (own) => covers(filterPattern(own), filterPattern(name)));
     };
   }
 
@@ -161,6 +186,16 @@ export class RuleSet {
     this.#networks.set(from, network);
     return network.has(remoteAddress);
   }
+}
+
+function namesOf(group: Group): NameIndex {
+  group.names ??= new NameIndex(group.rules);
+  return group.names;
+}
+
+function filtersOf(group: Group): FilterIndex {
+  group.filters ??= new FilterIndex(group.rules);
+  return group.filters;
 }
 
 function addRule(users: Map<string, RuleGroups>, key: string, rule: AccessRuleView): void {
