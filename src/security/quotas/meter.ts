@@ -40,6 +40,10 @@ export class Meter implements QuotaMeter {
     this.#clientId = clientId.slice(0, NAME_LENGTH_MAX + 1);
   }
 
+  isFor(user: string, clientId: string, account = ''): boolean {
+    return user === this.#user && clientId === this.#clientId && account === this.#account;
+  }
+
   rate(key: QuotaKey): number {
     return this.#budget(key)?.rate ?? Number.POSITIVE_INFINITY;
   }

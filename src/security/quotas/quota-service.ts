@@ -64,6 +64,8 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     consumer_byte_rate: noUsage(),
     producer_message_rate: noUsage(),
   };
+  /** A sender is charged for each of its records that asks for receipts, and a new meter must search the quotas. */
+  #latestMeter: Meter | undefined;
   readonly #throttled = new ThrottledWriters();
   readonly #writes: WriteSamples;
   readonly #devices: DeviceMarks;
@@ -112,7 +114,10 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   }
 
   meter(principal: Principal, clientId: string, account?: string): QuotaMeter {
-    return principal.inProcess === true ? UNLIMITED : new Meter(this, principal.name, clientId, account);
+    if (principal.inProcess === true) return UNLIMITED;
+    if (this.#latestMeter?.isFor(principal.name, clientId, account) !== true)
+      this.#latestMeter = new Meter(this, principal.name, clientId, account);
+    return this.#latestMeter;
   }
 
   cap({ name, inProcess }: Principal, key: CapKey): number {
