@@ -86,8 +86,8 @@ export interface DeferredResponseOptions {
   readonly settled?: Promise<unknown> | undefined;
   /** Memory held until `settled` that is not accounted for elsewhere. */
   readonly heldBytes?: number;
-  /** Called after the response has been sent. */
-  readonly onSent?: () => void;
+  /** Called after the response has been sent. Building the response can add to them. */
+  readonly sentCallbacks?: readonly (() => void)[];
   /** Promises that nothing reads the request's bytes after the response is built, so that their buffer can be reused. */
   readonly releasesRequest?: boolean;
 }
@@ -100,7 +100,7 @@ export class DeferredResponse<Response> {
   readonly build: (result: unknown) => Reply<Response>;
   readonly settled: Promise<unknown>;
   readonly heldBytes: number;
-  readonly onSent: (() => void) | undefined;
+  readonly sentCallbacks: DeferredResponseOptions['sentCallbacks'];
   readonly releasesRequest: boolean;
 
   private constructor(
@@ -112,7 +112,7 @@ export class DeferredResponse<Response> {
     this.build = build;
     this.settled = options.settled ?? ready;
     this.heldBytes = options.heldBytes ?? 0;
-    this.onSent = options.onSent;
+    this.sentCallbacks = options.sentCallbacks;
     this.releasesRequest = options.releasesRequest === true;
   }
 

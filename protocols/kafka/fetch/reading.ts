@@ -83,8 +83,7 @@ export async function readItems(fetch: FetchReadContext): Promise<number> {
   fetch.heldBytes = 0;
   for (const item of fetch.items) {
     releaseItem(item);
-    if (item.errorCode !== ERROR_CODES.NONE || item.divergingEpoch !== undefined || isAtEnd(item, fetch.upTo))
-      continue;
+    if (!needsReading(item, fetch.upTo)) continue;
     const bytesLeft = Math.min(fetch.bytesMax - bytes, fetch.heldBytesMax - fetch.heldBytes);
     for (let pending = pendingPrefetch(fetch, item, bytesLeft); pending !== undefined; ) {
       await pending;
@@ -93,6 +92,16 @@ export async function readItems(fetch: FetchReadContext): Promise<number> {
     bytes += await readItem(fetch, item, bytesLeft, bytes);
   }
   return bytes;
+}
+
+/** False if {@link readItems} would read nothing. */
+export function hasUnreadItems({ items, upTo }: FetchReadContext): boolean {
+  for (const item of items) if (needsReading(item, upTo)) return true;
+  return false;
+}
+
+function needsReading(item: FetchItem, upTo: Visibility): boolean {
+  return item.errorCode === ERROR_CODES.NONE && item.divergingEpoch === undefined && !isAtEnd(item, upTo);
 }
 
 /** The prefetch in progress whose records {@link readItem} would otherwise read again. */
@@ -246,7 +255,8 @@ export function appendCachedRanges(
  */
 export function trimToLimit(item: FetchItem, bytesMax: number, atLeastOne: boolean): number {
   let bytes = 0;
-  for (const [index, range] of item.cachedRanges.entries()) {
+  for (let index = 0; index < item.cachedRanges.length; index++) {
+    const range = item.cachedRanges[index]!;
     if (bytes + range.bytes.length > bytesMax && !(atLeastOne && index === 0)) {
       for (const excess of item.cachedRanges.splice(index)) excess.ref.release();
       item.cachedEndOffset = range.firstOffset;
@@ -266,13 +276,13 @@ function isAtEnd({ partition, request }: FetchItem, upTo: Visibility): boolean {
 /** Releases the item's buffers. Call it once the encoder has copied what it needs. */
 export function releaseItem(item: FetchItem): void {
   for (const { ref } of item.cachedRanges) ref.release();
-  item.cachedRanges = [];
+  if (item.cachedRanges.length > 0) item.cachedRanges = [];
   item.cachedEndOffset = item.request.fetchOffset;
   releaseRanges(item);
 }
 
 export function releaseRanges(item: FetchItem): void {
   for (const range of item.ranges) range.release?.();
-  item.ranges = [];
+  if (item.ranges.length > 0) item.ranges = [];
   item.emptyEndOffset = -1;
 }

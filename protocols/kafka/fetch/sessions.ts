@@ -104,7 +104,7 @@ export class FetchSessions {
     for (const topic of request.forgottenTopicsData) {
       for (const partition of topic.partitions) session.forget(topic, partition);
     }
-    this.#addUsage(session, 0, session.byteLength - bytesBefore);
+    if (session.byteLength !== bytesBefore) this.#addUsage(session, 0, session.byteLength - bytesBefore);
     if (session.size === 0) {
       this.#close(session);
       return {

@@ -1,12 +1,12 @@
 // Delays a Fetch until enough bytes arrive, it times out, a topic is deleted, access rules change or it is cancelled.
 // The wait is driven by partition notifications and counts only new bytes.
 
-import type { Hub, Partition, RecordCursor, Visibility } from '../../port/index.ts';
+import type { Hub, Partition, RecordCursor, Timer, Visibility } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
 import { checkLeadership } from '../leadership.ts';
 import { estimateEncodedSize } from './encoded-size.ts';
 import { readableEndOffset } from './readable-end.ts';
-import type { FetchedPartition, FetchSession } from './session.ts';
+import type { FetchedPartition, FetchSession, SessionListener } from './session.ts';
 
 export interface WatchedPartition {
   readonly partition: Partition;
@@ -30,68 +30,70 @@ export interface FetchWait {
 }
 
 /** Resolves to 'read' when the Fetch should read again and respond, or to 'disconnected' if the client left. */
-export function waitForBytes(hub: Hub, wait: FetchWait): Promise<'read' | 'disconnected'> {
-  const { clock } = hub;
-  const startedAtMs = clock.monotonic();
-  return new Promise((resolve) => {
-    const watcher = new MinBytesWatcher(hub, wait, () => end('read'));
-    const timer = clock.setTimer(wait.maxWaitMs, () => end('read'));
-    const unsubscribe = wait.onCancel((reason) => end(reason === 'disconnected' ? 'disconnected' : 'read'));
-    const stopWatchingRules = hub.access.onChange(() => end('read'));
-    function end(outcome: 'read' | 'disconnected'): void {
-      watcher.close();
-      timer.cancel();
-      unsubscribe();
-      stopWatchingRules();
-      wait.histogram.observe((clock.monotonic() - startedAtMs) / 1000);
-      resolve(outcome);
-    }
-    watcher.start();
-  });
+export function waitForBytes(hub: Hub, wait: FetchWait): Promise<Outcome> {
+  return new Promise((resolve) => new MinBytesWatcher(hub, wait, resolve).start());
 }
 
-/** Calls `onComplete` once, when the missing bytes have arrived or can no longer arrive. */
-class MinBytesWatcher {
+type Outcome = 'read' | 'disconnected';
+
+/** A consumer that keeps up waits in every fetch, so the usual wait allocates no map or set. */
+class MinBytesWatcher implements SessionListener {
   readonly #hub: Hub;
-  readonly #upTo: Visibility;
-  readonly #cursor: RecordCursor;
-  readonly #onComplete: () => void;
-  readonly #session: FetchSession | undefined;
-  readonly #watchedPartitions: Map<FetchedPartition, WatchedPartition>;
-  readonly #unsubscribes: (() => void)[] = [];
-  readonly #advancedPartitions = new Set<WatchedPartition>();
+  readonly #wait: FetchWait;
+  readonly #resolve: (outcome: Outcome) => void;
+  readonly #startedAtMs: number;
+  readonly #timer: Timer;
+  readonly #stopCancelling: () => void;
+  readonly #stopWatchingRules: () => void;
+  /** Stops listening to the session, or without one to each partition. */
+  #unsubscribes: (() => void)[] = [];
+  /** Built when the session reports a partition other than the first watched one. */
+  #watchedPartitions: Map<FetchedPartition, WatchedPartition> | undefined;
+  /** Defined while their new bytes are being counted. */
+  #advancedPartitions: Set<WatchedPartition> | undefined;
   #missingBytes: number;
-  #isCounting = false;
   #isClosed = false;
 
-  constructor(hub: Hub, wait: FetchWait, onComplete: () => void) {
+  constructor(hub: Hub, wait: FetchWait, resolve: (outcome: Outcome) => void) {
     this.#hub = hub;
-    this.#upTo = wait.upTo;
-    this.#cursor = wait.cursor;
-    this.#onComplete = onComplete;
+    this.#wait = wait;
+    this.#resolve = resolve;
     this.#missingBytes = wait.missingBytes;
-    this.#session = wait.session;
-    this.#watchedPartitions = new Map(wait.watched.map((entry) => [entry.source, entry]));
+    this.#startedAtMs = hub.clock.monotonic();
+    const onEnd = (): void => this.onEnd();
+    this.#timer = hub.clock.setTimer(wait.maxWaitMs, onEnd);
+    this.#stopCancelling = wait.onCancel((reason) => this.#end(reason === 'disconnected' ? reason : 'read'));
+    this.#stopWatchingRules = hub.access.onChange(onEnd);
   }
 
   start(): void {
-    const session = this.#session;
-    if (session !== undefined) {
-      const onAdvance = (source: FetchedPartition, partition: Partition): void =>
-        this.#onAdvance(this.#getOrAddWatch(source, partition));
-      this.#unsubscribes.push(session.listen({ onAdvance, onEnd: this.#onComplete }));
-    }
-    for (const watched of this.#watchedPartitions.values()) {
+    const { session, watched: partitions } = this.#wait;
+    if (session !== undefined) this.#unsubscribes = [session.listen(this)];
+    for (const watched of partitions) {
       if (this.#isClosed) return;
-      if (session === undefined)
-        this.#unsubscribes.push(watched.partition.onAdvance(() => this.#onAdvance(watched)));
+      if (session === undefined) this.#listenTo(watched);
       else session.watch(watched.source, watched.partition);
       // The partition may have advanced while others were being read.
       this.#onAdvance(watched);
     }
   }
 
+  onAdvance(source: FetchedPartition, partition: Partition): void {
+    this.#onAdvance(this.#getOrAddWatch(source, partition));
+  }
+
+  onEnd(): void {
+    this.#end('read');
+  }
+
+  #listenTo(watched: WatchedPartition): void {
+    this.#unsubscribes.push(watched.partition.onAdvance(() => this.#onAdvance(watched)));
+  }
+
   #getOrAddWatch(source: FetchedPartition, partition: Partition): WatchedPartition {
+    const { watched: initial } = this.#wait;
+    if (initial[0]?.source === source) return initial[0];
+    this.#watchedPartitions ??= new Map(initial.map((entry) => [entry.source, entry]));
     const existingWatch = this.#watchedPartitions.get(source);
     if (existingWatch !== undefined) return existingWatch;
     const { fetchOffset } = source.request;
@@ -100,9 +102,15 @@ class MinBytesWatcher {
     return watched;
   }
 
-  close(): void {
+  #end(outcome: Outcome): void {
+    if (this.#isClosed) return;
     this.#isClosed = true;
     for (const unsubscribe of this.#unsubscribes) unsubscribe();
+    this.#timer.cancel();
+    this.#stopCancelling();
+    this.#stopWatchingRules();
+    this.#wait.histogram.observe((this.#hub.clock.monotonic() - this.#startedAtMs) / 1000);
+    this.#resolve(outcome);
   }
 
   #onAdvance(watched: WatchedPartition): void {
@@ -115,47 +123,48 @@ class MinBytesWatcher {
     );
     // Report a leader change, a deleted topic or an out-of-range offset immediately.
     if (leadership !== ERROR_CODES.NONE || partition.deleted || partition.logStartOffset > fetchOffset) {
-      this.#onComplete();
+      this.onEnd();
       return;
     }
-    if (readableEndOffset(partition, this.#upTo) <= countedUpTo) return;
+    if (readableEndOffset(partition, this.#wait.upTo) <= countedUpTo) return;
     if (this.#missingBytes <= 1) {
-      this.#onComplete();
+      this.onEnd();
       return;
     }
-    this.#advancedPartitions.add(watched);
-    if (this.#isCounting) return;
+    if (this.#advancedPartitions !== undefined) {
+      this.#advancedPartitions.add(watched);
+      return;
+    }
+    this.#advancedPartitions = new Set([watched]);
     // The fetch's own read reports the failure.
-    this.#countNewBytes().catch(() => {
-      if (!this.#isClosed) this.#onComplete();
-    });
+    this.#countNewBytes(this.#advancedPartitions).catch(() => this.onEnd());
   }
 
   /** Measures the new data by reading it. The store still has it in memory. */
-  async #countNewBytes(): Promise<void> {
-    this.#isCounting = true;
-    for (const watched of this.#advancedPartitions) {
-      this.#advancedPartitions.delete(watched);
+  async #countNewBytes(advanced: Set<WatchedPartition>): Promise<void> {
+    const { upTo, cursor } = this.#wait;
+    for (const watched of advanced) {
+      advanced.delete(watched);
       const { partition, countedUpTo: offset } = watched;
-      const range = await partition.read({ offset, maxBytes: this.#missingBytes, upTo: this.#upTo });
+      const range = await partition.read({ offset, maxBytes: this.#missingBytes, upTo });
       if (range.refused === undefined) {
         const isMerged = offset > watched.fetchOffset;
-        this.#missingBytes -= estimateEncodedSize(this.#cursor, range, offset, isMerged).bytes;
+        this.#missingBytes -= estimateEncodedSize(cursor, range, offset, isMerged).bytes;
         range.release?.();
       }
       if (this.#isClosed) return;
       if (range.refused !== undefined) {
         this.#hub.log.debug('kafka-fetch-refused', { topic: partition.topic, reason: range.message });
-        this.#onComplete();
+        this.onEnd();
         return;
       }
       watched.countedUpTo = range.nextOffset;
       if (this.#missingBytes <= 0) {
-        this.#onComplete();
+        this.onEnd();
         return;
       }
-      if (range.nextOffset < readableEndOffset(partition, this.#upTo)) this.#advancedPartitions.add(watched);
+      if (range.nextOffset < readableEndOffset(partition, upTo)) advanced.add(watched);
     }
-    this.#isCounting = false;
+    this.#advancedPartitions = undefined;
   }
 }

@@ -11,11 +11,12 @@ import { authorize, type Call, DeferredResponse, defineApi } from '../api.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import type { EncodedRange } from '../fetch/encoded-range-cache.ts';
 import { addAborted, encodeRanges, listContinuedAbortFirst } from '../fetch/encoding.ts';
-import { type PrefetchTarget, predictNextFetch, prefetch } from '../fetch/prefetch.ts';
+import { predictNextFetch, prefetch } from '../fetch/prefetch.ts';
 import {
   appendCachedRanges,
   type FetchItem,
   type FetchReadContext,
+  hasUnreadItems,
   planMemory,
   readItems,
   releaseItem,
@@ -28,6 +29,7 @@ import { type WatchedPartition, waitForBytes } from '../fetch/wait.ts';
 import { holdWhenRoom } from '../fetch/wait-for-room.ts';
 import { checkLeadership, leaderHint } from '../leadership.ts';
 import { FetchRequest, FetchResponse } from '../messages/fetch.ts';
+import type { BatchEncoder } from '../records/batch-encoder.ts';
 import { encodeEmptyRange } from '../records/empty-range.ts';
 import { brokers } from '../requests/nodes.ts';
 import { RecordChunks } from '../wire/record-chunks.ts';
@@ -69,8 +71,8 @@ interface Fetch extends FetchReadContext {
   heldBytesMax: number;
   heldPerByteMax: number;
   batchBytesMax: number | undefined;
-  /** Ranges to prefetch after the response is sent. */
-  readonly prefetchTargets: PrefetchTarget[];
+  /** These start the prefetches, after the response is sent. */
+  readonly sentCallbacks: (() => void)[];
 }
 
 export const fetch = defineApi({
@@ -115,20 +117,21 @@ function handleFetch(request: FetchRequest, call: Call): FetchResponse | Deferre
     rangeCache,
     isById,
     accessVersion: call.kafka.hub.access.version,
-    prefetchTargets: [],
+    sentCallbacks: [],
   };
-  const onSent = (): void => {
-    for (const target of fetch.prefetchTargets) void prefetch(call.kafka, target);
-  };
-  return DeferredResponse.of(runFetch(fetch), () => respond(fetch), { onSent });
+  return DeferredResponse.of(runFetch(fetch), () => respond(fetch), { sentCallbacks: fetch.sentCallbacks });
 }
 
 /** Reads the partitions, waiting for `minBytes` if necessary. */
 async function runFetch(fetch: Fetch): Promise<void> {
   const { request, call, context, upTo } = fetch;
-  const bytes = await readWithinBudget(fetch);
   const session = context.kind === 'incremental' ? context.session : undefined;
-  if (session !== undefined) addDuePartitions(fetch, session);
+  let bytes = 0;
+  // A consumer that keeps up goes straight to the wait.
+  if (hasUnreadItems(fetch)) {
+    bytes = await readWithinBudget(fetch);
+    if (session !== undefined) addDuePartitions(fetch, session);
+  }
   const { items } = fetch;
   const maxWaitMs = Math.min(request.maxWaitMs, call.kafka.settings.fetchMaxWaitMs);
   const minBytes = Math.min(request.minBytes, fetch.bytesMax);
@@ -136,17 +139,20 @@ async function runFetch(fetch: Fetch): Promise<void> {
     maxWaitMs > 0 &&
     !haveRulesChanged(fetch) &&
     (items.length > 0 || session !== undefined) &&
-    items.every((item) => hasNoError(item) && item.divergingEpoch === undefined);
+    items.every(isReadable);
   if (mayWait && bytes < minBytes) {
     const watched = items.map(toWatchedPartition);
     // Do not pin buffers during the wait.
     for (const item of items) releaseItem(item);
     call.resources.hold(0);
-    const missingBytes = minBytes - bytes;
     const { hub, timings } = call.kafka;
-    const wait = { watched, session, missingBytes, maxWaitMs, upTo, cursor: fetch.cursor };
     const outcome = await waitForBytes(hub, {
-      ...wait,
+      watched,
+      session,
+      missingBytes: minBytes - bytes,
+      maxWaitMs,
+      upTo,
+      cursor: fetch.cursor,
       histogram: timings.fetchWait,
       onCancel: call.onCancel,
     });
@@ -246,6 +252,10 @@ function hasNoError({ errorCode }: FetchItem): boolean {
   return errorCode === ERROR_CODES.NONE;
 }
 
+function isReadable(item: FetchItem): boolean {
+  return hasNoError(item) && item.divergingEpoch === undefined;
+}
+
 function createFetchItem(
   source: FetchedPartition,
   { replicaId, replicaState }: FetchRequest,
@@ -343,11 +353,10 @@ function respond(fetch: Fetch): FetchResponse {
     encodedBytes += result.records?.length ?? 0;
     const mustInclude = session === undefined || session.recordResult(item, item.partition, result);
     if (!mustInclude && context.kind === 'incremental') continue;
-    if (item.topic !== topic)
-      responses.push({ topic: item.topic.topic, topicId: item.topic.topicId, partitions: [] });
+    if (item.topic === topic) responses.at(-1)?.partitions.push(result);
+    else responses.push({ topic: item.topic.topic, topicId: item.topic.topicId, partitions: [result] });
     topic = item.topic;
     hasLeaderHint ||= result.currentLeader !== undefined;
-    responses.at(-1)?.partitions.push(result);
   }
   const nodeEndpoints = hasLeaderHint ? brokers(call) : [];
   const throttleTimeMs = call.throttle.fetched(call, encodedBytes);
@@ -388,15 +397,17 @@ function getOrOpenSession({ context, call, upTo }: Fetch): FetchSession | undefi
 function buildPartitionResult(fetch: Fetch, item: FetchItem, encodedBytes: number): PartitionResult {
   const { partition, request, divergingEpoch } = item;
   if (item.errorCode !== ERROR_CODES.NONE || partition === undefined) return failure(fetch, item);
-  return {
+  const { records, abortedTransactions } = encodeItem(fetch, item, partition, encodedBytes);
+  const result = {
     partitionIndex: request.partition,
     errorCode: ERROR_CODES.NONE,
     highWatermark: partition.highWatermark,
     lastStableOffset: partition.lastStableOffset,
     logStartOffset: partition.logStartOffset,
-    ...(divergingEpoch === undefined ? {} : { divergingEpoch }),
-    ...encodeItem(fetch, item, partition, encodedBytes),
+    records,
+    abortedTransactions,
   };
+  return divergingEpoch === undefined ? result : { ...result, divergingEpoch };
 }
 
 /** Combines the cached ranges with newly encoded records, and releases the item. */
@@ -405,7 +416,7 @@ function encodeItem(
   item: FetchItem,
   partition: Partition,
   encodedBytes: number,
-): Pick<PartitionResult, 'records' | 'abortedTransactions'> {
+): Required<Pick<PartitionResult, 'records' | 'abortedTransactions'>> {
   // Fast path for idle partitions.
   if (item.cachedRanges.length === 0 && item.ranges.length === 0 && item.emptyEndOffset < 0)
     return { records: NO_RECORDS, abortedTransactions: fetch.upTo === 'lastStable' ? [] : null };
@@ -414,16 +425,14 @@ function encodeItem(
   if (item.ranges.length === 0 && item.emptyEndOffset > item.cachedEndOffset)
     encodeEmptyRange(encoder, item.cachedEndOffset, item.emptyEndOffset);
   const { encoded, partitionBytes } = encodeUncached(fetch, item, partition, encodedBytes);
-  planPrefetch(fetch, item, {
-    offset: encoded.nextOffset,
-    byteLength: partitionBytes,
-  });
+  planPrefetch(fetch, item, encoded.nextOffset, partitionBytes);
   const newCacheEntry = fetch.rangeCache.offer(partition, fetch.upTo, encoded);
   const cachedRanges =
     newCacheEntry === undefined ? item.cachedRanges : [...item.cachedRanges, newCacheEntry];
-  const uncachedBytes = newCacheEntry === undefined ? encoder.slice(start) : NO_RECORDS;
+  const uncachedBytes = newCacheEntry === undefined ? uncachedFrom(encoder, start, encoded) : NO_RECORDS;
   const aborted: AbortedTransaction[] = [];
-  for (const range of [...item.cachedRanges, encoded]) {
+  for (let index = 0; index <= item.cachedRanges.length; index++) {
+    const range = item.cachedRanges[index] ?? encoded;
     counters.recordsFetched += range.records;
     addAborted(aborted, range.aborted, range.nextOffset);
   }
@@ -439,6 +448,11 @@ function encodeItem(
     records: chunks,
     abortedTransactions: fetch.upTo === 'lastStable' ? aborted : null,
   };
+}
+
+/** An empty range may precede the encoded records. */
+function uncachedFrom(encoder: BatchEncoder, start: number, { bytes }: EncodedRange): Buffer {
+  return encoder.length - start === bytes.length ? bytes : encoder.slice(start);
 }
 
 /** Encodes the records that follow the item's cached ranges. `partitionBytes` includes those ranges. */
@@ -463,14 +477,11 @@ function encodeUncached(
   return { encoded, partitionBytes: partitionBytes + encoded.bytes.length };
 }
 
-function planPrefetch(
-  { call, upTo, bytesMax, prefetchTargets }: Fetch,
-  item: FetchItem,
-  end: { readonly offset: number; readonly byteLength: number },
-): void {
-  const limits = { bytesMax: Math.min(item.request.partitionMaxBytes, bytesMax) };
-  const target = predictNextFetch(call.kafka, item, upTo, { ...end, ...limits });
-  if (target !== undefined) prefetchTargets.push(target);
+function planPrefetch(fetch: Fetch, item: FetchItem, offset: number, byteLength: number): void {
+  const { kafka } = fetch.call;
+  const bytesMax = Math.min(item.request.partitionMaxBytes, fetch.bytesMax);
+  const target = predictNextFetch(kafka, item, fetch.upTo, { offset, byteLength, bytesMax });
+  if (target !== undefined) fetch.sentCallbacks.push(() => void prefetch(kafka, target));
 }
 
 function failure({ call }: Fetch, { request, partition, errorCode }: FetchItem): PartitionResult {

@@ -24,7 +24,8 @@ export class ApiIndex {
   }
 
   find(key: number, version: number): Api | undefined {
-    return this.#byKey.get(key)?.find(({ min, max }) => version >= min && version <= max);
+    for (const api of this.#byKey.get(key) ?? []) if (version >= api.min && version <= api.max) return api;
+    return undefined;
   }
 
   /** The handler of the key's oldest version that works. */

@@ -101,7 +101,7 @@ interface ResponseSlot {
   write: WriteResponse | undefined;
   isReady: boolean;
   result: unknown;
-  onSent: (() => void) | undefined;
+  sentCallbacks: readonly (() => void)[] | undefined;
   /** Holds the request, and returns to the pool once the response is encoded. */
   pooledBuffer: Buffer | undefined;
 }
@@ -128,8 +128,8 @@ export class Connection {
   readonly #resources: ConnectionResources;
   readonly #localEndpoint: { readonly host: string; readonly port: number };
   readonly #responseQueue: ResponseSlot[] = [];
-  /** Number of unsettled deferred responses per API. */
-  readonly #deferredCounts = new LazyMap<Api, number>();
+  /** Number of unsettled deferred responses, for each API that has had one. */
+  readonly #deferredCounts: { readonly api: Api; count: number }[] = [];
   /** The newest group of deferred responses. Requests that await the same promises join it. */
   #newestGroup: DeferredGroup | undefined;
   /** The value is true for a Fetch, whose wait also ends with the client's input. */
@@ -137,6 +137,12 @@ export class Connection {
   readonly #onCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener, false);
   readonly #onFetchCancel: Call['onCancel'] = (listener) => this.#addCancelListener(listener, true);
   readonly #onRoom = (): void => this.#dispatchRequests();
+  readonly #onFlushDue = (): void => this.#flush();
+  readonly #onWritten = (): void => {
+    if (this.#isClosed) return;
+    this.#runSentCallbacks();
+    this.#reportMemory();
+  };
   /** A request whose header is decoded and that waits for earlier requests. */
   #nextRequest: Request | undefined;
   /** Callbacks to run once the socket's write buffer is empty. */
@@ -328,8 +334,8 @@ export class Connection {
   }
 
   #mayStart(api: Api): boolean {
-    for (const pendingApi of this.#deferredCounts.keys()) {
-      if ((pendingApi === api) !== (pendingApi.overlaps === 'same-api')) return false;
+    for (const { api: pendingApi, count } of this.#deferredCounts) {
+      if (count > 0 && (pendingApi === api) !== (pendingApi.overlaps === 'same-api')) return false;
     }
     return true;
   }
@@ -464,7 +470,7 @@ export class Connection {
       write: undefined,
       isReady: false,
       result: undefined,
-      onSent: undefined,
+      sentCallbacks: undefined,
       pooledBuffer,
     };
     this.#responseQueue.push(slot);
@@ -503,23 +509,31 @@ export class Connection {
       this.#scheduleFlush();
       return;
     }
-    slot.onSent = deferred.onSent;
+    slot.sentCallbacks = deferred.sentCallbacks;
     this.#heldBytes += deferred.heldBytes;
-    this.#deferredCounts.set(api, (this.#deferredCounts.get(api) ?? 0) + 1);
-    const group = this.#groupFor(api, deferred);
-    group.slots.push(slot);
-    group.heldBytes += deferred.heldBytes;
+    this.#countDeferred(api, 1);
+    const group = this.#newestGroup;
+    if (group?.ready === deferred.ready && group.settled === deferred.settled) {
+      group.slots.push(slot);
+      group.heldBytes += deferred.heldBytes;
+    } else this.#startGroup(api, slot, deferred);
   }
 
-  #groupFor(api: Api, { ready, settled }: DeferredResponse<unknown>): DeferredGroup {
-    const newestGroup = this.#newestGroup;
-    if (newestGroup?.ready === ready && newestGroup.settled === settled) return newestGroup;
-    const group: DeferredGroup = { api, ready, settled, slots: [], heldBytes: 0 };
+  #countDeferred(api: Api, change: number): void {
+    for (const entry of this.#deferredCounts) {
+      if (entry.api !== api) continue;
+      entry.count += change;
+      return;
+    }
+    this.#deferredCounts.push({ api, count: change });
+  }
+
+  #startGroup(api: Api, slot: ResponseSlot, { ready, settled, heldBytes }: DeferredResponse<unknown>): void {
+    const group: DeferredGroup = { api, ready, settled, slots: [slot], heldBytes };
     this.#newestGroup = group;
     const fail = (error: unknown): void => this.#failWith(error, api.name);
     ready.then((result) => this.#onReady(group, result), fail);
     if (settled !== ready) settled.then(() => this.#onSettled(group), fail);
-    return group;
   }
 
   #onReady(group: DeferredGroup, result: unknown): void {
@@ -536,9 +550,7 @@ export class Connection {
     if (this.#newestGroup === group) this.#newestGroup = undefined;
     const { api, slots, heldBytes } = group;
     this.#heldBytes -= heldBytes;
-    const remaining = (this.#deferredCounts.get(api) ?? 0) - slots.length;
-    if (remaining > 0) this.#deferredCounts.set(api, remaining);
-    else this.#deferredCounts.delete(api);
+    this.#countDeferred(api, -slots.length);
     // The flush also dispatches the requests that this group blocked.
     this.#scheduleFlush();
   }
@@ -547,7 +559,7 @@ export class Connection {
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return;
     this.#isFlushScheduled = true;
-    process.nextTick(() => this.#flush());
+    process.nextTick(this.#onFlushDue);
   }
 
   #flush(): void {
@@ -571,7 +583,8 @@ export class Connection {
         shouldClose = write(writer, correlationId, result) === CLOSE_CONNECTION && !this.#hasInputEnded;
         if (shouldClose) break;
         timings.observe((nowMs - startedAtMs) / 1000);
-        if (slot.onSent !== undefined) this.#sentCallbacks.push(slot.onSent);
+        if (slot.sentCallbacks?.length)
+          for (const callback of slot.sentCallbacks) this.#sentCallbacks.push(callback);
         slot.resources.end();
         if (slot.pooledBuffer !== undefined) framePool.release(slot.pooledBuffer);
         writtenCount++;
@@ -603,30 +616,20 @@ export class Connection {
 
   /** A fetch is encoded when its response is sent, and one append can complete the fetches of many connections. */
   #defersFlush(): boolean {
-    const [slot] = this.#responseQueue;
+    const slot = this.#responseQueue[0];
     if (slot?.isReady !== true || slot.apiKey !== FETCH_API_KEY) return false;
     const { owner } = this.#resources;
     if (mayRun('fetch', owner)) return false;
     this.#isFlushScheduled = true;
-    defer('fetch', owner, () => this.#flush());
+    defer('fetch', owner, this.#onFlushDue);
     return true;
   }
 
   #writeResponses(): void {
     const socket = this.#socket;
-    if (!('encrypted' in socket) && socket.pollInput === undefined) {
-      this.#options.writer.writeTo(socket);
-      return;
-    }
     // With TLS or an I/O thread, even a small write can complete later, and it is not followed by `drain`.
-    socket.cork();
-    this.#options.writer.writeTo(socket);
-    socket.write('', () => {
-      if (this.#isClosed) return;
-      this.#runSentCallbacks();
-      this.#reportMemory();
-    });
-    socket.uncork();
+    const mayCompleteLater = 'encrypted' in socket || socket.pollInput !== undefined;
+    this.#options.writer.writeTo(socket, mayCompleteLater ? this.#onWritten : undefined);
   }
 
   #runSentCallbacks(): void {
@@ -681,7 +684,8 @@ export class Connection {
       const inputBytes =
         this.#frames.capacityBytes + socket.readableLength + (this.#nextRequest?.frameBytes ?? 0);
       resources.report(inputBytes + socket.writableLength + this.#heldBytes);
-    } else if (this.#isHandlerRunning || this.#deferredCounts.size > 0) resources.report(this.#heldBytes);
+    } else if (this.#isHandlerRunning || this.#deferredCounts.some(({ count }) => count > 0))
+      resources.report(this.#heldBytes);
     else resources.account.close();
   }
 

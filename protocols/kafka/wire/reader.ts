@@ -115,12 +115,10 @@ export class WireReader {
       return this.#elements(count, read);
     }
     if (bytes > this.#eagerBudgetBytes) return undefined;
-    const [position, budget, eagerBudget, end] = [
-      this.#position,
-      this.#totalBudgetBytes,
-      this.#eagerBudgetBytes,
-      this.#end,
-    ];
+    const position = this.#position;
+    const budget = this.#totalBudgetBytes;
+    const eagerBudget = this.#eagerBudgetBytes;
+    const end = this.#end;
     this.#eagerBudgetBytes -= bytes;
     this.#inEagerArray = true;
     try {

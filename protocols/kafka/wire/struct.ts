@@ -106,20 +106,22 @@ function readTagged(reader: WireReader, tagged: readonly CompiledField[], values
 }
 
 function writeTagged(writer: WireWriter, tagged: readonly CompiledField[], values: Readonly<Values>): void {
-  if (tagged.length === 0) {
-    writer.unsignedVarint(0);
-    return;
-  }
-  const presentFields = tagged.filter(
-    ({ name, field }) => values[name] !== undefined && !field.isDefault(values[name]),
-  );
-  writer.unsignedVarint(presentFields.length);
-  for (const { name, field, codec } of presentFields) {
+  let count = 0;
+  for (const member of tagged) if (isPresent(member, values)) count++;
+  writer.unsignedVarint(count);
+  if (count === 0) return;
+  for (const member of tagged) {
+    if (!isPresent(member, values)) continue;
+    const { name, field, codec } = member;
     writer.unsignedVarint(field.tag!);
     const bodyStart = writer.length;
     codec.write(writer, values[name]);
     writer.prefixSize(bodyStart);
   }
+}
+
+function isPresent({ name, field }: CompiledField, values: Readonly<Values>): boolean {
+  return values[name] !== undefined && !field.isDefault(values[name]);
 }
 
 function requireDefault(

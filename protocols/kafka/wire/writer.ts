@@ -7,14 +7,20 @@
 import { unrepresentable, WireError } from './errors.ts';
 import type { RefCountedBytes } from './ref-counted-bytes.ts';
 
-const SLAB_BYTES = 64 * 1024;
+/** A slab that outlives two young-generation collections stays until a full one, so it holds only a few frames. */
+const SLAB_BYTES_MIN = 4 * 1024;
+const SLAB_BYTES_MAX = 64 * 1024;
+/** A frame that does not fit gets a slab for this many of its size. */
+const FRAMES_PER_SLAB = 8;
 /** Start a new slab when less than this remains. */
-const SLAB_BYTES_MIN = 1024;
+const FREE_BYTES_MIN = 256;
 /** Large buffers pooled for reuse. */
 const FREE_BUFFERS_MAX = 4;
 const FREE_BUFFER_BYTES_MAX = 4 * 1024 * 1024;
 /** Below this size, copying is cheaper than an extra chunk in the socket write. */
 const ZERO_COPY_BYTES_MIN = 16 * 1024;
+const NO_BYTES = Buffer.alloc(0);
+const HYPHEN = 0x2d;
 const TWO_TO_32 = 4_294_967_296;
 const TWO_TO_63 = 2 ** 63;
 /** Up to this many characters, a loop over ASCII is cheaper than a call into the runtime. */
@@ -35,7 +41,7 @@ interface SharedChunk {
 export class WireWriter {
   /** Writing throws a WireError instead of growing the buffer beyond this `length`. */
   lengthMax = Number.POSITIVE_INFINITY;
-  #bytes: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES);
+  #bytes: Buffer = Buffer.allocUnsafeSlow(SLAB_BYTES_MIN);
   #start = 0;
   #position = 0;
   readonly #freeBuffers: Buffer[] = [];
@@ -57,26 +63,28 @@ export class WireWriter {
     return output;
   }
 
-  /** Sends the output in one write, without copying shared chunks. */
-  writeTo(stream: WireStream): void {
+  /** Sends the output in one write, without copying shared chunks. Calls `onWritten` after it, even if it has failed. */
+  writeTo(stream: WireStream, onWritten?: () => void): void {
     const shared = this.#sharedChunks;
     const bufferedBytes = this.#takeBuffered();
-    if (shared.length === 0) {
-      stream.write(bufferedBytes, this.recycleCallback(bufferedBytes));
+    const recycle = shared.length === 0 ? this.recycleCallback(bufferedBytes) : undefined;
+    if (shared.length === 0 && (recycle === undefined || onWritten === undefined)) {
+      stream.write(bufferedBytes, recycle ?? onWritten);
       return;
     }
     this.#sharedChunks = [];
     stream.cork();
     for (const { bytes, shared: ref } of interleaveChunks(bufferedBytes, shared))
-      stream.write(bytes, ref && releaseOnSuccess(ref));
+      stream.write(bytes, ref === undefined ? recycle : releaseOnSuccess(ref));
+    if (onWritten !== undefined) stream.write(NO_BYTES, onWritten);
     stream.uncork();
   }
 
   #takeBuffered(): Buffer {
     const output = this.#bytes.subarray(this.#start, this.#position);
     // Do not use the remainder of a large buffer, which small frames would pin.
-    if (this.#bytes.length > SLAB_BYTES || SLAB_BYTES - this.#position < SLAB_BYTES_MIN) {
-      this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES);
+    if (this.#bytes.length > SLAB_BYTES_MAX || this.#bytes.length - this.#position < FREE_BYTES_MIN) {
+      this.#bytes = Buffer.allocUnsafeSlow(SLAB_BYTES_MIN);
       this.#position = 0;
     }
     this.#start = this.#position;
@@ -86,7 +94,7 @@ export class WireWriter {
   /** Returns a callback that recycles a large output buffer once it is no longer in use. */
   recycleCallback({ buffer }: Buffer): ((error?: Error | null) => void) | undefined {
     const { byteLength } = buffer;
-    if (byteLength <= SLAB_BYTES || byteLength > FREE_BUFFER_BYTES_MAX) return undefined;
+    if (byteLength <= SLAB_BYTES_MAX || byteLength > FREE_BUFFER_BYTES_MAX) return undefined;
     return (error) => {
       if (!error && this.#freeBuffers.length < FREE_BUFFERS_MAX) this.#freeBuffers.push(Buffer.from(buffer));
     };
@@ -172,11 +180,16 @@ export class WireWriter {
 
   uuid(value: string): void {
     this.#ensureCapacity(16);
-    const hex = value.length === 36 ? value.replaceAll('-', '') : '';
-    if (hex.length !== 32 || this.#bytes.write(hex, this.#position, 'hex') !== 16) {
-      throw unrepresentable(`${JSON.stringify(value)} is not a uuid`);
+    let position = this.#position;
+    let isValid = value.length === 36;
+    for (let at = 0; isValid && at < 36; at += 2) {
+      if (at === 8 || at === 13 || at === 18 || at === 23) isValid = value.charCodeAt(at++) === HYPHEN;
+      const byte = (hexDigitAt(value, at) << 4) | hexDigitAt(value, at + 1);
+      isValid &&= byte >= 0;
+      this.#bytes[position++] = byte;
     }
-    this.#position += 16;
+    if (!isValid) throw unrepresentable(`${JSON.stringify(value)} is not a uuid`);
+    this.#position = position;
   }
 
   /** STRING: an int16 length, then the text. */
@@ -270,10 +283,12 @@ export class WireWriter {
       throw new WireError('too-large', 'the response exceeds the size limit');
     // A large frame gets extra capacity for the fields that follow.
     const newBuffer =
-      requiredBytes <= SLAB_BYTES / 2
-        ? Buffer.allocUnsafeSlow(SLAB_BYTES)
+      requiredBytes <= SLAB_BYTES_MAX / 2
+        ? Buffer.allocUnsafeSlow(
+            Math.min(SLAB_BYTES_MAX, Math.max(SLAB_BYTES_MIN, FRAMES_PER_SLAB * requiredBytes)),
+          )
         : (this.#takeFreeBuffer(requiredBytes) ??
-          Buffer.allocUnsafeSlow(Math.max(usedBytes * 2, requiredBytes + SLAB_BYTES)));
+          Buffer.allocUnsafeSlow(Math.max(usedBytes * 2, requiredBytes + SLAB_BYTES_MAX)));
     newBuffer.set(this.#bytes.subarray(this.#start, this.#position));
     this.#bytes = newBuffer;
     this.#start = 0;
@@ -284,6 +299,14 @@ export class WireWriter {
     const index = this.#freeBuffers.findIndex(({ length }) => length >= requiredBytes);
     return index < 0 ? undefined : this.#freeBuffers.splice(index, 1)[0];
   }
+}
+
+/** Returns −1 for any other character. */
+function hexDigitAt(text: string, at: number): number {
+  const code = text.charCodeAt(at);
+  if (code >= 0x30 && code <= 0x39) return code - 0x30;
+  const lowerCase = code | 0x20;
+  return lowerCase >= 0x61 && lowerCase <= 0x66 ? lowerCase - 0x61 + 10 : -1;
 }
 
 /** After a failed write the bytes may still be in use, so they are not recycled. */

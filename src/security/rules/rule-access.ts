@@ -9,6 +9,7 @@ import type {
   RecordGuard,
   ResourceKind,
 } from '../../../protocols/port/index.ts';
+import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { sum } from '../../../storage/base/sum.ts';
 import { DecisionCache } from './decision-cache.ts';
 import { isAllowed, type Policy } from './policy.ts';
@@ -23,6 +24,10 @@ interface RuleAccessOptions {
   /** Builds the policy from the current rules. Called on first use and on the first use after each change. */
   loadPolicy(): Policy;
   readonly denied: Access['denied'];
+}
+
+interface Listener extends LruNode<Listener> {
+  readonly call: () => void;
 }
 
 interface TopicDecisions {
@@ -43,7 +48,8 @@ export class RuleAccess implements Access {
   readonly enforced = true;
   readonly denied: Access['denied'];
   readonly #options: RuleAccessOptions;
-  readonly #listeners = new Set<() => void>();
+  /** Each waiting fetch listens. A long-lived `Set` would keep replacing its table in V8's old generation. */
+  readonly #listeners = new LruList<Listener>();
   readonly #clientIdListeners = new Set<(clients: AffectedClients) => void>();
   readonly #topics = new DecisionCache<TopicDecisions>();
   readonly #mqttTopics = new DecisionCache<MqttDecisions>();
@@ -78,12 +84,16 @@ export class RuleAccess implements Access {
     this.#prefixes = new ReadablePrefixes();
     this.#version++;
     for (const listener of this.#clientIdListeners) listener(clients);
-    for (const listener of [...this.#listeners]) listener();
+    for (const { call } of [...this.#listeners]) call();
   }
 
   onChange(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
+    let entry: Listener | undefined = { call: listener, older: undefined, newer: undefined };
+    this.#listeners.add(entry);
+    return () => {
+      if (entry !== undefined) this.#listeners.remove(entry);
+      entry = undefined;
+    };
   }
 
   onClientIdChange(listener: (clients: AffectedClients) => void): () => void {
