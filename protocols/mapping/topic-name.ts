@@ -10,6 +10,7 @@ import {
   type ReverseMapping,
   type RulesEnd,
 } from './reverse-mapping.ts';
+import { seekPublishedTopic } from './routing-headers.ts';
 import type { CompiledRule } from './rule.ts';
 import { unescapeTopicPart } from './topic-escape.ts';
 
@@ -79,11 +80,16 @@ export class MappedTopicName implements KafkaTopicName {
     return this.#mappings.belongsTo(bytes.toString('utf8', start, end), this.text);
   }
 
-  isFirstLevelOf({ attributeCount, headerCount, bytes, keyStart, keyEnd }: RecordCursor): boolean {
-    if (attributeCount > 0 || headerCount > 0 || this.#isDerivedName) return false;
-    if (this.reverseMapping !== undefined || this.#earlierMappings.length > 0) return false;
-    if (this.#hasRuleUnderName) return false;
-    return keyEnd <= keyStart || bytes[keyStart] !== SLASH;
+  isFirstLevelOf(record: RecordCursor): boolean {
+    if (this.#isDerivedName || this.reverseMapping !== undefined) return false;
+    if (this.#earlierMappings.length > 0 || this.#hasRuleUnderName) return false;
+    const { bytes, keyStart, keyEnd } = record;
+    if (record.attributeCount === 0)
+      return record.headerCount === 0 && (keyEnd <= keyStart || bytes[keyStart] !== SLASH);
+    const isNamed =
+      seekPublishedTopic(record) && this.#startsWithName(bytes, record.itemStart, record.itemEnd);
+    record.rewindAttributes();
+    return isNamed;
   }
 
   #startsWithName(bytes: Buffer, start: number, end: number): boolean {

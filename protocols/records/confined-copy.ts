@@ -7,8 +7,8 @@ export const CONFINED_COPY: SourceAttributes = Buffer.from('\x92\xa9_confined\xc
 
 export function isConfinedCopy({ bytes, attributesStart, attributesEnd }: RecordCursor): boolean {
   const { length } = CONFINED_COPY;
-  return (
-    attributesEnd - attributesStart >= length &&
-    bytes.compare(CONFINED_COPY, 1, length, attributesStart + 1, attributesStart + length) === 0
-  );
+  if (attributesEnd - attributesStart < length) return false;
+  // The first byte counts the attributes.
+  for (let at = 1; at < length; at++) if (bytes[attributesStart + at] !== CONFINED_COPY[at]) return false;
+  return true;
 }

@@ -59,12 +59,11 @@ export function checkHeaders(
   let id: Buffer | undefined;
   let isCopy = false;
   for (const { name, value } of record.headers) {
-    const isNamed = (known: Buffer): boolean => nameIs(known, name, 0, name.length);
-    const rule = HEADER_FORMS.find((candidate) => isNamed(candidate.name));
-    if (value !== null && rule?.isValid(value) === false)
-      noteInvalid(hub, kafkaTopic, name, value, rule.form);
-    if (isNamed(RECEIPT_HEADER)) id = value ?? EMPTY;
-    isCopy ||= COPY_HEADERS.some(isNamed);
+    for (const rule of HEADER_FORMS)
+      if (nameIs(rule.name, name, 0, name.length) && value !== null && !rule.isValid(value))
+        noteInvalid(hub, kafkaTopic, name, value, rule.form);
+    if (nameIs(RECEIPT_HEADER, name, 0, name.length)) id = value ?? EMPTY;
+    for (const copyHeader of COPY_HEADERS) isCopy ||= nameIs(copyHeader, name, 0, name.length);
   }
   if (id !== undefined && !isCopy && !looksCopied(routingOf(record.headers)))
     noteReceiptRequest(hub, payer, kafkaTopic, mappingOf(hub).topicOfUnstored(kafkaTopic, record), id);

@@ -9,6 +9,7 @@ const BufferView: new (memory: ArrayBuffer, start: number, length: number) => Bu
 
 /** A buffer up to this size is a view of a slab. A larger one has its own memory. */
 export const SLAB_VIEW_BYTES_MAX = 1024;
+const LOOP_BYTES_MAX = 128;
 const EMPTY = Buffer.alloc(0);
 
 export class Slabs {
@@ -37,6 +38,14 @@ export class Slabs {
   copy(bytes: Uint8Array): Buffer {
     const copy = this.allocate(bytes.length);
     copy.set(bytes);
+    return copy;
+  }
+
+  /** Like {@link copy}, without the view that a short part would need. */
+  copyRange(bytes: Uint8Array, start: number, end: number): Buffer {
+    if (end - start > LOOP_BYTES_MAX) return this.copy(bytes.subarray(start, end));
+    const copy = this.allocate(end - start);
+    for (let at = start; at < end; at++) copy[at - start] = bytes[at]!;
     return copy;
   }
 

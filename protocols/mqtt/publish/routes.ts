@@ -84,6 +84,7 @@ export class Route {
   constructor(
     hub: Hub,
     key: Buffer,
+    mqttTopic: string,
     isKept: boolean,
     mapping: MappedTopic,
     rejection: number,
@@ -92,7 +93,7 @@ export class Route {
     this.#hub = hub;
     this.isKept = isKept;
     this.key = key;
-    this.mqttTopic = key.toString('utf8');
+    this.mqttTopic = mqttTopic;
     this.kafkaTopic = mapping.kafkaTopic;
     this.rejectionCode = rejection;
     this.usesClientId = publisher === undefined && mapping.rule?.keyUsesClientId === true;
@@ -117,7 +118,15 @@ export class Route {
     const cached = cache?.get(this);
     if (cached !== undefined) return cached;
     const isKept = cache !== undefined && this.isKept && this.key.length <= CLIENT_TOPIC_BYTES_MAX;
-    const route = new Route(this.#hub, this.key, isKept, this.#mapping, this.rejectionCode, publisher);
+    const route = new Route(
+      this.#hub,
+      this.key,
+      this.mqttTopic,
+      isKept,
+      this.#mapping,
+      this.rejectionCode,
+      publisher,
+    );
     if (!isKept) return route;
     if (cache.size >= cachedMax) cache.clear();
     cache.set(this, route);
@@ -248,7 +257,7 @@ export class Routes {
 
   #add(bytes: Buffer, start: number, end: number): Route {
     const isKept = this.#cache.admits(bytes, start, end, 0);
-    const key = (isKept ? cachedSlabs : uncachedSlabs).copy(bytes.subarray(start, end));
+    const key = (isKept ? cachedSlabs : uncachedSlabs).copyRange(bytes, start, end);
     const route = this.#create(key, isKept);
     if (isKept) this.#cache.set(route);
     return route;
@@ -282,12 +291,12 @@ export class Routes {
       key.length <= this.#limits.topicBytesMax &&
       mapping.rule?.rule.direction !== 'out';
     if (isAllowed) this.#reportRenaming(topic, mapping);
-    return new Route(this.#hub, key, isKept, mapping, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
+    return new Route(this.#hub, key, topic, isKept, mapping, isAllowed ? 0 : REASON.TOPIC_NAME_INVALID);
   }
 
   #createDelayed(key: Buffer, isKept: boolean, topic: string): Route {
     const unmapped: MappedTopic = { rule: undefined, kafkaTopic: OVERFLOW_TOPIC, keyOf: () => topic };
-    const route = new Route(this.#hub, key, isKept, unmapped, REASON.TOPIC_NAME_INVALID);
+    const route = new Route(this.#hub, key, topic, isKept, unmapped, REASON.TOPIC_NAME_INVALID);
     const delayed = parseDelayedName(topic);
     route.delay =
       delayed === undefined

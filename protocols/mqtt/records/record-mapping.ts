@@ -48,24 +48,21 @@ export function encodeAttributes(
   publish: PublishAttributes,
   properties?: { readonly bytes: Buffer; readonly values: MessageProperties },
 ): Uint8Array {
-  const pairs: [string, Uint8Array][] = [
-    [ATTRIBUTE.TOPIC, publish.topic],
-    [ATTRIBUTE.CLIENT_ID, publish.clientId],
-    [ATTRIBUTE.QOS, DIGITS[publish.qos]!],
-  ];
-  if (publish.retain) pairs.push([ATTRIBUTE.RETAIN, DIGITS[1]!]);
+  const names: string[] = [ATTRIBUTE.TOPIC, ATTRIBUTE.CLIENT_ID, ATTRIBUTE.QOS];
+  const pairs: Pairs = { names, values: [publish.topic, publish.clientId, DIGITS[publish.qos]!] };
+  if (publish.retain) addPair(pairs, ATTRIBUTE.RETAIN, DIGITS[1]!);
   if ((publish.retain || publish.isCommand) && publish.owner !== undefined)
-    pairs.push([ATTRIBUTE.USER, Buffer.from(publish.owner)]);
-  if (properties) pushProperties(pairs, properties.bytes, properties.values);
-  if (publish.delayId !== undefined) pairs.push([DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId)]);
-  if (publish.schemaId !== undefined) pairs.push([SCHEMA_ATTRIBUTE, publish.schemaId]);
+    addPair(pairs, ATTRIBUTE.USER, Buffer.from(publish.owner));
+  if (properties) addProperties(pairs, properties.bytes, properties.values);
+  if (publish.delayId !== undefined) addPair(pairs, DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId));
+  if (publish.schemaId !== undefined) addPair(pairs, SCHEMA_ATTRIBUTE, publish.schemaId);
   if (publish.receivedAtMs !== undefined) {
     const time = Buffer.allocUnsafe(RECEIVED_BYTES);
     time.writeUIntBE(publish.receivedAtMs, 0, RECEIVED_BYTES);
-    pairs.push([RECEIVED_ATTRIBUTE, time]);
+    addPair(pairs, RECEIVED_ATTRIBUTE, time);
   }
   const keepsPacketId = publish.qos === 2 && publish.packetId > 0;
-  if (keepsPacketId) pairs.push([ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber)]);
+  if (keepsPacketId) addPair(pairs, ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber));
   const encoded = encodePairs(pairs);
   if (keepsPacketId) patchPacketId(encoded, publish.packetId);
   return encoded;
@@ -104,38 +101,55 @@ export function patchPacketId(attributes: Uint8Array, packetId: number): void {
   attributes[attributes.length - 1] = packetId & 0xff;
 }
 
-function pushProperties(pairs: [string, Uint8Array][], bytes: Buffer, values: MessageProperties): void {
-  const pushSlice = (name: string, start: number, end: number) => {
-    if (start >= 0) pairs.push([name, bytes.subarray(start, end)]);
+/** The attributes in order. Names are ASCII. */
+interface Pairs {
+  readonly names: string[];
+  readonly values: Uint8Array[];
+}
+
+function addPair({ names, values }: Pairs, name: string, value: Uint8Array): void {
+  names.push(name);
+  values.push(value);
+}
+
+function addProperties(pairs: Pairs, bytes: Buffer, values: MessageProperties): void {
+  const addSlice = (name: string, start: number, end: number) => {
+    if (start >= 0) addPair(pairs, name, bytes.subarray(start, end));
   };
-  pushSlice(ATTRIBUTE.CONTENT_TYPE, values.contentTypeStart, values.contentTypeEnd);
-  pushSlice(ATTRIBUTE.RESPONSE_TOPIC, values.responseTopicStart, values.responseTopicEnd);
-  pushSlice(ATTRIBUTE.CORRELATION_DATA, values.correlationDataStart, values.correlationDataEnd);
-  const pushNumber = (name: string, value: number) => {
-    if (value >= 0) pairs.push([name, Buffer.from(String(value))]);
+  addSlice(ATTRIBUTE.CONTENT_TYPE, values.contentTypeStart, values.contentTypeEnd);
+  addSlice(ATTRIBUTE.RESPONSE_TOPIC, values.responseTopicStart, values.responseTopicEnd);
+  addSlice(ATTRIBUTE.CORRELATION_DATA, values.correlationDataStart, values.correlationDataEnd);
+  const addNumber = (name: string, value: number) => {
+    if (value >= 0) addPair(pairs, name, Buffer.from(String(value)));
   };
-  pushNumber(ATTRIBUTE.PAYLOAD_FORMAT, values.payloadFormat);
-  pushNumber(ATTRIBUTE.EXPIRY, values.expirySeconds);
+  addNumber(ATTRIBUTE.PAYLOAD_FORMAT, values.payloadFormat);
+  addNumber(ATTRIBUTE.EXPIRY, values.expirySeconds);
 }
 
 /** Encodes the pairs as a flat MessagePack array. Assumes under 16 pairs, names under 32 bytes, values under 64 KiB. */
-function encodePairs(pairs: readonly [string, Uint8Array][]): Uint8Array {
-  const sizeMax = pairs.reduce((sum, [name, value]) => sum + 1 + name.length + 3 + value.length, 3);
-  const encoded = Buffer.allocUnsafe(sizeMax);
-  const count = pairs.length * 2;
+function encodePairs({ names, values }: Pairs): Uint8Array {
+  const count = names.length * 2;
+  let size = count < 16 ? 1 : 3;
+  for (let index = 0; index < names.length; index++) {
+    const { length } = values[index]!;
+    size += 1 + names[index]!.length + (length < 256 ? 2 : 3) + length;
+  }
+  const encoded = Buffer.allocUnsafe(size);
   let at =
     count < 16
       ? encoded.writeUInt8(0x90 | count, 0)
       : encoded.writeUInt16BE(count, encoded.writeUInt8(0xdc, 0));
-  for (const [name, value] of pairs) {
+  for (let index = 0; index < names.length; index++) {
+    const name = names[index]!;
+    const value = values[index]!;
     encoded[at++] = 0xa0 | name.length;
-    at += encoded.write(name, at, 'latin1');
+    for (let character = 0; character < name.length; character++) encoded[at++] = name.charCodeAt(character);
     if (value.length < 256) at = encoded.writeUInt8(value.length, encoded.writeUInt8(0xc4, at));
     else at = encoded.writeUInt16BE(value.length, encoded.writeUInt8(0xc5, at));
     encoded.set(value, at);
     at += value.length;
   }
-  return encoded.subarray(0, at);
+  return encoded;
 }
 
 const DIGITS = ['0', '1', '2'].map((digit) => Buffer.from(digit));

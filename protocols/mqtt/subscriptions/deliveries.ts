@@ -236,6 +236,10 @@ export function mergeSubscriptions<Subscriber>(
   subscriptions: readonly Subscription<Subscriber>[],
 ): Delivery<Subscriber>[] {
   if (subscriptions.length === 0) return [];
+  const first = subscriptions[0]!;
+  // A command usually has one subscription.
+  if (subscriptions.length === 1 && !first.noLocal)
+    return [mergeIntoDelivery(first.subscriber, subscriptions)];
   return [...groupBySubscriber(subscriptions)].map(([subscriber, matching]) => {
     const allowingLocal = matching.filter((subscription) => !subscription.noLocal);
     const delivery = mergeIntoDelivery(subscriber, matching);

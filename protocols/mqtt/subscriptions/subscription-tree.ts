@@ -66,6 +66,8 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   readonly #root: Node<Item> = newNode(undefined, '');
   readonly #shapes = new FilterShapes();
   readonly #ownerOf: (subscriber: Item['subscriber']) => Owner;
+  /** Reused by {@link find}, which leaves no node in it. */
+  readonly #visited: (Node<Item> | undefined)[] = [];
   #size = 0;
   #deferredCount = 0;
   #version = 0;
@@ -178,39 +180,40 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
   }
 
   find(topic: string): TreeMatch<Item> {
-    const subscriptions: Item[] = [];
-    const deferred: TreeMatch<Item>['deferred'] = [];
-    const collect = (node: Node<Item> | undefined) => {
-      if (node?.subscriptions)
-        for (const subscription of node.subscriptions.values()) subscriptions.push(subscription);
-    };
-    const levels = topic.split('/');
+    const match: TreeMatch<Item> = { subscriptions: [], deferred: [] };
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
     const isDollarTopic = topic.startsWith('$');
-    let nodes: Node<Item>[] = [this.#root];
-    for (let depth = 0; depth < levels.length && nodes.length > 0; depth++) {
-      const next: Node<Item>[] = [];
-      const allowsWildcards = depth > 0 || !isDollarTopic;
-      this.#steps += nodes.length;
-      for (const node of nodes) {
-        const literal = childOf(node, levels[depth]!);
-        if (literal) next.push(literal);
+    // The nodes of all levels, in order. Those from `first` on belong to the current one.
+    const nodes = this.#visited;
+    nodes[0] = this.#root;
+    let first = 0;
+    let count = 1;
+    for (let start = 0; start <= topic.length && first < count; ) {
+      const slash = topic.indexOf('/', start);
+      const end = slash < 0 ? topic.length : slash;
+      const level = topic.slice(start, end);
+      const allowsWildcards = start > 0 || !isDollarTopic;
+      for (const last = count; first < last; first++) {
+        const node = nodes[first]!;
+        nodes[first] = undefined;
+        const literal = childOf(node, level);
+        if (literal) nodes[count++] = literal;
         if (!allowsWildcards) continue;
         const plus = childOf(node, '+');
-        if (plus) next.push(plus);
-        collect(childOf(node, '#'));
-        if (node.deferred) deferred.push(node.deferred);
+        if (plus) nodes[count++] = plus;
+        collectBelow(node, match);
       }
-      nodes = next;
+      start = end + 1;
     }
-    for (const node of nodes) {
-      collect(node);
+    for (; first < count; first++) {
+      const node = nodes[first]!;
+      nodes[first] = undefined;
+      collect(node, match);
       // `a/#` matches `a` too (section 4.7.1.2).
-      collect(childOf(node, '#'));
-      if (node.deferred) deferred.push(node.deferred);
+      collectBelow(node, match);
     }
-    this.#steps += nodes.length + subscriptions.length;
-    return { subscriptions, deferred };
+    this.#steps += count + match.subscriptions.length;
+    return match;
   }
 
   #count({ filter, subscriber }: Item, sign: 1 | -1): void {
@@ -282,6 +285,19 @@ export class SubscriptionTree<Item extends Subscription<unknown>> {
     this.#deferredCount--;
     return previous;
   }
+}
+
+function collect<Item extends Subscription<unknown>>(
+  node: Node<Item> | undefined,
+  match: TreeMatch<Item>,
+): void {
+  if (node?.subscriptions) for (const item of node.subscriptions.values()) match.subscriptions.push(item);
+}
+
+/** Adds the subscriptions that apply to all topics from this node down. */
+function collectBelow<Item extends Subscription<unknown>>(node: Node<Item>, match: TreeMatch<Item>): void {
+  collect(childOf(node, '#'), match);
+  if (node.deferred) match.deferred.push(node.deferred);
 }
 
 function isWildcard(level: string): boolean {
