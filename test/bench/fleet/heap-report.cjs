@@ -1,9 +1,10 @@
-// A preload for a hub. Each second, it prints the count of full collections, and the bytes that have entered V8's old generation.
-// It avoids v8.GCProfiler, because a hub that restarted one each second took hundreds of MiB more.
+// A preload for a hub. On SIGUSR2, it prints the count of full collections, the bytes allocated in V8's heap, and those
+// that have entered its old generation. It does not print each second, because restarting v8.GCProfiler so often takes
+// hundreds of MiB.
 const { constants, PerformanceObserver } = require('node:perf_hooks');
-const { getHeapSpaceStatistics } = require('node:v8');
+const { GCProfiler, getHeapSpaceStatistics, getHeapStatistics } = require('node:v8');
 
-const totals = { event: 'heap-report', fullCollections: 0, promotedBytes: 0 };
+const totals = { event: 'heap-report', fullCollections: 0, promotedBytes: 0, allocatedBytes: 0 };
 let lastBytes;
 
 function onCollections(list) {
@@ -18,7 +19,22 @@ function onCollections(list) {
   lastBytes = bytes;
 }
 
+let profiler;
+let collectedBytes = 0;
+
+/** Every allocated byte is still in the heap, or has been collected. */
+function countAllocations() {
+  for (const { beforeGC, afterGC } of profiler?.stop().statistics ?? [])
+    collectedBytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize;
+  profiler = new GCProfiler();
+  profiler.start();
+  totals.allocatedBytes = collectedBytes + getHeapStatistics().used_heap_size;
+}
+
 if (require('node:worker_threads').isMainThread) {
   new PerformanceObserver(onCollections).observe({ type: 'gc' });
-  setInterval(() => process.stderr.write(`${JSON.stringify(totals)}\n`), 1000).unref();
+  process.on('SIGUSR2', () => {
+    countAllocations();
+    process.stderr.write(`${JSON.stringify(totals)}\n`);
+  });
 }

@@ -25,6 +25,7 @@ export interface PhaseResult {
   readonly residentMiB: number;
   /** With `--heap`, in phases without a restart. */
   readonly fullCollections?: number;
+  readonly allocatedBytes?: number;
   readonly promotedBytes?: number;
   readonly attempts: number;
   /** Messages that were acknowledged and not received. Under traffic, this includes those on their way. */
@@ -92,25 +93,28 @@ async function measurePhase(
 ): Promise<PhaseResult> {
   const countAttempts = () => fleet.devices.reduce((sum, { attempts }) => sum + attempts, 0);
   const earlierAttempts = countAttempts();
+  const heapBefore = await target.heapReport?.();
   const earlierCpu = new Map(target.pids.map((pid) => [pid, processCpuSeconds(pid)]));
   const startMs = performance.now();
-  const heapBefore = target.heapReport?.();
   const isDone = await work();
-  const heap = earlierCpu.has(target.pids[0]!) ? target.heapReport?.() : undefined;
+  const seconds = (performance.now() - startMs) / 1000;
+  const heap = earlierCpu.has(target.pids[0]!) ? await target.heapReport?.() : undefined;
   return {
     phase,
     passed: isDone && fleet.devices.every(({ lostSessions }) => lostSessions === 0),
-    seconds: (performance.now() - startMs) / 1000,
+    seconds,
     cpuSeconds: target.pids.reduce(
       (sum, pid) => sum + processCpuSeconds(pid) - (earlierCpu.get(pid) ?? 0),
       0,
     ),
     peakMiB: Math.max(0, ...target.pids.map(peakResidentMiB)),
     residentMiB: Math.max(0, ...target.pids.map(residentMiB)),
-    ...(heap?.promotedBytes !== undefined && {
-      fullCollections: heap.fullCollections! - (heapBefore?.fullCollections ?? 0),
-      promotedBytes: heap.promotedBytes - (heapBefore?.promotedBytes ?? 0),
-    }),
+    ...(heap &&
+      heapBefore && {
+        fullCollections: heap.fullCollections - heapBefore.fullCollections,
+        allocatedBytes: heap.allocatedBytes - heapBefore.allocatedBytes,
+        promotedBytes: heap.promotedBytes - heapBefore.promotedBytes,
+      }),
     attempts: countAttempts() - earlierAttempts,
     missing: fleet.missing,
   };

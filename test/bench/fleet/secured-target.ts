@@ -2,13 +2,14 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from '../../helpers/child.ts';
-import { startConfiguredHub } from '../../helpers/hub-process.ts';
+import { type HubProcess, startConfiguredHub } from '../../helpers/hub-process.ts';
 import { mergeToml } from '../../helpers/merge-toml.ts';
 import { addressOf, freePort } from '../../helpers/ports.ts';
+import { until } from '../../helpers/wait.ts';
 import { BROADCAST_TOPIC, deviceContext, deviceNames } from './device.ts';
 import { heapOptions, stopHub } from './hub-target.ts';
 import { openKafkaBackend } from './kafka-backend.ts';
-import type { FleetTarget } from './target.ts';
+import type { FleetTarget, HeapReport } from './target.ts';
 
 /** With a post-quantum key exchange, 1 GiB holds fewer than 9,000 devices. */
 export const SECURED_MEMORY_MIB = 2048;
@@ -76,17 +77,19 @@ export async function startSecuredTarget(options: SecuredTargetOptions): Promise
     get pids() {
       return hubs.map(({ pid }) => pid);
     },
-    heapReport: () =>
-      JSON.parse(
-        hubs[0]
-          ?.log()
-          .match(/^\{"event":"heap-report".*\}$/gm)
-          ?.at(-1) ?? '{}',
-      ),
+    heapReport: async () => (options.reportsHeap && hubs[0] ? requestHeapReport(hubs[0]) : undefined),
     openBackend: (onMessage) =>
       openKafkaBackend([kafkaPort], onMessage, { ca, password: read('backend.password') }),
     stopNode: (signal) => stopHub(hubs.pop()!, signal),
     startNode: async () => void hubs.push(await start()),
     close: async () => hubs.pop()?.kill(),
   };
+}
+
+async function requestHeapReport(hub: HubProcess): Promise<HeapReport> {
+  const lines = (): string[] => hub.log().match(/^\{"event":"heap-report".*\}$/gm) ?? [];
+  const earlierCount = lines().length;
+  process.kill(hub.pid, 'SIGUSR2');
+  await until('the hub has reported its heap', () => lines().length > earlierCount);
+  return JSON.parse(lines().at(-1)!);
 }

@@ -6,11 +6,10 @@ import { until } from '../../helpers/wait.ts';
 import { processCpuSeconds, residentMiB } from '../process-usage.ts';
 import { percentile } from '../statistics.ts';
 import type { Fleet } from './fleet.ts';
+import { searchHighestFactor } from './rate-search.ts';
 import type { FleetTarget } from './target.ts';
 
 const TIMEOUT_MS = 120_000;
-const RATE_STEP = 1.25;
-const FIRST_RATE_FACTOR = 5;
 const SUSTAINED_SHARE = 0.95;
 const SUSTAINED_P99_MS = 500;
 const ABSENCE_MS = 5000;
@@ -103,17 +102,16 @@ async function runTraffic(target: FleetTarget, fleet: Fleet, factor: number, dur
   };
 }
 
-/** Ends after two failed steps in a row, so that one pause does not decide the result. Zero means that no step passed. */
 async function findHighestRate(target: FleetTarget, fleet: Fleet): Promise<Figures> {
   let best = { rate: 0, cpuShare: 0, clientCpuShare: 0 };
-  for (let factor = FIRST_RATE_FACTOR, failures = 0; failures < 2; factor *= RATE_STEP) {
+  await searchHighestFactor(async (factor) => {
     const step = await runTraffic(target, fleet, factor, STEP_MS);
     const isSustained =
       step.rate >= SUSTAINED_SHARE * factor * fleet.messagesPerSecond &&
       [step.readingsMs, step.commandsMs].every((times) => percentile(times, 0.99) < SUSTAINED_P99_MS);
-    failures = isSustained ? 0 : failures + 1;
     if (isSustained) best = step;
-  }
+    return isSustained;
+  });
   return {
     'Highest sustained rate (messages/s)': best.rate,
     'CPU at that rate (% of a core)': 100 * best.cpuShare,

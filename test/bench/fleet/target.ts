@@ -16,14 +16,21 @@ export interface Backend {
   close(): Promise<void>;
 }
 
+/** Running totals, of which only differences have a meaning. */
+export interface HeapReport {
+  readonly fullCollections: number;
+  readonly allocatedBytes: number;
+  readonly promotedBytes: number;
+}
+
 export interface FleetTarget {
   readonly access: Pick<DeviceOptions, 'ports' | 'secureContext' | 'loginOf'>;
   /** The running server processes. */
   readonly pids: readonly number[];
   /** @param onMessage receives `readings/#` and `status/#`, in order for each topic */
   openBackend(onMessage: (message: Message) => void): Promise<Backend>;
-  /** The totals of `heap-report.cjs` since the hub's start, up to a second ago. */
-  heapReport?(): { readonly fullCollections?: number; readonly promotedBytes?: number };
+  /** Undefined unless the hub runs with `heap-report.cjs`. */
+  heapReport?(): Promise<HeapReport | undefined>;
   /** Triggers the periodic save of a broker that keeps its sessions in memory. */
   save?(): Promise<void>;
   /** Ends one node. Resolves to whether it stopped cleanly. */

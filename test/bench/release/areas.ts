@@ -95,7 +95,7 @@ const fleet: Area = {
   }),
 };
 
-/** The garbage in the old generation decides the fleet's p99, and is much steadier than that. */
+/** Promoted bytes decide how often a full collection runs, and allocated ones how long it delays the fleet. Both are much steadier than its p99. */
 const steadyFleet: Area = {
   name: 'steady fleet',
   loads: ['2,000 devices with 90 sensors each'],
@@ -105,6 +105,7 @@ const steadyFleet: Area = {
     const lines = await benchmark('fleet/run.ts', checkout, ...args, '--until', 'steady traffic');
     const steady = lines.map((line) => JSON.parse(line)).find(({ phase }) => phase === 'steady traffic');
     return [
+      cost(load!, 'Allocated for each message (bytes)', steady.allocatedBytes / steady.messages),
       cost(load!, 'Promoted for each message (bytes)', steady.promotedBytes / steady.messages, 50),
       cost(load!, 'Full collections', steady.fullCollections, 1),
     ];
