@@ -180,6 +180,8 @@ export interface MqttDeviceAdmin {
   overtaken(): Promise<string[]>;
   /** This node's added devices that have missed a command in the last hour, because they have no session. @internal */
   missedCommands(): Promise<{ readonly names: readonly string[]; readonly keepsCommands: boolean }>;
+  /** `mqtt.command_lifetime`; 0 if there is none. @internal */
+  commandLifetimeMs(): number;
   /**
    * Waits until commands queue for those of the devices that are added, and the removed ones have no session or status.
    * False after 10 s; the work then continues.

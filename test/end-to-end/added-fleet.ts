@@ -109,14 +109,14 @@ export class Fleet {
     return (await fetch(`http://127.0.0.1:${this.port('api')}/api/v1/${path}`, { headers })).json();
   }
 
-  async polylog(command: string): Promise<string> {
+  async polylog(command: string, expectedCode = 0): Promise<string> {
     const environment = {
       POLYLOG_ADMIN: `127.0.0.1:${this.port('api')}`,
       POLYLOG_USER: 'admin',
       POLYLOG_PASSWORD: 'secret',
     };
     const { exitCode, out, err } = await captureCommand(command, '', { environment });
-    expect(exitCode, err).toBe(0);
+    expect(exitCode, err).toBe(expectedCode);
     return out;
   }
 
@@ -143,8 +143,7 @@ export async function expectCommands(device: Connected, ...expected: string[]): 
   }
 }
 
-export async function startFleet(directory = newDirectory(), mqtt = '') {
-  const clock = new SkippingClock();
+export async function startFleet(directory = newDirectory(), mqtt = '', clock = new SkippingClock()) {
   const hub = await startSecureHub(tomlOf(mqtt), { directory, clock });
   onTestFinished(hub.stop);
   return Object.assign(new Fleet(() => [hub.broker]), { directory, clock, reload: hub.reload });

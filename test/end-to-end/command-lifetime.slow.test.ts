@@ -1,9 +1,265 @@
 // `mqtt.command_lifetime`: a command that has waited too long is dropped when its added device connects.
-import { expect, test } from 'vitest';
-import { startFleet, tomlOf } from './added-fleet.ts';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import { SkippingClock } from '../helpers/clocks.ts';
+import { startCluster } from '../helpers/cluster.ts';
+import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';
+import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
+import { newDirectory } from '../src/backup/points/fixture.ts';
+import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from './added-fleet.ts';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const LIFETIME = 'command_lifetime = "1m"';
+const KEYS = `keep_commands = true\ndelayed_publish = true\n${LIFETIME}`;
+const CLEAN = { clean: true };
+const OPEN_KAFKA = `
+[[listener]]
+name = "kafka"
+protocol = "kafka"
+bind = "127.0.0.1:0"
+anonymous = true
+[[access]]
+user = "ANONYMOUS"
+allow = ["read", "write"]
+topic = "commands"`;
+
+async function startPump(settings = KEYS) {
+  const fleet = await startFleet(newDirectory(), settings);
+  await fleet.add('pump');
+  return fleet;
+}
+
+async function wake(fleet: Fleet, fields: object = CLEAN, qos: 0 | 1 | 2 = 1, version: 4 | 5 = 4) {
+  const device = await fleet.logIn('pump', fields, version);
+  if (!device.connack.sessionPresent) await subscribe(device, { topic: 'commands/pump/#', qos });
+  return device;
+}
+
+/** Shows that no other command precedes a new one. */
+async function expectOnly(fleet: Fleet, device: Connected, ...ids: string[]): Promise<void> {
+  await expectCommands(device, ...ids);
+  await fleet.command('pump', 'last');
+  await expectCommands(device, 'last');
+}
+
+async function statesOf(fleet: Fleet): Promise<string[]> {
+  const { deliveries } = await fleet.get('mqtt/devices/pump/messages?direction=to-device');
+  return deliveries.map(({ receiptId, state, reason }) => `${receiptId} ${reason ?? state}`).sort();
+}
+
+test.each([
+  ['clean', 0, KEYS],
+  ['clean', 1, KEYS],
+  ['persistent', 0, KEYS],
+  ['persistent', 1, KEYS],
+  ['persistent', 1, LIFETIME],
+] as const)('a %s device at QoS %i gets only recent commands (%#)', async (kind, qos, settings) => {
+  const fleet = await startPump(settings);
+  const fields = { clean: kind === 'clean' };
+  await fleet.command('pump', 'before-first');
+  fleet.clock.skip(MINUTE);
+  const first = await wake(fleet, fields, qos);
+  await expectOnly(fleet, first);
+  await fleet.leave(first, 'pump');
+  await fleet.command('pump', 'old');
+  await fleet.command('pump/a', 'own-long', 3600);
+  fleet.clock.skip(MINUTE);
+  await fleet.command('pump/b', 'own-short', 1);
+  await fleet.command('pump', 'recent');
+  fleet.clock.skip(MINUTE / 4);
+  await expectOnly(fleet, await wake(fleet, fields, qos), 'own-long', 'recent');
+  await fleet.expectReceipts(
+    'pump',
+    ...['before-first', 'old', 'own-short'].map((id) => `${id} expired`),
+    ...['last', 'own-long', 'recent', 'last'].map((id) => `${id} ${qos ? 'acknowledged' : 'sent'}`),
+  );
+});
+
+test.each(['clean', 'persistent'])(
+  'an unacknowledged command is not repeated late to a %s device',
+  async (kind) => {
+    const fleet = await startPump();
+    const fields = { clean: kind === 'clean' };
+    const first = await wake(fleet, fields);
+    await fleet.command('pump', 'on');
+    await first.expect('publish');
+    await fleet.leave(first, 'pump');
+    fleet.clock.skip(MINUTE);
+    await expectOnly(fleet, await wake(fleet, fields));
+    await fleet.expectReceipts('pump', 'on expired', 'last acknowledged');
+  },
+);
+
+test.each(['clean', 'persistent'])('a retained command waits for a %s device', async (kind) => {
+  const fleet = await startPump();
+  const fields = { clean: kind === 'clean' };
+  await fleet.leave(await wake(fleet, fields), 'pump');
+  await publish(await fleet.logIn('admin', CLEAN, 5), 'commands/pump/interval', {
+    payload: '60',
+    retain: true,
+    properties: { userProperties: { 'polylog.receipt': '60' } },
+  });
+  fleet.clock.skip(HOUR);
+  expect(await fleet.get('commands/60?to=pump')).toMatchObject({ state: 'waiting', expiresAtMs: null });
+  await expectCommands(await wake(fleet, fields), '60');
+  await fleet.expectReceipts('pump', '60 acknowledged');
+});
+
+describe('a slow device that stays connected', () => {
+  test.each([
+    ['time passes', (clock: SkippingClock) => clock.skip(HOUR)],
+    ['the clock jumps ahead', (clock: SkippingClock) => (clock.skewMs += HOUR)],
+    ['the clock is set back', (clock: SkippingClock) => (clock.skewMs -= HOUR)],
+  ])('loses nothing while %s', async (_, wait) => {
+    const fleet = await startPump();
+    for (const id of ['a', 'b']) await fleet.command('pump', id);
+    const device = await wake(fleet, { ...CLEAN, properties: { receiveMaximum: 1 } }, 1, 5);
+    await fleet.command('pump', 'c');
+    wait(fleet.clock);
+    await fleet.polylog('clock accept');
+    await fleet.command('pump', 'd');
+    await expect.poll(() => statesOf(fleet), POLL).toEqual(['a sent', 'b queued', 'c queued', 'd queued']);
+    await expectOnly(fleet, device, 'a', 'b', 'c', 'd');
+  });
+
+  test('may subscribe late', async () => {
+    const fleet = await startPump();
+    await fleet.command('pump', 'on');
+    const device = await fleet.logIn('pump', CLEAN);
+    fleet.clock.skip(HOUR);
+    await subscribe(device, 'commands/pump/#');
+    await expectOnly(fleet, device, 'on');
+  });
+});
+
+test('a delayed command counts from its due time', async () => {
+  const fleet = await startPump();
+  const backend = await fleet.logIn('admin', CLEAN, 5);
+  await subscribe(backend, { topic: 'commands/#', qos: 0 });
+  await publish(backend, '$delayed/600/commands/pump', { payload: 'early' });
+  await publish(backend, '$delayed/3600/commands/pump', { payload: 'late' });
+  fleet.clock.skip(10 * MINUTE);
+  await expectCommands(backend, 'early');
+  fleet.clock.skip(50 * MINUTE);
+  await expectCommands(backend, 'late');
+  await expectOnly(fleet, await wake(fleet), 'late');
+});
+
+test("a producer's clock does not count, and Kafka consumers still read an expired command", async () => {
+  const fleet = await startPump(KEYS + OPEN_KAFKA);
+  const kafka = await RawKafka.connect(fleet.port('kafka'));
+  onTestFinished(() => kafka.close());
+  const produce = async (id: string, errorMs: number, headers: [string, Buffer][] = []) => {
+    headers.push(['polylog.receipt', Buffer.from(id)]);
+    const record = { key: Buffer.from('commands/pump'), value: Buffer.from(id), headers };
+    const batch = recordBatch([record], { timestampsMs: [fleet.clock.now() + errorMs] });
+    expect((await kafka.produce('commands', 0, batch)).error).toBe(0);
+  };
+  await produce('ahead', HOUR / 2);
+  fleet.clock.skip(MINUTE + 1000);
+  await produce('behind', -HOUR);
+  await produce('copied', -HOUR, [['mqtt.client-id', Buffer.from('app')]]);
+  expect(await fleet.get('commands/ahead?to=pump')).toMatchObject({ state: 'dropped' });
+  expect(await fleet.get('commands/behind?to=pump')).toMatchObject({ state: 'waiting' });
+  await expectOnly(fleet, await wake(fleet), 'behind', 'copied');
+  const records = await kafka.fetchAll('commands', 0);
+  expect(records.slice(0, 3).map(({ value }) => `${value}`)).toEqual(['ahead', 'behind', 'copied']);
+});
+
+test("other subscribers, a device's other messages and its replays do not expire", async () => {
+  const fleet = await startPump();
+  await fleet.polylog('access allow pump read --mqtt news/#');
+  const logger = await fleet.logIn('admin');
+  await subscribe(logger, 'commands/#');
+  await fleet.leave(logger, 'admin');
+  const first = await fleet.logIn('pump');
+  await subscribe(first, 'commands/pump/#', 'news/#');
+  await fleet.leave(first, 'pump');
+  await fleet.command('pump', 'old');
+  await publish(await fleet.logIn('admin', { ...CLEAN, clientId: 'editor' }), 'news/today', {
+    payload: 'news',
+  });
+  fleet.clock.skip(HOUR);
+  await expectCommands(await fleet.logIn('admin'), 'old');
+  const device = await fleet.logIn('pump');
+  await expectOnly(fleet, device, 'news');
+  await subscribe(device, '$replay/earliest/commands/pump');
+  await expectCommands(device, 'old');
+});
+
+describe('after a crash', () => {
+  test.each([
+    ['a short downtime', 1000, ['on']],
+    ['a weekend off', 63 * HOUR, []],
+    ['a start in 1970, which hides the downtime', -Date.now() + HOUR, ['on']],
+  ])('a command is judged after %s', async (_, skewMs, expected) => {
+    const before = await startPump();
+    await before.leave(await wake(before), 'pump');
+    await before.command('pump', 'on');
+    const clock = Object.assign(new SkippingClock(), { skewMs });
+    const fleet = await startFleet(crashImageOf(before), KEYS, clock);
+    await expectOnly(fleet, await wake(fleet), ...expected);
+  });
+
+  test('commands age while the clock is unset, and keep their age when it is set', async () => {
+    const clock = Object.assign(new SkippingClock(), { skewMs: -Date.now() + HOUR });
+    const fleet = await startFleet(crashImageOf(await startPump()), KEYS, clock);
+    await fleet.command('pump', 'old');
+    clock.skip(2 * MINUTE);
+    const first = await wake(fleet);
+    await expectOnly(fleet, first);
+    await fleet.leave(first, 'pump');
+    await fleet.command('pump', 'recent');
+    clock.skewMs = 63 * HOUR;
+    await expectOnly(fleet, await wake(fleet), 'recent');
+  });
+});
+
+test('devices send, the list of messages and the count of the queue show the expiry', async () => {
+  const fleet = await startPump();
+  expect(await fleet.polylog('devices send pump on --id on --wait 0s', 5)).toContain(
+    'The command is not sent after',
+  );
+  await fleet.polylog('devices send @all update --id update --wait 0s', 5);
+  const { timestampMs, expiresAtMs } = await fleet.get('commands/on?to=pump');
+  expect(expiresAtMs - timestampMs).toBeGreaterThanOrEqual(MINUTE - 1);
+  expect(await fleet.get('mqtt/devices/pump')).toMatchObject({ queued: 2 });
+  fleet.clock.skip(expiresAtMs - timestampMs + 10_000);
+  await fleet.command('pump', 'recent');
+  expect(await fleet.polylog('devices receipts on --to pump', 4)).toContain('dropped (expired)');
+  expect(await fleet.get('commands/update?to=@all')).toMatchObject({ missing: [{ reason: 'expired' }] });
+  expect(await statesOf(fleet)).toEqual(['on expired', 'recent queued', 'update expired']);
+  expect(await fleet.get('mqtt/devices/pump')).toMatchObject({ queued: 1 });
+  expect(await fleet.polylog('devices cancel pump')).toContain('cancelled: 1');
+  await fleet.expectReceipts('pump', 'on expired', 'update expired', 'recent cancelled');
+});
 
 test('a reload sets the lifetime of an existing fleet', async () => {
-  const fleet = await startFleet();
-  const result = await fleet.reload(tomlOf('command_lifetime = "1m"'));
-  expect(result).toMatchObject({ applied: ['mqtt.command_lifetime'] });
+  const fleet = await startPump('keep_commands = true');
+  await fleet.command('pump', 'unlimited');
+  fleet.clock.skip(HOUR);
+  const device = await wake(fleet);
+  await expectOnly(fleet, device, 'unlimited');
+  await fleet.leave(device, 'pump');
+  await fleet.command('pump', 'limited');
+  fleet.clock.skip(HOUR);
+  await fleet.reload(tomlOf(`keep_commands = true\n${LIFETIME}`));
+  await expectOnly(fleet, await wake(fleet));
+});
+
+test('every node of a cluster applies the lifetime', async () => {
+  const toml = `anonymous = true\n${tomlOf('keep_commands = true\ncommand_lifetime = "2s"')}`;
+  const cluster = await startCluster({ toml });
+  onTestFinished(() => cluster.stop());
+  const fleet = new Fleet(() => cluster.nodes.map(({ broker }) => broker));
+  await fleet.add('pump');
+  for (const { broker } of cluster.nodes) {
+    const id = `old-${broker.hub.cluster.nodeId}`;
+    await fleet.command('pump', id);
+    await fleet.command('pump/own', 'own', 3600);
+    await expect.poll(() => fleet.get(`commands/${id}?to=pump`), POLL).toMatchObject({ state: 'dropped' });
+    const device = await wake(new Fleet(() => [broker]));
+    await expectOnly(fleet, device, 'own');
+    await fleet.leave(device, 'pump');
+  }
 });

@@ -188,7 +188,7 @@ class DeliverySearch {
     const isRead = await queues.visit(
       queues.ofStored(
         this.#clientId,
-        { subscriptions, cursors, passedStamp: session.passedStamp },
+        { subscriptions, cursors, passedStamp: session.passedStamp, isConnected },
         session.owner,
       ),
       (found) => {

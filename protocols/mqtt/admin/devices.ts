@@ -160,6 +160,7 @@ export function createDeviceAdmin(
     changeProblem: () => added.problem,
     overtaken: () => overtaken.clientIds(),
     missedCommands: async () => ({ names: await missed.names(), keepsCommands: options.keepCommands }),
+    commandLifetimeMs: () => options.commandLifetimeMs,
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),

@@ -1,4 +1,5 @@
 // The filters for which an added device's commands wait.
+
 import { isDeleted } from '../../access/principals.ts';
 import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { covers, intersection, type Pattern } from '../../mapping/pattern.ts';
@@ -6,6 +7,7 @@ import { filterPattern } from '../../mapping/reach.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { MqttOptions } from '../options.ts';
+import { isAddedDevice } from '../session/added-device.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 
@@ -44,13 +46,12 @@ export function allCommandTopics({ settings }: Hub): CommandTopics {
 
 /** Whether `mqtt.keep_commands` applies to a session of this user. */
 export function keepsCommands(
-  { access, users }: Hub,
+  hub: Hub,
   { keepCommands }: Pick<MqttOptions, 'keepCommands'>,
   clientId: string,
   user: Principal | undefined,
 ): boolean {
-  if (!keepCommands || !access.enforced || user?.name !== clientId || user.inProcess) return false;
-  return users.devices.added.has(clientId) && !isDeleted(users, user);
+  return keepCommands && isAddedDevice(hub, clientId, user);
 }
 
 /** The commands of a stored session. Those of a removed device were waiting too, so they are not dropped as `offline`. */

@@ -1,4 +1,5 @@
 // Sends the commands that a connected device's cursors have passed. README.md says why a command is held.
+
 import { assert } from '../../../storage/base/assert.ts';
 import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { Semaphore } from '../../../storage/base/semaphore.ts';
@@ -9,6 +10,7 @@ import type { Hub } from '../../port/index.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes } from '../outcomes/outcomes.ts';
 import type { EndedSessions } from '../persistence/ended-sessions.ts';
+import { isOutlived } from '../reader/command-lifetime.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import type { Queues } from '../reader/queues.ts';
 import { deliveredQos } from '../reader/rule.ts';
@@ -296,7 +298,7 @@ export class HeldCommands {
     const { hub, queues } = this.#host;
     const { message, source } = record;
     if (!this.#session.mayRead(message.topicName, source.topic)) return 'not-authorized';
-    if (message.remainingMs <= 0) return 'expired';
+    if (message.remainingMs <= 0 || isOutlived(this.#session, record)) return 'expired';
     const { queueAgeMaxMs } = queues.limitsOf(this.#session);
     const isTooOld = queueAgeMaxMs > 0 && arrivalMs(hub, record) < recordCutoffMs(hub.clock, queueAgeMaxMs);
     return isTooOld ? 'queue-limit' : undefined;

@@ -26,6 +26,7 @@ import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
 import { mayBeOldBridge } from '../publish/old-bridges.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
+import { lifetimeFor, setLifetime } from '../reader/command-lifetime.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { type Identified, identify } from '../security/identify.ts';
@@ -369,6 +370,8 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   const accepted = newSession(connect, attachment);
   client.accept(accepted);
   client.authentication.onAccepted();
+  const { hub, options } = client.context;
+  setLifetime(accepted.session, lifetimeFor(hub, options, clientId, connect.principal));
   attachment.restore(accepted.session, records);
   if (records === undefined) return;
   rejoinGroups(client.context.shared, accepted.session);

@@ -14,6 +14,7 @@ import type { Devices } from '../devices/devices.ts';
 import type { MqttOptions } from '../options.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
+import { isOutlived } from '../reader/command-lifetime.ts';
 import type { Queue, QueuedMessage, Queues } from '../reader/queues.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
@@ -281,7 +282,9 @@ export class EndedSessions {
       for (const command of backlog.held ?? []) {
         const dropHeld = async (item: QueuedMessage) => {
           if (!isInPart(item)) return proceeds();
-          const verdict = item.message.remainingMs > 0 ? 'send' : 'expired';
+          const isExpired =
+            item.message.remainingMs <= 0 || isOutlived(backlog.queue.subscriber, item.origin);
+          const verdict = isExpired ? 'expired' : 'send';
           if (verdict === 'send' && !command.wasSent) scan.waitingCount++;
           return drop({ ...item, verdict }, command.wasSent ? { wantsReceipt: true } : undefined);
         };

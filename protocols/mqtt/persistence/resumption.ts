@@ -7,6 +7,7 @@ import { delay } from '../../../storage/base/timeout.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Partition, ReadResult } from '../../port/index.ts';
 import { isStateClosed } from '../errors.ts';
+import { isOutlived } from '../reader/command-lifetime.ts';
 import type { Queues } from '../reader/queues.ts';
 import type { RecordReader } from '../reader/record-reader.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
@@ -124,7 +125,8 @@ async function resendPublish(
         // A retained message is the topic's current state, whatever its age.
         const ageMaxMs = entry.retain ? 0 : queues.limitsOf(session).queueAgeMaxMs;
         const isTooOld = ageMaxMs > 0 && arrivalMs(hub, reader) < recordCutoffMs(hub.clock, ageMaxMs);
-        return resend(hub, session, entry, message, source.partition.topic, isTooOld);
+        const isExpired = !entry.retain && isOutlived(session, { message, stamp: reader.stamp });
+        return resend(hub, session, entry, message, source.partition.topic, isTooOld, isExpired);
       }
     } finally {
       batches.release(source.partition, entry, range);
@@ -148,6 +150,7 @@ function resend(
   message: MessageView,
   kafkaTopic: string,
   isTooOld = false,
+  isExpired = false,
 ): 'blocked' | undefined {
   const { topicName, propertiesLength, payloadStart, payloadEnd } = message;
   const bytes = message.topic.length + propertiesLength + payloadEnd - payloadStart;
@@ -156,7 +159,7 @@ function resend(
   // A QoS 2 exchange is completed, because the client may hold its packet ID [MQTT-4.3.3-7].
   const mayDrop = awaited === 'puback';
   if (!session.mayRead(topicName, kafkaTopic)) session.abandon(packetId, 'not-authorized', message);
-  else if (mayDrop && message.remainingMs <= 0) session.abandon(packetId, 'expired', message);
+  else if (mayDrop && (isExpired || message.remainingMs <= 0)) session.abandon(packetId, 'expired', message);
   else if (mayDrop && isTooOld) {
     session.perClient.skippedOffsets++;
     session.abandon(packetId, 'queue-limit', message);

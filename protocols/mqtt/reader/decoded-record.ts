@@ -1,10 +1,12 @@
 // A record that has been decoded into a message, and can be sent to a session.
+
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Clock, Partition } from '../../port/index.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
+import { isOutlived } from './command-lifetime.ts';
 import { isForOthers } from './readable-filters.ts';
 import { applyNoLocal, type Verdict } from './rule.ts';
 
@@ -41,6 +43,8 @@ export abstract class DecodedRecord implements Origin {
   settle(session: Session, delivery: Delivery<Session>, verdict: Verdict): boolean {
     const message = this.message;
     if (verdict !== 'send') return verdict === 'own' || this.drop(session, verdict);
+    // A partition that was unavailable at CONNECT can yield old commands as live ones.
+    if (session.durable !== undefined && isOutlived(session, this)) return this.drop(session, 'expired');
     if (session.retained?.admits(this.logSource!, this.offset, message.topicName) === false) return false;
     return session.commands?.offer(this, delivery) ?? this.send(session, delivery, this);
   }

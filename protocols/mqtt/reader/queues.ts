@@ -12,6 +12,7 @@ import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource, Remainder, StartedSubscription } from '../subscriptions/log-source.ts';
+import { lifetimeFor } from './command-lifetime.ts';
 import type { DecodedRecord } from './decoded-record.ts';
 import { readableEndOf, readCommitted } from './log-reads.ts';
 import { lossIn } from './losses.ts';
@@ -23,7 +24,7 @@ import { deliveredQos, isQueuedMessage, type Verdict } from './rule.ts';
 
 export interface QueuesOptions extends QueueReaderOptions {
   /** Updated in place on reload. */
-  readonly settings: Pick<MqttOptions, 'queueCountMax' | 'queueAgeMaxMs' | 'bridges'>;
+  readonly settings: Pick<MqttOptions, 'queueCountMax' | 'queueAgeMaxMs' | 'commandLifetimeMs' | 'bridges'>;
   /** The messages that wait for a stored session at any QoS. */
   commandsOf?(clientId: string, owner: Principal | undefined): CommandScope | undefined;
 }
@@ -45,6 +46,8 @@ export interface StoredQueue {
   readonly cursors: readonly LogPosition[];
   readonly passedStamp?: number | undefined;
   readonly owner?: Principal | undefined;
+  /** The positions are those of a connected session, whose commands do not age. */
+  readonly isConnected?: boolean;
 }
 
 export interface Losses {
@@ -117,6 +120,7 @@ export class Queues {
       clientIdBytes: Buffer.from(clientId),
       qosMin: bridge?.storeAndForward ? 1 : 0,
       commands: this.#options.commandsOf?.(clientId, owner),
+      lifetime: stored.isConnected ? undefined : lifetimeFor(hub, settings, clientId, principal),
       owner: principal?.name,
       subscriptions,
       remainders: stored.ended?.map((ended) => this.#remainderOf(clientId, ended, cursors)) ?? [],

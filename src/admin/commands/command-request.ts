@@ -1,4 +1,5 @@
 // One caller's request: it sends or finds a command, and then collects its outcomes.
+
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
 import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
 import type { Partition, Principal } from '../../../protocols/port/index.ts';
@@ -14,6 +15,7 @@ import { requirePlainFilter } from '../records/mqtt-topic.ts';
 import { filtersOf, isGroup, requireCommandTopic, storageOf, targetOf } from './addresses.ts';
 import { newCommandId } from './command-id.ts';
 import type { CommandWriter } from './command-writer.ts';
+import { withDefaultLifetime } from './default-lifetime.ts';
 import { countExpired } from './expired.ts';
 import { findCommand } from './find-command.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
@@ -148,13 +150,15 @@ export class CommandRequest {
     const tally = new Tally(command, names);
     const reader = new ReceiptReader(hub, scanner, command, tally, receiptsStart);
     await reader.read(waitMs, this.#cancellation.signal);
-    await countExpired(this.#target, command, tally, reader, this.#cancellation.signal);
+    const expiring = withDefaultLifetime(this.#target, command, to);
+    await countExpired(this.#target, expiring, tally, reader, this.#cancellation.signal);
     // The rules may have changed during the wait.
     if (!mayFollow(hub, principal, command))
       throw auditDenial(hub.access, principal, 'write', 'mqtt', command.mqttTopic);
-    const { arrivalStamp: _stamp, sender: _sender, ...fields } = command;
+    const { arrivalStamp: _stamp, sender: _sender, isExemptFromLifetime: _exempt, ...fields } = command;
     return {
       ...fields,
+      expiresAtMs: expiring.expiresAtMs,
       to,
       state: tally.state,
       counts: tally.counts,

@@ -16,6 +16,8 @@ export interface StoredCommand {
   readonly offset: number;
   readonly timestampMs: number;
   readonly expiresAtMs: number | null;
+  /** It is retained or was published at QoS 0, so `mqtt.command_lifetime` does not apply. */
+  readonly isExemptFromLifetime?: boolean;
   /** 0 if it is not known. */
   readonly arrivalStamp: number;
 }
@@ -32,11 +34,28 @@ export function readCommand(
   { topic, partition }: Partition,
 ): StoredCommand | undefined {
   if (cursor.headerCount === 0) return undefined;
-  const { topic: mqttTopic, userProperties, expirySeconds } = records.messageOf(cursor, topic, partition);
+  const {
+    topic: mqttTopic,
+    userProperties,
+    expirySeconds,
+    retain,
+    qos,
+  } = records.messageOf(cursor, topic, partition);
   const id = userProperties.findLast(({ name }) => name === RECEIPT_PROPERTY)?.value;
   if (id === undefined || userProperties.some(({ name }) => COPY_PROPERTIES.includes(name))) return undefined;
   const { offset, timestampMs, arrivalStamp } = cursor;
   const expiresAtMs = expirySeconds === undefined ? null : Math.round(timestampMs + expirySeconds * 1000);
   const sender = records.senderOf(cursor);
-  return { id, sender, mqttTopic, topic, partition, offset, timestampMs, expiresAtMs, arrivalStamp };
+  return {
+    id,
+    sender,
+    mqttTopic,
+    topic,
+    partition,
+    offset,
+    timestampMs,
+    expiresAtMs,
+    isExemptFromLifetime: retain || qos === 0,
+    arrivalStamp,
+  };
 }

@@ -1,0 +1,79 @@
+// `mqtt.command_lifetime`: expires the commands that were too old when their added device connected.
+import { messageAgeMs, messageTimeMs } from '../../../storage/base/wall-time.ts';
+import { deviceTopicsOf } from '../../mapping/device-topics.ts';
+import type { Hub, Principal } from '../../port/index.ts';
+import type { MqttOptions } from '../options.ts';
+import type { MessageView } from '../records/message-view.ts';
+import { isAddedDevice } from '../session/added-device.ts';
+
+interface WaitingRecord {
+  readonly message: MessageView;
+  readonly stamp: number;
+  readonly isReplay?: boolean;
+}
+
+/** By connected session. */
+const lifetimes = new WeakMap<object, CommandLifetime>();
+
+/** Measures ages from the moment of its creation, so a connection keeps the commands that it was in time for. */
+export class CommandLifetime {
+  readonly #hub: Hub;
+  readonly #lifetimeMs: number;
+  readonly #checkedAtMs: number;
+  readonly #checkedAtMonotonicMs: number;
+
+  constructor(hub: Hub, lifetimeMs: number) {
+    this.#hub = hub;
+    this.#lifetimeMs = lifetimeMs;
+    this.#checkedAtMs = hub.clock.now();
+    this.#checkedAtMonotonicMs = hub.clock.monotonic();
+  }
+
+  hasEnded(record: WaitingRecord): boolean {
+    const { message } = record;
+    // A command at QoS 0 waits only behind an older one, and shares its fate.
+    if (
+      message.qos === 0 ||
+      message.retain ||
+      message.remainingMs !== Number.POSITIVE_INFINITY ||
+      record.isReplay
+    )
+      return false;
+    const { clock, settings, arrivals } = this.#hub;
+    // A producer chooses the timestamp, so a record without an arrival stamp has no known age.
+    if (record.stamp === 0) return false;
+    const arrivedAtMs = arrivals.timeOf(record.stamp);
+    // If the clock is set during the connection, one of these is too large: the first after a step back, and the second
+    // after a step forward.
+    const ageMs = Math.min(
+      messageTimeMs(clock, this.#checkedAtMs) - messageTimeMs(clock, arrivedAtMs),
+      messageAgeMs(clock, arrivedAtMs) - (clock.monotonic() - this.#checkedAtMonotonicMs),
+    );
+    return ageMs >= this.#lifetimeMs && deviceTopicsOf(settings).isCommand(message.topicName);
+  }
+}
+
+/** The lifetime for a connection that begins now. Undefined if none applies. */
+export function lifetimeFor(
+  hub: Hub,
+  { commandLifetimeMs }: Pick<MqttOptions, 'commandLifetimeMs'>,
+  clientId: string,
+  user: Principal | undefined,
+): CommandLifetime | undefined {
+  return commandLifetimeMs > 0 && isAddedDevice(hub, clientId, user)
+    ? new CommandLifetime(hub, commandLifetimeMs)
+    : undefined;
+}
+
+/** Call before the session is restored. */
+export function setLifetime(session: object, lifetime: CommandLifetime | undefined): void {
+  if (lifetime !== undefined) lifetimes.set(session, lifetime);
+}
+
+/** @param subscriber a connected session, or the view of a stored one, which carries its own lifetime */
+export function isOutlived(
+  subscriber: object & { readonly lifetime?: CommandLifetime | undefined },
+  record: WaitingRecord,
+): boolean {
+  return (subscriber.lifetime ?? lifetimes.get(subscriber))?.hasEnded(record) === true;
+}
