@@ -5,6 +5,7 @@ import type { LazyMap } from '../../storage/base/lazy-map.ts';
 import type { Mappings } from '../mapping/mappings.ts';
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import type { Hub } from '../port/index.ts';
+import type { OversizedDevices } from './commands/oversized-devices.ts';
 import type { MqttCounters } from './counters.ts';
 import type { Dispatchers } from './delivery/dispatchers.ts';
 import type { Devices } from './devices/devices.ts';
@@ -54,6 +55,7 @@ export interface Context {
   readonly deviceClocks: DeviceClocks;
   readonly inputLosses: InputLosses;
   readonly slowPackets: SlowPackets;
+  readonly oversized: OversizedDevices;
   readonly outcomes: Outcomes;
   readonly ended: EndedSessions;
   readonly directory: DeviceDirectory;

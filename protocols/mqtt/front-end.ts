@@ -23,6 +23,7 @@ import { Bridges } from './bridge/bridges.ts';
 import type { Client, Context } from './client.ts';
 import type { ClusterSessions } from './cluster/sessions/cluster-sessions.ts';
 import { storedCommandTopics } from './commands/command-filters.ts';
+import { OversizedDevices } from './commands/oversized-devices.ts';
 import { StoredQueues } from './commands/stored-queues.ts';
 import { Connections } from './connections.ts';
 import type { MqttCounters } from './counters.ts';
@@ -381,6 +382,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       devices,
       settings: options,
     });
+    const oversized = new OversizedDevices(hub.clock);
     let shared: Shares | undefined;
     const sessions = await openSessions(willContext, {
       onEnded: (clientId) => {
@@ -389,7 +391,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       },
       onProgress: () => this.#onStopProgress?.(),
       ended,
-      commands: new StoredQueues({ hub, dispatchers, outcomes, ended }, options),
+      commands: new StoredQueues({ hub, dispatchers, outcomes, ended, retained, oversized }, options),
       forgetRetained: (clientId) => void retained.pending.take(clientId),
       hub,
       clients,
@@ -433,6 +435,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       options,
       lastValues,
       deviceClocks,
+      oversized,
       inputLosses: new InputLosses(hub.clock),
       slowPackets: new SlowPackets(hub.clock, options.inputBytesTotalMax),
       shared,

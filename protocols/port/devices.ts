@@ -182,6 +182,8 @@ export interface MqttDeviceAdmin {
   missedCommands(): Promise<{ readonly names: readonly string[]; readonly keepsCommands: boolean }>;
   /** `mqtt.command_lifetime`; 0 if there is none. @internal */
   commandLifetimeMs(): number;
+  /** The devices for which this node has given up a large command in the last hour, newest first. @internal */
+  oversizedCommands(): readonly { readonly name: string; readonly bytes: number }[];
   /**
    * Waits until commands queue for those of the devices that are added, and the removed ones have no session or status.
    * False after 10 s; the work then continues.

@@ -55,6 +55,8 @@ const CONDITIONS: Record<string, string> = {
     'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
   'commands-missed':
     'An added device without a session was offline when it was sent a command, in the last hour; see `mqtt.keep_commands`',
+  'commands-too-large':
+    'An added device left a command above 128 bytes unacknowledged in five clean connections, in the last hour. Enlarge its buffer, or drop its waiting commands with `polylog devices cancel`',
   'delayed-dropped': 'A delayed message was refused when it was due, in the last 15 minutes',
   'delayed-overdue': 'Due messages cannot be appended to their topic',
   'device-clock-wrong':

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LOST_LINKS_MAX, NEXT_SUBSCRIBE_WAIT_MS } from '../../protocols/mqtt/commands/command-queue.ts';
-import { HELD_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
+import { HELD_MAX, HeldCommands } from '../../protocols/mqtt/commands/held-commands.ts';
 import { LastValues } from '../../protocols/mqtt/last/last-values.ts';
 import { SessionStore } from '../../protocols/mqtt/persistence/session-store.ts';
 import { startCluster, type TestCluster } from '../helpers/cluster.ts';
@@ -429,13 +429,11 @@ test('more unwanted commands than can be held delay a silent device only once', 
   await Promise.all(ids.map((id) => fleet.command('@all', id)));
   await fleet.command('pump', 'stop');
   const device = await fleet.logIn('pump');
+  const additions = spyOn(HeldCommands.prototype, 'add');
   await subscribe(device, 'commands/pump');
-  await expect
-    .poll(() => {
-      fleet.clock.skip(NEXT_SUBSCRIBE_WAIT_MS);
-      return device.received.at(-1)!.cmd;
-    }, POLL)
-    .toBe('publish');
+  // A second skip would also end the wait for the receipts.
+  await expect.poll(() => additions.mock.results.at(-1)?.value, POLL).toBe(false);
+  fleet.clock.skip(NEXT_SUBSCRIBE_WAIT_MS);
   await expectCommands(device, 'stop');
   await fleet.expectReceipts('pump', ...ids.map((id) => `${id} unsubscribed`), 'stop acknowledged');
 });

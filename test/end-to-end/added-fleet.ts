@@ -84,6 +84,15 @@ export class Fleet {
     expect(result.refused).toBeUndefined();
   }
 
+  /** Waits until every node can read the topic's records so far. */
+  async awaitReadable(topic: string): Promise<void> {
+    const logsOf = ({ hub }: Broker) => hub.topics.get(topic)!.partitions;
+    const brokers = this.#brokers();
+    const endOf = (index: number) => Math.max(...brokers.map((each) => logsOf(each)[index]!.logEndOffset));
+    const isCurrent = (each: Broker) => logsOf(each).every((log, index) => log.highWatermark >= endOf(index));
+    await expect.poll(() => brokers.every(isCurrent), POLL).toBe(true);
+  }
+
   async history(filter: string): Promise<() => IPublishPacket[]> {
     const reader = await this.logIn('backend', { clientId: '', clean: true });
     await subscribe(reader, { topic: `$replay/earliest/${filter}`, qos: 0 });

@@ -4,6 +4,7 @@ import { isShared } from '../../mapping/topic-filter.ts';
 import type { DeviceDeliveries, DeviceDelivery, Partition, Principal } from '../../port/index.ts';
 import type { TopicQuery } from '../../port/topic-index.ts';
 import type { Context } from '../client.ts';
+import { type Forecast, forecastCommands } from '../commands/forecast.ts';
 import type { NodeDeliveries, SessionPositions } from '../devices/directory.ts';
 import { type RecentOutcome, topicTag } from '../outcomes/recent-outcomes.ts';
 import { QueueSearch } from '../reader/queue-search.ts';
@@ -185,6 +186,7 @@ class DeliverySearch {
       .flatMap(({ partitions }) =>
         partitions.map((log) => positionIn(log, starts.get(log) ?? log.highWatermark)),
       );
+    const forecast = isConnected ? undefined : await forecastCommands(this.#context, this.#clientId, session);
     const isRead = await queues.visit(
       queues.ofStored(
         this.#clientId,
@@ -197,7 +199,7 @@ class DeliverySearch {
           ? statusOf(awaited.get(key) === 'pubcomp' ? 'acknowledged' : 'sent')
           : found.offset < cursorOf(found.partition) && !held.has(key)
             ? statusOf('unknown')
-            : queuedStatus(found, isConnected);
+            : queuedStatus(forecast?.(found) ?? found.verdict, isConnected);
         const item = this.#remembered.get(key) ?? this.#toDelivery(found, status);
         if (item !== undefined && this.#matches.push([key, item]) > MATCHES_MAX) this.#matches.shift();
         return !this.#isFinished;
@@ -243,7 +245,7 @@ function rememberedStatus({ outcome, atMs }: RecentOutcome): Status {
     : statusOf('dropped', outcome, atMs);
 }
 
-function queuedStatus({ verdict }: QueuedMessage, isConnected: boolean): Status {
+function queuedStatus(verdict: Forecast, isConnected: boolean): Status {
   if (verdict === 'send' || (verdict === 'offline' && isConnected)) return statusOf('queued');
   // The rules can still change before the session reaches the message.
   return statusOf(verdict === 'not-authorized' ? 'queued' : 'dropped', verdict);

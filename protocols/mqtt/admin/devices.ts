@@ -159,6 +159,7 @@ export function createDeviceAdmin(
     settle: (names, onLimit) => added.settle(names, onLimit),
     changeProblem: () => added.problem,
     overtaken: () => overtaken.clientIds(),
+    oversizedCommands: () => context.oversized.list(),
     missedCommands: async () => ({ names: await missed.names(), keepsCommands: options.keepCommands }),
     commandLifetimeMs: () => options.commandLifetimeMs,
     eventProblem: () => devices.eventProblem,

@@ -11,8 +11,8 @@ import type { MessageView } from '../records/message-view.ts';
 import type { CommandListener } from '../session/command-listener.ts';
 import { CommandPause } from '../session/command-pause.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
-import type { HeldCommand } from '../state-records/held-record.ts';
-import { topicPartitionKey } from '../state-records/log-positions.ts';
+import type { HeldCommand, QueueNotes } from '../state-records/held-record.ts';
+import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { type Delivery, scanSubscriptions } from '../subscriptions/deliveries.ts';
 import { type Origin, sessionCursor } from '../subscriptions/log-source.ts';
@@ -24,12 +24,17 @@ import {
   preparedSubscription,
   QUEUE_FILTERS_MAX,
 } from './command-filters.ts';
+import { CommandSender } from './command-sender.ts';
 import { HeldCommands, type HeldHost } from './held-commands.ts';
 
 /** Firmware may send one SUBSCRIBE for each filter. Any other packet this long after the latest shows that it has finished. */
 export const NEXT_SUBSCRIBE_WAIT_MS = 10_000;
 /** A device that powers off looks like a link that is lost between two SUBSCRIBEs, so only this many such ends count as one. */
 export const LOST_LINKS_MAX = 5;
+
+const LIVE = { sends: 0, wasOffline: false };
+const QUEUED = { sends: 0, wasOffline: true };
+const NO_FILTERS: readonly string[] = [];
 
 export interface QueueHost extends HeldHost {
   readonly dispatchers: Dispatchers;
@@ -44,6 +49,13 @@ export class CommandQueue implements CommandListener<Session> {
   readonly #isKept: boolean;
   readonly #topics: CommandTopics;
   readonly #held: HeldCommands;
+  readonly #sender: CommandSender;
+  /** See `QueueNotes.declinedFilters`. */
+  #declined: readonly string[];
+  /** The declined filters that have filled the held commands. Their unmatched commands are dropped until the next SUBSCRIBE. */
+  #overflowed: readonly string[] = NO_FILTERS;
+  /** The commands that were in flight when a persistent session was resumed. */
+  readonly #resent: readonly LogPosition[];
   /** The prepared filters that stay, whatever the device subscribes to. */
   readonly #permanent: readonly string[];
   /** The stored filters of the queue, with their `waitCount`. In a persistent session, a claimed one leaves. */
@@ -72,10 +84,15 @@ export class CommandQueue implements CommandListener<Session> {
     this.#topics = isKept ? allCommandTopics(host.hub) : new CommandTopics(this.#unclaimed);
     const startsClean = this.isTransient || (isKept && session.connectInfo?.clean === true);
     this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
+    this.#resent = stored.delivery.inFlight.filter(({ commandSends }) => commandSends);
+    const notes = stored.delivery.notes ?? {};
+    this.#declined = notes.declinedFilters ?? NO_FILTERS;
+    this.#sender = new CommandSender(session, notes, host, (filter) => !this.isUnclaimed(filter));
     this.#held = new HeldCommands(session, stored.delivery.held ?? [], host, {
       pause: this.pause,
       deliveryOf: (topic) => this.#ownDelivery(topic),
-      send: (...delivery) => this.#send(...delivery),
+      sender: this.#sender,
+      commandFilters: () => [...session.subscriptions.keys()].flatMap((filter) => this.partsOf(filter)),
     });
     if (isPrepared) return;
     const hasWaited = [...this.#filters.values()].some((count) => count > 0);
@@ -88,7 +105,24 @@ export class CommandQueue implements CommandListener<Session> {
   }
 
   get isSending(): boolean {
-    return this.#held.blocksStream;
+    return this.#held.blocksStream || this.#sender.retained.pending !== undefined;
+  }
+
+  prepare(): Promise<void> | undefined {
+    const session = this.#session;
+    const { queues, dispatchers } = this.#host;
+    const { cursors } = queues.ofSession(session);
+    if (session.closed) return undefined;
+    if (cursors.length + this.#held.count === 0) return void this.#sender.followers.clear();
+    return this.#sender.followers.find(this.#host, {
+      clientId: session.clientId,
+      owner: session.principal,
+      scope: this,
+      subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
+      cursors,
+      held: this.#held.toStored(),
+      inFlight: this.#resent,
+    });
   }
 
   start(): void {
@@ -111,6 +145,33 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#held.toStored();
   }
 
+  notes(): QueueNotes | undefined {
+    const session = this.#session;
+    const hasBacklog = this.#held.hasDue || !!session.lag?.queueCursors().length;
+    const hasUnfinished = hasBacklog || this.#held.count + session.inFlight.size > 0;
+    if (!hasUnfinished && this.#phase === 'finished') this.#sender.onDrained();
+    const declinedFilters = this.#declined.filter((filter) => this.#filters.has(filter));
+    const notes = {
+      ...this.#sender.toStored(hasBacklog, hasUnfinished),
+      ...(declinedFilters.length > 0 && { declinedFilters }),
+    };
+    return Object.keys(notes).length > 0 ? notes : undefined;
+  }
+
+  keepsOffline(origin: Origin): boolean {
+    const record = origin as DecodedRecord;
+    const { message } = record;
+    if (!this.includes(message) || this.#isReplay(record)) return false;
+    if (this.#sender.followers.includes(record)) return true;
+    // A new subscription gets it as a retained message anyway, so it is kept only for its receipt.
+    if (!message.retain || message.receiptId === undefined) return false;
+    return this.#ownDelivery(message.topicName) === undefined || this.#sender.precedesSubscription(record);
+  }
+
+  isOutdated(topic: string, retained: Origin): boolean {
+    return this.#sender.retained.isOutdated(topic, retained);
+  }
+
   toStored(subscription: StoredSubscription): StoredSubscription {
     const { filter, starts } = subscription;
     const waitCount = this.#filters.get(filter);
@@ -126,20 +187,31 @@ export class CommandQueue implements CommandListener<Session> {
     const isPrepared = this.#unclaimed.some((filter) => matchesFilter(filter, topic));
     const own = isPrepared ? this.#ownDelivery(topic) : matched;
     if (own === undefined) return this.#isReplay(record) || this.#passOver(record);
-    const isCommand = this.includes(message) && !this.#isReplay(record);
-    if (isCommand && message.qos > 0 && deliveredQos(this.#session, own, message) === 0)
-      return this.#held.add(record, true);
-    if (this.#held.blocksStream) return false;
-    return isCommand ? this.#send(record, own, record, 0) : record.send(this.#session, own, record);
+    if (this.includes(message) && !this.#isReplay(record)) return this.#offerCommand(record, own);
+    return !this.isSending && record.send(this.#session, own, record);
+  }
+
+  #offerCommand(record: DecodedRecord, delivery: Delivery<Session>): boolean {
+    const session = this.#session;
+    const sender = this.#sender;
+    const { message, wasOffline } = record;
+    const isWithdrawn = sender.isWithdrawn(record, delivery, wasOffline);
+    if (isWithdrawn !== false) return isWithdrawn === true && record.drop(session, 'replaced');
+    if (deliveredQos(session, delivery, message) === 0) {
+      // After a crash, the queue would otherwise repeat it.
+      if (message.qos > 0 || wasOffline || sender.repeatable.includes(message.topicName))
+        return this.#held.add(record, true);
+    }
+    return !this.isSending && sender.send(record, delivery, record, wasOffline ? QUEUED : LIVE);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
-    if (hasQos && this.includes({ topicName })) return false;
+    if ((hasQos && this.includes({ topicName })) || this.#sender.repeatable.includes(topicName)) return false;
     const own = this.#ownDelivery(topicName);
     return own !== undefined && own.noLocalOverride === undefined;
   }
 
-  claim(granted: readonly string[]): void {
+  claim(granted: readonly string[], added: readonly string[]): void {
     if (granted.length === 0) return;
     this.#unclaimed = this.#unclaimed.filter((filter) => !granted.includes(filter));
     if (this.isTransient) this.#learn(granted);
@@ -147,7 +219,14 @@ export class CommandQueue implements CommandListener<Session> {
     this.#hasMovedOn = false;
     this.#hasNewSubscriptions = true;
     this.#beginSubscribing();
-    this.#held.onSubscribed(granted);
+    this.#overflowed = NO_FILTERS;
+    const wanted = this.#filtersOf(this.#held.onSubscribed(granted), this.#declined);
+    if (wanted.length > 0) this.#declined = this.#declined.filter((filter) => !wanted.includes(filter));
+    if (this.#held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed())
+      this.#sender.claim(
+        added.filter((filter) => this.partsOf(filter).length > 0),
+        added.flatMap((filter) => this.partsOf(filter)),
+      );
     this.#session.lag?.resume();
   }
 
@@ -159,6 +238,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   release(filter: string): boolean | undefined {
     this.#hasMovedOn = true;
+    this.#sender.retained.forgetOutdated();
     if (this.#phase !== 'subscribing') this.#beginSubscribing();
     if (this.isUnclaimed(filter)) return false;
     const isQueued = this.#filters.has(filter) || this.#permanent.includes(filter);
@@ -189,7 +269,7 @@ export class CommandQueue implements CommandListener<Session> {
     // Newer unmatched commands must not keep the filters of a persistent session beyond their own count.
     const isLastWait = this.#permanent.length === 0 && this.#haveAllWaited(LOST_LINKS_MAX);
     const waitsMax = this.#phase === 'subscribing' && !this.#hasMovedOn && !isLastWait ? LOST_LINKS_MAX : 0;
-    this.#held.dropUnmatched(waitsMax);
+    this.#dropUnmatched(waitsMax);
     this.#retire(waitsMax);
   }
 
@@ -214,21 +294,34 @@ export class CommandQueue implements CommandListener<Session> {
     return scanSubscriptions<Session, SessionSubscription>(this.#session, topic, isOwn);
   }
 
-  #send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, earlierSends: number): boolean {
-    const { source, sourceOffset, logSource } = origin;
-    const commandSends = earlierSends + 1;
-    const { nowMs } = record;
-    return record.send(this.#session, delivery, { source, sourceOffset, logSource, nowMs, commandSends });
-  }
-
   /** Handles a command that none of the device's own filters matches. */
   #passOver(record: DecodedRecord): boolean {
     if (this.#phase === 'new') return false;
-    if (this.#phase !== 'subscribing') return record.drop(this.#session, 'unsubscribed');
+    const topics = new Set([record.message.topicName]);
+    if (this.#phase !== 'subscribing' || this.#filtersOf(topics, this.#overflowed).length > 0)
+      return record.drop(this.#session, 'unsubscribed');
     if (this.#held.add(record, false)) return true;
+    if (this.isSending) return false;
+    // Dropping the held ones too keeps a later SUBSCRIBE from ending on an old command.
+    const [declined] = this.#filtersOf(topics, this.#declined);
+    if (declined !== undefined) {
+      this.#overflowed = [...this.#overflowed, declined];
+      this.#held.dropUnmatched(0, declined);
+      return record.drop(this.#session, 'unsubscribed');
+    }
     // A device without a Keep Alive may never send another packet.
     this.#fullTimer ??= this.#host.hub.clock.setTimer(NEXT_SUBSCRIBE_WAIT_MS, () => this.#finish());
     return false;
+  }
+
+  #dropUnmatched(waitsMax: number): void {
+    const declined = this.#filtersOf(this.#held.dropUnmatched(waitsMax), this.#unclaimed);
+    if (declined.length > 0) this.#declined = [...new Set([...this.#declined, ...declined])];
+  }
+
+  /** The filters that match one of the topics. */
+  #filtersOf(topics: ReadonlySet<string>, filters: readonly string[]): string[] {
+    return filters.filter((filter) => [...topics].some((topic) => matchesFilter(filter, topic)));
   }
 
   #beginSubscribing(): void {
@@ -241,7 +334,8 @@ export class CommandQueue implements CommandListener<Session> {
   #finish(): void {
     this.#fullTimer?.cancel();
     this.#phase = 'retiring';
-    this.#held.dropUnmatched(0);
+    this.#sender.retained.forgetOutdated();
+    this.#dropUnmatched(0);
     this.#retire(0);
     this.#session.lag?.resume();
   }

@@ -6,13 +6,11 @@ import type { Semaphore } from '../../../storage/base/semaphore.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
-import type { Hub } from '../../port/index.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes } from '../outcomes/outcomes.ts';
 import type { EndedSessions } from '../persistence/ended-sessions.ts';
 import { isOutlived } from '../reader/command-lifetime.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
-import type { Queues } from '../reader/queues.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import { arrivalMs } from '../records/arrival-time.ts';
 import type { CommandPause } from '../session/command-pause.ts';
@@ -21,9 +19,13 @@ import type { SessionPersistence } from '../session/session-persistence.ts';
 import type { HeldCommand } from '../state-records/held-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+import type { CommandSender, SenderHost } from './command-sender.ts';
 
 /** Further commands without a matching subscription wait in the log, and delay those after them. */
-export const HELD_MAX = 256;
+export const HELD_MAX = 4096;
+/** Each session can hold this many. The others need room in the node's {@link SHARED_MAX}. */
+const OWN_MAX = 256;
+const SHARED_MAX = 131_072;
 /** A command that exceeds a device's buffer is never acknowledged, and may end each of its connections. */
 export const CLEAN_SENDS_MAX = 5;
 /** This many commands at QoS 0 share a write. A crash can lose as many. */
@@ -32,20 +34,21 @@ const RETRY = { minMs: 10, maxMs: 1000 };
 /** After this many failed reads, or about 3 s, the other messages overtake the unreadable commands. */
 const ORDERED_FAILURES_MAX = 9;
 
-export interface HeldHost {
-  readonly hub: Hub;
-  readonly queues: Queues;
+export interface HeldHost extends SenderHost {
   readonly outcomes: Outcomes;
   readonly ended: EndedSessions;
   /** Bounds the records that all devices have in memory. */
   readonly reads: Semaphore;
+  /** The commands that all sessions hold beyond their own limit. */
+  readonly sharedHeld: { count: number };
 }
 
 interface HeldOwner {
   readonly pause: CommandPause;
   /** Considers only the device's own subscriptions. */
   deliveryOf(topic: string): Delivery<Session> | undefined;
-  send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, earlierSends: number): boolean;
+  readonly sender: CommandSender;
+  commandFilters(): readonly string[];
 }
 
 interface Entry {
@@ -54,6 +57,8 @@ interface Entry {
   topic: string | undefined;
   qos: number;
   stamp: number;
+  /** It is older than the connection. */
+  readonly wasOffline: boolean;
   /** It can be sent or dropped now. */
   isDue: boolean;
   /** It is stored as sent at QoS 0, although this connection has yet to send it. */
@@ -70,18 +75,33 @@ export class HeldCommands {
   #isStopped = false;
   #isRunning = false;
   #failureCount = 0;
+  /** This session's part of `sharedHeld`. */
+  #sharedCount = 0;
 
   constructor(session: Session, stored: readonly HeldCommand[], host: HeldHost, owner: HeldOwner) {
     this.#session = session;
     this.#host = host;
     this.#owner = owner;
     this.#entries = stored.map((command) => {
-      return { command, topic: undefined, qos: 0, stamp: 0, isDue: false, isAnnounced: false };
+      return {
+        command,
+        topic: undefined,
+        qos: 0,
+        stamp: 0,
+        wasOffline: true,
+        isDue: false,
+        isAnnounced: false,
+      };
     });
   }
 
   get count(): number {
     return this.#entries.length;
+  }
+
+  /** Whether a command is due, or may be once it has been read. */
+  get hasDue(): boolean {
+    return this.#entries.some(({ topic, isDue }) => topic === undefined || isDue);
   }
 
   /** Whether later messages must wait. `Lag.resume` follows. */
@@ -98,18 +118,20 @@ export class HeldCommands {
   /** Call once the session's in-flight messages have been resent. */
   start(): void {
     this.#isStarted = true;
+    this.#recount();
     this.#wake();
   }
 
   /** Nothing is sent afterwards, so the announced commands can be stored as unsent. */
   stop(): void {
     this.#isStopped = true;
+    this.#recount();
   }
 
   /** Takes the record at the session's cursor. Returns false if there is no room. */
   add(record: DecodedRecord, isDue: boolean): boolean {
-    const count = this.#entries.filter((entry) => entry.isDue === isDue).length;
-    if (this.#isStopped || count >= (isDue ? BATCH_MAX : HELD_MAX)) return false;
+    if (this.#isStopped || !this.#hasRoom(isDue)) return false;
+    const { stamp, wasOffline } = record;
     const { topicName: topic, qos } = record.message;
     const command = {
       ...positionOfOrigin(record),
@@ -117,26 +139,52 @@ export class HeldCommands {
       isUnrepeatable: false,
       sends: 0,
       waits: 0,
+      ...(wasOffline && qos === 0 && { isFollower: true }),
     };
-    this.#entries.push({ command, topic, qos, stamp: record.stamp, isDue, isAnnounced: false });
+    this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
+    this.#recount();
     this.#session.noteSkipped(record.logSource!);
-    this.#wake();
+    if (isDue) this.#wake();
     return true;
   }
 
-  onSubscribed(filters: readonly string[]): void {
-    for (const entry of this.#entries)
-      entry.isDue ||= entry.topic !== undefined && filters.some((each) => matchesFilter(each, entry.topic!));
-    this.#wake();
+  #hasRoom(isDue: boolean): boolean {
+    const { length } = this.#entries;
+    if (isDue) return this.#entries.filter((entry) => entry.isDue).length < BATCH_MAX;
+    return length < OWN_MAX || (length < HELD_MAX && this.#host.sharedHeld.count < SHARED_MAX);
   }
 
-  /** Counts a connection for each command without a subscription, and drops those that have waited for more than `waitsMax`. */
-  dropUnmatched(waitsMax: number): void {
-    const unmatched = this.#entries.filter(({ topic, isDue }) => topic !== undefined && !isDue);
+  #recount(): void {
+    const count = this.#isStopped ? 0 : Math.max(0, this.#entries.length - OWN_MAX);
+    this.#host.sharedHeld.count += count - this.#sharedCount;
+    this.#sharedCount = count;
+  }
+
+  /** Returns the topics of the commands that become due. */
+  onSubscribed(filters: readonly string[]): Set<string> {
+    const claimed = this.#unmatched.filter(({ topic }) =>
+      filters.some((each) => matchesFilter(each, topic!)),
+    );
+    for (const entry of claimed) entry.isDue = true;
+    this.#wake();
+    return topicsOf(claimed);
+  }
+
+  get #unmatched(): Entry[] {
+    return this.#entries.filter(({ topic, isDue }) => topic !== undefined && !isDue);
+  }
+
+  /**
+   * Counts a connection for each command of this filter that has no subscription, and drops those that have waited for
+   * more than `waitsMax`. Returns their topics.
+   */
+  dropUnmatched(waitsMax: number, filter?: string): Set<string> {
+    const unmatched = this.#unmatched.filter(({ topic }) => !filter || matchesFilter(filter, topic!));
     for (const entry of unmatched) entry.command = { ...entry.command, waits: entry.command.waits + 1 };
     const dropped = new Set(unmatched.filter(({ command }) => command.waits > waitsMax));
-    if (dropped.size === 0) return;
+    if (dropped.size === 0) return new Set();
     this.#entries = this.#entries.filter((entry) => !dropped.has(entry));
+    this.#recount();
     const { queues, ended } = this.#host;
     const session = this.#session;
     const { receipts } = ended.dropUnsubscribed(session, {
@@ -148,6 +196,7 @@ export class HeldCommands {
     });
     this.#durable.writeAfter(receipts);
     this.#durable.recordHeld();
+    return topicsOf([...dropped]);
   }
 
   get #durable(): SessionPersistence {
@@ -155,7 +204,7 @@ export class HeldCommands {
   }
 
   get #hasWork(): boolean {
-    return !this.#isStopped && this.#entries.some(({ topic, isDue }) => topic === undefined || isDue);
+    return !this.#isStopped && this.hasDue;
   }
 
   #wake(): void {
@@ -187,8 +236,8 @@ export class HeldCommands {
   async #runRound(): Promise<boolean> {
     let isRead = await this.#load();
     if (!isRead && this.blocksStream) return false;
-    const batch = this.#entries.filter(({ isDue }) => isDue).slice(0, BATCH_MAX);
     await this.#awaitCapacity();
+    const batch = this.#nextBatch();
     await this.#announce(batch);
     for (const entry of batch) {
       while (!this.#isStopped && this.#owner.pause.stops(entry.isAnnounced))
@@ -207,32 +256,61 @@ export class HeldCommands {
 
   async #load(): Promise<boolean> {
     const unread = this.#entries.filter(({ topic }) => topic === undefined);
+    if (unread.length === 0) return true;
+    const { queues, reads } = this.#host;
+    const describe = (entry: Entry, { message, stamp }: DecodedRecord): boolean => {
+      entry.topic = message.topicName;
+      entry.qos = message.qos;
+      entry.stamp = stamp;
+      entry.isDue = fateOf(entry.command) !== undefined || this.#owner.deliveryOf(entry.topic) !== undefined;
+      return !this.#isStopped;
+    };
+    // Neighbouring records share a read. Those that it does not find are then read one by one.
+    const positions = unread
+      .map((entry) => ({ ...entry.command, entry }))
+      .sort((left, right) => left.partition - right.partition || left.offset - right.offset);
+    const visit = () => queues.visitPositions(positions, ({ origin }, { entry }) => describe(entry, origin));
+    if (positions.length > 1 && this.#failureCount === 0) await reads.run(visit, this.#session.owner);
     let isRead = true;
-    for (const entry of unread) {
-      const describe = ({ message, stamp }: DecodedRecord): void => {
-        entry.topic = message.topicName;
-        entry.qos = message.qos;
-        entry.stamp = stamp;
-        entry.isDue =
-          fateOf(entry.command) !== undefined || this.#owner.deliveryOf(entry.topic) !== undefined;
-      };
-      if (!(await this.#read(entry, describe))) isRead = false;
-    }
-    if (unread.length > 0)
-      this.#entries.sort(
-        (left, right) => left.stamp - right.stamp || left.command.offset - right.command.offset,
-      );
+    for (const entry of unread)
+      if (entry.topic === undefined && !(await this.#read(entry, (record) => describe(entry, record))))
+        isRead = false;
+    this.#entries.sort(
+      (left, right) => left.stamp - right.stamp || left.command.offset - right.command.offset,
+    );
     return isRead;
+  }
+
+  /**
+   * A batch ends before a command at QoS 0 that follows a repeatable one on its topic. If both were announced together,
+   * a crash would repeat only the older one.
+   */
+  #nextBatch(): Entry[] {
+    const batch: Entry[] = [];
+    for (const entry of this.#entries) {
+      if (!entry.isDue) continue;
+      const isRepeatable = (earlier: Entry) => earlier.topic === entry.topic && !this.#isAtQos0(earlier);
+      if (batch.length === BATCH_MAX || (this.#isAtQos0(entry) && batch.some(isRepeatable))) break;
+      batch.push(entry);
+    }
+    return batch;
+  }
+
+  #isAtQos0({ topic, qos }: Entry): boolean {
+    const grantedQos = this.#owner.deliveryOf(topic!)?.qos;
+    return grantedQos !== undefined && Math.min(qos, grantedQos) === 0;
   }
 
   /** Stores that commands are being sent at QoS 0, so that no crash repeats them. */
   async #announce(batch: readonly Entry[]): Promise<void> {
-    const announced = batch.filter(({ command, topic, qos, isAnnounced }) => {
-      const grantedQos = isAnnounced || command.wasSent ? undefined : this.#owner.deliveryOf(topic!)?.qos;
-      return grantedQos !== undefined && Math.min(qos, grantedQos) === 0;
-    });
+    const announced = batch.filter(
+      (entry) => !entry.isAnnounced && !entry.command.wasSent && this.#isAtQos0(entry),
+    );
     if (announced.length === 0 || this.#isStopped) return;
-    for (const entry of announced) entry.isAnnounced = true;
+    for (const entry of announced) {
+      entry.isAnnounced = true;
+      this.#owner.sender.repeatable.overtake(entry.topic!);
+    }
     this.#durable.recordHeld();
     await this.#durable.whenStored();
   }
@@ -240,8 +318,13 @@ export class HeldCommands {
   /** A packet that waits for a write is lost if the connection ends, although it counts as sent. */
   async #awaitCapacity(): Promise<void> {
     const session = this.#session;
-    while (!session.closed && !this.#isStopped && (!session.hasCapacity || this.#durable.isHolding))
-      await (this.#durable.isHolding ? this.#durable.whenStored() : session.waitForCapacity());
+    const { retained } = this.#owner.sender;
+    while (!session.closed && !this.#isStopped) {
+      if (this.#durable.isHolding) await this.#durable.whenStored();
+      else if (!session.hasCapacity) await session.waitForCapacity();
+      else if (retained.pending !== undefined) await retained.pending;
+      else return;
+    }
   }
 
   /** Returns false if the read must be repeated. A command whose record is gone is dropped. */
@@ -267,14 +350,15 @@ export class HeldCommands {
 
   /** Sends or drops a command, unless the session is blocked. */
   #settle(entry: Entry, record: DecodedRecord): void {
-    const session = this.#session;
     const { command } = entry;
     const { message } = record;
+    const { sender } = this.#owner;
     const delivery = this.#owner.deliveryOf(message.topicName);
-    const isRepeat =
-      command.wasSent && delivery !== undefined && deliveredQos(session, delivery, message) === 0;
-    const reason = fateOf(command) ?? this.#obstacleOf(record) ?? (isRepeat ? 'disconnected' : undefined);
+    const reason =
+      fateOf(command) ?? this.#obstacleOf(record) ?? (delivery && this.#refusalOf(entry, record, delivery));
+    if (reason === 'wait') return;
     if (reason !== undefined) {
+      if (command.sends >= CLEAN_SENDS_MAX) sender.noteGivenUp(record, this.#owner.commandFilters());
       this.#drop(entry, record, reason);
       return;
     }
@@ -289,9 +373,24 @@ export class HeldCommands {
     // A write to the socket can end the connection, whose final state must then lack the command.
     const index = this.#entries.indexOf(entry);
     this.#remove(entry);
-    if (this.#owner.send(record, delivery, originOf(command), command.sends)) return;
+    if (sender.send(record, delivery, originOf(command), { ...command, wasOffline: entry.wasOffline }))
+      return;
     entry.isDue = true;
     this.#entries.splice(index, 0, entry);
+  }
+
+  /** Why a command is not sent to this subscription. */
+  #refusalOf(
+    { command, wasOffline }: Entry,
+    record: DecodedRecord,
+    delivery: Delivery<Session>,
+  ): DropReason | 'wait' | undefined {
+    const { sender } = this.#owner;
+    const isWithdrawn = sender.isWithdrawn(record, delivery, wasOffline);
+    if (isWithdrawn !== false) return isWithdrawn === true ? 'replaced' : isWithdrawn;
+    if (command.wasSent && deliveredQos(this.#session, delivery, record.message) === 0) return 'disconnected';
+    if (command.isFollower && !sender.sendsOffline(record, delivery)) return 'offline';
+    return sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
   }
 
   #obstacleOf(record: DecodedRecord): DropReason | undefined {
@@ -320,6 +419,7 @@ export class HeldCommands {
     assert(index >= 0, 'a held command has one outcome');
     this.#entries.splice(index, 1);
     entry.isDue = false;
+    this.#recount();
     this.#durable.recordHeld();
   }
 }
@@ -328,6 +428,10 @@ export class HeldCommands {
 function fateOf({ isUnrepeatable, sends }: HeldCommand): DropReason | undefined {
   if (isUnrepeatable) return 'disconnected';
   return sends >= CLEAN_SENDS_MAX ? 'unacknowledged' : undefined;
+}
+
+function topicsOf(entries: readonly Entry[]): Set<string> {
+  return new Set(entries.map(({ topic }) => topic!));
 }
 
 /** It has no log source, because the session's cursor has already passed the record. */

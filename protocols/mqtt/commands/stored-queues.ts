@@ -29,8 +29,13 @@ export class StoredQueues implements DeviceQueues {
   readonly #host: QueueHost;
   readonly #settings: MqttOptions;
 
-  constructor(host: Omit<QueueHost, 'reads' | 'queues'>, settings: MqttOptions) {
-    this.#host = { ...host, queues: host.dispatchers.queues, reads: new Semaphore(PASSES_MAX) };
+  constructor(host: Omit<QueueHost, 'reads' | 'queues' | 'sharedHeld'>, settings: MqttOptions) {
+    this.#host = {
+      ...host,
+      queues: host.dispatchers.queues,
+      reads: new Semaphore(PASSES_MAX),
+      sharedHeld: { count: 0 },
+    };
     this.#settings = settings;
   }
 

@@ -72,6 +72,10 @@ export const subscribeHandler: PacketHandler = {
     const codes = packet.requests.map((request) => decideSubackCode(client, request, added));
     const changed = grantedSubscriptions(client, packet, codes).filter(({ filter }) => !repeated.has(filter));
     const requests = retainedRequests(client, packet, codes);
+    const filters = changed.map(({ filter }) => filter);
+    const newFilters = filters.filter(
+      (each) => !session.subscriptions.has(each) || session.commands?.isUnclaimed(each),
+    );
     client.context.dispatchers.subscribe(changed);
     client.context.subscriptionLimits.noteChanged(session);
     joinGroups(client, packet, codes);
@@ -81,7 +85,7 @@ export const subscribeHandler: PacketHandler = {
       progress.reason ??= '$last/ cannot be combined with another prefix or a replay';
     preparationByClient.delete(client);
     refreshedClients.delete(client);
-    if (changed.length > 0) session.durable?.recordSubscribed(changed.map(({ filter }) => filter));
+    if (changed.length > 0) session.durable?.recordSubscribed(filters);
     progress.codes.push(...codes);
     const isComplete = progress.codes.length === all.length;
     if (isComplete) {
@@ -89,8 +93,8 @@ export const subscribeHandler: PacketHandler = {
       if (progress.codes.includes(TEMPORARY_FAILURE)) closeInsteadOfSuback(client, progress);
       else session.sendDurably(buildSuback(session, packetId, progress));
     }
-    // The commands that have waited precede the retained messages.
-    session.commands?.claim(changed.map(({ filter }) => filter));
+    // The retained messages wait for the commands that this makes due.
+    session.commands?.claim(filters, newFilters);
     if (requests.length > 0) sendRetained(client, requests, repeated);
     return isComplete ? undefined : Promise.resolve();
   },

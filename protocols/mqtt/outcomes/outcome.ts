@@ -33,10 +33,11 @@ const LOSS_TABLE = {
   'session-deleted': { counter: 'droppedSessionEnded', warning: 'the session was deleted' },
   unacknowledged: {
     counter: 'droppedSessionEnded',
-    warning: 'the device left it unacknowledged in five clean connections; it may exceed its buffer',
+    warning: 'the device left it unacknowledged in its clean connections; it may exceed its buffer',
   },
   cancelled: { counter: 'droppedCancelled', warning: 'an operator cancelled it' },
   unsubscribed: { counter: 'droppedUnsubscribed', warning: 'the client unsubscribed before it was sent' },
+  replaced: { counter: 'droppedCancelled' },
 } as const satisfies Record<string, Loss>;
 
 export type LossReason = keyof typeof LOSS_TABLE;

@@ -41,6 +41,7 @@ export async function cancelMessages(
       cursors,
       inFlight: delivery.inFlight.flatMap(withoutMessage),
       held: delivery.held && [],
+      notes: undefined,
     },
   });
   if (failure !== undefined) return { refused: 'unavailable', message: failure.message };

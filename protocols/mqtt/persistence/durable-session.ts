@@ -9,10 +9,12 @@ import type { Session } from '../session/session.ts';
 import type { SentPosition, SessionPersistence } from '../session/session-persistence.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
 import {
+  OVERTAKEN,
   type StoredDelivery,
   type StoredInFlight,
   unacknowledgedCommands,
 } from '../state-records/delivery-record.ts';
+import { isEmptyHeldRecord } from '../state-records/held-record.ts';
 import { byTopicPartition, type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
@@ -124,6 +126,11 @@ export class DurableSession implements SessionPersistence {
     return this.isHolding || this.#waiters !== undefined;
   }
 
+  /** Whether the stored cursors and in-flight messages are current, apart from messages at QoS 0. */
+  get isStored(): boolean {
+    return !this.#deliveryChanged && !this.#isWriting;
+  }
+
   /** Whether this connection has changed the inbound QoS 2 state. */
   get hasReceivedQos2(): boolean {
     return this.#hasReceivedQos2;
@@ -161,6 +168,12 @@ export class DurableSession implements SessionPersistence {
 
   /** Records that an in-flight QoS 2 message has received PUBREC and now awaits PUBCOMP. */
   pubrecReceived(): void {
+    this.#markDirty();
+  }
+
+  /** Records that an in-flight command must not be repeated after a clean start. */
+  recordOvertaken(packetId: number): void {
+    this.#positions.set(packetId, { ...this.#positions.get(packetId)!, commandSends: OVERTAKEN });
     this.#markDirty();
   }
 
@@ -273,7 +286,8 @@ export class DurableSession implements SessionPersistence {
     const failure = await written;
     if (failure === undefined) this.#unstoredChunks = undefined;
     if (failure === undefined && changes.ended?.length === 0) this.#hasEndedRecord = false;
-    if (failure === undefined && changes.delivery?.held?.length === 0) this.#hasHeldRecord = false;
+    if (failure === undefined && changes.delivery?.held && isEmptyHeldRecord(changes.delivery))
+      this.#hasHeldRecord = false;
     const pauseMs =
       failure === undefined && !this.#closed ? writePauseMs(changes.received?.publishes.length ?? 0) : 0;
     if (pauseMs > 0) await new Promise<void>((resolve) => this.#host.hub.clock.setTimer(pauseMs, resolve));
@@ -404,10 +418,12 @@ export class DurableSession implements SessionPersistence {
     }
     const waiting = this.#session.commands?.heldCommands() ?? [];
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;
-    this.#hasHeldRecord ||= held.length > 0;
+    const notes = this.#session.commands?.notes();
+    this.#hasHeldRecord ||= !isEmptyHeldRecord({ held, notes });
     return {
       cursors: cursors ?? (held.length > 0 ? [] : undefined),
       held: this.#hasHeldRecord ? held : undefined,
+      ...(notes && { notes }),
       replayEnds: this.#session.replayEnds && this.#unfinishedReplays(this.#session.replayEnds),
       lastPacketId: this.#session.inFlight.lastPacketId,
       inFlight: this.#isQueueOnly ? [] : inFlight,

@@ -279,17 +279,14 @@ export class EndedSessions {
       const isInPart = ({ message }: QueuedMessage) =>
         part === 'all' || (message.receiptId !== undefined) === (part === 'requests');
       client.replayEnds = undefined;
-      for (const command of backlog.held ?? []) {
-        const dropHeld = async (item: QueuedMessage) => {
-          if (!isInPart(item)) return proceeds();
-          const isExpired =
-            item.message.remainingMs <= 0 || isOutlived(backlog.queue.subscriber, item.origin);
-          const verdict = isExpired ? 'expired' : 'send';
-          if (verdict === 'send' && !command.wasSent) scan.waitingCount++;
-          return drop({ ...item, verdict }, command.wasSent ? { wantsReceipt: true } : undefined);
-        };
-        if (!(await queues.visitPositions([command], dropHeld))) isComplete = false;
-      }
+      const dropHeld = async (item: QueuedMessage, command: HeldCommand) => {
+        if (!isInPart(item)) return proceeds();
+        const isExpired = item.message.remainingMs <= 0 || isOutlived(backlog.queue.subscriber, item.origin);
+        const verdict = isExpired ? 'expired' : 'send';
+        if (verdict === 'send' && !command.wasSent) scan.waitingCount++;
+        return drop({ ...item, verdict }, command.wasSent ? { wantsReceipt: true } : undefined);
+      };
+      if (!(await queues.visitPositions(backlog.held ?? [], dropHeld))) isComplete = false;
       client.replayEnds = backlog.replayEnds;
       const dropQueued = async (item: QueuedMessage) => {
         // `keeps` tests every remaining filter.

@@ -91,6 +91,8 @@ async function catchUp(
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
     const resendOptions = { sourceOf, queues: dispatchers.queues, ...resumption };
     let postponed = await resendInFlight(session, inFlight, resendOptions);
+    const preparing = session.commands?.prepare();
+    if (preparing !== undefined) await preparing;
     while (postponed.entries.length > 0 && !session.closed) {
       session.commands?.start();
       session.lag?.start(postponed.partitions);

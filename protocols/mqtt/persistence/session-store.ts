@@ -12,7 +12,7 @@ import {
   snapshotIdOf,
 } from '../state-records/delivery-record.ts';
 import type { DeviceStateRecords } from '../state-records/device-state.ts';
-import { decodeHeld, encodeHeld } from '../state-records/held-record.ts';
+import { decodeHeld, encodeHeld, isEmptyHeldRecord } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
 import { decodePositions, encodePositions, mergePositions } from '../state-records/log-positions.ts';
 import type { PositionSnapshot } from '../state-records/position-snapshot.ts';
@@ -101,6 +101,8 @@ export interface SessionContents {
   readonly passedStamp?: number | undefined;
   /** @internal */
   readonly held?: StoredDelivery['held'];
+  /** @internal */
+  readonly notes?: StoredDelivery['notes'];
 }
 
 const NO_DELIVERY: StoredDelivery = { cursors: undefined, lastPacketId: 0, inFlight: [] };
@@ -329,14 +331,15 @@ export class SessionStore {
     }
     const endedValue = chunkValues[chunks.findIndex(({ number }) => number === ENDED_CHUNK)];
     const heldValue = chunkValues[chunks.findIndex(({ number }) => number === HELD_CHUNK)];
-    const held = heldValue && (deliveryValue && hasHeldCommands(deliveryValue) ? decodeHeld(heldValue) : []);
+    const held =
+      heldValue && (deliveryValue && hasHeldCommands(deliveryValue) ? decodeHeld(heldValue) : { held: [] });
     return {
       session,
       subscriptions: subscriptions ?? chunked,
       // A cancellation, or release 0.7.0, can remove the cursors and leave this record.
       ...(endedValue && { ended: delivery.cursors === undefined ? [] : decodeEnded(endedValue) }),
       chunkByFilter,
-      delivery: held === undefined ? delivery : { ...delivery, held },
+      delivery: held === undefined ? delivery : { ...delivery, ...held },
       baseId,
       snapshot,
       received: receivedValue === undefined ? NO_RECEIVED : decodeReceived(receivedValue),
@@ -369,7 +372,7 @@ export class SessionStore {
     const stored = await this.read(clientId);
     if (stored === undefined) return undefined;
     const cursors = allCursors(stored);
-    const { lostToRetention = 0, inFlight, replayEnds, held } = stored.delivery;
+    const { lostToRetention = 0, inFlight, replayEnds, held, notes } = stored.delivery;
     const { will } = stored.session;
     return {
       subscriptions: stored.subscriptions,
@@ -381,6 +384,7 @@ export class SessionStore {
       inflight: inFlight.length,
       inFlight,
       ...(held && { held }),
+      ...(notes && { notes }),
       replayEnds,
       passedStamp: stored.delivery.checkpoint?.passedStamp,
       will,
@@ -596,11 +600,10 @@ export function encodeChanges(clientId: string, changes: SessionChanges): StateR
       key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, ENDED_CHUNK, clientId),
       value: changes.ended.length === 0 ? null : encodeEnded(changes.ended),
     });
-  const held = changes.delivery?.held;
-  if (held !== undefined)
+  if (changes.delivery?.held !== undefined)
     records.push({
       key: subscriptionsKey(RECORD_KIND.SUBSCRIPTIONS, HELD_CHUNK, clientId),
-      value: held.length === 0 ? null : encodeHeld(held),
+      value: isEmptyHeldRecord(changes.delivery) ? null : encodeHeld(changes.delivery),
     });
   add(RECORD_KIND.CURSORS, changes.base, (base) => base.encoded);
   const { sharedSnapshot } = changes;

@@ -13,6 +13,8 @@ import { applyNoLocal, type Verdict } from './rule.ts';
 export abstract class DecodedRecord implements Origin {
   readonly message: MessageView;
   isReplay = false;
+  /** It arrived while its subscriber was offline. */
+  wasOffline = false;
   /** The time at which reading began or last resumed. */
   nowMs = 0;
   /** Set once the record has been matched. */
@@ -42,7 +44,8 @@ export abstract class DecodedRecord implements Origin {
   /** Sends or drops the decoded message. Returns false if the session is blocked and the record must be retried. */
   settle(session: Session, delivery: Delivery<Session>, verdict: Verdict): boolean {
     const message = this.message;
-    if (verdict !== 'send') return verdict === 'own' || this.drop(session, verdict);
+    const isDue = verdict === 'send' || (verdict === 'offline' && session.commands?.keepsOffline(this));
+    if (!isDue) return verdict === 'own' || this.drop(session, verdict);
     // A partition that was unavailable at CONNECT can yield old commands as live ones.
     if (session.durable !== undefined && isOutlived(session, this)) return this.drop(session, 'expired');
     if (session.retained?.admits(this.logSource!, this.offset, message.topicName) === false) return false;
@@ -57,7 +60,7 @@ export abstract class DecodedRecord implements Origin {
   }
 
   /** Like {@link settle}, for a message that is given up. */
-  drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'> | 'unsubscribed'): boolean {
+  drop(session: Session, reason: Exclude<Verdict, 'send' | 'own'> | 'unsubscribed' | 'replaced'): boolean {
     if (reason === 'not-authorized' && session.holdsDenied()) return false;
     // Without an origin, the messages of other devices do not displace the session's recent outcomes.
     const isForeign =

@@ -30,6 +30,8 @@ export class QueueCursor extends StampedItem {
   isReplay = false;
   /** The end of the messages that exceed the queue's count limit. */
   displacedEnd = 0;
+  /** The offline QoS 0 messages that must be read nevertheless, in ascending order; see commands/followers.ts. */
+  stops: readonly number[] | 'all' | undefined;
   /** From this offset on, the dispatcher has reported each match to {@link noteMatch}. */
   liveStart: number;
   /** An upper bound on the unread matches from `liveStart` on. */
@@ -77,6 +79,12 @@ export class QueueCursor extends StampedItem {
       this.offset = Math.max(this.offset, Math.min(place.block.to, this.end));
       this.place = undefined;
     }
+  }
+
+  /** The first of the listed {@link stops} that has not been passed, or infinity. */
+  get nextStop(): number {
+    const stop = this.stops === 'all' ? undefined : this.stops?.find((each) => each >= this.offset);
+    return stop ?? Number.POSITIVE_INFINITY;
   }
 
   noteMatch(offset: number): void {

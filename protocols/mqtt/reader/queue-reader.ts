@@ -297,7 +297,7 @@ export class QueueReader {
     const { window, offset } = cursor;
     if (!window?.covers(offset)) return;
     const selection = this.#selectionIn(window, cursor);
-    const next = window.next(offset, selection);
+    const next = Math.min(window.next(offset, selection), cursor.nextStop);
     assert(next >= offset, 'the index never moves a cursor back');
     if (next > offset && selection === 'queued')
       this.#consumer.onUnselected?.(cursor, window.count(offset, next, 'all'));
@@ -485,6 +485,7 @@ export class QueueReader {
       if (isPreceded(cursor, stamp, stampMax)) return 'preceded';
       record.read(match);
       record.isReplay = offset < cursor.replayEnd;
+      record.wasOffline = offset < cursor.offlineEnd;
       return this.#present(cursor, record, match.topic, delivery);
     } catch (error) {
       this.#consumer.onFault(source, offset, error);

@@ -7,6 +7,7 @@ import type { CandidateSelection, Partition, Principal } from '../../port/index.
 import type { MqttOptions } from '../options.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { MessageView } from '../records/message-view.ts';
+import { isSamePartition } from '../records/stamped-position.ts';
 import type { CommandScope } from '../session/command-listener.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
@@ -19,7 +20,7 @@ import { lossIn } from './losses.ts';
 import type { QueueOwner } from './matcher.ts';
 import { QueueCursor } from './queue-cursor.ts';
 import { PASSES_MAX, type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
-import { QueueSearch } from './queue-search.ts';
+import { QueueSearch, type SearchWindow } from './queue-search.ts';
 import { deliveredQos, isQueuedMessage, type Verdict } from './rule.ts';
 
 export interface QueuesOptions extends QueueReaderOptions {
@@ -79,6 +80,11 @@ export interface QueueCount {
 /** Only retention bounds the queue of a bridge, and one that the hub has caused itself. */
 const NO_LIMITS: QueueLimits = { queueCountMax: 0, queueAgeMaxMs: 0 };
 
+/** Positions that are at most this many offsets apart share a read, which has this size for each. */
+const NEARBY_OFFSETS = 8;
+const NEARBY_BYTES = 1024;
+const NEARBY_MAX = 64;
+
 export class Queues {
   readonly #options: QueuesOptions;
   /** Delivery waits for the scans of its limits, so they do not share passes with visitors, which can be slow. */
@@ -135,13 +141,17 @@ export class Queues {
   }
 
   /** Visits every matching message in arrival order. Returns false if it was stopped or could not read everything. */
-  async visit(queue: Queue, visitor: QueueVisitor): Promise<boolean> {
+  async visit(
+    queue: Queue,
+    visitor: QueueVisitor,
+    selectionAt: QueueConsumer['selectionAt'] = () => 'all',
+  ): Promise<boolean> {
     const copy = { ...queue, cursors: queue.cursors.map((cursor) => cursor.copy()) };
     await this.markDisplaced(copy);
     return this.#read(
       copy,
       this.#visitPasses,
-      () => 'all',
+      selectionAt,
       (_cursor, record, delivery, verdict) =>
         verdict === 'own' ||
         visitor(toItem(record, deliveredQos(queue.subscriber, delivery, record.message), verdict)),
@@ -149,26 +159,58 @@ export class Queues {
   }
 
   /** Like {@link visit}, for the records of in-flight messages. Their `qos` is that of the record. */
-  async visitPositions(positions: Iterable<LogPosition>, visitor: QueueVisitor): Promise<boolean> {
+  async visitPositions<Position extends LogPosition>(
+    positions: readonly Position[],
+    visitor: (item: QueuedMessage, position: Position) => ReturnType<QueueVisitor>,
+  ): Promise<boolean> {
     const { mappings, readers } = this.#options;
     let isComplete = true;
-    for (const position of positions) {
-      const { offset } = position;
-      const partition = this.#partitionAt(position);
+    for (let index = 0; index < positions.length; ) {
+      const run = nearbyPositions(positions, index++);
+      const { offset } = run[0]!;
+      const partition = this.#partitionAt(run[0]!);
       if (partition === undefined || offset < partition.logStartOffset) continue;
-      const range = await readCommitted(partition, offset, 1, mappings);
+      const range = await readCommitted(partition, offset, 1 + (run.length - 1) * NEARBY_BYTES, mappings);
       isComplete &&= range.refused === undefined && range.nextOffset > offset;
       if (range.refused !== undefined) continue;
+      const covered = run.filter((each) => each.offset < range.nextOffset);
+      index += Math.max(0, covered.length - 1);
       const record = readers.open(range);
+      const source = this.#sourceOf(partition);
       try {
-        if (!record.next(offset) || record.offset !== offset) continue;
-        record.read(record.matchName(this.#sourceOf(partition)));
-        if (!(await visitor(toItem(record, record.message.qos, 'send')))) return false;
+        for (const position of covered) {
+          if (!record.next(position.offset)) break;
+          if (record.offset !== position.offset) {
+            record.unread();
+            continue;
+          }
+          record.read(record.matchName(source));
+          if (!(await visitor(toItem(record, record.message.qos, 'send'), position))) return false;
+        }
       } finally {
         readers.close(record, range);
       }
     }
     return isComplete;
+  }
+
+  /** The QoS 0 messages that arrived while the subscriber was offline. Unless it is exact, it counts all candidates. */
+  async countOfflineQos0({ subscriber, cursors }: Queue): Promise<PartCount> {
+    const total = { count: 0, isExact: true };
+    let search: QueueSearch | undefined;
+    for (const cursor of cursors)
+      for (let from = firstStored(cursor); from < cursor.offlineEnd; ) {
+        // The window of a cursor that has just been restored usually shows that there are none.
+        let { window } = cursor;
+        if (!window?.covers(from) || !window.isExact || qos0CountIn(window, from) > 0) {
+          search ??= new QueueSearch(this.#options.hub, subscriber);
+          window = await search.find(cursor.source, from, cursor.offlineEnd);
+        }
+        total.count += qos0CountIn(window, from);
+        total.isExact &&= window.isExact;
+        from = window.to;
+      }
+    return total;
   }
 
   /**
@@ -399,8 +441,32 @@ export class Queues {
 type PartCount = Omit<QueueCount, 'byPartition'>;
 
 /** Skips the QoS 0 messages that arrived while the subscriber was offline. */
-export function selectSendable({ offset, offlineEnd }: QueueCursor): CandidateSelection {
-  return offset < offlineEnd ? 'queued' : 'all';
+export function selectSendable({ offset, offlineEnd, stops }: QueueCursor): CandidateSelection {
+  return offset < offlineEnd && stops !== 'all' ? 'queued' : 'all';
+}
+
+/** The position at `index`, and those after it that one read can cover. */
+function nearbyPositions<Position extends LogPosition>(
+  positions: readonly Position[],
+  index: number,
+): Position[] {
+  const run = [positions[index]!];
+  for (
+    let next = positions[index + 1];
+    next && run.length < NEARBY_MAX;
+    next = positions[index + run.length]
+  ) {
+    const gap = next.offset - run.at(-1)!.offset;
+    if (gap <= 0 || gap > NEARBY_OFFSETS || !isSamePartition(next, run[0]!)) break;
+    run.push(next);
+  }
+  return run;
+}
+
+function qos0CountIn(window: SearchWindow, from: number): number {
+  return (
+    window.count(from, window.to, 'all') - (window.isExact ? window.count(from, window.to, 'queued') : 0)
+  );
 }
 
 function firstStored({ source, offset }: QueueCursor): number {

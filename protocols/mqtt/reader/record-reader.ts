@@ -55,7 +55,7 @@ export class RecordReader extends DecodedRecord {
     this.nowMs = this.clock.now();
     if (range.bytes !== this.#cursor.bytes) this.#view = undefined;
     this.#cursor.reset(range);
-    this.isReplay = false;
+    this.isReplay = this.wasOffline = false;
     this.#isUnread = false;
     this.#lastMatch = undefined;
     this.message.beginRange(range.bytes, range.end);

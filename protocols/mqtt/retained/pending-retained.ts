@@ -30,6 +30,8 @@ export interface RetainedFilterProgress {
   snapshot: RetainedSnapshot;
   /** Matched topics not yet sent. Their payloads are not kept, because the client may stay offline for long. */
   unsent: readonly UnsentTopic[];
+  /** The topics that were sent among an added device's commands; see early-values.ts. */
+  sentEarly?: Set<string>;
   /** Replaces the retained messages for a `$last/` subscription, and follows them for a bridge with `store_and_forward`. */
   readonly last: LastDelivery | undefined;
 }

@@ -34,10 +34,14 @@ export class PointWait {
     return this.#resolve !== undefined;
   }
 
-  /** A record from after the point ends the wait, because the rest of the stream is ordered behind it. */
+  /**
+   * A record from after the point ends the wait, because the rest of the stream is ordered behind it. A device's held
+   * commands are not, so the record waits for them first.
+   */
   admits(source: LogSource, offset: number): boolean {
-    if (!this.#point.follows(source, offset)) this.#end();
-    return this.isActive;
+    if (this.#point.follows(source, offset)) return this.isActive;
+    if (!this.#session.commands?.isSending) this.#end();
+    return false;
   }
 
   check(): void {

@@ -16,6 +16,7 @@ import type { StoredSubscription } from '../state-records/subscription-record.ts
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource } from '../subscriptions/log-source.ts';
 import { hasStarted } from '../subscriptions/session-subscription.ts';
+import { EarlyValues } from './early-values.ts';
 import type { RetainedFilterProgress, UnsentTopic } from './pending-retained.ts';
 import { PointWait } from './point-wait.ts';
 import type { RetainedMessages } from './retained-messages.ts';
@@ -60,6 +61,7 @@ export class RetainedDelivery implements RetainedSender {
   #sendLoop: Promise<void> | undefined;
   #wait: PointWait | undefined;
   #secondRound: SecondRound | undefined;
+  #earlyValues: WeakMap<RetainedFilterProgress, EarlyValues> | undefined;
 
   constructor(options: RetainedDeliveryOptions) {
     this.#options = options;
@@ -76,6 +78,27 @@ export class RetainedDelivery implements RetainedSender {
   admits(source: LogSource, offset: number, topic: string): boolean {
     if (this.#secondRound?.point.follows(source, offset)) this.#secondRound.add(topic);
     return !this.isSending || this.#wait?.admits(source, offset) === true;
+  }
+
+  /** The filters that have yet to start. */
+  earlyValues(): EarlyValues[] {
+    const { session, retained, topics } = this.#options;
+    return this.#filterQueue.flatMap((progress) => {
+      const isPending = () => progress.cursor === undefined && this.#isSubscribed(progress);
+      if (progress.request.isLast || progress.round !== undefined || !isPending()) return [];
+      this.#earlyValues ??= new WeakMap();
+      const values =
+        this.#earlyValues.get(progress) ??
+        new EarlyValues(progress, {
+          session,
+          retained,
+          isPending,
+          mayRead: ({ topic, topicId }) => session.mayRead(topic, topics.getById(topicId)?.name),
+          deliver: (stored, entry) => this.#deliver(new MessageView(), stored, entry, progress),
+        });
+      this.#earlyValues.set(progress, values);
+      return values;
+    });
   }
 
   noteResent(topic: string): void {
@@ -464,6 +487,7 @@ export class RetainedDelivery implements RetainedSender {
     const { session, clock, topics, routes, counters } = this.#options;
     const { request } = progress;
     const name = stored.topic.toString('utf8');
+    if (progress.sentEarly?.has(name) || session.commands?.isOutdated(name, entry)) return true;
     if (!this.#isDue(progress, name, entry.source, entry.sourceOffset)) return true;
     // If the source topic was deleted, authorize against the topic that the name maps to now.
     const { topic } = stored;
@@ -487,6 +511,10 @@ export function ensureRetainedDelivery(
   context: Omit<RetainedDeliveryOptions, 'session'>,
 ): RetainedSender {
   return session.retained ?? new RetainedDelivery({ session, ...context });
+}
+
+export function earlyValuesOf({ retained }: Session): EarlyValues[] {
+  return retained instanceof RetainedDelivery ? retained.earlyValues() : [];
 }
 
 /** Resumes the retained delivery that the session's previous connection did not finish. */

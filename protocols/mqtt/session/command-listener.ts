@@ -1,6 +1,6 @@
 // A session's view of its added device's commands; see commands/command-queue.ts.
 
-import type { HeldCommand } from '../state-records/held-record.ts';
+import type { HeldCommand, QueueNotes } from '../state-records/held-record.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
@@ -19,25 +19,32 @@ export interface CommandListener<Session> extends CommandScope {
   readonly isFirstConnection: boolean;
   /** Nothing can be sent before the client's first SUBSCRIBE. */
   readonly awaitsSubscription: boolean;
-  /** Commands behind the session's cursors are being sent. `Lag.resume` follows. */
+  /** Commands behind the session's cursors, or retained messages among them, are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
   readonly pause: CommandPause;
-  /** Call once the in-flight messages have been resent. */
+  /** Call once the in-flight messages have been resent. The cursors must stay paused until it resolves. Never rejects. */
+  prepare(): Promise<void> | undefined;
+  /** Call after {@link prepare}. */
   start(): void;
+  /** Whether to {@link offer} a decoded QoS 0 record, although it arrived while the device was offline. */
+  keepsOffline(record: Origin): boolean;
+  /** Whether the device has just received this retained message, and then a newer command that had waited. */
+  isOutdated(topic: string, retained: Origin): boolean;
   /** Sends, holds or drops the decoded record at the session's cursor. After false, `Lag.resume` follows. */
   offer(record: Origin, matched: Delivery<Session>): boolean;
   /** Whether {@link offer} would simply send the messages of this topic at QoS 0, while `isSending` is false. */
   allowsRuns(topicName: string, hasQos: boolean): boolean;
   /** Whether the session has this filter only because the hub prepared it. */
   isUnclaimed(filter: string): boolean;
-  /** Call after SUBACK, with the filters that it grants. */
-  claim(granted: readonly string[]): void;
+  /** Call after SUBACK, with the filters that it grants, and those of them that the client did not have. */
+  claim(granted: readonly string[], added: readonly string[]): void;
   /** Whether the client has claimed a filter since the previous call. */
   takeNewSubscriptions(): boolean;
   /** Call for each filter of an UNSUBSCRIBE. If the queue keeps the filter, returns whether the client had it. */
   release(filter: string): boolean | undefined;
   toStored(subscription: StoredSubscription): StoredSubscription;
   heldCommands(): HeldCommand[];
+  notes(): QueueNotes | undefined;
   /** Call before a packet of the client is handled. */
   onPacket(type: number): void;
   /** Call for a DISCONNECT without an error. */

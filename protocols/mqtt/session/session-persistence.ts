@@ -25,11 +25,13 @@ export interface SessionPersistence {
   will: StoredWill | undefined;
   readonly received: ReceivedTracker;
   readonly isHolding: boolean;
+  readonly isStored: boolean;
   readonly heldBytes: number;
   hold(packet: Buffer, payload?: Buffer): void;
   recordSent(packetId: number, origin: Origin, retain: boolean): void;
   readonly sentPositions: ReadonlyMap<number, SentPosition>;
   pubrecReceived(): void;
+  recordOvertaken(packetId: number): void;
   recordCompleted(packetId: number): void;
   markCursorMoved(source: LogSource): void;
   recordSubscribed(filters: readonly string[]): void;

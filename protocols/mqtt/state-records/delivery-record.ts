@@ -12,7 +12,7 @@
 // checkpoint. Releases up to 0.4.0 ignore checkpoints, and 0.5.0 ignores the passed stamp.
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
-import type { HeldCommand } from './held-record.ts';
+import { type HeldCommand, isEmptyHeldRecord, type QueueNotes } from './held-record.ts';
 import {
   type LogPosition,
   openRecord,
@@ -64,6 +64,8 @@ export interface StoredDelivery {
   readonly checkpoint?: CheckpointReference | undefined;
   /** They have a record of their own, which an empty list deletes. Stored only with `cursors`. @internal */
   readonly held?: readonly HeldCommand[] | undefined;
+  /** Part of the record of `held`, and stored only with that. @internal */
+  readonly notes?: QueueNotes | undefined;
 }
 
 export type ExpectedAck = 'puback' | 'pubrec' | 'pubcomp';
@@ -79,6 +81,9 @@ export interface StoredInFlight extends LogPosition {
   readonly commandSends?: number | undefined;
 }
 
+/** The `commandSends` of a command that must not be repeated as a new message, because a later one has been sent. @internal */
+export const OVERTAKEN = 15;
+
 /**
  * The commands among the in-flight messages of a session that ends. Only the oldest keeps its count, because it may have
  * kept the device from reading the others. @internal
@@ -91,8 +96,8 @@ export function unacknowledgedCommands(inFlight: readonly StoredInFlight[]): Hel
       partition,
       offset,
       wasSent: true,
-      isUnrepeatable: awaited === 'pubrec',
-      sends: index === 0 ? commandSends! : 0,
+      isUnrepeatable: awaited === 'pubrec' || commandSends === OVERTAKEN,
+      sends: index === 0 && commandSends !== OVERTAKEN ? commandSends! : 0,
       waits: 0,
     }));
 }
@@ -132,7 +137,9 @@ export function encodeDelivery(delivery: StoredDelivery): Buffer {
   writer.byte(DELIVERY_VERSION);
   const lossFlags =
     (delivery.hasUnknownLoss ? UNKNOWN_LOSS : 0) | (delivery.hasUnreportedSkips ? UNREPORTED_SKIPS : 0);
-  writer.byte(delivery.cursors === undefined ? 0 : 1 | lossFlags | (delivery.held?.length ? HAS_HELD : 0));
+  writer.byte(
+    delivery.cursors === undefined ? 0 : 1 | lossFlags | (isEmptyHeldRecord(delivery) ? 0 : HAS_HELD),
+  );
   const replayEnds = delivery.replayEnds?.map((end) => ({
     ...end,
     partition: end.partition + REPLAY_END_BIAS,

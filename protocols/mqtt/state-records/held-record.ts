@@ -1,16 +1,18 @@
 // The commands behind an added device's cursors that it has yet to receive; see commands/held-commands.ts.
 //
 //   key: the subscription chunk HELD_CHUNK
-//   value: version = 1; 0; count; per command: topic ID, partition, offset, flags, sends, waits
+//   value: version = 1; 0; count; per command: topic ID, partition, offset, flags, sends, waits;
+//     optionally, the notes: owed topics; declined filters; an oversized command's size, or 0; if it is not 0, log ends
 //
+// Release 0.9.0 ignores the notes and the follower flag, and drops them with its first write.
 // Releases up to 0.8.0 read it as a chunk without subscriptions. It is valid only while the delivery record has a flag,
 // which those releases drop with their first write. A command is therefore never sent after they have sent later ones.
-import { type LogPosition, openRecord, readList } from './log-positions.ts';
+import { type LogPosition, openRecord, readList, readPositions, writePositions } from './log-positions.ts';
 import { RecordWriter } from './record-bytes.ts';
 
 const VERSION = 1;
 const FIELDS = 6;
-const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2 } as const;
+const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2, FOLLOWER: 4 } as const;
 
 export interface HeldCommand extends LogPosition {
   /** The device may have it. */
@@ -21,28 +23,61 @@ export interface HeldCommand extends LogPosition {
   readonly sends: number;
   /** The connections that have subscribed, and were lost without a filter for it. */
   readonly waits: number;
+  /** It was published at QoS 0 while the device was offline, so it is sent only behind an older command. */
+  readonly isFollower?: boolean | undefined;
 }
 
-export function encodeHeld(commands: readonly HeldCommand[]): Buffer {
+/** The facts about a device's queue that outlast a connection. Empty lists are omitted. */
+export interface QueueNotes {
+  /** A waiting command on each of these topics has been sent, and a newer one at QoS 0 may still be in the queue. */
+  readonly owedTopics?: readonly string[] | undefined;
+  /** The prepared filters whose commands the device has not wanted. */
+  readonly declinedFilters?: readonly string[] | undefined;
+  /** The payload size of a command that was given up, and the log ends at that time. */
+  readonly oversized?: { readonly bytes: number; readonly ends: readonly LogPosition[] } | undefined;
+}
+
+export interface HeldRecord {
+  readonly held?: readonly HeldCommand[] | undefined;
+  readonly notes?: QueueNotes | undefined;
+}
+
+export function isEmptyHeldRecord({ held, notes }: HeldRecord): boolean {
+  return !held?.length && !notes;
+}
+
+export function encodeHeld({ held: commands = [], notes }: HeldRecord): Buffer {
   const writer = new RecordWriter();
   writer.byte(VERSION);
   writer.integer(0);
   writer.integer(commands.length);
-  for (const { topicId, partition, offset, wasSent, isUnrepeatable, sends, waits } of commands) {
+  for (const { topicId, partition, offset, wasSent, isUnrepeatable, sends, waits, isFollower } of commands) {
     writer.topicId(topicId);
     writer.integer(partition);
     writer.integer(offset);
-    writer.byte((wasSent ? FLAG.WAS_SENT : 0) | (isUnrepeatable ? FLAG.UNREPEATABLE : 0));
+    writer.byte(
+      (wasSent ? FLAG.WAS_SENT : 0) |
+        (isUnrepeatable ? FLAG.UNREPEATABLE : 0) |
+        (isFollower ? FLAG.FOLLOWER : 0),
+    );
     writer.integer(sends);
     writer.integer(waits);
+  }
+  if (notes) {
+    for (const list of [notes.owedTopics ?? [], notes.declinedFilters ?? []]) {
+      writer.integer(list.length);
+      for (const item of list) writer.string(item);
+    }
+    writer.integer(notes.oversized?.bytes ?? 0);
+    if (notes.oversized) writePositions(writer, notes.oversized.ends);
   }
   return writer.finish();
 }
 
-export function decodeHeld(value: Buffer): HeldCommand[] {
+export function decodeHeld(value: Buffer): HeldRecord {
   const { parser } = openRecord(value, VERSION);
-  if (parser.integer() > 0) return [];
-  return readList(parser, FIELDS, () => {
+  if (parser.integer() > 0) return { held: [] };
+  const held = readList(parser, FIELDS, () => {
     const position = { topicId: parser.topicId(), partition: parser.integer(), offset: parser.integer() };
     const flags = parser.byte();
     return {
@@ -51,6 +86,17 @@ export function decodeHeld(value: Buffer): HeldCommand[] {
       isUnrepeatable: (flags & FLAG.UNREPEATABLE) !== 0,
       sends: parser.integer(),
       waits: parser.integer(),
+      ...((flags & FLAG.FOLLOWER) !== 0 && { isFollower: true }),
     };
   });
+  if (parser.remaining === 0) return { held };
+  const owedTopics = readList(parser, 1, () => parser.string());
+  const declinedFilters = readList(parser, 1, () => parser.string());
+  const bytes = parser.integer();
+  const notes = {
+    ...(owedTopics.length > 0 && { owedTopics }),
+    ...(declinedFilters.length > 0 && { declinedFilters }),
+    ...(bytes > 0 && { oversized: { bytes, ends: readPositions(parser) } }),
+  };
+  return { held, notes };
 }

@@ -110,6 +110,7 @@ const NODE_CHECKS: readonly Check[] = [
   droppedMessages,
   overtakenSessions,
   missedCommands,
+  oversizedCommands,
   clientEvents,
   lastValues,
   stalledTransactions,
@@ -669,6 +670,13 @@ async function* missedCommands({ target: { messaging } }: CheckContext): AsyncGe
     : 'Set mqtt.keep_commands = true, so that commands also wait for devices that start clean';
   const message = `device ${JSON.stringify(name)}${others} missed commands while offline without a session. ${advice}`;
   yield warning('commands-missed', message, pageLink('devices', { id: name }));
+}
+
+function* oversizedCommands({ target: { messaging } }: CheckContext): Generator<Problem> {
+  for (const { name, bytes } of messaging?.devices.oversizedCommands() ?? []) {
+    const message = `device ${JSON.stringify(name)} did not acknowledge a command of ${bytes} bytes in five connections. It may exceed the device's buffer, and further large commands may each end a connection. To drop all that wait, run: polylog devices cancel ${name}`;
+    yield warning('commands-too-large', message, pageLink('devices', { id: name }));
+  }
 }
 
 async function* queues({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {

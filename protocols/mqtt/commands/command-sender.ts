@@ -1,0 +1,152 @@
+// Decides whether a command that the device has subscribed to is sent, and sends it. It serves both the session's
+// cursors and the held commands. README.md has the rules.
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import { matchesFilter } from '../../mapping/topic-filter.ts';
+import type { DecodedRecord } from '../reader/decoded-record.ts';
+import { readableEndOf } from '../reader/log-reads.ts';
+import { deliveredQos } from '../reader/rule.ts';
+import { isSamePartition } from '../records/stamped-position.ts';
+import type { Session } from '../session/session.ts';
+import type { HeldCommand, QueueNotes } from '../state-records/held-record.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
+import type { Delivery } from '../subscriptions/deliveries.ts';
+import type { Origin } from '../subscriptions/log-source.ts';
+import { QUEUE_FILTERS_MAX } from './command-filters.ts';
+import type { FollowerHost } from './find-followers.ts';
+import { Followers } from './followers.ts';
+import { type OversizedDevices, SMALL_BYTES_MAX } from './oversized-devices.ts';
+import { RepeatableCommands } from './repeatable-commands.ts';
+import { RetainedCommands } from './retained-commands.ts';
+
+export interface SenderHost extends FollowerHost {
+  readonly oversized: OversizedDevices;
+}
+
+/** How a command has waited. */
+export interface Waiting extends Pick<HeldCommand, 'sends' | 'isFollower'> {
+  /** It is older than the connection. */
+  readonly wasOffline: boolean;
+}
+
+export class CommandSender {
+  readonly followers: Followers;
+  readonly repeatable: RepeatableCommands;
+  readonly retained: RetainedCommands;
+  readonly #session: Session;
+  readonly #host: SenderHost;
+  readonly #isOwn: (filter: string) => boolean;
+  /** The log ends at which the device subscribed to each new filter, if commands waited then. */
+  #claims: Map<string, readonly LogPosition[]> | undefined;
+  #oversized: QueueNotes['oversized'];
+
+  /** @param isOwn whether the device itself has subscribed to a filter of the session */
+  constructor(session: Session, notes: QueueNotes, host: SenderHost, isOwn: (filter: string) => boolean) {
+    this.#session = session;
+    this.#host = host;
+    this.#isOwn = isOwn;
+    this.#oversized = notes.oversized;
+    this.followers = new Followers(notes.owedTopics);
+    this.repeatable = new RepeatableCommands(session);
+    this.retained = new RetainedCommands(session, host);
+  }
+
+  /** @param filters new subscriptions that can match waiting commands */
+  claim(filters: readonly string[], commandFilters: readonly string[]): void {
+    const ends = this.#endsOf(commandFilters);
+    this.#claims ??= new Map();
+    for (const filter of filters)
+      if (this.#claims.has(filter) || this.#claims.size < QUEUE_FILTERS_MAX) this.#claims.set(filter, ends);
+    this.retained.onSubscribed();
+  }
+
+  /** Call when no command waits or is in flight. */
+  onDrained(): void {
+    this.#claims = this.#oversized = undefined;
+    this.followers.clear();
+  }
+
+  /**
+   * @param hasBacklog whether commands have yet to be sent
+   * @param hasUnfinished whether any have yet to be sent or acknowledged
+   */
+  toStored(hasBacklog: boolean, hasUnfinished: boolean): QueueNotes {
+    const owedTopics = hasBacklog ? this.followers.toStored() : [];
+    return {
+      ...(owedTopics.length > 0 && { owedTopics }),
+      ...(hasUnfinished && this.#oversized && { oversized: this.#oversized }),
+    };
+  }
+
+  /** Whether the command is older than all of the device's own subscriptions to its topic. */
+  precedesSubscription({ message, source, offset }: DecodedRecord): boolean {
+    if (this.#claims === undefined) return false;
+    for (const filter of this.#session.subscriptions.keys()) {
+      if (!this.#isOwn(filter) || !matchesFilter(filter, message.topicName)) continue;
+      const end = this.#claims.get(filter)?.find((each) => isSamePartition(each, source));
+      if (offset >= (end?.offset ?? 0)) return false;
+    }
+    return true;
+  }
+
+  /** Whether the command is a retained one that was replaced or cleared, and that MQTT would not have queued. */
+  isWithdrawn(record: DecodedRecord, delivery: Delivery<Session>, wasOffline: boolean): boolean | 'wait' {
+    const { message } = record;
+    if (!message.retain) return false;
+    const isUnqueued = wasOffline && deliveredQos(this.#session, delivery, message) === 0;
+    return (isUnqueued || this.precedesSubscription(record)) && this.retained.isWithdrawn(record);
+  }
+
+  /** Whether to send a QoS 0 command that arrived while the device was offline. Call after {@link isWithdrawn}. */
+  sendsOffline(record: DecodedRecord, delivery: Delivery<Session>): boolean {
+    if (!record.message.retain) return this.followers.isDue(record);
+    // In a session that was resumed at QoS 1, the older command would also arrive without the hub's queue.
+    if (!this.precedesSubscription(record)) return delivery.qos === 0 && this.followers.isDue(record);
+    return this.retained.subscriptionFor(record, delivery.qos) !== undefined || this.followers.isDue(record);
+  }
+
+  /** Whether the command has had its only attempt, because the hub has given up one that was no larger. */
+  isOversized({ message, source, offset }: DecodedRecord, sends: number): boolean {
+    const { bytes = Number.POSITIVE_INFINITY, ends = [] } = this.#oversized ?? {};
+    if (sends === 0 || message.payloadEnd - message.payloadStart < bytes) return false;
+    return ends.some((end) => isSamePartition(end, source) && offset < end.offset);
+  }
+
+  /** The device has left a command unacknowledged in all of its attempts. */
+  noteGivenUp({ message }: DecodedRecord, commandFilters: readonly string[]): void {
+    const bytes = message.payloadEnd - message.payloadStart;
+    if (bytes <= SMALL_BYTES_MAX) return;
+    this.#oversized = { bytes, ends: this.#endsOf(commandFilters) };
+    this.#host.oversized.add(this.#session.clientId, bytes);
+  }
+
+  /** Returns false if the client is blocked, or `retained.pending` is set. */
+  send(record: DecodedRecord, delivery: Delivery<Session>, origin: Origin, waiting: Waiting): boolean {
+    const session = this.#session;
+    const { message, nowMs } = record;
+    const topic = message.topicName;
+    const isEarly = this.precedesSubscription(record);
+    if (isEarly && !this.retained.admits(record)) return false;
+    const subscription = isEarly ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
+    const qos = deliveredQos(session, delivery, message);
+    const { source, sourceOffset, logSource } = origin;
+    const counted = { source, sourceOffset, logSource, nowMs, commandSends: waiting.sends + 1 };
+    const inFlightCount = session.inFlight.size;
+    // RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8].
+    if (!record.send(session, subscription ? { ...delivery, retainAsPublished: true } : delivery, counted))
+      return false;
+    subscription?.noteSent(topic);
+    if (waiting.isFollower) this.followers.noteFollowed(record);
+    else this.followers.noteSent(topic, isEarly || waiting.wasOffline);
+    if (session.inFlight.size === inFlightCount) return true;
+    if (qos === 1) this.repeatable.add(topic, sourceOffset);
+    else this.repeatable.overtake(topic);
+    return true;
+  }
+
+  #endsOf(filters: readonly string[]): LogPosition[] {
+    const { mappings, scopes } = mappingOf(this.#host.hub);
+    return scopes.of(filters).partitions.map((log) => {
+      return { topicId: log.topicId, partition: log.partition, offset: readableEndOf(log, mappings) };
+    });
+  }
+}

@@ -1,0 +1,51 @@
+// The commands that a connection has sent at QoS 1, and that the next one could repeat. A later command at QoS 0 or 2 is
+// never repeated, so it overtakes them: otherwise the device would end on the older one.
+import type { Session } from '../session/session.ts';
+
+/** Acknowledged commands are remembered up to this number, because a crash can still undo their acknowledgements. */
+const ACKNOWLEDGED_MAX = 32;
+
+interface Sent {
+  readonly topic: string;
+  readonly packetId: number;
+  readonly offset: number;
+}
+
+export class RepeatableCommands {
+  readonly #session: Session;
+  /** Oldest first. */
+  #sent: Sent[] = [];
+
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  /** Call directly after the command has been sent. */
+  add(topic: string, offset: number): void {
+    const { inFlight } = this.#session;
+    const recentFrom = this.#sent.length - ACKNOWLEDGED_MAX;
+    if (recentFrom > 2 * inFlight.size + ACKNOWLEDGED_MAX)
+      this.#sent = this.#sent.filter((sent, index) => index >= recentFrom || this.#isInFlight(sent));
+    this.#sent.push({ topic, packetId: inFlight.lastPacketId, offset });
+  }
+
+  /** Whether a lost connection or a crash could repeat a command on this topic. */
+  includes(topic: string): boolean {
+    if (this.#sent.length === 0) return false;
+    if (this.#session.durable!.isStored) this.#sent = this.#sent.filter((sent) => this.#isInFlight(sent));
+    return this.#sent.some((sent) => sent.topic === topic);
+  }
+
+  /** The later command must wait for the session's next write. */
+  overtake(topic: string): void {
+    if (this.#sent.length === 0) return;
+    for (const sent of this.#sent)
+      if (sent.topic === topic && this.#isInFlight(sent))
+        this.#session.durable!.recordOvertaken(sent.packetId);
+    this.#sent = this.#sent.filter((sent) => sent.topic !== topic);
+  }
+
+  #isInFlight({ packetId, offset }: Sent): boolean {
+    return this.#session.durable!.sentPositions.get(packetId)?.offset === offset;
+  }
+}

@@ -1,0 +1,149 @@
+// Merges a device's waiting commands with the retained messages of its new subscriptions. A command that is the topic's
+// retained message is sent once, as both. One that was replaced or cleared is not sent.
+import { withDeadline } from '../../../storage/base/timeout.ts';
+import { mappingOf } from '../../mapping/hub-mapping.ts';
+import type { Hub } from '../../port/index.ts';
+import type { DecodedRecord } from '../reader/decoded-record.ts';
+import {
+  isSamePosition,
+  precedes,
+  type StampedPosition,
+  stampedPositionOf,
+} from '../records/stamped-position.ts';
+import type { EarlyValue, EarlyValues } from '../retained/early-values.ts';
+import { earlyValuesOf } from '../retained/retained-delivery.ts';
+import type { RetainedMessages } from '../retained/retained-messages.ts';
+import type { RetainedEntry } from '../retained/topic-index.ts';
+import type { Session } from '../session/session.ts';
+import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
+
+/** After this time, a retained index that is behind the logs is used as it is. */
+const REFRESH_MS_MAX = 2000;
+/** On further topics, a repeated SUBSCRIBE gets the retained message after newer commands. */
+const OUTDATED_MAX = 1024;
+
+interface RetainedHost {
+  readonly hub: Hub;
+  readonly retained: RetainedMessages;
+}
+
+/** @param entry the retained message of the command's topic. An older one shows that the command was never retained */
+export function isWithdrawn(command: StampedPosition, entry: RetainedEntry | undefined): boolean {
+  return entry === undefined || precedes(command, stampedPositionOf(entry));
+}
+
+/** Waits until the retained index has the acknowledged messages that match the filters. */
+export async function refreshRetained(
+  { hub, retained }: RetainedHost,
+  filters: Iterable<string>,
+): Promise<void> {
+  const scope = mappingOf(hub).scopes.of(filters);
+  const refreshed = retained.prepareSubscription(scope) ?? retained.settled(scope);
+  if (refreshed !== undefined) await withDeadline(hub.clock, REFRESH_MS_MAX, refreshed);
+}
+
+export class RetainedCommands {
+  /** Set after a method has returned `wait` or false. `Lag.resume` follows. Never rejects. */
+  pending: Promise<void> | undefined;
+  readonly #session: Session;
+  readonly #host: RetainedHost;
+  #isRefreshed = false;
+  /** The retained messages that the device has received, followed by a newer command. */
+  #outdated: Map<string, StampedPosition> | undefined;
+
+  constructor(session: Session, host: RetainedHost) {
+    this.#session = session;
+    this.#host = host;
+  }
+
+  onSubscribed(): void {
+    this.#isRefreshed = false;
+  }
+
+  /** Call when the device has finished subscribing. A later SUBSCRIBE gets every retained message again. */
+  forgetOutdated(): void {
+    this.#outdated = undefined;
+  }
+
+  isOutdated(topic: string, entry: Origin): boolean {
+    const outdated = this.#outdated?.get(topic);
+    return outdated !== undefined && isSamePosition(outdated, positionOfOrigin(entry));
+  }
+
+  /** @param record a command with the retain flag */
+  isWithdrawn(record: DecodedRecord): boolean | 'wait' {
+    const { topicName: topic, payloadStart, payloadEnd } = record.message;
+    if (payloadStart === payloadEnd) return true;
+    const subscriptions = this.#loadSubscriptions();
+    if (subscriptions === undefined) return 'wait';
+    const first = subscriptions.find((each) => each.matches(topic));
+    if (first !== undefined) return isWithdrawn(stampedPositionOf(record), first.entryOf(topic));
+    if (this.#isRefreshed)
+      return isWithdrawn(stampedPositionOf(record), this.#host.retained.find(topic)?.entry);
+    this.#isRefreshed = true;
+    this.#run(refreshRetained(this.#host, this.#session.subscriptions.keys()));
+    return 'wait';
+  }
+
+  /** The new subscription that has yet to receive this record as its retained message, preferably at this QoS. */
+  subscriptionFor(record: DecodedRecord, qos: number): EarlyValues | undefined {
+    if (!record.message.retain) return undefined;
+    const topic = record.message.topicName;
+    const position = stampedPositionOf(record);
+    const due = earlyValuesOf(this.#session).filter((each) => {
+      const value = each.matches(topic) && !each.isSent(topic) && each.valueOf(topic);
+      return value && isSamePosition(value, position);
+    });
+    return due.find(({ request }) => request.qos === qos) ?? due[0];
+  }
+
+  /** Returns false while older retained messages are being sent. */
+  admits(record: DecodedRecord): boolean {
+    const subscriptions = this.#loadSubscriptions();
+    if (subscriptions === undefined) return false;
+    if (subscriptions.length === 0) return true;
+    const command = { ...stampedPositionOf(record), topic: record.message.topicName };
+    if (subscriptions.some((each) => each.nextBefore(command) !== undefined)) {
+      this.#run(this.#sendBefore(command));
+      return false;
+    }
+    const own = subscriptions.find((each) => each.isSent(command.topic))?.valueOf(command.topic);
+    if (own !== undefined && precedes(own, command) && (this.#outdated?.size ?? 0) < OUTDATED_MAX)
+      this.#outdated = (this.#outdated ?? new Map()).set(own.topic, own);
+    return true;
+  }
+
+  async #sendBefore(command: EarlyValue): Promise<void> {
+    while (!this.#session.closed) {
+      let oldest: readonly [EarlyValues, EarlyValue] | undefined;
+      for (const subscription of earlyValuesOf(this.#session)) {
+        const value = subscription.isLoaded ? subscription.nextBefore(command) : undefined;
+        if (value && (oldest === undefined || precedes(value, oldest[1]))) oldest = [subscription, value];
+      }
+      if (oldest === undefined) return;
+      await oldest[0].send(oldest[1].topic);
+    }
+  }
+
+  /** Returns undefined while something is pending. */
+  #loadSubscriptions(): readonly EarlyValues[] | undefined {
+    if (this.pending !== undefined) return undefined;
+    const subscriptions = earlyValuesOf(this.#session);
+    const unloaded = subscriptions.find(({ isLoaded }) => !isLoaded);
+    if (unloaded === undefined) return subscriptions;
+    this.#run(unloaded.load());
+    return undefined;
+  }
+
+  #run(work: Promise<void>): void {
+    const session = this.#session;
+    this.pending = work
+      .catch((error: unknown) => {
+        this.#host.hub.log.error('mqtt-retained-not-sent', { clientId: session.clientId, error });
+      })
+      .then(() => {
+        this.pending = undefined;
+        if (!session.closed) session.lag?.resume();
+      });
+  }
+}

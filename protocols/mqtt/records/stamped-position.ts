@@ -1,0 +1,33 @@
+// Compares the arrival of two records.
+import type { LogPosition } from '../state-records/log-positions.ts';
+
+export interface StampedPosition extends LogPosition {
+  /** The arrival stamp; 0 if the record has none. */
+  readonly stamp: number;
+}
+
+interface StampedOrigin {
+  readonly source: Pick<LogPosition, 'topicId' | 'partition'>;
+  readonly sourceOffset: number;
+  readonly stamp: number;
+}
+
+/** Takes a decoded record or a retained entry. */
+export function stampedPositionOf({ source, sourceOffset, stamp }: StampedOrigin): StampedPosition {
+  return { topicId: source.topicId, partition: source.partition, offset: sourceOffset, stamp };
+}
+
+export function precedes(left: StampedPosition, right: StampedPosition): boolean {
+  return isSamePartition(left, right) ? left.offset < right.offset : left.stamp < right.stamp;
+}
+
+export function isSamePosition(left: LogPosition, right: LogPosition): boolean {
+  return left.offset === right.offset && isSamePartition(left, right);
+}
+
+export function isSamePartition(
+  left: Pick<LogPosition, 'topicId' | 'partition'>,
+  right: Pick<LogPosition, 'topicId' | 'partition'>,
+): boolean {
+  return left.partition === right.partition && left.topicId === right.topicId;
+}

@@ -1,0 +1,339 @@
+// A waiting command never arrives stale, twice or against a later one.
+import type { IConnectPacket } from 'mqtt-packet';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { inProcessPrincipal } from '../../protocols/access/principals.ts';
+import { CLEAN_SENDS_MAX, HELD_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
+import { Queues } from '../../protocols/mqtt/reader/queues.ts';
+import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
+import { startCluster } from '../helpers/cluster.ts';
+import { type Connected, subscribe } from '../helpers/mqtt-operations.ts';
+import { startSecureHub } from '../helpers/secure-hub.ts';
+import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
+import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from './added-fleet.ts';
+
+const KEY = 'keep_commands = true';
+const CLEAN = { clean: true };
+const SLOW = { timeout: 120_000 };
+const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, index) => `${from + index}`);
+
+/** Publishes in order. A payload's first word is its receipt ID, if it asks for one. */
+async function send(fleet: Fleet, target: string, payloads: string | string[], options = {}): Promise<void> {
+  const { qos = 1, retain = false, hasReceipt = false, expirySeconds } = options;
+  const { publisher } = fleet.broker.messaging!;
+  const results = await Promise.all(
+    [payloads].flat().map((payload) =>
+      publisher.publish(inProcessPrincipal(''), {
+        topic: `commands/${target}`,
+        payload: Buffer.from(payload),
+        qos,
+        retain,
+        expirySeconds,
+        userProperties: hasReceipt ? [['polylog.receipt', payload.split(' ')[0]]] : [],
+      }),
+    ),
+  );
+  for (const { refused } of results) expect(refused).toBeUndefined();
+  // A message at QoS 0 must be readable on every node before the device wakes, or it could arrive as a live one.
+  if (qos === 0) await fleet.awaitReadable('commands');
+}
+
+async function wake(fleet: Fleet, name: string, qos = 1, fields: Partial<IConnectPacket> = CLEAN) {
+  const device = await fleet.logIn(name, fields);
+  await subscribe(device, { topic: `commands/${name}/#`, qos });
+  return device;
+}
+
+/** Acknowledges everything up to a new command, and leaves. A retained message is marked with "!". */
+async function drain(fleet: Fleet, device: Connected, name: string): Promise<string[]> {
+  await send(fleet, `${name}/end`, 'end');
+  const payloads: string[] = [];
+  for (;;) {
+    const { payload, qos, messageId, retain } = await device.expect('publish');
+    if (qos > 0) device.send({ cmd: 'puback', messageId });
+    if (`${payload}` === 'end') break;
+    payloads.push(`${payload}${retain ? '!' : ''}`);
+  }
+  await fleet.leave(device, name);
+  return payloads;
+}
+
+async function wakeUp(fleet: Fleet, name: string, qos = 1, fields?: Partial<IConnectPacket>) {
+  return drain(fleet, await wake(fleet, name, qos, fields), name);
+}
+
+async function powerOff(fleet: Fleet, device: Connected, name: string): Promise<void> {
+  device.socket.destroy();
+  await fleet.awaitOffline(name);
+}
+
+describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
+  let fleet: Fleet;
+  let stop: () => Promise<unknown>;
+  let deviceCount = 0;
+  beforeAll(async () => {
+    if (nodeCount === 1) {
+      const hub = await startSecureHub(tomlOf(KEY));
+      [fleet, stop] = [new Fleet(() => [hub.broker]), hub.stop];
+    } else {
+      const cluster = await startCluster({ toml: `anonymous = true\n${tomlOf(KEY)}` });
+      [fleet, stop] = [new Fleet(() => cluster.nodes.map(({ broker }) => broker)), () => cluster.stop()];
+    }
+  }, SLOW.timeout);
+  afterAll(() => stop());
+
+  const add = async () => {
+    const name = `plug-${++deviceCount}`;
+    await fleet.add(name);
+    return name;
+  };
+
+  test.each([
+    [0, CLEAN],
+    [1, CLEAN],
+    [0, {}],
+    [1, {}],
+  ])('the newest QoS 0 command follows a waiting one, at QoS %i with %o', async (qos, fields) => {
+    const name = await add();
+    await wakeUp(fleet, name, qos, fields);
+    await send(fleet, name, 'before', { qos: 0 });
+    await send(fleet, name, 'ON');
+    await send(fleet, `${name}/other`, 'alone', { qos: 0, hasReceipt: true });
+    await send(fleet, name, ['dim', 'OFF'], { qos: 0, hasReceipt: true });
+    await send(fleet, `${name}/mode`, 'auto');
+    expect(await fleet.polylog(`devices messages ${name}`)).toMatch(
+      /dropped +offline +dim\n.*queued +- +OFF/,
+    );
+    const device = await fleet.logIn(name, fields);
+    if (fields === CLEAN) await subscribe(device, { topic: `commands/${name}/#`, qos });
+    expect(await drain(fleet, device, name)).toEqual(['ON', 'OFF', 'auto']);
+    await fleet.expectReceipts(name, 'alone offline', 'dim offline', 'OFF sent');
+    await send(fleet, name, 'later', { qos: 0 });
+    expect(await wakeUp(fleet, name, qos, fields)).toEqual([]);
+  });
+
+  test('a QoS 0 command is dropped with the expired one before it', async () => {
+    const name = await add();
+    await send(fleet, name, 'OFF', { expirySeconds: 1, hasReceipt: true });
+    await send(fleet, name, 'ON', { qos: 0, hasReceipt: true });
+    await expect.poll(() => fleet.polylog(`devices messages ${name}`), POLL).toMatch(/expired +OFF/);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+    await fleet.expectReceipts(name, 'OFF expired', 'ON offline');
+  });
+
+  test('a QoS 0 command follows one that is repeated', async () => {
+    const name = await add();
+    await send(fleet, name, 'ON');
+    const device = await wake(fleet, name);
+    await device.expect('publish');
+    await powerOff(fleet, device, name);
+    await send(fleet, name, 'OFF', { qos: 0 });
+    expect(await wakeUp(fleet, name)).toEqual(['ON', 'OFF']);
+  });
+
+  test.each([
+    ['waiting', 0],
+    ['live', 0],
+    ['live', 2],
+  ])('an unacknowledged command is not repeated after a %s one at QoS %i', async (kind, qos) => {
+    const name = await add();
+    await send(fleet, name, 'ON', { hasReceipt: true });
+    if (kind === 'waiting') await send(fleet, name, 'OFF', { qos });
+    const device = await wake(fleet, name, 2);
+    await device.expect('publish');
+    if (kind === 'live') await send(fleet, name, 'OFF', { qos });
+    await device.expect('publish');
+    await powerOff(fleet, device, name);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+    await fleet.expectReceipts(name, 'ON disconnected');
+  });
+
+  test('a QoS 0 command still follows if the device leaves after the older one', async () => {
+    const name = await add();
+    await send(fleet, name, 'ON');
+    await send(fleet, `${name}/other`, ['a', 'b']);
+    await send(fleet, name, 'OFF', { qos: 0 });
+    const device = await fleet.logIn(name, { ...CLEAN, properties: { receiveMaximum: 1 } }, 5);
+    await subscribe(device, `commands/${name}/#`);
+    await expectCommands(device, 'ON');
+    await device.expect('publish');
+    await fleet.leave(device, name);
+    expect(await wakeUp(fleet, name)).toEqual(['a', 'b', 'OFF']);
+  });
+
+  test.each([
+    [1, 1],
+    [1, 0],
+    [0, 1],
+  ])('a retained command at QoS %i arrives once and in order, at QoS %i', async (publishQos, qos) => {
+    const name = await add();
+    await send(fleet, `${name}/a`, 'first');
+    await send(fleet, `${name}/b`, 'kept', { qos: publishQos, retain: true, hasReceipt: true });
+    await send(fleet, `${name}/c`, 'third');
+    expect(await wakeUp(fleet, name, qos)).toEqual(['first', 'kept!', 'third']);
+    await send(fleet, `${name}/a`, 'fourth');
+    await send(fleet, `${name}/b`, 'fifth');
+    expect(await wakeUp(fleet, name, qos)).toEqual(['kept!', 'fourth', 'fifth']);
+    expect(await wakeUp(fleet, name, qos)).toEqual(['kept!']);
+    await fleet.expectReceipts(name, `kept ${qos && publishQos ? 'acknowledged' : 'sent'}`);
+  });
+
+  test('a resumed session gets its retained commands as MQTT defines', async () => {
+    const name = await add();
+    await wakeUp(fleet, name, 1, {});
+    await send(fleet, name, ['3600', '0'], { retain: true });
+    const device = await fleet.logIn(name);
+    await expectCommands(device, '3600', '0');
+    await subscribe(device, `commands/${name}/#`);
+    expect(await drain(fleet, device, name)).toEqual(['0!']);
+  });
+
+  test.each([0, 1])('a cleared or replaced retained command does not arrive at QoS %i', async (qos) => {
+    const name = await add();
+    const retained = { retain: true, hasReceipt: true };
+    await send(fleet, `${name}/valve`, 'open', retained);
+    await send(fleet, `${name}/valve`, '', { retain: true });
+    expect(await wakeUp(fleet, name, qos)).toEqual([]);
+    await send(fleet, `${name}/sleep`, ['3600', '0'], retained);
+    expect(await fleet.polylog(`devices messages ${name}`)).toMatch(
+      /dropped +replaced +3600\n.*queued +- +0/,
+    );
+    expect(await wakeUp(fleet, name, qos)).toEqual(['0!']);
+    await fleet.expectReceipts(name, 'open replaced', '3600 replaced', `0 ${qos ? 'acknowledged' : 'sent'}`);
+  });
+
+  test.each([0, 1])('no value goes back when a new device subscribes twice at QoS %i', async (qos) => {
+    const name = await add();
+    const values = numbers(98, 1);
+    await send(fleet, `${name}/level`, values);
+    await send(fleet, `${name}/level`, '99', { retain: true });
+    await send(fleet, `${name}/mode`, numbers(99, 101), { retain: true });
+    const device = await fleet.logIn(name, CLEAN);
+    await subscribe(device, { topic: `commands/${name}/end`, qos });
+    await expect.poll(() => fleet.get(`mqtt/devices/${name}`), POLL).toMatchObject({ queued: 198 });
+    await subscribe(device, { topic: `commands/${name}/+`, qos });
+    expect(await drain(fleet, device, name)).toEqual([...values, '99!', '199!']);
+  });
+
+  test('a repeated SUBSCRIBE does not get a retained command after a newer one that waited', async () => {
+    const name = await add();
+    await send(fleet, name, 'ON', { retain: true });
+    await send(fleet, name, 'OFF');
+    const device = await wake(fleet, name);
+    await expectCommands(device, 'ON', 'OFF');
+    await subscribe(device, `commands/${name}/#`);
+    expect(await drain(fleet, device, name)).toEqual([]);
+  });
+
+  test('unwanted broadcasts delay no command, and a second SUBSCRIBE gets all of them', async () => {
+    const [deaf, keen] = [await add(), await add()];
+    const broadcasts = numbers(1000);
+    await send(fleet, '@all', broadcasts);
+    for (const name of [deaf, keen]) await send(fleet, name, 'stop');
+    const sleeper = await wake(fleet, deaf);
+    sleeper.send({ cmd: 'pingreq' });
+    await expectCommands(sleeper, 'stop');
+    await sleeper.expect('pingresp');
+    await powerOff(fleet, sleeper, deaf);
+    const device = await wake(fleet, keen);
+    await expectCommands(device, 'stop');
+    await subscribe(device, 'commands/@all/#');
+    expect(await drain(fleet, device, keen)).toEqual(broadcasts);
+    const returned = await wake(fleet, deaf);
+    await subscribe(returned, 'commands/@all/#');
+    expect(await drain(fleet, returned, deaf)).toEqual(broadcasts);
+  });
+
+  test('after one large command is given up, those that wait get one attempt', async () => {
+    const name = await add();
+    const large = (id: string, bytes = 1024) => `${id} `.padEnd(bytes, 'x');
+    const chunks = numbers(8).map((index) => `chunk-${index}`);
+    await send(fleet, name, [...chunks.map((id) => large(id)), large('smaller', 500)], { hasReceipt: true });
+    const attempts: string[] = [];
+    const breakConnections = async (count: number) => {
+      for (let attempt = 0; attempt < count; attempt++) {
+        const device = await wake(fleet, name);
+        attempts.push(`${(await device.expect('publish')).payload}`.split(' ')[0]);
+        await powerOff(fleet, device, name);
+      }
+    };
+    await breakConnections(CLEAN_SENDS_MAX + 1);
+    await send(fleet, name, large('later'), { hasReceipt: true });
+    const problems = await Promise.all(numbers(nodeCount).map(() => fleet.get('problems')));
+    expect(JSON.stringify(problems)).toMatch(
+      new RegExp(`commands-too-large.*polylog devices cancel ${name}`),
+    );
+    await breakConnections(6 + CLEAN_SENDS_MAX);
+    const fiveTimes = (id: string) => Array(CLEAN_SENDS_MAX).fill(id);
+    expect(attempts).toEqual([...fiveTimes(chunks[0]), ...chunks.slice(1), ...fiveTimes('smaller')]);
+    await breakConnections(1);
+    await send(fleet, name, large('last'), { hasReceipt: true });
+    await breakConnections(CLEAN_SENDS_MAX);
+    expect(attempts.slice(-1 - CLEAN_SENDS_MAX)).toEqual(['later', ...fiveTimes('last')]);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+    await fleet.expectReceipts(
+      name,
+      ...[...chunks, 'smaller', 'later', 'last'].map((id) => `${id} unacknowledged`),
+    );
+  });
+});
+
+test('giving up a command of 128 bytes leaves the next one five attempts', SLOW, async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('board');
+  const payloads = ['a', 'b'].map((letter) => letter.repeat(128));
+  await send(fleet, 'board', payloads);
+  for (const payload of payloads)
+    for (let attempt = 0; attempt < CLEAN_SENDS_MAX; attempt++) {
+      const device = await wake(fleet, 'board');
+      expect(`${(await device.expect('publish')).payload}`).toBe(payload);
+      await powerOff(fleet, device, 'board');
+    }
+  expect(JSON.stringify(await fleet.get('problems'))).not.toContain('commands-too-large');
+});
+
+test('a stream of QoS 0 commands is not read to find its newest', SLOW, async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('dimmer');
+  await send(fleet, 'dimmer', 'ON');
+  await send(fleet, 'dimmer', numbers(5000), { qos: 0 });
+  const reads = spyOn(RecordReader.prototype, 'read');
+  expect(await wakeUp(fleet, 'dimmer')).toEqual(['ON', '4999']);
+  expect(reads.mock.calls.length).toBeLessThan(50);
+});
+
+test('every QoS 0 command behind a waiting one is sent if the queue cannot be searched', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('relay');
+  await send(fleet, 'relay', 'before', { qos: 0 });
+  await send(fleet, 'relay', 'ON');
+  await send(fleet, 'relay', ['dim', 'OFF'], { qos: 0 });
+  spyOn(Queues.prototype, 'visit').mockResolvedValue(false);
+  expect(await wakeUp(fleet, 'relay')).toEqual(['ON', 'dim', 'OFF']);
+});
+
+test.each(['waiting', 'live'])(
+  'a crash after a %s QoS 0 command repeats neither it nor the older one',
+  async (kind) => {
+    const fleet = await startFleet(newDirectory(), KEY);
+    await fleet.add('relay');
+    await send(fleet, 'relay', 'ON');
+    if (kind === 'waiting') await send(fleet, 'relay', 'OFF', { qos: 0 });
+    const device = await wake(fleet, 'relay');
+    await expectCommands(device, 'ON');
+    if (kind === 'live') await send(fleet, 'relay', 'OFF', { qos: 0 });
+    await expectCommands(device, 'OFF');
+    expect(await wakeUp(await startFleet(crashImageOf(fleet), KEY), 'relay')).toEqual([]);
+  },
+);
+
+test('any number of broadcasts that a device has declined before delays no command', SLOW, async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('meter');
+  await send(fleet, '@all', 'first');
+  await wakeUp(fleet, 'meter');
+  await send(fleet, '@all', numbers(HELD_MAX + 500));
+  await send(fleet, 'meter', 'stop');
+  const device = await wake(await startFleet(crashImageOf(fleet), KEY), 'meter');
+  device.send({ cmd: 'pingreq' });
+  await expectCommands(device, 'stop');
+});
