@@ -5,6 +5,8 @@ import type { Message, WakeUp } from './script.ts';
 /** One topic in one wake-up. */
 export interface TopicView {
   readonly isAdded: boolean;
+  /** The number of the first message after the wake-up's CONNECT. */
+  readonly begin: number;
   /** The topic's messages up to the end of the wake-up. */
   readonly published: readonly Message[];
   /** The wake-up's subscriptions that match the topic. */
@@ -23,11 +25,14 @@ export function waitsByItself(message: Message, view: TopicView): boolean {
   return message.qos > 0 && precedesSubscription(message, view);
 }
 
+/** A command at QoS 0 is dropped only while the device is offline. One that arrives after CONNECT may wait for its SUBSCRIBE. */
+export function waitsWithinConnection(message: Message, view: TopicView): boolean {
+  return message.number >= view.begin && precedesSubscription(message, view);
+}
+
 /** The newest command at QoS 0 waits behind a waiting one on its topic. Otherwise the older one would prevail. */
 export function waitsBehindAnother(message: Message, view: TopicView): boolean {
-  const waiting = view.published.filter(
-    (each) => precedesSubscription(each, view) && !isWithdrawn(each, view),
-  );
+  const waiting = view.published.filter((each) => each.number < view.begin && !isWithdrawn(each, view));
   const isAhead = ({ message: older }: Arrival) =>
     older.number < message.number && !view.earlier.has(older.number) && waitsByItself(older, view);
   return waiting.findLast(({ qos }) => qos === 0)?.number === message.number && view.hub.some(isAhead);

@@ -6,6 +6,7 @@ import {
   type TopicView,
   waitsBehindAnother,
   waitsByItself,
+  waitsWithinConnection,
 } from './differences.ts';
 import type { Arrival, Transcript } from './play.ts';
 import { type Message, messagesOf, type Script, subscriptionsTo, type WakeUp, wakeUpsOf } from './script.ts';
@@ -35,6 +36,8 @@ export interface Fault {
   readonly message?: Message;
 }
 
+const WAYS_TO_WAIT = [waitsByItself, waitsWithinConnection, waitsBehindAnother];
+
 type Finding = readonly [Fault['kind'], Message];
 
 export function compareWithMosquitto(script: Script, hub: Transcript[], mosquitto: Transcript[]): Fault[] {
@@ -51,6 +54,7 @@ export function compareWithMosquitto(script: Script, hub: Transcript[], mosquitt
       const onTopic = ({ arrivals }: Transcript) => arrivals.filter(({ message }) => message.topic === topic);
       const view: TopicView = {
         isAdded: script.isAdded,
+        begin: wakeUp.begin,
         published: messages.filter((each) => each.topic === topic && each.number < wakeUp.end),
         subscriptions: subscriptionsTo(topic, wakeUp),
         hub: onTopic(hub[index]),
@@ -91,8 +95,7 @@ function* checkCopies(view: TopicView): Generator<Finding> {
     } else if (copies.length > 0) {
       if (copies.length > 1 || view.earlier.has(message.number)) yield ['repeated', message];
       else if (isWithdrawn(message, view)) yield ['withdrawn', message];
-      else if (!waitsByItself(message, view) && !waitsBehindAnother(message, view))
-        yield ['unexpected', message];
+      else if (!WAYS_TO_WAIT.some((waits) => waits(message, view))) yield ['unexpected', message];
       else if (
         copies[0].retain ||
         !view.subscriptions.some(({ qos }) => copies[0].qos === Math.min(qos, message.qos))
