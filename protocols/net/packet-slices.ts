@@ -6,6 +6,7 @@
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
+import { isWorthDelaying, LastPacketDelay } from './last-packet-delay.ts';
 import { type Slicer, slicerOf, sliceWrites, writtenPartOf } from './sliced-writes.ts';
 import type { ClientStream } from './socket-source.ts';
 import { TlsSlicer } from './tls-writes.ts';
@@ -60,6 +61,9 @@ export class PacketSlicer implements Slicer {
   #restBytes = 0;
   /** Where the last packet of the current slice starts; 0 if it began in an earlier slice. */
   #lastPacketStart = 0;
+  /** The rest of the write is one packet, which has been separated from the others. */
+  #isAtLastPacket = false;
+  #delay: LastPacketDelay | undefined;
   #bytesUntilPromotion = PROMOTION_BYTES;
   #earlyEnds: TokenBucket | undefined;
   /** Records are filled regardless of packets. */
@@ -78,15 +82,28 @@ export class PacketSlicer implements Slicer {
   }
 
   nextSlice(buffers: readonly Buffer[], offset: number, bytes: number): number {
+    if (this.#isAtLastPacket) return this.#sliceLastPacket(buffers, offset, bytes);
     const bytesMax = Math.min(bytes, this.#sliceBytes);
     const length = this.#uncutBytes(buffers, offset, bytesMax);
     if (length < bytesMax && this.#recordBytes > 0) this.#countEarlyEnd();
-    if (length === bytes && this.#sharesLastRecord(bytes)) return this.#lastPacketStart;
+    this.#isAtLastPacket = length === bytes && this.#sharesLastRecord(bytes);
+    if (this.#isAtLastPacket) return this.#lastPacketStart;
     if (length < bytes && this.#bytesUntilPromotion > 0) {
       this.#bytesUntilPromotion -= length;
       if (this.#bytesUntilPromotion <= 0) this.#promote();
     }
     return length;
+  }
+
+  takeKept(): Buffer | undefined {
+    return this.#delay?.take();
+  }
+
+  #sliceLastPacket(buffers: readonly Buffer[], offset: number, bytes: number): number {
+    this.#isAtLastPacket = false;
+    if (!isWorthDelaying(buffers[0]![offset]!, bytes)) return bytes;
+    this.#delay ??= new LastPacketDelay(this.#stream);
+    return this.#delay.offer(buffers, offset) ? 0 : bytes;
   }
 
   /** Returns `bytesMax`, or the start of the first packet that would be cut in the wrong place. */

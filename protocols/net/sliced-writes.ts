@@ -13,10 +13,13 @@ export interface Slicer {
   readonly waitsForMemory?: boolean;
   /**
    * Returns the length of the next slice, from 1 to `bytes`. It is called for every slice, in order.
+   * After a write's first slice, 0 means that the slicer has kept a copy of the rest, which completes the write.
    * @param buffers the rest of the write, of which the first `offset` bytes have been sliced
    * @param bytes the length that remains
    */
   nextSlice(buffers: readonly Buffer[], offset: number, bytes: number): number;
+  /** Hands back the bytes that were kept. They precede the next write that is not empty. */
+  takeKept?(): Buffer | undefined;
 }
 
 type WriteCallback = (error?: Error | null) => void;
@@ -59,6 +62,7 @@ function write(
 ): void {
   const buffers = [toBuffer({ chunk, encoding })];
   const { length } = buffers[0]!;
+  if (length > 0 && writeBehindKept(this, buffers, length, done)) return;
   const sliceBytes = length && this[SLICER].nextSlice(buffers, 0, length);
   if (sliceBytes === length) unsliced(this)._write.call(this, chunk, encoding, done);
   else writeSlices(this, buffers, length, sliceBytes, done);
@@ -67,9 +71,25 @@ function write(
 function writev(this: SlicedStream, chunks: Chunk[], done: WriteCallback): void {
   const buffers = chunks.map(toBuffer);
   const length = buffers.reduce((sum, buffer) => sum + buffer.length, 0);
+  if (length > 0 && writeBehindKept(this, buffers, length, done)) return;
   const sliceBytes = length && this[SLICER].nextSlice(buffers, 0, length);
   if (sliceBytes === length) unsliced(this)._writev.call(this, chunks, done);
   else writeSlices(this, buffers, length, sliceBytes, done);
+}
+
+/** Returns false if the slicer has kept nothing. */
+function writeBehindKept(
+  stream: SlicedStream,
+  buffers: Buffer[],
+  length: number,
+  done: WriteCallback,
+): boolean {
+  const kept = stream[SLICER].takeKept?.();
+  if (kept === undefined) return false;
+  buffers.unshift(kept);
+  const bytes = kept.length + length;
+  writeSlices(stream, buffers, bytes, stream[SLICER].nextSlice(buffers, 0, bytes), done, kept.length);
+  return true;
 }
 
 function unsliced(stream: Writable): Required<Pick<Writable, '_write' | '_writev'>> {
@@ -86,6 +106,7 @@ function writeSlices(
   length: number,
   firstBytes: number,
   done: WriteCallback,
+  keptBytes = 0,
 ): void {
   let offset = 0;
   let slicedBytes = 0;
@@ -93,6 +114,11 @@ function writeSlices(
   let notedBytes = 0;
 
   const writeSlice = (bytes: number): void => {
+    if (bytes === 0) {
+      slicedBytes = length;
+      onWritten();
+      return;
+    }
     slicedBytes += bytes;
     const slice: Chunk[] = [];
     for (let freeBytes = bytes; freeBytes > 0; ) {
@@ -122,7 +148,7 @@ function writeSlices(
 
   const onWritten: WriteCallback = (error) => {
     const isOver = error || slicedBytes === length;
-    stream[WRITTEN_BYTES] = isOver ? 0 : slicedBytes;
+    stream[WRITTEN_BYTES] = isOver ? 0 : Math.max(0, slicedBytes - keptBytes);
     if (isOver) done(error);
     else if (++count % SLICES_PER_TURN === 0) setImmediate(writeNext);
     else writeNext();

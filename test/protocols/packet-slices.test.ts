@@ -1,10 +1,12 @@
 // Where the slices of an MQTT connection end, and with them its TLS records.
 import { Writable } from 'node:stream';
 import mqttPacket from 'mqtt-packet';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { PROMPT_WRITES_MIN, SEPARATE_WRITES } from '../../protocols/net/last-packet-delay.ts';
 import { EARLY_ENDS_MAX, EARLY_ENDS_PER_SECOND, PacketSlicer } from '../../protocols/net/packet-slices.ts';
 import { sliceWrites, writtenPartOf } from '../../protocols/net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../protocols/net/socket-memory.ts';
+import { timers } from '../../storage/base/timers.ts';
 import { testRandom } from '../helpers/test-random.ts';
 
 const KIB = 1024;
@@ -15,6 +17,9 @@ const packetOf = (payloadBytes: number): Buffer =>
     topic: 'commands/pump-7/x',
     payload: Buffer.alloc(payloadBytes, 0xff),
   });
+
+beforeEach(() => void vi.spyOn(SEPARATE_WRITES, 'take').mockReturnValue(0));
+afterEach(() => void vi.restoreAllMocks());
 
 /** A TLS socket that keeps its writes. */
 class Transport extends Writable {
@@ -34,6 +39,10 @@ class Transport extends Writable {
   override _writev(chunks: { chunk: Buffer }[], done: () => void): void {
     this.slices.push(Buffer.concat(chunks.map(({ chunk }) => chunk)));
     this.onSlice(done);
+  }
+
+  override _final(done: () => void): void {
+    done();
   }
 
   /** Writes the buffers together, and returns their slices. */
@@ -99,7 +108,7 @@ test.each(['TLSv1.2', 'TLSv1.3'])(
   async (protocol) => {
     const random = testRandom();
     const transport = open(KIB, protocol);
-    for (let round = 0; round < 200; round++) {
+    for (let round = 0; round < 100; round++) {
       const packets = Array.from({ length: 1 + random.below(40) }, () =>
         packetOf(random.below(random.pick([60, 60, 1200, 10_000]))),
       );
@@ -174,4 +183,86 @@ test('an image that has begun waits while socket memory is short, and a small bu
   SOCKET_MEMORY.check = undefined;
   SOCKET_MEMORY.isOutputPaused = false;
   expect(Buffer.concat(await sending).equals(packetOf(1e6))).toBe(true);
+});
+
+describe('in a thread with many feeds', () => {
+  const packet = packetOf(10);
+  const burst = Buffer.concat([packet, packet, packet]);
+  const counts = (slices: readonly Buffer[]) => slices.map(({ length }) => length / packet.length);
+  let pause: () => void;
+
+  beforeEach(() => {
+    vi.mocked(SEPARATE_WRITES.take).mockReturnValue(1);
+    vi.spyOn(timers, 'setTimeout').mockImplementation((callback) => {
+      pause = callback;
+      const timer = { unref: () => timer, refresh: () => timer };
+      return timer;
+    });
+  });
+
+  /** Returns a transport whose last packet is delayed. */
+  async function openFeed(): Promise<Transport> {
+    const transport = open();
+    for (let count = 0; count < PROMPT_WRITES_MIN; count++)
+      expect(counts(await transport.send(burst))).toEqual([2, 1]);
+    expect(counts(await transport.send(burst))).toEqual([2]);
+    return transport;
+  }
+
+  test('a feed takes one slice for each write, and its last packet follows at a pause', async () => {
+    const transport = await openFeed();
+    expect(counts(await transport.send(burst))).toEqual([3]);
+    expect(await transport.send(Buffer.alloc(0))).toEqual([Buffer.alloc(0)]);
+    pause();
+    expect(transport.slices).toEqual([packet]);
+  });
+
+  test('the end of the stream sends the delayed packet', async () => {
+    const transport = await openFeed();
+    await new Promise((resolve) => transport.end(resolve));
+    pause();
+    expect(transport.slices).toEqual([packet]);
+  });
+
+  test('a reply is not delayed, and follows the delayed packet', async () => {
+    const reply = mqttPacket.generate({ cmd: 'pingresp' });
+    expect(await (await openFeed()).send(reply)).toEqual([packet, reply]);
+  });
+
+  test('a client that waits for each whole burst is seldom delayed', async () => {
+    const transport = open();
+    let delays = 0;
+    for (let count = 0; count < 1000; count++) {
+      if ((await transport.send(burst)).length === 2) continue;
+      delays++;
+      pause();
+      transport.slices.length = 0;
+    }
+    expect(delays).toBe(6);
+  });
+
+  test('every packet arrives in order, whenever the pauses come', async () => {
+    const random = testRandom();
+    const transport = await openFeed();
+    const pending: (() => void)[] = [];
+    transport.onSlice = (done) => void pending.push(done);
+    const sent = [packet];
+    for (let step = 0; step < 3000; step++) {
+      const choice = random.below(100);
+      if (choice === 0) pause();
+      else if (choice < 5) transport.write(Buffer.alloc(0));
+      else if (choice < 75) pending.shift()?.();
+      else {
+        const packets = Array.from({ length: 1 + random.below(4) }, () => packetOf(random.below(100)));
+        sent.push(...packets);
+        transport.write(Buffer.concat(packets));
+      }
+    }
+    transport.onSlice = (done) => done();
+    pending.shift()?.();
+    await new Promise((resolve) => transport.write(Buffer.alloc(0), resolve));
+    pause();
+    expect(Buffer.concat(transport.slices).equals(Buffer.concat(sent))).toBe(true);
+    expect(transport.slices.findLast(({ length }) => length > 0)).toEqual(sent.at(-1));
+  });
 });

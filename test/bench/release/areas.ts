@@ -112,18 +112,29 @@ const steadyFleet: Area = {
   }),
 };
 
-const feeds: Area = {
-  name: 'feeds',
-  loads: ['200-screens-qos0-mqtt', '200-screens-qos1-kafka-4-groups', '1000-screens-qos0-kafka'],
-  measure: inTurn(async (checkout, loads, scratch) => {
+const measureFeeds = (...args: string[]) =>
+  inTurn(async (checkout, loads, scratch) => {
     const file = join(scratch, 'feeds.json');
-    await benchmark('feeds/run.ts', checkout, '--only', matching(loads), '--json', file);
+    await benchmark('feeds/run.ts', checkout, '--only', matching(loads), '--json', file, ...args);
     return JSON.parse(readFileSync(file, 'utf8')).flatMap((feed) => [
       cost(feed.row, 'Final lag (ms)', feed.finalLagMs, 500),
       cost(feed.row, 'Longest silence (ms)', feed.longestSilenceMs, 1000),
       cost(feed.row, 'CPU per delivery (µs)', feed.cpuMicrosecondsPerDelivery),
     ]);
-  }),
+  });
+
+const feeds: Area = {
+  name: 'feeds',
+  loads: ['200-screens-qos0-mqtt', '200-screens-qos1-kafka-4-groups', '1000-screens-qos0-kafka'],
+  measure: measureFeeds(),
+};
+
+/** At a low rate, each write holds a few packets, so that its system calls decide the cost. */
+const tlsFeeds: Area = {
+  name: 'TLS feeds',
+  loads: ['60-screens-qos1-mqtt', '200-screens-qos0-mqtt'],
+  supports: fleet.supports,
+  measure: measureFeeds('--secured', '--percent', '20'),
 };
 
 const beside: Area = {
@@ -163,4 +174,4 @@ const smallMemory: Area = {
   }),
 };
 
-export const AREAS: readonly Area[] = [throughput, fleet, steadyFleet, feeds, beside, smallMemory];
+export const AREAS: readonly Area[] = [throughput, fleet, steadyFleet, feeds, tlsFeeds, beside, smallMemory];

@@ -47,6 +47,7 @@ export interface Broker {
 export interface FleetHub {
   readonly process: HubProcess;
   readonly kafkaPort: number;
+  readonly webSocketPort: number;
   /** Runs a command as the admin, in the fleet's directory, and returns its output. */
   polylog(...args: string[]): Promise<string>;
   get(path: string): Promise<Response>;
@@ -59,10 +60,11 @@ export async function startFleetHub(directory: string, options: BrokerOptions): 
   const read = (name: string) => readFileSync(join(directory, name), 'utf8').trim();
   const bind = options.bind ?? LOOPBACK;
   const [port, plainPort, kafkaPort] = [await freePort(), await freePort(), await freePort()];
+  const webSocketPort = await freePort();
   const admin = addressOf(await freePort());
   const text = read('polylog.toml')
     .replace(/"[^"]*:8883"/, `"${bind}:${port}"`)
-    .replace(':8084"', `:${await freePort()}"`)
+    .replace(':8084"', `:${webSocketPort}"`)
     .replace(':9643"', `:${await freePort()}"`)
     .replaceAll(':9093"', `:${kafkaPort}"`)
     .replace(addressOf(9640), admin);
@@ -81,6 +83,7 @@ export async function startFleetHub(directory: string, options: BrokerOptions): 
   const hub = {
     process: await start(),
     kafkaPort,
+    webSocketPort,
     polylog: async (...args: string[]) =>
       `${await run(process.execPath, [PROGRAM, ...args], { workingDirectory: directory, environment })}`,
     get: (path: string) => fetch(`http://${admin}${path}`, { headers }),
