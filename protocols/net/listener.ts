@@ -154,6 +154,7 @@ export class Listener {
       port: this.#port,
       connections: this.#sockets.size,
       ...(clock.monotonic() - this.#refusedAtMs < RECENT_REFUSAL_MS && { refusals: this.#refusals }),
+      ...(this.ports.reopenError && { reopenError: this.ports.reopenError.message }),
       ...(connectTimeouts && { connectTimeouts }),
       ...(this.#tls.error && { certificateError: this.#tls.error.message }),
       ...(files && { certificateExpiresAtMs: files.expiresAtMs, certificateChain: files.pem.cert }),

@@ -8,6 +8,8 @@ interface Address {
 }
 
 export class ListeningPorts {
+  /** Set from a failed {@link reopen} until one succeeds, or the ports are suspended again. */
+  reopenError: Error | undefined;
   readonly #addresses: Address[] = [];
   /** Each resolves when the sockets that a closed port had accepted are gone. */
   readonly #closing = new Set<Promise<void>>();
@@ -27,6 +29,7 @@ export class ListeningPorts {
 
   /** The kernel then refuses new connections. */
   suspend(): void {
+    this.reopenError = undefined;
     for (const address of this.#addresses) {
       const closing = address.bound?.close().finally(() => this.#closing.delete(closing!));
       if (closing !== undefined) this.#closing.add(closing);
@@ -52,6 +55,12 @@ export class ListeningPorts {
   }
 
   async #bindAll(): Promise<void> {
-    for (const address of this.#addresses) if (!this.#isClosed) address.bound ??= await address.bind();
+    try {
+      for (const address of this.#addresses) if (!this.#isClosed) address.bound ??= await address.bind();
+      this.reopenError = undefined;
+    } catch (error) {
+      this.reopenError = error as Error;
+      throw error;
+    }
   }
 }

@@ -46,6 +46,8 @@ export interface ListenerOptions extends ListenerSecurity {
   readonly isLimitEstimated?: boolean;
   /** New connections per second. Unlimited by default. */
   readonly connectRateMax?: number;
+  /** MQTT: the idle time before TCP keepalive probes, for every client. @internal */
+  readonly tcpKeepaliveMs?: number | undefined;
 }
 
 export interface ListenerView {
@@ -56,6 +58,8 @@ export interface ListenerView {
   readonly connections: number;
   /** Set if a limit has turned a client away in the last five minutes. `count` is the total since the listener opened. */
   readonly refusals?: { readonly count: number; readonly lastReason: string };
+  /** Why a port that was closed for a time cannot be bound again. @internal */
+  readonly reopenError?: string;
   /** The MQTT clients that have recently exceeded `mqtt.connect_timeout`. @internal */
   readonly connectTimeouts?: RejectionGroup | undefined;
   /** Set on TLS listeners. */

@@ -28,6 +28,8 @@ const CONDITIONS: Record<string, string> = {
     "In the last 15 minutes, a Kafka or MQTT client or the hub [rejected a certificate](../operations/security.md#failed-handshakes), or they had no cipher in common. The message has the cause and the clients' addresses",
   'connects-timing-out':
     "An MQTT client was [too slow for `mqtt.connect_timeout`](../operations/security.md#slow-devices). The message has the clients' addresses",
+  'port-unavailable':
+    'After a drain or a loss of contact with the cluster, an MQTT listener cannot open its port again, usually because another program has taken it. The hub keeps trying',
   'certificate-refused':
     "A listener's TLS files are unreadable or invalid. Any previous certificate stays in use",
   'crl-expired': "A listener's revocation list has expired, so its authority's clients are rejected",

@@ -76,6 +76,7 @@ const NODE_CHECKS: readonly Check[] = [
   etcd,
   refusedReload,
   keysAndCertificates,
+  closedPorts,
   failedHandshakes,
   oldKafkaRequests,
   diskSpace,
@@ -213,6 +214,14 @@ function* keysAndCertificates({ target }: CheckContext): Generator<Problem> {
       'the keys of security.jwt cannot be loaded; see jwks-refresh-failed in the log',
       pageLink('security'),
     );
+}
+
+function* closedPorts({ target }: CheckContext): Generator<Problem> {
+  for (const { name, port, reopenError } of target.listeners()) {
+    if (reopenError === undefined) continue;
+    const message = `listener "${name}" cannot open port ${port} again (${reopenError}). If another program has taken the port, stop that program. The hub keeps trying`;
+    yield error('port-unavailable', message, pageLink('overview'));
+  }
 }
 
 function* failedHandshakes({ target }: CheckContext): Generator<Problem> {

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { connectAsync as connectMqtt } from 'mqtt';
 import { afterEach, describe, expect, it } from 'vitest';
+import { callApi } from '../../cluster/backups/workload.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 
 const POLL = { timeout: 20_000 };
@@ -32,18 +33,29 @@ const operations = () => cluster.node(1).broker.hub.cluster.multiNode!.operation
 const events = (nodeId: number, name: string) =>
   cluster.node(nodeId).logged.filter((line) => line.includes(name));
 
+const portProblems = async () =>
+  JSON.parse(await callApi(cluster.node(1), 'GET /problems')).items.filter(
+    ({ kind }) => kind === 'port-unavailable',
+  );
+
 describe('the MQTT port', { timeout: 60_000 }, () => {
   it.each([0, 2])('is closed while its node is drained, with %i I/O threads', async (threads) => {
     cluster = await startCluster({ toml: MQTT_LISTENER, settings: [`server.io_threads=${threads}`] });
     expect(await operations().drain(3)).toBeUndefined();
     await expect.poll(() => dial(3), POLL).toBe('ECONNREFUSED');
 
+    expect(await portProblems()).toEqual([]);
+
     const intruder = createServer().listen(cluster.node(3).mqttPort, '127.0.0.1');
     await once(intruder, 'listening');
     await operations().undrain(3);
     await expect.poll(() => events(3, 'mqtt-listener-failed'), POLL).not.toEqual([]);
+    expect(await portProblems()).toMatchObject([
+      { severity: 'error', nodeId: 3, message: expect.stringMatching(/listener "mqtt".*EADDRINUSE/) },
+    ]);
     await new Promise((resolve) => intruder.close(resolve));
     await expectService(3);
+    expect(await portProblems()).toEqual([]);
   });
 
   it.each(['its peers', 'its peers and etcd'])(
