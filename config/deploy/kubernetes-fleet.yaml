@@ -54,6 +54,11 @@ spec:
           imagePullPolicy: IfNotPresent
           # The data directory is relative to this one.
           workingDir: /var/lib/polylog
+          # Balancers forget an idle connection: Azure's after 4 minutes, and a Network Load Balancer after 350 s.
+          # Each variable names a listener of polylog.toml. Remove it if you remove that listener.
+          env:
+            - { name: POLYLOG__LISTENER__MQTT__TCP_KEEPALIVE, value: 3m }
+            - { name: POLYLOG__LISTENER__MQTT_WS__TCP_KEEPALIVE, value: 3m }
           ports:
             - { name: admin, containerPort: 9643 }
           # Allows ten minutes for crash recovery.

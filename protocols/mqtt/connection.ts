@@ -9,7 +9,7 @@ import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
 import { endStream } from '../net/end-stream.ts';
 import type { ClientStream } from '../net/socket-source.ts';
-import { stopTcpKeepalive, TCP_KEEPALIVE_TIMEOUT_MS } from '../net/tcp-keepalive.ts';
+import { adaptTcpKeepalive } from '../net/tcp-keepalive.ts';
 import type { Timer } from '../port/index.ts';
 import type {
   AcceptedConnection,
@@ -250,7 +250,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     this.#input.keepAliveMs = accepted.keepAliveMs;
     if (accepted.keepAliveMs > 0)
       this.#keepAlive = new KeepAlive(this.context.hub.clock, accepted.keepAliveMs, this);
-    if (accepted.keepAliveMs > TCP_KEEPALIVE_TIMEOUT_MS) stopTcpKeepalive(this.#socket);
+    adaptTcpKeepalive(this.#socket, accepted.keepAliveMs);
     this.context.hub.log.debug('mqtt-connected', this.#logFields());
   }
 

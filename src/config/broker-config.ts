@@ -75,6 +75,8 @@ export interface ListenerConfig extends ListenerSecurity {
   readonly forwardingProxies?: readonly string[];
   /** New connections per second; 0 = unlimited. */
   readonly connectRateMax?: number;
+  /** MQTT: the idle time before TCP keepalive probes, for every client. @internal */
+  readonly tcpKeepaliveMs?: number;
   readonly origins?: readonly string[];
   /** Additional Host header values that the admin API accepts. */
   readonly hosts?: readonly string[];

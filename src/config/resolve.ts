@@ -134,6 +134,7 @@ function resolveListener(
     connectionsMax: listener.limits.connections ?? defaultConnections(listener, memory),
     ...(listener.limits.connections === undefined && hasTlsLimit(listener) && { isLimitEstimated: true }),
     connectRateMax: listener.limits.connect_rate ?? 0,
+    ...(listener.tcp_keepalive === undefined ? {} : { tcpKeepaliveMs: listener.tcp_keepalive }),
     ...(listener.proxy_trusted === undefined
       ? {}
       : { [listener.protocol === 'http' ? 'forwardingProxies' : 'proxyTrusted']: listener.proxy_trusted }),

@@ -145,7 +145,7 @@ function* advertisedRules(path: Path, listener: ValidatedListener): Generator<Ru
 
 function* proxyRules(
   path: Path,
-  { protocol, proxy_trusted, origins, limits }: ValidatedListener,
+  { protocol, proxy_trusted, origins, limits, tcp_keepalive }: ValidatedListener,
 ): Generator<RuleViolation> {
   if (proxy_trusted !== undefined) {
     const keyPath = [...path, 'proxy_trusted'];
@@ -171,6 +171,10 @@ function* proxyRules(
   ) {
     const message = `does not apply to ${protocol}`;
     yield { path: [...path, 'limits', 'connect_rate'], message, hint: 'MQTT listeners only' };
+  }
+  if (tcp_keepalive !== undefined && protocol !== 'mqtt' && protocol !== 'mqtt-ws') {
+    const message = `does not apply to ${protocol}`;
+    yield { path: [...path, 'tcp_keepalive'], message, hint: 'MQTT listeners only' };
   }
   if (origins !== undefined && protocol !== 'mqtt-ws') {
     const message = `does not apply to ${protocol}`;

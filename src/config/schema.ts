@@ -22,11 +22,13 @@ import { sinkSchema } from './sinks.ts';
 import { storageSchema } from './storage-schema.ts';
 import { topicConfigSchema } from './topic-config-schema.ts';
 import { securitySchema, usersSchema } from './users.ts';
-import { address, GIB, MIB, size } from './value-kinds.ts';
+import { address, duration, GIB, MIB, size } from './value-kinds.ts';
 import { VOLUMES_MAX, volumeSchema } from './volumes.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 const REPLICAS_MAX = 32;
+/** Linux accepts at most 32,767 s. */
+const TCP_KEEPALIVE_MS_MAX = 9 * 3_600_000;
 
 export const listenerSchema = z.strictObject({
   name: z
@@ -64,6 +66,10 @@ export const listenerSchema = z.strictObject({
     description:
       'MQTT over WebSocket: allowed browser origins, such as "https://example.com", or "*" for all. Unset: pages from other origins are rejected.',
     form: 'list of origins',
+  }),
+  tcp_keepalive: duration(1000, TCP_KEEPALIVE_MS_MAX).optional().meta({
+    description:
+      'MQTT: idle time after which a connection gets TCP keepalive probes, which stop a firewall or balancer from forgetting it. Probes cost a modem data and power. Unset: 60 s, and only for a client that has no keep alive or one below 47 s.',
   }),
   hosts: z.array(z.string()).max(1000).optional().meta({
     description:

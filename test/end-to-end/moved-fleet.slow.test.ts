@@ -154,6 +154,19 @@ describe('the shipped files', () => {
     expect(await configuration.reload()).toMatchObject({ applied: [], needsRestart: [] });
   });
 
+  test('the pod probes idle MQTT connections before a balancer forgets them', async () => {
+    const statefulSet = parseAllDocuments(shipped('kubernetes-fleet.yaml'))[1]!.toJS();
+    const [{ env }] = statefulSet.spec.template.spec.containers;
+    const { loaded } = await load(
+      'fleet',
+      'fleet',
+      [],
+      Object.fromEntries(env.map(({ name, value }) => [name, value])),
+    );
+    const listeners = loaded.broker.listeners.filter(({ protocol }) => protocol.startsWith('mqtt'));
+    expect(listeners.map(({ tcpKeepaliveMs }) => tcpKeepaliveMs)).toEqual([180_000, 180_000]);
+  });
+
   test("the image's own configuration warns only if its secrets are a fleet's directory", async () => {
     writeFileSync(pathOf('state/polylog.toml'), shipped('container.toml'));
     const warningsOf = async (directory: string) =>

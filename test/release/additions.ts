@@ -2,6 +2,9 @@
 // Make any other new member private, or mark it `@internal`.
 export const ADDITIONS = {
   'package entries': [],
-  'declared types': ['polylog type PolylogConfig.mqtt.command_lifetime'],
+  'declared types': [
+    'polylog type PolylogConfig.listener<0>.tcp_keepalive',
+    'polylog type PolylogConfig.mqtt.command_lifetime',
+  ],
   'runtime members': [],
 };

@@ -6,7 +6,7 @@ import type { ConnectionSlot } from '../../net/connection-slots.ts';
 import { type DropReason, Listener, type Peer } from '../../net/listener.ts';
 import { slicePackets } from '../../net/packet-slices.ts';
 import type { ClientSocket, ClientStream, SocketSource } from '../../net/socket-source.ts';
-import { TCP_KEEPALIVE_DELAY_MS } from '../../net/tcp-keepalive.ts';
+import { requestTcpKeepalive, TCP_KEEPALIVE_DELAY_MS } from '../../net/tcp-keepalive.ts';
 import type { WebSocketSettings } from '../../net/websocket/upgrade.ts';
 import type { Clock, ListenerOptions, Logger } from '../../port/index.ts';
 import { countConnection, type MqttCounters } from '../counters.ts';
@@ -84,10 +84,10 @@ export class MqttListener {
     });
   }
 
-  /** Applies limits, origins and security to new connections. The address and transport cannot change. */
+  /** Applies limits, origins, TCP keepalive and security to new connections. The address and transport cannot change. */
   change(options: ListenerOptions): void {
-    const { origins = [], auth = [], anonymous = false } = options;
-    this.#options = { ...this.#options, origins, auth, anonymous };
+    const { origins = [], auth = [], anonymous = false, tcpKeepaliveMs } = options;
+    this.#options = { ...this.#options, origins, auth, anonymous, tcpKeepaliveMs };
     this.tcp.change(options);
   }
 
@@ -119,6 +119,8 @@ export class MqttListener {
     { remoteAddress, exceededLimit, certificateName, certificateSubject, slot }: Peer,
   ): void {
     slicePackets(socket);
+    const { tcpKeepaliveMs } = this.#options;
+    if (tcpKeepaliveMs !== undefined) requestTcpKeepalive(socket, tcpKeepaliveMs);
     const connection = this.#context.serve({
       stream: socket,
       isWebSocket: this.#isWebSocket,

@@ -2,6 +2,7 @@
 // The main thread numbers servers (`server`), and the I/O thread numbers sockets (`id`).
 import type { TlsSession } from '../resumption/session-cache.ts';
 import type { BindOptions, ProxyResult } from '../socket-source.ts';
+import type { TcpKeepalive } from '../tcp-keepalive.ts';
 import type { HandshakeError, HandshakeSettings, PresentedCertificate } from '../tls-handshaker.ts';
 import type { WebSocketSettings } from '../websocket/upgrade.ts';
 
@@ -30,7 +31,8 @@ export interface Endpoints {
 }
 
 export type SocketCommand = { readonly id: number } & (
-  | { readonly type: 'read-proxy-header' | 'start-tls' | 'end' | 'destroy' | 'reset' | 'stop-keepalive' }
+  | { readonly type: 'read-proxy-header' | 'start-tls' | 'end' | 'destroy' | 'reset' }
+  | { readonly type: 'set-keepalive'; readonly keepalive: TcpKeepalive }
   | { readonly type: 'start-websocket'; readonly settings: WebSocketSettings }
   /** Reads without forwarding, to notice a client that disconnects while it waits for admission. */
   | { readonly type: 'watch' }

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
 import { slicePackets } from '../packet-slices.ts';
 import { LOCAL_SOCKETS } from '../socket-source.ts';
-import { stopTcpKeepalive } from '../tcp-keepalive.ts';
+import { setTcpKeepalive } from '../tcp-keepalive.ts';
 import type { TlsHandshaker } from '../tls-handshaker.ts';
 import type { AcceptedWebSocket } from '../websocket/accepted-stream.ts';
 import { upgradeToWebSocket, type WebSocketSettings } from '../websocket/upgrade.ts';
@@ -107,8 +107,8 @@ export class SocketRelay {
       case 'end':
         socket.once('finish', () => this.#sendProgress('finished')).end();
         break;
-      case 'stop-keepalive':
-        stopTcpKeepalive(this.#tcp);
+      case 'set-keepalive':
+        setTcpKeepalive(this.#tcp, command.keepalive);
         break;
       case 'reset':
         LOCAL_SOCKETS.reset(this.#tcp, this.#socket);

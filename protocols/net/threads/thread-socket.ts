@@ -2,6 +2,7 @@
 import { Duplex } from 'node:stream';
 import { nextTurn } from '../../../storage/base/event-loop.ts';
 import type { ClientSocket, ProxyResult } from '../socket-source.ts';
+import type { TcpKeepalive } from '../tcp-keepalive.ts';
 import type { HandshakeHandler, TlsHandshaker } from '../tls-handshaker.ts';
 import type { UpgradeHandler, WebSocketSettings } from '../websocket/upgrade.ts';
 import { type BatchWriter, detached } from './batch.ts';
@@ -105,8 +106,8 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     this.destroy();
   }
 
-  stopTcpKeepalive(): void {
-    this.#commands.send({ type: 'stop-keepalive', id: this.#id });
+  setTcpKeepalive(keepalive: TcpKeepalive): void {
+    this.#commands.send({ type: 'set-keepalive', id: this.#id, keepalive });
   }
 
   destroySoon(): void {

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { WebSocket } from 'ws';
-import { stopTcpKeepalive } from '../tcp-keepalive.ts';
+import { setTcpKeepalive, type TcpKeepalive } from '../tcp-keepalive.ts';
 import { WebSocketStream } from './stream.ts';
 
 /** Emits `partial` when {@link partialBytes} grows, and `closing` behind the input that preceded a Close frame or EOF. */
@@ -40,8 +40,8 @@ export class AcceptedWebSocket extends WebSocketStream {
     return this.webSocket.readyState !== this.webSocket.OPEN;
   }
 
-  stopTcpKeepalive(): void {
-    stopTcpKeepalive(this.#socket);
+  setTcpKeepalive(keepalive: TcpKeepalive): void {
+    setTcpKeepalive(this.#socket, keepalive);
   }
 
   destroySoon(): void {

@@ -4,6 +4,7 @@ import { connect as connectTcp } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createWebSocketStream, WebSocket } from 'ws';
+import { tcpKeepaliveFor } from '../../../protocols/net/tcp-keepalive.ts';
 import { createCertificates } from '../../helpers/certificates.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connectPacket, publishPacket } from '../../helpers/mqtt-operations.ts';
@@ -47,28 +48,29 @@ it('stores a photo of 1 MB that arrives at 2 kB a second, with a keep alive of 1
   await device.expect('puback');
 });
 
-/** Reads the kernel's timer of the hub's socket; see proc_net_tcp.rst in its documentation. */
-function hasKeepaliveTimer(hubPort: number, clientPort: number): boolean {
+/** Reads the kernel's timer of the hub's socket; see proc_net_tcp.rst in its documentation. Returns 0 if there is none. */
+function minutesUntilProbe(hubPort: number, clientPort: number): number {
   const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0');
-  const pattern = new RegExp(`:${hex(hubPort)} \\w+:${hex(clientPort)} 01 \\S+ (\\d\\d):`);
-  const timer = pattern.exec(readFileSync('/proc/self/net/tcp', 'latin1'))?.[1];
+  const pattern = new RegExp(`:${hex(hubPort)} \\w+:${hex(clientPort)} 01 \\S+ (\\d\\d):(\\w+)`);
+  const [, timer, hundredths] = pattern.exec(readFileSync('/proc/self/net/tcp', 'latin1')) ?? [];
   // Any other timer hides this one.
   if (timer !== '00' && timer !== '02') throw new Error(`the socket has the timer ${timer}`);
-  return timer === '02';
+  return timer === '02' ? Math.ceil(Number.parseInt(hundredths!, 16) / 6000) : 0;
 }
 
-describe.runIf(process.platform === 'linux')('TCP keepalive (Linux only)', () => {
-  it.each([0, 1])(
-    'does not probe a modem that sleeps between its pings, with %i I/O threads',
-    async (threads) => {
+describe.runIf(process.platform === 'linux').each([0, 1])(
+  'TCP keepalive with %i I/O threads (Linux only)',
+  (threads) => {
+    async function start() {
       const directory = temporaryDirectory();
       onTestFinished(directory.remove);
       const { ca, toml } = await createCertificates(directory.path);
-      const listeners = listener('tcp', '') + listener('tls', toml) + listener('wss', toml, 'mqtt-ws');
-      const running = await startSecureHub(`server.io_threads = ${threads}\n${listeners}`);
+      const configOf = (keys = '') =>
+        `server.io_threads = ${threads}\n${listener('tcp', keys)}${listener('tls', keys + toml)}${listener('wss', keys + toml, 'mqtt-ws')}`;
+      const running = await startSecureHub(configOf());
       onTestFinished(() => running.stop());
-      for (const name of ['tcp', 'tls', 'wss'])
-        for (const keepalive of [0, 1200]) {
+      async function expectProbes(keepalive: number, minutes: number): Promise<void> {
+        for (const name of ['tcp', 'tls', 'wss']) {
           const port = running.port(name);
           const tcp = connectTcp(port, '127.0.0.1');
           onTestFinished(() => void tcp.destroy());
@@ -79,10 +81,30 @@ describe.runIf(process.platform === 'linux')('TCP keepalive (Linux only)', () =>
           const device = new RawMqtt(name === 'wss' ? createWebSocketStream(webSocket()) : socket, 4);
           device.send(connectPacket(4, { keepalive }));
           await device.expect('connack');
-          await expect
-            .poll(() => hasKeepaliveTimer(port, tcp.localPort), { message: name })
-            .toBe(keepalive === 0);
+          await expect.poll(() => minutesUntilProbe(port, tcp.localPort), { message: name }).toBe(minutes);
         }
-    },
-  );
+      }
+      return { expectProbes, reload: (keys: string) => running.reload(configOf(keys)) };
+    }
+
+    it('does not probe a modem that sleeps between its pings', async () => {
+      const { expectProbes } = await start();
+      await expectProbes(0, 1);
+      await expectProbes(1200, 0);
+    });
+
+    it('probes every idle client after a reloaded tcp_keepalive', async () => {
+      const { expectProbes, reload } = await start();
+      await reload('tcp_keepalive = "3m"\n');
+      for (const keepalive of [0, 1200, 65_535]) await expectProbes(keepalive, 3);
+      await reload('');
+      await expectProbes(1200, 0);
+    });
+  },
+);
+
+it.each([1, 60, 1200, 65_535])('unanswered probes outlast a keep alive of %i s', (seconds) => {
+  const [, , intervalMs, count] = tcpKeepaliveFor(1500 * seconds, 1000)!;
+  expect(intervalMs! * count!).toBeGreaterThanOrEqual(1500 * seconds);
+  expect(count).toBeLessThanOrEqual(127);
 });

@@ -281,6 +281,11 @@ describe('listeners', () => {
       ['polylog.toml:5: listener.a.advertised: does not apply to mqtt (Kafka and peer listeners only)'],
     ],
     [
+      'tcp_keepalive on a Kafka listener',
+      listener('tcp_keepalive = "3m"'),
+      ['polylog.toml:5: listener.a.tcp_keepalive: does not apply to kafka (MQTT listeners only)'],
+    ],
+    [
       'invalid hosts',
       listener('hosts = ["hub.example", "::1"]\n') +
         listener('hosts = ["10.0.0.7", "hub.example:80"]', '127.0.0.1:2', 'http', 'b'),

@@ -120,6 +120,10 @@ export const LISTENER_PROBES: Probes = {
     'reloads topic defaults, the flush policy and the advertised address',
   ),
   'listener.*.hosts': { file: 'src/admin/server.slow.test.ts', title: 'applies a reloaded Host allowlist' },
+  'listener.*.tcp_keepalive': {
+    file: 'protocols/mqtt/device-limits.slow.test.ts',
+    title: 'probes every idle client after a reloaded tcp_keepalive',
+  },
   'listener.*.origins': inMqttTests('reloads the allowed WebSocket origins'),
   ...each(
     ['listener.*.proxy_trusted', 'listener.*.limits.connections', 'listener.*.limits.connect_rate'],
