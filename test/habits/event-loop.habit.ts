@@ -7,6 +7,10 @@ import { type HabitOptions, habit } from './harness/habit.ts';
 const CLIENT = join(import.meta.dirname, 'clients/paho-event-loop.py');
 /** The second count gives the connection full records. */
 const RETAINED = { few: 34, many: 5000, later: 7 };
+const RULES = `access = [
+  { user = "backend", allow = ["read", "write"], topic = "*" },
+  { user = "backend", allow = ["write"], client_id = "*" },
+]`;
 const FEED_BURSTS = 2000;
 const BURST_MESSAGES = 5;
 
@@ -16,7 +20,7 @@ function readsOnePacketAtATime(
   options: HabitOptions = {},
 ): void {
   const title = `Paho in an event loop gets every message (${transport}, ${threads} I/O threads)`;
-  habit(title, { ...options, toml: `server.io_threads = ${threads}` }, async (site) => {
+  habit(title, { ...options, toml: RULES, ioThreads: threads }, async (site) => {
     expect(await preparePythonWithMqtt()).toBeUndefined();
     const payload = 'x'.repeat(80);
     for (const [name, count] of Object.entries(RETAINED))

@@ -89,8 +89,10 @@ export async function startConfiguredHub(
   nodeOptions: readonly string[] = [],
   program = OWN_PROGRAM,
   node = process.execPath,
+  ioThreads?: number,
 ): Promise<HubProcess> {
-  const child = new Child(node, [...nodeOptions, ...startArguments(program, config)], {
+  const threads = ioThreads === undefined ? [] : ['--set', `server.io_threads=${ioThreads}`];
+  const child = new Child(node, [...nodeOptions, ...startArguments(program, config), ...threads], {
     workingDirectory: directory,
     // Allows for half-hour benchmarks.
     timeoutMs: 3_600_000,

@@ -24,6 +24,8 @@ export interface BrokerOptions {
   readonly devices?: readonly string[];
   /** Settings to merge into the generated file. */
   readonly toml?: string;
+  /** Default: POLYLOG_TEST_IO_THREADS. */
+  readonly ioThreads?: number;
   /** Further variables for the hub's process. */
   readonly environment?: Readonly<Record<string, string>>;
   /** Further lines for Mosquitto's TLS listener. */
@@ -79,7 +81,15 @@ export async function startFleetHub(directory: string, options: BrokerOptions): 
   };
   const headers = { authorization: `Basic ${btoa(`admin:${environment.POLYLOG_PASSWORD}`)}` };
   const variables = Object.entries(options.environment ?? {}).map((variable) => variable.join('='));
-  const start = () => startConfiguredHub(directory, config, [...variables, process.execPath], PROGRAM, 'env');
+  const start = () =>
+    startConfiguredHub(
+      directory,
+      config,
+      [...variables, process.execPath],
+      PROGRAM,
+      'env',
+      options.ioThreads,
+    );
   const hub = {
     process: await start(),
     kafkaPort,
