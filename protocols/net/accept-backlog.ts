@@ -4,6 +4,7 @@
 // and closing such sockets takes most of the CPU time. Linux ignores a SYN that does not fit, at no cost to the hub.
 // The client repeats it, and is served soon after it has got in.
 import type { Server, Socket } from 'node:net';
+import { noteMissing } from '../../storage/base/node-internals.ts';
 
 /**
  * The normal length of the queue. Linux lowers it to `net.core.somaxconn`. A reconnecting fleet overflows Node's
@@ -19,14 +20,20 @@ const BEHIND_SHARE = 0.75;
 /** Linux uses SYN cookies for the clients of a short queue, so it must not outlast the overload by much. */
 export const CALM_CHECKS = 10;
 
-type Listening = Server & { readonly _handle: { listen(backlog: number): number } | null };
+type Listening = Server & { readonly _handle?: { listen?(backlog: number): number } | null };
 
 const watches = new WeakMap<Server, OverloadWatch>();
 
 /** Call for an accepted socket whose client had given up before it was served. Returns whether the queue is short. */
 export function noteAbandoned(socket: Socket): boolean {
   const { server } = socket as Socket & { readonly server?: Listening | null };
+  if (server === undefined) noteMissing('Socket.server');
   if (!server || process.platform !== 'linux') return false;
+  // A closed server has a null handle.
+  if (server._handle !== null && typeof server._handle?.listen !== 'function') {
+    noteMissing('Server._handle');
+    return false;
+  }
   const watch = watches.get(server) ?? new OverloadWatch(server);
   watches.set(server, watch);
   watch.abandonedCount++;
@@ -74,7 +81,7 @@ class OverloadWatch {
 
   /** A further listen(2) changes only the limit, and keeps the queued connections. Node has no public method for it. */
   #setShort(isShort: boolean): void {
-    if (isShort !== this.isShort) this.#server._handle?.listen(isShort ? SHORT_BACKLOG : ACCEPT_BACKLOG);
+    if (isShort !== this.isShort) this.#server._handle?.listen?.(isShort ? SHORT_BACKLOG : ACCEPT_BACKLOG);
     this.isShort = isShort;
   }
 }

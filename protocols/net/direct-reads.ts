@@ -5,7 +5,9 @@
 // the socket's internal fields; if they are missing, the socket stays an ordinary stream.
 import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { noteMissing } from '../../storage/base/node-internals.ts';
 import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../storage/base/slabs.ts';
+import { descriptorOf } from './socket-memory.ts';
 
 const READ_BYTES = 64 * 1024;
 /** Consecutive small chunks after which a socket changes over, for good. Copying bulk input costs more than it saves. */
@@ -17,7 +19,7 @@ const SLAB_BYTES = 8 * 1024;
 const LOOP_BYTES_MAX = 128;
 
 interface DirectSocket extends Socket {
-  readonly _handle?: { readonly fd?: number; useUserBuffer?(buffer: Buffer): void } | null;
+  readonly _handle?: { useUserBuffer?(buffer: Buffer): void } | null;
   onChunk(chunk: Buffer): void;
   onLentChunk: ((chunk: Buffer) => void) | undefined;
   /** Consecutive small chunks, until the socket changes over. */
@@ -43,11 +45,18 @@ export function readChunks(
   onLentChunk?: (chunk: Buffer) => void,
 ): void {
   stream.on('data', onChunk);
-  if (Object.getPrototypeOf(stream) !== Socket.prototype || !BUFFER_FIELD || !CALLBACK_FIELD) return;
+  if (Object.getPrototypeOf(stream) !== Socket.prototype) return;
+  if (!BUFFER_FIELD || !CALLBACK_FIELD) {
+    noteMissing('Socket[kBuffer]');
+    return;
+  }
   const socket = stream as DirectSocket;
-  const handle = socket._handle;
   // A socket without a descriptor, as on Windows, may complete its reads in the background.
-  if (handle?.useUserBuffer === undefined || (handle.fd ?? -1) < 0) return;
+  if ((descriptorOf(socket) ?? -1) < 0) return;
+  if (socket._handle?.useUserBuffer === undefined) {
+    noteMissing('Socket._handle.useUserBuffer');
+    return;
+  }
   socket.onChunk = onChunk;
   socket.onLentChunk = onLentChunk;
   socket[CALLBACK_FIELD] = onRead;

@@ -1,7 +1,7 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { tcpOf } from './tls-handshaker.ts';
+import { tcpOf } from './wrapped-socket.ts';
 
 /**
  * Ends a stream after its pending output. A socket whose peer has finished is closed at once; the kernel still sends
@@ -20,6 +20,6 @@ export function endStream(stream: Duplex): void {
  * first. Otherwise it does so at the end of the turn, in which it may read the alerts of a whole fleet.
  */
 function freeTls(socket: TLSSocket): void {
-  tcpOf(socket).destroy();
+  tcpOf(socket)?.destroy();
   socket.destroy();
 }

@@ -5,6 +5,7 @@
 import type { ServerOpts } from 'node:net';
 import { processDescriptors } from '../../storage/base/descriptors.ts';
 import type { MemoryPressure } from '../../storage/base/memory-budget.ts';
+import { NODE_INTERNALS, reportMissing } from '../../storage/base/node-internals.ts';
 import { ShortageReserve } from '../../storage/base/shortage-reserve.ts';
 import { systemTimeMs } from '../../storage/base/wall-time.ts';
 import type { Clock, ListenerOptions, ListenerSecurity, ListenerView, Logger, Timer } from '../port/index.ts';
@@ -121,6 +122,7 @@ export class Listener {
   #refusals = { count: 0, lastReason: '' };
   #refusedAtMs = Number.NEGATIVE_INFINITY;
   #stopped: Promise<unknown> | undefined;
+  #stopReporting: (() => void) | undefined;
   #onLastClosed: (() => void) | undefined;
 
   constructor(options: ListenerOptions, handler: ListenerHandler) {
@@ -189,6 +191,13 @@ export class Listener {
         ),
       );
       SOCKET_MEMORY.listeners.add(this.#findBuffered);
+      this.#stopReporting ??= reportMissing((field) =>
+        this.#handler.log.warn('node-internal-missing', {
+          field,
+          effect: NODE_INTERNALS[field],
+          node: process.version,
+        }),
+      );
     } catch (error) {
       if (isFirst) await this.stop();
       throw error;
@@ -255,6 +264,7 @@ export class Listener {
     for (const socket of this.#pendingSockets) socket.destroy();
     await this.#stopped;
     SOCKET_MEMORY.listeners.delete(this.#findBuffered);
+    this.#stopReporting?.();
   }
 
   /** Like {@link stop}, but calls `onTimeout` and destroys the remaining sockets after `timeoutMs`. */

@@ -2,6 +2,7 @@
 // libuv accepts one per descriptor and turn, so a listener that falls behind gets more descriptors for its socket.
 import { spawn } from 'node:child_process';
 import type { Server, Socket } from 'node:net';
+import { noteMissing } from '../../storage/base/node-internals.ts';
 import { hasNetworkMount } from '../../storage/base/relayed-process.ts';
 import { timers } from '../../storage/base/timers.ts';
 import {
@@ -30,8 +31,13 @@ export async function bindSharedQueue(
   const addDescriptors = (): void => {
     // In Electron or a single executable, the child could be a second instance of the application.
     if (!server.listening || !/\/node(js)?[-\d.]*$/.test(process.execPath)) return;
+    const { _handle: original } = server as Server & { readonly _handle?: Server };
+    if (original === undefined) {
+      noteMissing('Server._handle');
+      return;
+    }
     try {
-      stopCopying = copyHandle(server, descriptorCount - 1, onError, (handle) =>
+      stopCopying = copyHandle(original, descriptorCount - 1, onError, (handle) =>
         copies.push(listen({ handle }, socketOptions, handler).catch((error) => void onError(error))),
       );
     } catch (error) {
@@ -81,7 +87,7 @@ function watchBacklog(onBacklog: () => void): () => void {
  * handle, because it would accept connections on a `Server`. Returns a function that cancels the work.
  */
 function copyHandle(
-  server: Server,
+  original: Server,
   count: number,
   onError: (error: Error) => void,
   onCopy: (handle: object) => void,
@@ -99,7 +105,7 @@ function copyHandle(
     else if (handle) onCopy(handle);
     if (remainingCount === 0) child.kill();
   });
-  if (child.connected) child.send(count, (server as Server & { _handle: Server })._handle);
+  if (child.connected) child.send(count, original);
   return () => {
     isCancelled = true;
     child.kill();

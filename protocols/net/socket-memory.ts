@@ -2,6 +2,7 @@
 // see them: megabytes can wait for a client before a write blocks.
 import { fstatSync, readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
+import { noteMissing } from '../../storage/base/node-internals.ts';
 import { timers } from '../../storage/base/timers.ts';
 
 /** A socket with less is not worth closing. */
@@ -101,7 +102,11 @@ export function resetSocket(tcp: Socket, writer: Socket): void {
 }
 
 export function descriptorOf(socket: Socket): number | undefined {
-  return (socket as { _handle?: { fd?: number } | null })._handle?.fd;
+  const { _handle: handle } = socket as { _handle?: { fd?: number } | null };
+  const descriptor = handle?.fd;
+  // A closed socket has a null handle.
+  if (descriptor === undefined && handle !== null) noteMissing('Socket._handle.fd');
+  return descriptor;
 }
 
 /** Returns −1 if the descriptor has been closed. */

@@ -2,7 +2,7 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { tcpOf } from './tls-handshaker.ts';
+import { tcpOf } from './wrapped-socket.ts';
 
 export const TCP_KEEPALIVE_DELAY_MS = 60_000;
 /** After the delay, Node sends ten probes a second apart. A modem in a power-saving mode answers none of them. */

@@ -9,11 +9,13 @@ import {
 } from 'node:tls';
 import { MessageChannel } from 'node:worker_threads';
 import { pollSockets } from '../../storage/base/event-loop.ts';
+import { noteMissing } from '../../storage/base/node-internals.ts';
 import { noteAbandoned } from './accept-backlog.ts';
 import { type HelloKind, helloKind } from './client-hello.ts';
 import type { TlsSession } from './resumption/session-cache.ts';
 import { useTicketKeys } from './resumption/ticket-keys.ts';
 import { sliceLargeWrites } from './tls-writes.ts';
+import { noteWrapped, tcpOf } from './wrapped-socket.ts';
 
 /** A count, because a time slice would admit one client per turn on a slow machine, and no two would share a flush. */
 export const HANDSHAKES_PER_TURN = 8;
@@ -95,9 +97,10 @@ const HANDSHAKE_RECORD = 22;
 function isAbandonedHello(socket: Socket): boolean {
   // `readableEnded` stays false while input is buffered, and Node has no public accessor for the EOF behind it.
   const { _readableState: state } = socket as Socket & {
-    readonly _readableState: { readonly ended: boolean };
+    readonly _readableState?: { readonly ended?: boolean };
   };
-  const first: Buffer | null = state.ended && socket.readableLength > 1 ? socket.read(1) : null;
+  if (state?.ended === undefined) noteMissing('Socket._readableState');
+  const first: Buffer | null = state?.ended && socket.readableLength > 1 ? socket.read(1) : null;
   if (first === null) return false;
   socket.unshift(first);
   return first[0] === HANDSHAKE_RECORD;
@@ -119,17 +122,13 @@ function destroySocket(this: TLSSocket): void {
   this.destroy();
 }
 
-/** Node has no public accessor for the TCP socket that a TLS socket wraps. */
-export function tcpOf(socket: TLSSocket): Socket {
-  return (socket as TLSSocket & { readonly _parent: Socket })._parent;
-}
-
 export class TlsHandshaker {
   /** A handshaker with the same settings and session finder resumes the sessions of this one. */
   readonly settings: HandshakeSettings;
   readonly findSession: SessionFinder;
   /** Never listens. Node verifies client certificates only for sockets that a tls.Server has created. */
   readonly #server: Server;
+  readonly #refreshTicketKeys: (() => void) | undefined;
   readonly #handshakes = new WeakMap<Socket, PendingHandshake>();
   /** Sockets with input, in the order of their arrival. A turn is scheduled while there are any. */
   readonly #waiting = new Set<Socket>();
@@ -143,7 +142,8 @@ export class TlsHandshaker {
     this.#server = createServer({ ...settings, handshakeTimeout: NO_TIMEOUT });
     this.settings = settings;
     this.findSession = findSession;
-    if (settings.sharedTicketKeys !== undefined) useTicketKeys(this.#server, settings.sharedTicketKeys);
+    this.#refreshTicketKeys =
+      settings.sharedTicketKeys && useTicketKeys(this.#server, settings.sharedTicketKeys);
     this.#useCache('on');
     this.#server.on('secureConnection', (socket) => this.#onSecure(socket));
     this.#server.on('tlsClientError', (error, socket) => this.#onError(error, socket));
@@ -188,6 +188,8 @@ export class TlsHandshaker {
   #start(socket: Socket): void {
     const hello = helloKind(peek(socket));
     this.#handshakes.get(socket)!.hello = hello;
+    this.#refreshTicketKeys?.();
+    noteWrapped(socket);
     if (socket.readableLength > HELLO_PIECE_BYTES) socket.read = readPiece;
     // A socket that is created while the server has the cache's listeners can get an input buffer of 16 KiB instead of 1 KiB.
     const needsCache = hello === 'session-id';
@@ -222,7 +224,9 @@ export class TlsHandshaker {
   #onSecure(socket: TLSSocket): void {
     // Node's listeners for these events serve only the handshake, and would take memory until the socket closes.
     socket.removeAllListeners('secure').removeAllListeners('error').on('error', destroySocket);
-    tcpOf(socket).removeAllListeners('connect');
+    const tcp = tcpOf(socket);
+    if (tcp === undefined) return void socket.destroy();
+    tcp.removeAllListeners('connect');
     const { recordBytesMax } = this.settings;
     if (recordBytesMax !== undefined) socket.setMaxSendFragment(recordBytesMax);
     sliceLargeWrites(socket, recordBytesMax);
@@ -230,17 +234,19 @@ export class TlsHandshaker {
     const errorCode = socket.authorized ? undefined : String(socket.authorizationError);
     // A resumed session is `authorized` even if it has no certificate.
     const presented = certificate?.raw === undefined ? undefined : { certificate, errorCode };
-    this.#take(socket)?.handler.onSecure(socket, presented, this.#takeNewSession(socket));
+    this.#take(tcp)?.handler.onSecure(socket, presented, this.#takeNewSession(socket));
   }
 
   #onError(error: NodeJS.ErrnoException & { reason?: string }, socket: TLSSocket): void {
-    const { handler, hello } = this.#take(socket) ?? {};
+    const tcp = tcpOf(socket);
+    if (tcp === undefined) return void socket.destroy();
+    const { handler, hello } = this.#take(tcp) ?? {};
     const { code, syscall, reason = error.message } = error;
     const certificateErrorCode = socket.authorizationError ? String(socket.authorizationError) : undefined;
     // Node also gives the code ECONNRESET to a socket that the hub has closed.
     const isClosedByClient = socket.readableEnded || syscall !== undefined;
     // A TLS 1.3 client finishes before the hub does, so a health check that resets its connection would look the same.
-    const hasCertificate = hello !== 'tls-1.3' && tcpOf(socket).bytesWritten > RESUMED_REPLY_BYTES_MAX;
+    const hasCertificate = hello !== 'tls-1.3' && tcp.bytesWritten > RESUMED_REPLY_BYTES_MAX;
     socket.destroy();
     if (certificateErrorCode !== undefined || code !== 'ECONNRESET')
       handler?.onFailed({ code, reason, certificateErrorCode });
@@ -248,8 +254,7 @@ export class TlsHandshaker {
       handler?.onFailed({ code: CLOSED_AFTER_CERTIFICATE, reason, certificateErrorCode });
   }
 
-  #take(socket: TLSSocket): PendingHandshake | undefined {
-    const tcp = tcpOf(socket);
+  #take(tcp: Socket): PendingHandshake | undefined {
     const handshake = this.#handshakes.get(tcp);
     this.#handshakes.delete(tcp);
     return handshake;

@@ -257,6 +257,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'io-thread-failed': 'An I/O thread exited unexpectedly. Its connections are closed, and it is replaced.',
     'listener-failed': 'A change callback threw an unexpected error.',
     'listener-not-closed': 'A listener removed by a reload did not close in time.',
+    'node-internal-missing':
+      'This version of Node lacks a private field that the hub uses. The hub works without it, and the line names the effect.',
     'listener-security-changed':
       "A reload made a listener's security stricter, so its connections are closed.",
     'meta-not-restricted':

@@ -1,11 +1,12 @@
 // Allocates small buffers that have a similar lifetime. A buffer keeps its whole slab alive, so one that is taken from
 // Node's shared pool and kept would also keep the short-lived buffers around it.
 
+import { noteMissing } from './node-internals.ts';
+
 /** `Buffer.from` and `subarray` each make a native call before they reach this constructor. */
-const BufferView: new (memory: ArrayBuffer, start: number, length: number) => Buffer = Reflect.get(
-  Buffer,
-  Symbol.species,
-);
+const BufferView: (new (memory: ArrayBuffer, start: number, length: number) => Buffer) | undefined =
+  Object.getOwnPropertyDescriptor(Buffer, Symbol.species)?.get?.();
+if (BufferView === undefined) noteMissing('Buffer[Symbol.species]');
 
 /** A buffer up to this size is a view of a slab. A larger one has its own memory. */
 export const SLAB_VIEW_BYTES_MAX = 1024;
@@ -32,7 +33,7 @@ export class Slabs {
     }
     const start = this.#slabBytes - this.#freeBytes;
     this.#freeBytes -= length;
-    return new BufferView(this.#slab, start, length);
+    return BufferView ? new BufferView(this.#slab, start, length) : Buffer.from(this.#slab, start, length);
   }
 
   copy(bytes: Uint8Array): Buffer {

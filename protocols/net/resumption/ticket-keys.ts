@@ -1,6 +1,7 @@
 // The keys with which OpenSSL encrypts session tickets. They are in shared memory, so every I/O thread sees a rotation at once.
 import { randomBytes, randomFillSync } from 'node:crypto';
 import type { Server } from 'node:tls';
+import { noteMissing } from '../../../storage/base/node-internals.ts';
 
 export const SESSION_LIFETIME_MS = 86_400_000;
 /** A key issues tickets for this long, and is erased when the last of them has expired. */
@@ -48,21 +49,30 @@ export class TicketKeys {
 type KeyChoice = [result: 0 | 1, hmacKey: Buffer, aesKey: Buffer, name?: Buffer, iv?: Buffer];
 
 interface NativeContext {
-  enableTicketKeyCallback(): void;
+  enableTicketKeyCallback?(): void;
   onticketkeycallback(name: Buffer, iv: Buffer, isEncrypting: boolean): KeyChoice;
 }
 
 /**
  * Makes a server use the keys of a {@link TicketKeys}. Node's public `setTicketKeys` holds a single key, so each rotation
- * would invalidate every ticket. Its callback for several keys is undocumented, and the tests cover each supported version.
+ * would invalidate every ticket. Its callback for several keys is undocumented.
+ * @returns a function to call before each handshake, if Node lacks that callback
  */
-export function useTicketKeys(server: Server, memory: SharedArrayBuffer): void {
+export function useTicketKeys(server: Server, memory: SharedArrayBuffer): (() => void) | undefined {
   const bytes = Buffer.from(memory);
+  const context = (server as Server & { readonly _sharedCreds?: { context?: NativeContext } })._sharedCreds
+    ?.context;
+  if (typeof context?.enableTicketKeyCallback !== 'function') {
+    noteMissing('SecureContext.enableTicketKeyCallback');
+    return () => {
+      const start = Atomics.load(bytes, CURRENT_AT) * KEY_BYTES;
+      server.setTicketKeys(Buffer.from(bytes.subarray(start, start + KEY_BYTES)));
+    };
+  }
   const keys = Array.from({ length: KEY_COUNT }, (_, index) => {
     const part = (number: number) => Buffer.from(memory, index * KEY_BYTES + number * PART_BYTES, PART_BYTES);
     return { name: part(0), hmacKey: part(1), aesKey: part(2) };
   });
-  const { context } = (server as Server & { readonly _sharedCreds: { context: NativeContext } })._sharedCreds;
   context.onticketkeycallback = (name, _iv, isEncrypting) => {
     const current = keys[Atomics.load(bytes, CURRENT_AT)]!;
     if (isEncrypting) return [1, current.hmacKey, current.aesKey, current.name, randomBytes(PART_BYTES)];
@@ -71,4 +81,5 @@ export function useTicketKeys(server: Server, memory: SharedArrayBuffer): void {
     return key === undefined ? [0, current.hmacKey, current.aesKey] : [1, key.hmacKey, key.aesKey];
   };
   context.enableTicketKeyCallback();
+  return undefined;
 }

@@ -1,6 +1,7 @@
 // One I/O thread as the main thread sees it, from its start to its exit.
 
 import type { Worker } from 'node:worker_threads';
+import { noteMissing } from '../../../storage/base/node-internals.ts';
 import { startWorker } from '../../../storage/base/start-worker.ts';
 import { timers } from '../../../storage/base/timers.ts';
 import type { AcceptHandler, BindOptions, BoundPort } from '../socket-source.ts';
@@ -114,6 +115,7 @@ export class IoThread {
   readonly #events: BatchHandler<IoEvent> = {
     onBytes: (id, bytes) => this.#sockets.get(id)?.onBytes(bytes),
     onMessage: (event) => {
+      if (event.type === 'internal-missing') return noteMissing(event.field);
       if ('server' in event) return this.#onServerEvent(event);
       const socket = this.#sockets.get(event.id);
       if (event.type === 'closed') this.#sockets.delete(event.id);

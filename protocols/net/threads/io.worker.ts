@@ -2,6 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { parentPort, workerData } from 'node:worker_threads';
+import { reportMissing } from '../../../storage/base/node-internals.ts';
 import { descriptorOf } from '../socket-memory.ts';
 import { type BindOptions, type BoundPort, LOCAL_SOCKETS } from '../socket-source.ts';
 import { type SessionFinder, TlsHandshaker } from '../tls-handshaker.ts';
@@ -27,6 +28,7 @@ const commands: BatchHandler<Command> = {
     'server' in command ? handleServerCommand(command) : relays.get(command.id)?.handle(command),
 };
 mainThread.on('message', (batch: Batch<Command>) => readBatch(batch, commands));
+reportMissing((field) => events.send({ type: 'internal-missing', field }));
 
 /** Node cannot pause accepting, so only blocking bounds the queue. The main thread never waits for this one. */
 function post(batch: Batch<IoEvent>, transfer: ArrayBuffer[]): void {

@@ -1,5 +1,6 @@
 // The messages between the main thread and an I/O thread, and the limits of their flow control.
 // The main thread numbers servers (`server`), and the I/O thread numbers sockets (`id`).
+import type { NodeInternal } from '../../../storage/base/node-internals.ts';
 import type { TlsSession } from '../resumption/session-cache.ts';
 import type { BindOptions, ProxyResult } from '../socket-source.ts';
 import type { TcpKeepalive } from '../tcp-keepalive.ts';
@@ -81,7 +82,10 @@ export type ServerEvent = { readonly server: number } & (
 );
 
 export type Command = SocketCommand | ServerCommand;
-export type IoEvent = SocketEvent | ServerEvent;
+export type IoEvent =
+  | SocketEvent
+  | ServerEvent
+  | { readonly type: 'internal-missing'; readonly field: NodeInternal };
 
 /** An Error loses its `code` between threads. */
 export function errorText({ message, code }: NodeJS.ErrnoException): ErrorText {
