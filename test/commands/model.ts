@@ -1,11 +1,11 @@
 // A seeded model of the commands of added devices. It mixes clean and persistent starts, each QoS, several SUBSCRIBEs,
-// silent links, expiry, cancelling, removal and restarts, and compares the sockets' traffic with the receipts.
+// retained commands, silent links, expiry, cancelling, removal and restarts, and compares the sockets' traffic with the receipts.
 import { setTimeout } from 'node:timers/promises';
 import type { ISubscription } from 'mqtt-packet';
 import { expect } from 'vitest';
 import { LOST_LINKS_MAX } from '../../protocols/mqtt/commands/command-queue.ts';
 import { CLEAN_SENDS_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
-import { type Connected, connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
+import { type Connected, connect, publish, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { until } from '../helpers/wait.ts';
 import { SeededRandom } from '../simulation/random.ts';
 import { type Command, ModelledDevice } from './modelled-device.ts';
@@ -81,7 +81,8 @@ class Model {
       this.#trace.push(`${device.name} ${name}`);
       await action();
     };
-    if (choice < 36)
+    if (choice < 4 && !this.#site.isMixed) await this.#command(`${device.name}/r`, true, true);
+    else if (choice < 36)
       await this.#command(random.pick(['@all', ...['a', 'a', 'b'].map((leaf) => `${device.name}/${leaf}`)]));
     else if (choice < 40) await act('cancel', () => this.#cancel(device));
     else if (choice < 42) await act('replace', () => this.#replace(device));
@@ -129,6 +130,7 @@ class Model {
       );
       return commands.flatMap(([{ name }, command]) => {
         const own = receipts.filter(({ id, clientId }) => id === command.id && clientId === name);
+        if (own.length === 0 && command.qos === 0 && command.causes.has('crash')) return [];
         if (own.length === 0) return [`${name} has no receipt for ${command.id}`];
         return own.filter((each) => !isTrue(each, command)).map((each) => `untrue: ${JSON.stringify(each)}`);
       });
@@ -163,7 +165,7 @@ class Model {
 
   async #add(name: string): Promise<ModelledDevice> {
     expect(await this.#post('device-logins:add', { devices: [{ name, password: 'secret' }] })).toBe(200);
-    return new ModelledDevice(name);
+    return new ModelledDevice(name, !this.#site.isMixed);
   }
 
   /** The name goes to a new owner, which must get none of the old commands. */
@@ -193,17 +195,18 @@ class Model {
     );
   }
 
-  async #command(target: string, mayExpire = true): Promise<string> {
+  async #command(target: string, isVaried = true, retain = false): Promise<string> {
     const topic = `commands/${target}`;
     const id = `${this.#seed}-${++this.#commandCount}`;
-    const expires = mayExpire && this.#random.chance(0.15);
-    const qos = this.#random.pick([1, 1, 1, 2] as const);
+    const expires = isVaried && this.#random.chance(0.15);
+    const qos = this.#random.pick(isVaried && !retain ? ([0, 1, 1, 1, 2] as const) : ([1, 1, 1, 2] as const));
     this.#trace.push(`command ${id} to ${target} at QoS ${qos}${expires ? ', expiring' : ''}`);
     for (const device of this.#devices) {
       if (target !== '@all' && !target.startsWith(`${device.name}/`)) continue;
       const causes: Command['causes'] = new Set();
       const state = { arrivals: [], isAcknowledged: false, isFinal: false, connectionCount: 1, causes };
-      const command = { id, topic, expires, ...state };
+      const command = { id, topic, qos, retain, expires, ...state };
+      if (retain) device.note('replacement', topic);
       device.commands.set(id, command);
       device.noteIfUnmatched(command);
     }
@@ -212,7 +215,12 @@ class Model {
       ...(expires && { messageExpiryInterval: 1 }),
     };
     this.#backend ??= await this.#logInBackend();
-    expect([0, 0x10]).toContain(await publish(this.#backend, topic, { payload: id, qos, properties }));
+    if (qos === 0) this.#backend.send(publishPacket(topic, { payload: id, qos, properties }));
+    // At QoS 0, another publish shows that the hub has read the command.
+    const reasonCode = await (qos === 0
+      ? publish(this.#backend, 'commands/nobody')
+      : publish(this.#backend, topic, { payload: id, qos, retain, properties }));
+    expect([0, 0x10]).toContain(reasonCode);
     return id;
   }
 
@@ -263,9 +271,17 @@ function isTrue({ outcome, reason, alreadySent }: Receipt, command: Command): bo
   if (outcome === 'acknowledged') return command.isAcknowledged;
   if (outcome === 'sent') return arrivals.some(({ qos }) => qos === 0) || mayBeLost;
   if (outcome !== 'dropped') return false;
-  // A crash can lose `alreadySent`.
+  // A crash can lose `alreadySent`. A retained command also arrives for new subscriptions.
+  if (command.retain && !alreadySent) return isExplained(reason!, false, command);
   if (arrivals.length > 0 ? !alreadySent && !causes.has('crash') : alreadySent && !mayBeLost) return false;
+  return isExplained(reason!, alreadySent, command);
+}
+
+function isExplained(reason: string, alreadySent: boolean | undefined, command: Command): boolean {
+  const { causes } = command;
   const explanations: Record<string, boolean | undefined> = {
+    offline: command.qos === 0,
+    replaced: command.retain && causes.has('replacement'),
     expired: command.expires,
     cancelled: causes.has('cancel'),
     'session-deleted': causes.has('removal'),
@@ -273,5 +289,5 @@ function isTrue({ outcome, reason, alreadySent }: Receipt, command: Command): bo
     unacknowledged: alreadySent && command.connectionCount >= CLEAN_SENDS_MAX,
     disconnected: alreadySent,
   };
-  return explanations[reason!] === true;
+  return explanations[reason] === true;
 }

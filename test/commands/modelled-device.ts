@@ -7,6 +7,8 @@ import { type RawMqtt, rawMqtt } from '../helpers/raw-mqtt.ts';
 export interface Command {
   readonly id: string;
   readonly topic: string;
+  readonly qos: number;
+  readonly retain: boolean;
   readonly expires: boolean;
   /** The QoS of each arrival, and the number of crashes before it. */
   readonly arrivals: { readonly qos: number; readonly crashCount: number }[];
@@ -16,7 +18,7 @@ export interface Command {
   /** The device's connections since it was sent, including the latest one before. */
   connectionCount: number;
   /** The events since it was sent that can explain a drop or a loss. */
-  readonly causes: Set<'cancel' | 'removal' | 'crash' | 'cut' | 'unmatched'>;
+  readonly causes: Set<'cancel' | 'removal' | 'crash' | 'cut' | 'unmatched' | 'replacement'>;
 }
 
 export interface Link {
@@ -24,12 +26,15 @@ export interface Link {
   readonly isClean: boolean;
   readonly acknowledged: Command[];
   readonly filters: string[];
+  /** The commands that were published before it was opened. */
+  readonly earlierIds: ReadonlySet<string>;
   /** Nothing that arrives is answered. */
   isSilent: boolean;
 }
 
 export class ModelledDevice {
   readonly name: string;
+  readonly checksOvertaking: boolean;
   /** In the order of sending. */
   readonly commands = new Map<string, Command>();
   readonly violations: string[] = [];
@@ -43,12 +48,15 @@ export class ModelledDevice {
   #qosMax = 0;
   readonly #links: Link[] = [];
 
-  constructor(name: string) {
+  /** @param checksOvertaking false if some nodes run a release that repeats a command after a later one at QoS 0 */
+  constructor(name: string, checksOvertaking: boolean) {
+    this.checksOvertaking = checksOvertaking;
     this.name = name;
   }
 
-  note(cause: Parameters<Command['causes']['add']>[0]): void {
-    for (const { causes } of this.commands.values()) causes.add(cause);
+  note(cause: Parameters<Command['causes']['add']>[0], onTopic?: string): void {
+    for (const { causes, topic } of this.commands.values())
+      if (topic === (onTopic ?? topic)) causes.add(cause);
     if (cause !== 'crash') return;
     this.crashCount++;
     this.#confirmable = [];
@@ -67,7 +75,15 @@ export class ModelledDevice {
     // A takeover can reset the old socket, which discards its unread input.
     if (this.link !== undefined) this.note('cut');
     const client = await rawMqtt(port, version);
-    const link = { client, isClean: fields.clean === true, acknowledged: [], filters: [], isSilent: false };
+    const earlierIds = new Set(this.commands.keys());
+    const link = {
+      client,
+      isClean: fields.clean === true,
+      acknowledged: [],
+      filters: [],
+      earlierIds,
+      isSilent: false,
+    };
     const login = { clientId: this.name, username: this.name, password: Buffer.from('secret') };
     this.link = link;
     this.#links.push(link);
@@ -138,28 +154,38 @@ export class ModelledDevice {
       if (packet.cmd === 'pubrel') answer({ cmd: 'pubcomp', messageId: packet.messageId! });
       if (packet.cmd !== 'publish') continue;
       const command = this.#noteArrival(packet, link);
-      if (packet.qos === 0 || link.isSilent || command === undefined) continue;
+      if (packet.qos === 0 || link.isSilent) continue;
       answer({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId: packet.messageId! });
+      if (command === undefined) continue;
       command.isAcknowledged = true;
       link.acknowledged.push(command);
     }
   }
 
-  #noteArrival({ payload, qos, topic }: IPublishPacket, link: Link): Command | undefined {
+  #noteArrival({ payload, qos, topic, retain, dup }: IPublishPacket, link: Link): Command | undefined {
     const command = this.commands.get(`${payload}`);
     const fail = (problem: string) => this.violations.push(`${payload} ${problem}`);
-    if (command?.topic !== topic) return void fail('is for another device');
+    // A retained message outlasts the removal of a device.
+    if (command?.topic !== topic) return retain ? undefined : void fail('is for another device');
     const { arrivals } = command;
+    const all = [...this.commands.values()];
+    const later = all.slice(all.indexOf(command) + 1).filter((each) => each.topic === topic);
+    if (command.retain) {
+      if (!dup && link.isClean && later.some(({ id, expires }) => !expires && link.earlierIds.has(id)))
+        fail('arrived although it had been replaced');
+      arrivals.push({ qos, crashCount: this.crashCount });
+      return command;
+    }
     if (command.isFinal) fail('returned after an orderly reconnection');
     if (qos > this.#qosMax && link === this.link && link.isClean) fail(`was raised to QoS ${qos}`);
     if (arrivals.some((earlier) => earlier.qos === 0)) fail('was repeated after QoS 0');
     // A crash can lose the record of a send at QoS 1.
     if (qos === 0 && arrivals.some(({ crashCount }) => crashCount === this.crashCount))
       fail('was repeated at QoS 0');
-    const all = [...this.commands.values()];
-    const overtaker = all
-      .slice(all.indexOf(command) + 1)
-      .find((each) => each.topic === topic && each.arrivals.length > 0);
+    const unrepeatable = later.find((each) => each.arrivals.some((arrival) => arrival.qos === 0));
+    if (!dup && unrepeatable !== undefined && this.checksOvertaking)
+      fail(`was repeated after ${unrepeatable.id}`);
+    const overtaker = later.find((each) => each.arrivals.length > 0);
     if (arrivals.length === 0 && overtaker !== undefined) fail(`followed ${overtaker.id}`);
     arrivals.push({ qos, crashCount: this.crashCount });
     return command;

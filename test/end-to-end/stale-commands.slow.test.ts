@@ -147,6 +147,33 @@ describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
     await fleet.expectReceipts(name, 'ON disconnected');
   });
 
+  test('a QoS 0 command follows one that a resumed session repeats, which a clean start then does not', async () => {
+    const name = await add();
+    await send(fleet, name, 'ON');
+    const first = await wake(fleet, name, 1, {});
+    await first.expect('publish');
+    await powerOff(fleet, first, name);
+    await send(fleet, name, 'OFF', { qos: 0 });
+    const second = await fleet.logIn(name);
+    for (const payload of ['ON', 'OFF']) expect(`${(await second.expect('publish')).payload}`).toBe(payload);
+    await powerOff(fleet, second, name);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+  });
+
+  test('a QoS 0 command that waits for a SUBSCRIBE does not outlast its connection', async () => {
+    const name = await add();
+    const device = await fleet.logIn(name, CLEAN);
+    await subscribe(device, `commands/${name}/end`);
+    await send(fleet, name, 'ON', { qos: 0, hasReceipt: true });
+    await send(fleet, `${name}/end`, 'passed');
+    await expectCommands(device, 'passed');
+    device.send({ cmd: 'pingreq' });
+    await device.expect('pingresp');
+    await powerOff(fleet, device, name);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+    await fleet.expectReceipts(name, 'ON offline');
+  });
+
   test('a QoS 0 command still follows if the device leaves after the older one', async () => {
     const name = await add();
     await send(fleet, name, 'ON');

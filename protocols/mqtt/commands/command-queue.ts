@@ -12,7 +12,7 @@ import type { CommandListener } from '../session/command-listener.ts';
 import { CommandPause } from '../session/command-pause.ts';
 import type { Session, SessionSubscription } from '../session/session.ts';
 import type { HeldCommand, QueueNotes } from '../state-records/held-record.ts';
-import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
+import { topicPartitionKey } from '../state-records/log-positions.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { type Delivery, scanSubscriptions } from '../subscriptions/deliveries.ts';
 import { type Origin, sessionCursor } from '../subscriptions/log-source.ts';
@@ -54,8 +54,6 @@ export class CommandQueue implements CommandListener<Session> {
   #declined: readonly string[];
   /** The declined filters that have filled the held commands. Their unmatched commands are dropped until the next SUBSCRIBE. */
   #overflowed: readonly string[] = NO_FILTERS;
-  /** The commands that were in flight when a persistent session was resumed. */
-  readonly #resent: readonly LogPosition[];
   /** The prepared filters that stay, whatever the device subscribes to. */
   readonly #permanent: readonly string[];
   /** The stored filters of the queue, with their `waitCount`. In a persistent session, a claimed one leaves. */
@@ -84,7 +82,6 @@ export class CommandQueue implements CommandListener<Session> {
     this.#topics = isKept ? allCommandTopics(host.hub) : new CommandTopics(this.#unclaimed);
     const startsClean = this.isTransient || (isKept && session.connectInfo?.clean === true);
     this.#permanent = startsClean ? baseFilters(host.hub, session.clientId) : [];
-    this.#resent = stored.delivery.inFlight.filter(({ commandSends }) => commandSends);
     const notes = stored.delivery.notes ?? {};
     this.#declined = notes.declinedFilters ?? NO_FILTERS;
     this.#sender = new CommandSender(session, notes, host, (filter) => !this.isUnclaimed(filter));
@@ -108,6 +105,12 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#held.blocksStream || this.#sender.retained.pending !== undefined;
   }
 
+  onResent(topicName: string, packetId: number): void {
+    if (!this.includes({ topicName })) return;
+    this.#sender.followers.noteSent(topicName, true);
+    this.#sender.repeatable.add(topicName, packetId);
+  }
+
   prepare(): Promise<void> | undefined {
     const session = this.#session;
     const { queues, dispatchers } = this.#host;
@@ -121,7 +124,6 @@ export class CommandQueue implements CommandListener<Session> {
       subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
       cursors,
       held: this.#held.toStored(),
-      inFlight: this.#resent,
     });
   }
 
@@ -198,15 +200,15 @@ export class CommandQueue implements CommandListener<Session> {
     const isWithdrawn = sender.isWithdrawn(record, delivery, wasOffline);
     if (isWithdrawn !== false) return isWithdrawn === true && record.drop(session, 'replaced');
     if (deliveredQos(session, delivery, message) === 0) {
-      // After a crash, the queue would otherwise repeat it.
-      if (message.qos > 0 || wasOffline || sender.repeatable.includes(message.topicName))
+      // The held commands are stored as sent first, so that no crash repeats one.
+      if (message.qos > 0 || wasOffline || sender.needsWriteBefore(message.topicName))
         return this.#held.add(record, true);
     }
     return !this.isSending && sender.send(record, delivery, record, wasOffline ? QUEUED : LIVE);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
-    if ((hasQos && this.includes({ topicName })) || this.#sender.repeatable.includes(topicName)) return false;
+    if ((hasQos && this.includes({ topicName })) || this.#sender.needsWriteBefore(topicName)) return false;
     const own = this.#ownDelivery(topicName);
     return own !== undefined && own.noLocalOverride === undefined;
   }

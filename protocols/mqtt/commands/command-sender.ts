@@ -23,7 +23,7 @@ export interface SenderHost extends FollowerHost {
 }
 
 /** How a command has waited. */
-export interface Waiting extends Pick<HeldCommand, 'sends' | 'isFollower'> {
+export interface Waiting extends Pick<HeldCommand, 'sends'> {
   /** It is older than the connection. */
   readonly wasOffline: boolean;
 }
@@ -104,6 +104,11 @@ export class CommandSender {
     return this.retained.subscriptionFor(record, delivery.qos) !== undefined || this.followers.isDue(record);
   }
 
+  /** Whether a crash could make the next connection send a live QoS 0 command again, or an older one after it. */
+  needsWriteBefore(topic: string): boolean {
+    return this.followers.owes(topic) || this.repeatable.includes(topic);
+  }
+
   /** Whether the command has had its only attempt, because the hub has given up one that was no larger. */
   isOversized({ message, source, offset }: DecodedRecord, sends: number): boolean {
     const { bytes = Number.POSITIVE_INFINITY, ends = [] } = this.#oversized ?? {};
@@ -135,10 +140,10 @@ export class CommandSender {
     if (!record.send(session, subscription ? { ...delivery, retainAsPublished: true } : delivery, counted))
       return false;
     subscription?.noteSent(topic);
-    if (waiting.isFollower) this.followers.noteFollowed(record);
+    if (message.qos === 0) this.followers.noteFollowed(record, waiting.wasOffline);
     else this.followers.noteSent(topic, isEarly || waiting.wasOffline);
     if (session.inFlight.size === inFlightCount) return true;
-    if (qos === 1) this.repeatable.add(topic, sourceOffset);
+    if (qos === 1) this.repeatable.add(topic, session.inFlight.lastPacketId);
     else this.repeatable.overtake(topic);
     return true;
   }

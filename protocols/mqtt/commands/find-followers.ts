@@ -31,14 +31,13 @@ export interface WaitingCommands {
   readonly scope: CommandScope;
   readonly subscriptions: readonly StoredSubscription[];
   readonly cursors: readonly QueueCursor[];
-  readonly held: readonly HeldCommand[];
-  readonly inFlight: readonly LogPosition[];
+  readonly held: readonly (LogPosition & Pick<HeldCommand, 'isAtQos0'>)[];
   /** See `QueueNotes.owedTopics`. */
   readonly owedTopics: Iterable<string>;
 }
 
 export interface Follower extends StampedPosition {
-  /** An older command on its topic is in flight. */
+  /** An older command on its topic has been sent. */
   readonly isOwed: boolean;
   /** An older command on its topic has been sent, or would be sent now. */
   readonly isDue: boolean;
@@ -53,7 +52,7 @@ export function findFollowers(
 }
 
 interface TopicState {
-  isOwed: boolean;
+  readonly isOwed: boolean;
   /** The oldest command that would be sent now. */
   oldest?: StampedPosition;
   /** The newest QoS 0 commands without and with the retain flag. */
@@ -84,16 +83,15 @@ class FollowerSearch {
 
   async run(): Promise<Map<string, Follower> | undefined> {
     const { queues } = this.#host;
-    const { held, inFlight } = this.#waiting;
+    const { held } = this.#waiting;
     const { count, isExact } = await queues.countOfflineQos0(this.#queue);
-    if (count === 0 && !held.some(({ isFollower }) => isFollower)) return new Map();
-    const heldFollowers = held.filter(({ isFollower }) => isFollower);
-    const others = held.filter(({ isFollower }) => !isFollower);
+    const candidates = held.filter(({ isAtQos0 }) => isAtQos0);
+    if (count + candidates.length === 0) return new Map();
+    const others = held.filter(({ isAtQos0 }) => !isAtQos0);
     const isIndexed = isExact && count > READ_MAX;
     const isComplete =
-      (await queues.visitPositions(inFlight, (item) => this.#noteWaiting(item, true))) &&
       (await queues.visitPositions(others, (item) => this.#noteWaiting(item))) &&
-      (await queues.visitPositions(heldFollowers, (item) => this.#noteCandidate(item))) &&
+      (await queues.visitPositions(candidates, (item) => this.#noteCandidate(item))) &&
       ((isIndexed && (await this.#scan(selectSendable)) && (await this.#lookUpAll())) ||
         (await this.#scan()));
     return isComplete ? this.#choose() : undefined;
@@ -130,11 +128,10 @@ class FollowerSearch {
   }
 
   /** Returns false if there are too many topics. */
-  #noteWaiting({ mqttTopic, message, origin, verdict }: QueuedMessage, isInFlight = false): boolean {
+  #noteWaiting({ mqttTopic, message, origin, verdict }: QueuedMessage): boolean {
     if (message.remainingMs <= 0) return true;
     const state = this.#topics.get(mqttTopic) ?? { isOwed: false };
     this.#topics.set(mqttTopic, state);
-    state.isOwed ||= isInFlight;
     if (verdict === 'send') state.oldest ??= stampedPositionOf(origin);
     return this.#topics.size <= FOLLOWED_TOPICS_MAX;
   }

@@ -51,7 +51,7 @@ export class Followers {
   }
 
   isDue(record: DecodedRecord): boolean {
-    return this.#owedTopics?.has(record.message.topicName) === true && this.includes(record);
+    return this.owes(record.message.topicName) && this.includes(record);
   }
 
   /** @param hasWaited whether the command is older than the connection or its subscription */
@@ -59,9 +59,15 @@ export class Followers {
     if (hasWaited || (this.#found !== 'all' && this.#found?.has(topic))) this.#owe(topic);
   }
 
-  noteFollowed(record: DecodedRecord): void {
-    if (this.#found === 'all' || !this.includes(record)) return;
-    this.#found?.delete(record.message.topicName);
+  /** Whether the next connection could look for a follower on this topic. */
+  owes(topic: string): boolean {
+    return this.#owedTopics?.has(topic) === true;
+  }
+
+  /** Call when a command that was published at QoS 0 has been sent. */
+  noteFollowed(record: DecodedRecord, wasOffline: boolean): void {
+    if (wasOffline && (this.#found === 'all' || !this.includes(record))) return;
+    if (this.#found !== 'all') this.#found?.delete(record.message.topicName);
     this.#owedTopics?.delete(record.message.topicName);
   }
 

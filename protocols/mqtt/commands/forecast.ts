@@ -20,7 +20,15 @@ export async function forecastCommands(
   if (scope === undefined) return undefined;
   const host = { hub, queues, retained };
   const owedTopics = notes?.owedTopics ?? [];
-  const waiting = { clientId, owner, scope, subscriptions, cursors, held, inFlight, owedTopics };
+  const waiting = {
+    clientId,
+    owner,
+    scope,
+    subscriptions,
+    cursors,
+    held: [...inFlight, ...held],
+    owedTopics,
+  };
   const followers = await findFollowers(host, waiting);
   await refreshRetained(host, subscriber.subscriptions.keys());
   const isQueueOnly = subscriptions.every(({ isPrepared }) => isPrepared);

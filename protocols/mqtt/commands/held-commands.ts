@@ -139,7 +139,7 @@ export class HeldCommands {
       isUnrepeatable: false,
       sends: 0,
       waits: 0,
-      ...(wasOffline && qos === 0 && { isFollower: true }),
+      ...(qos === 0 && { isAtQos0: true }),
     };
     this.#entries.push({ command, topic, qos, stamp, wasOffline, isDue, isAnnounced: false });
     this.#recount();
@@ -289,14 +289,14 @@ export class HeldCommands {
     const batch: Entry[] = [];
     for (const entry of this.#entries) {
       if (!entry.isDue) continue;
-      const isRepeatable = (earlier: Entry) => earlier.topic === entry.topic && !this.#isAtQos0(earlier);
-      if (batch.length === BATCH_MAX || (this.#isAtQos0(entry) && batch.some(isRepeatable))) break;
+      const isRepeatable = (earlier: Entry) => earlier.topic === entry.topic && !this.#goesAtQos0(earlier);
+      if (batch.length === BATCH_MAX || (this.#goesAtQos0(entry) && batch.some(isRepeatable))) break;
       batch.push(entry);
     }
     return batch;
   }
 
-  #isAtQos0({ topic, qos }: Entry): boolean {
+  #goesAtQos0({ topic, qos }: Entry): boolean {
     const grantedQos = this.#owner.deliveryOf(topic!)?.qos;
     return grantedQos !== undefined && Math.min(qos, grantedQos) === 0;
   }
@@ -304,7 +304,7 @@ export class HeldCommands {
   /** Stores that commands are being sent at QoS 0, so that no crash repeats them. */
   async #announce(batch: readonly Entry[]): Promise<void> {
     const announced = batch.filter(
-      (entry) => !entry.isAnnounced && !entry.command.wasSent && this.#isAtQos0(entry),
+      (entry) => !entry.isAnnounced && !entry.command.wasSent && this.#goesAtQos0(entry),
     );
     if (announced.length === 0 || this.#isStopped) return;
     for (const entry of announced) {
@@ -389,7 +389,7 @@ export class HeldCommands {
     const isWithdrawn = sender.isWithdrawn(record, delivery, wasOffline);
     if (isWithdrawn !== false) return isWithdrawn === true ? 'replaced' : isWithdrawn;
     if (command.wasSent && deliveredQos(this.#session, delivery, record.message) === 0) return 'disconnected';
-    if (command.isFollower && !sender.sendsOffline(record, delivery)) return 'offline';
+    if (command.isAtQos0 && wasOffline && !sender.sendsOffline(record, delivery)) return 'offline';
     return sender.isOversized(record, command.sends) ? 'unacknowledged' : undefined;
   }
 

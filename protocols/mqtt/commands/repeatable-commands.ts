@@ -20,13 +20,14 @@ export class RepeatableCommands {
     this.#session = session;
   }
 
-  /** Call directly after the command has been sent. */
-  add(topic: string, offset: number): void {
-    const { inFlight } = this.#session;
+  add(topic: string, packetId: number): void {
+    const { inFlight, durable } = this.#session;
+    const { offset, commandSends } = durable!.sentPositions.get(packetId) ?? {};
+    if (offset === undefined || !commandSends) return;
     const recentFrom = this.#sent.length - ACKNOWLEDGED_MAX;
     if (recentFrom > 2 * inFlight.size + ACKNOWLEDGED_MAX)
       this.#sent = this.#sent.filter((sent, index) => index >= recentFrom || this.#isInFlight(sent));
-    this.#sent.push({ topic, packetId: inFlight.lastPacketId, offset });
+    this.#sent.push({ topic, packetId, offset });
   }
 
   /** Whether a lost connection or a crash could repeat a command on this topic. */

@@ -169,6 +169,7 @@ function resend(
       subscriber: session,
     };
     session.redeliver(message, packetId, retain, delivery);
+    session.commands?.onResent(topicName, packetId);
   }
   return undefined;
 }

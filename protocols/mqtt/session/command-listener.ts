@@ -22,6 +22,8 @@ export interface CommandListener<Session> extends CommandScope {
   /** Commands behind the session's cursors, or retained messages among them, are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
   readonly pause: CommandPause;
+  /** Call for each in-flight message that a resumed session sends again. */
+  onResent(topicName: string, packetId: number): void;
   /** Call once the in-flight messages have been resent. The cursors must stay paused until it resolves. Never rejects. */
   prepare(): Promise<void> | undefined;
   /** Call after {@link prepare}. */

@@ -4,7 +4,7 @@
 //   value: version = 1; 0; count; per command: topic ID, partition, offset, flags, sends, waits;
 //     optionally, the notes: owed topics; declined filters; an oversized command's size, or 0; if it is not 0, log ends
 //
-// Release 0.9.0 ignores the notes and the follower flag, and drops them with its first write.
+// Release 0.9.0 ignores the notes and the flag for QoS 0, and drops them with its first write.
 // Releases up to 0.8.0 read it as a chunk without subscriptions. It is valid only while the delivery record has a flag,
 // which those releases drop with their first write. A command is therefore never sent after they have sent later ones.
 import { type LogPosition, openRecord, readList, readPositions, writePositions } from './log-positions.ts';
@@ -12,7 +12,7 @@ import { RecordWriter } from './record-bytes.ts';
 
 const VERSION = 1;
 const FIELDS = 6;
-const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2, FOLLOWER: 4 } as const;
+const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2, AT_QOS_0: 4 } as const;
 
 export interface HeldCommand extends LogPosition {
   /** The device may have it. */
@@ -23,8 +23,8 @@ export interface HeldCommand extends LogPosition {
   readonly sends: number;
   /** The connections that have subscribed, and were lost without a filter for it. */
   readonly waits: number;
-  /** It was published at QoS 0 while the device was offline, so it is sent only behind an older command. */
-  readonly isFollower?: boolean | undefined;
+  /** It was published at QoS 0, so a later connection gets it only behind an older command. */
+  readonly isAtQos0?: boolean | undefined;
 }
 
 /** The facts about a device's queue that outlast a connection. Empty lists are omitted. */
@@ -51,14 +51,14 @@ export function encodeHeld({ held: commands = [], notes }: HeldRecord): Buffer {
   writer.byte(VERSION);
   writer.integer(0);
   writer.integer(commands.length);
-  for (const { topicId, partition, offset, wasSent, isUnrepeatable, sends, waits, isFollower } of commands) {
+  for (const { topicId, partition, offset, wasSent, isUnrepeatable, sends, waits, isAtQos0 } of commands) {
     writer.topicId(topicId);
     writer.integer(partition);
     writer.integer(offset);
     writer.byte(
       (wasSent ? FLAG.WAS_SENT : 0) |
         (isUnrepeatable ? FLAG.UNREPEATABLE : 0) |
-        (isFollower ? FLAG.FOLLOWER : 0),
+        (isAtQos0 ? FLAG.AT_QOS_0 : 0),
     );
     writer.integer(sends);
     writer.integer(waits);
@@ -86,7 +86,7 @@ export function decodeHeld(value: Buffer): HeldRecord {
       isUnrepeatable: (flags & FLAG.UNREPEATABLE) !== 0,
       sends: parser.integer(),
       waits: parser.integer(),
-      ...((flags & FLAG.FOLLOWER) !== 0 && { isFollower: true }),
+      ...((flags & FLAG.AT_QOS_0) !== 0 && { isAtQos0: true }),
     };
   });
   if (parser.remaining === 0) return { held };
