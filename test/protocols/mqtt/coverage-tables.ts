@@ -40,7 +40,7 @@ export const PACKETS: Record<string, { from: 'client' | 'hub' | 'both'; notes: s
   PINGRESP: {
     from: 'hub',
     notes:
-      "Response to PINGREQ. After an added device's SUBSCRIBE, it [follows the waiting commands](../guides/firmware.md#devices-that-sleep)",
+      "Response to PINGREQ. After an added device's SUBSCRIBE, or a session's resumption, it [follows the waiting commands](../guides/firmware.md#devices-that-sleep)",
   },
   DISCONNECT: {
     from: 'both',
