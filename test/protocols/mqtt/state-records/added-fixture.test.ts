@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { decodeApplied } from '../../../../protocols/mqtt/state-records/added-record.ts';
 import { decodeDelivery, hasHeldCommands } from '../../../../protocols/mqtt/state-records/delivery-record.ts';
-import { decodeHeld } from '../../../../protocols/mqtt/state-records/held-record.ts';
+import { decodeHeld, encodeHeld } from '../../../../protocols/mqtt/state-records/held-record.ts';
 import {
   decodeSession,
   isQueue,
@@ -39,7 +39,7 @@ it('reads the queue of a clean device, whose held commands are no subscriptions'
   const [session, held, delivery] = recordsOf('device-queue-1.txt');
   const queue = decodeSession(session!).session;
   expect([isQueue(queue), isUnused(queue)]).toEqual([true, false]);
-  expect(decodeHeld(held!)).toMatchObject([
+  expect(decodeHeld(held!).held).toMatchObject([
     { partition: 1, offset: 300, wasSent: true, isUnrepeatable: false, sends: 4, waits: 0 },
     { partition: 2, offset: 7, wasSent: false, isUnrepeatable: true, sends: 0, waits: 2 },
   ]);
@@ -48,4 +48,19 @@ it('reads the queue of a clean device, whose held commands are no subscriptions'
   expect(decodeDelivery(delivery!).inFlight).toMatchObject([
     { awaited: 'puback', commandSends: 5, wantsReceipt: true },
   ]);
+});
+
+it('reads the notes after the held commands', () => {
+  const [held] = recordsOf('device-queue-2.txt');
+  const record = decodeHeld(held!);
+  expect(record).toMatchObject({
+    held: [{ partition: 1, offset: 300, waits: 1, isAtQos0: true }],
+    notes: {
+      owedTopics: ['commands/pump'],
+      declinedFilters: ['commands/@all/#'],
+      oversized: { bytes: 1024, ends: [{ partition: 1, offset: 309 }] },
+    },
+  });
+  expect(encodeHeld(record)).toEqual(held);
+  expect(decodeSubscriptions(held!)).toEqual([]);
 });
