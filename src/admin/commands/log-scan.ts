@@ -15,7 +15,7 @@ export interface Search {
   readonly needle: Buffer;
   /** The MQTT topics of the wanted records. */
   readonly query: TopicQuery | undefined;
-  /** Is also called for unwanted records. Returning true ends the scan. */
+  /** May also be called for unwanted records. Returning true ends the scan. */
   visit(cursor: RecordCursor): boolean;
 }
 
@@ -97,7 +97,9 @@ export class LogScanner {
       while (!source.hasEnded && budget.bytesLeft > 0 && !budget.isCancelled) {
         await source.load();
         if (source.state !== 'record') continue;
-        do if (search.visit(source.cursor)) return { offset: source.offset + 1, isDone: true };
+        do
+          if (!source.isRuledOut && search.visit(source.cursor))
+            return { offset: source.offset + 1, isDone: true };
         while (source.next());
       }
       return { offset: source.offset, isDone: source.hasEnded };

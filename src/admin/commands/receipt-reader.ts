@@ -4,6 +4,7 @@ import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import { AdminError } from '../http/errors.ts';
 import { nextAdvance } from './advances.ts';
 import { type LogScanner, offsetAt, requireCurrent, SHORT_RANGE } from './log-scan.ts';
+import { followReceipts, PAUSE_MS, RECHECK_MS, receiptsPartitions } from './receipt-feed.ts';
 import { RETRY_WINDOW_MS } from './recent-commands.ts';
 import { arrivalMsOf, type StoredCommand } from './stored-command.ts';
 import type { Receipt, Tally } from './tally.ts';
@@ -15,10 +16,6 @@ const SETTLED_BYTES_MAX = 1024 * 1024;
 const INDEXED_DEVICES_MAX = 1000;
 /** Allows for the clocks of other nodes. */
 const CLOCK_SKEW_MS = 60_000;
-/** A waiting caller reads at most this often, however busy the topic is. */
-const PAUSE_MS = 20;
-/** A waiting caller notices a new or replaced topic, and added partitions, within this time. */
-const RECHECK_MS = 1000;
 
 export class ReceiptReader {
   readonly #hub: Hub;
@@ -74,12 +71,25 @@ export class ReceiptReader {
       );
       const remainingMs = deadlineMs - clock.monotonic();
       if (this.#tally.state !== 'waiting' || remainingMs <= 0 || signal.aborted) return;
-      const untilMs = Math.min(deadlineMs, clock.monotonic() + RECHECK_MS);
-      await nextAdvance(clock, undefined, Math.min(remainingMs, PAUSE_MS), signal);
-      const isIdle =
-        partition === undefined || partition.highWatermark <= (this.#offsets.get(partition) ?? 0);
-      if (isIdle || this.#isBehind) await nextAdvance(clock, partition, untilMs - clock.monotonic(), signal);
+      const retryMs = Math.min(deadlineMs, clock.monotonic() + RECHECK_MS);
+      const isCurrent =
+        partition !== undefined && partition === receiptsPartition(this.#hub, this.#command.id);
+      if (isCurrent && !this.#isBehind) await this.#follow(remainingMs, signal);
+      else {
+        await nextAdvance(clock, undefined, Math.min(remainingMs, PAUSE_MS), signal);
+        await nextAdvance(clock, partition, retryMs - clock.monotonic(), signal);
+      }
     }
+  }
+
+  #follow(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    const offsets = this.#offsets;
+    for (const partition of offsets.keys()) if (partition.deleted) offsets.delete(partition);
+    const onRecord = (cursor: RecordCursor): boolean => {
+      this.#count(cursor);
+      return this.#tally.state !== 'waiting';
+    };
+    return followReceipts(this.#hub, { key: this.#command.id, offsets, onRecord }, timeoutMs, signal);
   }
 
   async #catchUp(current: Partition | undefined): Promise<void> {
@@ -164,9 +174,10 @@ export class ReceiptReader {
 
 /** The partition to which the receipts of this ID are written now. */
 export function receiptsPartition(hub: Hub, id: string): Partition | undefined {
-  const { receiptsTopic } = hub.settings;
-  const partitions = receiptsTopic === undefined ? undefined : hub.topics.get(receiptsTopic)?.partitions;
-  return partitions?.[hub.partitionFor(Buffer.from(id), partitions.length)];
+  const partitions = receiptsPartitions(hub);
+  return partitions.length === 0
+    ? undefined
+    : partitions[hub.partitionFor(Buffer.from(id), partitions.length)];
 }
 
 /** The topic may have held other records before it got the receipts. */

@@ -1,48 +1,70 @@
 // Finds an earlier command with the same ID, sender and MQTT topic. The log is the only record of what was sent. A cache
-// of what has been read spares each command to a busy device another search of the whole window.
+// of hashed IDs tells which of its records to read, so only a record with the ID itself makes a command a duplicate.
 import { createHash } from 'node:crypto';
 import { RECEIPT_HEADER } from '../../../protocols/mapping/receipts.ts';
 import type { Hub, MqttRecordReader, Partition, RecordCursor } from '../../../protocols/port/index.ts';
 import { recordCutoffMs } from '../../../storage/base/wall-time.ts';
+import { KnownIds } from './known-ids.ts';
 import { type LogScanner, offsetAt, SHORT_RANGE } from './log-scan.ts';
 import { readCommand, type StoredCommand } from './stored-command.ts';
 
 export const RETRY_WINDOW_MS = 600_000;
-const CACHE_BYTES_MAX = 8 * 1024 * 1024;
-/** Estimated heap sizes, apart from the names. */
-const COMMAND_BYTES = 300;
-const POSITION_BYTES = 200;
+const CACHE_BYTES_MAX = 16 * 1024 * 1024;
+/** Estimated heap sizes, apart from the names and the IDs. */
+const HISTORY_BYTES = 250;
+const POSITION_BYTES = 80;
 
 export interface RecentCommand {
   readonly command: StoredCommand;
   readonly payloadDigest: string;
 }
 
+type Wanted = Pick<StoredCommand, 'id' | 'sender' | 'mqttTopic'>;
+
+interface Position {
+  readonly partition: Partition;
+  /** A log can only lose records when its leader epoch changes. */
+  readonly leaderEpoch: number;
+  /** Where reading continues. `ids` covers the window's commands before it. */
+  offset: number | undefined;
+  ids: KnownIds | undefined;
+}
+
 /** One sender's commands to one MQTT topic. */
 interface History {
-  /** By ID, oldest first. */
-  readonly commands: Map<string, RecentCommand>;
-  /** Where reading continues. A log can only lose records when its leader epoch changes. */
-  readonly positions: Map<Partition, { readonly leaderEpoch: number; readonly offset: number }>;
-  bytes: number;
-  /** Set if the commands do not fit the cache. Until this monotonic time, each search looks for the ID's bytes instead. */
-  readonly uncachedUntilMs?: number;
+  readonly key: string;
+  /** By partition number. */
+  readonly positions: readonly Position[];
+  /** On the monotonic clock. */
+  readonly usedAtMs: number;
 }
 
 export function digestOf(payload: Buffer): string {
   return createHash('sha256').update(payload).digest('base64');
 }
 
+/** A cryptographic hash, because a caller who could choose colliding IDs would cause a read for each. */
+function hashId(id: string): number {
+  return createHash('sha256').update(id).digest().readUIntBE(0, 6);
+}
+
 export class RecentCommands {
   readonly #hub: Hub;
   readonly #bytesMax: number;
+  readonly #hash: (id: string) => number;
   /** By sender and MQTT topic, least recently used first. */
   readonly #histories = new Map<string, History>();
   #bytes = 0;
 
-  constructor(hub: Hub, bytesMax = CACHE_BYTES_MAX) {
-    this.#bytesMax = bytesMax;
+  constructor(hub: Hub, bytesMax = CACHE_BYTES_MAX, hash = hashId) {
     this.#hub = hub;
+    this.#bytesMax = bytesMax;
+    this.#hash = hash;
+  }
+
+  /** The estimated size of the cache. */
+  get bytes(): number {
+    return this.#bytes;
   }
 
   /**
@@ -53,88 +75,118 @@ export class RecentCommands {
     scanner: LogScanner,
     records: MqttRecordReader,
     partitions: readonly Partition[],
-    { id, sender, mqttTopic }: Pick<StoredCommand, 'id' | 'sender' | 'mqttTopic'>,
+    { id, sender, mqttTopic }: Wanted,
   ): Promise<RecentCommand | undefined> {
-    const { clock, topicIndex } = this.#hub;
-    const cutoffMs = recordCutoffMs(clock, RETRY_WINDOW_MS);
-    const key = JSON.stringify([sender, mqttTopic]);
-    const history = this.#take(key, partitions, cutoffMs);
-    const isCached = clock.monotonic() >= (history.uncachedUntilMs ?? Number.NEGATIVE_INFINITY);
-    const needle = isCached ? RECEIPT_HEADER : Buffer.from(id);
-    let found = history.commands.get(id);
-    const visit = (cursor: RecordCursor, partition: Partition): boolean => {
-      // This route writes no transactions, and another producer's may yet abort.
-      if (cursor.timestampMs < cutoffMs || cursor.batchIsTransactional) return false;
-      if (sender !== undefined && records.senderOf(cursor) !== sender) return false;
-      const command = readCommand(records, cursor, partition);
-      if (command?.mqttTopic !== mqttTopic) return false;
-      const payload = cursor.bytes.subarray(Math.max(0, cursor.valueStart), Math.max(0, cursor.valueEnd));
-      const recent = { command, payloadDigest: digestOf(payload) };
-      if (command.id === id) found = recent;
-      if (!isCached || history.bytes > this.#bytesMax) return false;
-      if (!history.commands.delete(command.id)) history.bytes += bytesOf(command);
-      history.commands.set(command.id, recent);
-      return false;
+    const cutoffMs = recordCutoffMs(this.#hub.clock, RETRY_WINDOW_MS);
+    const history = this.#use(JSON.stringify([sender, mqttTopic]), partitions, cutoffMs);
+    const query = this.#hub.topicIndex.query([mqttTopic], { onlyRequests: true, owner: scanner.owner });
+    const hash = this.#hash(id);
+
+    const searchPartition = async (position: Position): Promise<RecentCommand | undefined> => {
+      const { partition, offset: start } = position;
+      const end = partition.highWatermark;
+      // Both are read before the first wait, during which other searches can evict IDs.
+      const candidates = position.ids?.offsetsOf(hash) ?? [];
+      const forgotten = position.ids?.forgotten;
+      let found: RecentCommand | undefined;
+      const scan = (from: number, to: number, isNew = false) =>
+        scanner.scan(partition, from, to, {
+          needle: isNew ? RECEIPT_HEADER : Buffer.from(id),
+          query,
+          visit: (cursor) => {
+            // This route writes no transactions, and another producer's may yet abort.
+            if (cursor.timestampMs < cutoffMs || cursor.batchIsTransactional) return false;
+            if (sender !== undefined && records.senderOf(cursor) !== sender) return false;
+            const command = readCommand(records, cursor, partition);
+            if (command?.mqttTopic !== mqttTopic) return false;
+            if (command.id === id) found = { command, payloadDigest: digestOf(payloadOf(cursor)) };
+            if (isNew) this.#add(history, position, command);
+            return false;
+          },
+        });
+      const inWindow = async (from: number, to: number): Promise<number> =>
+        to - from > SHORT_RANGE ? Math.max(from, await offsetAt(partition, cutoffMs)) : from;
+
+      await scan(start ?? (await inWindow(partition.logStartOffset, end)), end, true);
+      position.offset = Math.max(position.offset ?? end, end);
+      for (const offset of candidates) if (found === undefined) await scan(offset, offset + 1);
+      if (found === undefined && forgotten !== undefined)
+        await scan(await inWindow(forgotten.from, forgotten.to), forgotten.to);
+      return found;
     };
-    const query = topicIndex.query([mqttTopic], { onlyRequests: true, owner: scanner.owner });
-    await Promise.all(
-      partitions.map(async (partition) => {
-        const { leaderEpoch, highWatermark: end, logStartOffset } = partition;
-        let from = history.positions.get(partition)?.offset ?? logStartOffset;
-        if (end - from > SHORT_RANGE) from = Math.max(from, await offsetAt(partition, cutoffMs));
-        const search = { needle, query, visit: (at: RecordCursor) => visit(at, partition) };
-        await scanner.scan(partition, from, end, search);
-        if (!isCached) return;
-        if (!history.positions.has(partition)) history.bytes += POSITION_BYTES;
-        history.positions.set(partition, { leaderEpoch, offset: end });
-      }),
-    );
-    // A history above the limit lacks some of its commands.
-    const isComplete = history.bytes <= this.#bytesMax;
-    this.#keep(
-      key,
-      isComplete ? history : { ...newHistory(key), uncachedUntilMs: clock.monotonic() + RETRY_WINDOW_MS },
-    );
-    return found !== undefined && found.command.timestampMs >= cutoffMs ? found : undefined;
-  }
 
-  /** Removes a history from the cache, so that a failed search leaves nothing behind. */
-  #take(key: string, partitions: readonly Partition[], cutoffMs: number): History {
-    const history = this.#remove(key);
-    const isValid = [...(history?.positions ?? [])].every(
-      ([partition, { leaderEpoch }]) =>
-        partitions[partition.partition] === partition && partition.leaderEpoch === leaderEpoch,
-    );
-    if (history === undefined || !isValid) return newHistory(key);
-    for (const { command } of history.commands.values()) {
-      if (command.timestampMs >= cutoffMs) break;
-      history.commands.delete(command.id);
-      history.bytes -= bytesOf(command);
+    // A search that outlived this call would overlap with the next one.
+    const results = await Promise.allSettled(history.positions.map(searchPartition));
+    let newest: RecentCommand | undefined;
+    for (const result of results) {
+      if (result.status === 'rejected') throw result.reason;
+      if (result.value && result.value.command.timestampMs >= (newest?.command.timestampMs ?? cutoffMs))
+        newest = result.value;
     }
-    return history;
+    return newest;
   }
 
-  #keep(key: string, history: History): void {
-    this.#histories.set(key, history);
-    this.#bytes += history.bytes;
-    for (const oldest of this.#histories.keys()) {
-      if (this.#bytes <= this.#bytesMax) break;
+  /** Returns a valid history without its expired IDs, and makes it the most recently used one. */
+  #use(key: string, partitions: readonly Partition[], cutoffMs: number): History {
+    const usedAtMs = this.#hub.clock.monotonic();
+    for (const oldest of this.#histories.values()) {
+      if (usedAtMs - oldest.usedAtMs <= RETRY_WINDOW_MS) break;
       this.#remove(oldest);
     }
-  }
-
-  #remove(key: string): History | undefined {
-    const history = this.#histories.get(key);
-    this.#histories.delete(key);
-    this.#bytes -= history?.bytes ?? 0;
+    const earlier = this.#histories.get(key);
+    if (earlier !== undefined) this.#remove(earlier);
+    const positions = partitions.map((partition, index): Position => {
+      const { leaderEpoch } = partition;
+      const known = earlier?.positions[index];
+      const isValid = known?.partition === partition && known.leaderEpoch === leaderEpoch;
+      return isValid ? known : { partition, leaderEpoch, offset: undefined, ids: undefined };
+    });
+    for (const { ids } of positions) ids?.expire(cutoffMs);
+    const history = { key, positions, usedAtMs };
+    this.#histories.set(key, history);
+    this.#bytes += bytesOf(history);
+    this.#evict();
     return history;
   }
+
+  #add(history: History, position: Position, { id, offset, timestampMs }: StoredCommand): void {
+    if (this.#histories.get(history.key) !== history) return;
+    this.#bytes -= position.ids?.bytes ?? 0;
+    position.ids ??= new KnownIds();
+    position.ids.add(this.#hash(id), offset, timestampMs);
+    position.offset = offset + 1;
+    this.#bytes += position.ids.bytes;
+    this.#evict();
+  }
+
+  /** Evicts a few IDs at a time. If whole histories went, sends to the devices in turn would each find none. */
+  #evict(): void {
+    while (this.#bytes > this.#bytesMax) {
+      const oldest = this.#histories.values().next().value!;
+      const ids = oldest.positions.find((position) => position.ids?.count)?.ids;
+      if (ids === undefined) {
+        this.#remove(oldest);
+        continue;
+      }
+      this.#bytes -= ids.bytes;
+      ids.forgetOldest();
+      this.#bytes += ids.bytes;
+    }
+  }
+
+  #remove(history: History): void {
+    this.#histories.delete(history.key);
+    this.#bytes -= bytesOf(history);
+  }
 }
 
-function newHistory(key: string): History {
-  return { commands: new Map(), positions: new Map(), bytes: COMMAND_BYTES + 2 * key.length };
+function bytesOf({ key, positions }: History): number {
+  return positions.reduce(
+    (sum, { ids }) => sum + POSITION_BYTES + (ids?.bytes ?? 0),
+    HISTORY_BYTES + 2 * key.length,
+  );
 }
 
-function bytesOf({ id, mqttTopic }: StoredCommand): number {
-  return COMMAND_BYTES + 2 * (id.length + mqttTopic.length);
+function payloadOf({ bytes, valueStart, valueEnd }: RecordCursor): Buffer {
+  return bytes.subarray(Math.max(0, valueStart), Math.max(0, valueEnd));
 }

@@ -15,6 +15,11 @@ export class IndexedSeek {
     this.#partition = partition;
   }
 
+  /** A read also has the records between its candidates. */
+  rulesOut(offset: number): boolean {
+    return this.#window !== undefined && this.#window.next(offset) !== offset;
+  }
+
   /** Returns the next candidate and the size to read there. A size of 0 means that the search continues at that offset. */
   async next(from: number, end: number, bytesMax: number): Promise<{ offset: number; maxBytes: number }> {
     if (this.#window === undefined || from < this.#window.from || from >= this.#window.to)

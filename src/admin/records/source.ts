@@ -80,6 +80,11 @@ export class RecordSource {
     return this.#range !== undefined;
   }
 
+  /** Whether the topic index shows that the current record lacks the filter's MQTT topic. */
+  get isRuledOut(): boolean {
+    return this.#seek?.rulesOut(this.offset) === true;
+  }
+
   /** Advances within the buffer. If it returns false, call `load`. */
   next(): boolean {
     this.consume();

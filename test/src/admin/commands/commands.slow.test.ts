@@ -4,8 +4,6 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { appendEvent } from '../../../../protocols/mqtt/events/event-record.ts';
 import { newCommandId } from '../../../../src/admin/commands/command-id.ts';
-import { LogScanner } from '../../../../src/admin/commands/log-scan.ts';
-import { RecentCommands } from '../../../../src/admin/commands/recent-commands.ts';
 import { ConcurrencyLimit } from '../../../../src/admin/http/request-limits.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
 import { startHub } from '../../../helpers/hub.ts';
@@ -421,25 +419,6 @@ describe('among much unrelated traffic', () => {
       expect(await request()).toMatchObject({ state: 'waiting', partial: false });
       expect(await bytesReadBy(request)).toBeLessThan(total / 5);
     }
-  });
-
-  it('a send to a target whose IDs exceed the cache does not decode its commands again', async () => {
-    await addDevices(node, 'gateway');
-    for (let index = 0; index < 20; index++) await send(node, 'gateway', { id: `g-${index}` });
-    const { records } = node.broker.messaging!;
-    const recent = new RecentCommands(hub, 2000);
-    const find = (id: string) =>
-      recent.find(new LogScanner(hub, 'backend'), records, hub.topics.get('commands')!.partitions, {
-        id,
-        sender: 'backend',
-        mqttTopic: 'commands/gateway',
-      });
-    expect(await find('g-19')).toMatchObject({ command: { id: 'g-19' } });
-    const messageOf = vi.spyOn(records, 'messageOf');
-    onTestFinished(() => messageOf.mockRestore());
-    expect(await find('never sent')).toBeUndefined();
-    expect(messageOf).not.toHaveBeenCalled();
-    for (const id of ['g-0', 'g-19']) expect(await find(id)).toMatchObject({ command: { id } });
   });
 
   it('says that the count is partial once receipts are deleted', async () => {
