@@ -81,6 +81,8 @@ export interface DeviceLogins {
   list(): DeviceLoginView[];
   /** The devices whose old password ends by this time, the earliest first. */
   endingPasswords(timeMs: number): { readonly name: string; readonly untilMs: number }[];
+  /** Whether the device is known to have logged in with the password of its last change. */
+  hasSwitched(name: string): boolean;
   /** Gives `unchanged` for a device's newest password. That does not count as a use of it. */
   check(actor: Principal, devices: readonly DevicePassword[]): DeviceOutcomes;
   add(actor: Principal, devices: readonly DevicePassword[]): DeviceOutcomes;

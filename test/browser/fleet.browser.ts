@@ -90,6 +90,7 @@ it('lists the pending password changes with their deadlines', async () => {
 it('removes a device only after its name is typed, and lists it as removed', async () => {
   await ui.open('devices', { id: 'pump-7' });
   await ui.click('Remove device');
+  await ui.sees('the removal cannot be undone');
   await ui.fill({ Name: 'pump-8' });
   await ui.click('Remove');
   await ui.sees('Nothing was removed.');

@@ -416,7 +416,8 @@ describe('devices add', () => {
   test('leaves other users alone, and restores a deleted one only on request', async () => {
     await polylog('devices add stolen');
     await polylog('users delete stolen');
-    await polylog('devices unblock stolen');
+    // This file is not told of the removal, so its row stays.
+    await polylog('devices unblock stolen --out elsewhere.csv');
     const written = read('devices.csv');
     expect(await polylog('devices add stolen admin')).toEqual({
       code: 1,

@@ -130,6 +130,10 @@ const resultsSchema = z
           .string()
           .optional()
           .meta({ description: 'A password that the hub has generated. It cannot be retrieved again.' }),
+        hasSwitched: z.literal(true).optional().meta({
+          description:
+            'Set by a check if the device is known to have logged in with the password of its last change.',
+        }),
         sessionError: z.string().optional().meta({
           description: 'Set if a limit leaves the device without a session, so commands do not wait for it.',
         }),
@@ -303,8 +307,15 @@ export function deviceLoginRoutes(server: HttpServer, target: AdminTarget): void
       "Check that passwords are the devices' newest, without using them.",
       checkSchema,
     ),
-    handler: ({ principal, body }) =>
-      withPasswords(body.devices, (devices) => logins().check(principal, devices)),
+    handler: async ({ principal, body }) => {
+      const { results } = await withPasswords(body.devices, (devices) => logins().check(principal, devices));
+      return {
+        results: results.map((result) => ({
+          ...result,
+          ...(logins().hasSwitched(result.name) && { hasSwitched: true as const }),
+        })),
+      };
+    },
   });
 
   server.post('/api/v1/device-logins::passwd', {

@@ -17,11 +17,12 @@ import {
 import { newRow, refuseReservedNames, warnOfMissingRules } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
 import { appendHistory, readHistory } from './history-file.ts';
+import { warnOfIgnoredPasswords } from './listed-passwords.ts';
 import { sendToOlderNode } from './older-node.ts';
 import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, namesWith, printRows, rejectSkipped } from './report.ts';
-import { requestedNames, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
-import { restorePasswords } from './restore-passwords.ts';
+import { requestedDevices, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
+import { restoreDeadlines, restorePasswords } from './restore-passwords.ts';
 
 export interface AddOptions extends FileOptions {
   readonly host?: string;
@@ -37,7 +38,9 @@ export async function addDevices(
   io: CliIo,
 ): Promise<void> {
   if (options.force && !options.restore) throw new CommandError('--force needs --restore.', EXIT.usage);
-  const names = await requestedNames(operands, options, io, { allowsBoth: !options.restore });
+  const { names, listedPasswords } = await requestedDevices(operands, options, io, {
+    allowsBoth: !options.restore,
+  });
   warnOfSpreadsheetChanges(names, options.out, io);
   const file = await DeviceFile.open(options.out, io);
   try {
@@ -93,6 +96,8 @@ export async function addDevices(
       pendingRows.filter((row) => !isDue(row)),
     );
 
+    warnOfIgnoredPasswords(newRows, listedPasswords, history, options, io);
+
     // A user may have been deleted because its device was stolen.
     const listed = [...names].flatMap((name) => earlier.get(name) ?? []);
     const allowed = listed.filter(
@@ -118,6 +123,8 @@ export async function addDevices(
         io.err(
           `warning: the hub had other passwords for ${shortList(admitted)}. Those in ${options.out} work again, and their first use ends the others.\n`,
         );
+      const current = allowed.flatMap(({ username }) => (isSuccess(known.get(username)) ? username : []));
+      await restoreDeadlines(admin, current, history, io);
     }
 
     const outcomes: Outcomes = new Map();
@@ -134,7 +141,7 @@ export async function addDevices(
       {
         'other-password': `The user exists, and its password is not in ${options.out}. ${advice}. For a new password, run polylog devices passwd`,
         changing: `The device has been given a new password, which is not in ${options.out}. ${advice}`,
-        'not-found': `The user is in ${options.out}, but not in the hub. To create it with that password, use --restore`,
+        'not-found': `The user is in ${options.out}, but not in the hub. If the device was removed, run polylog devices unblock with its name, and add it again for a new password. If the hub was restored from a backup, --restore admits the old password, even a stolen one`,
       },
       io,
     );

@@ -5,7 +5,8 @@ import { generateDevicePassword } from '../../config/definitions/generated-passw
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { byName, DeviceFile } from './device-file.ts';
+import { byName, DeviceFile, type DeviceRow, updateFile } from './device-file.ts';
+import { type DeviceHistory, deadlineEvent, UNKNOWN_TIME } from './device-history.ts';
 import {
   isSuccess,
   listLogins,
@@ -17,10 +18,11 @@ import {
 } from './device-requests.ts';
 import { newRow } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
-import { appendHistory } from './history-file.ts';
+import { appendHistory, readHistory } from './history-file.ts';
+import { isOutdated, requireUsablePasswords } from './listed-passwords.ts';
 import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, namesWith, printOutcomes, printRows, rejectSkipped } from './report.ts';
-import { requestedNames, shortList } from './requested-names.ts';
+import { requestedDevices, requestedNames, shortList } from './requested-names.ts';
 
 export interface PasswdOptions extends FileOptions {
   readonly host?: string;
@@ -28,6 +30,7 @@ export interface PasswdOptions extends FileOptions {
   readonly oldUntil?: number;
   readonly replace?: true;
   readonly deadlineOnly?: true;
+  readonly useListed?: true;
 }
 
 export async function changeDeadlines(
@@ -43,6 +46,11 @@ export async function changeDeadlines(
   const request = { devices, oldPasswordUntilMs: options.oldUntil, deadlineOnly: true };
   const outcomes = await sendDevices(admin, 'passwd', request, io);
   await printOutcomes('Deadlines changed', outcomes, options, io);
+  if (DeviceFile.exists(options.out, io))
+    await updateFile(options.out, 'a restore would not repeat this deadline', io, async (file) => {
+      const names = [...outcomes.keys()].filter((name) => isSuccess(outcomes.get(name)));
+      await recordDeadline(file, await readHistory(file, io), names, options.oldUntil!);
+    });
   rejectSkipped(outcomes, {}, io);
 }
 
@@ -52,29 +60,39 @@ export async function changePasswords(
   options: PasswdOptions,
   io: CliIo,
 ): Promise<void> {
-  const names = await requestedNames(operands, options, io);
+  const { names: requested, listedPasswords } = await requestedDevices(operands, options, io);
   const file = await DeviceFile.open(options.out, io);
   try {
+    if (options.useListed) requireUsablePasswords(listedPasswords, file, options);
     const settings = await readLoginSettings(admin);
     warnOfSlowHashes(settings, io);
     const earlierRows = await file.read();
-    await recordHubRemovals(admin, file, earlierRows, io);
+    const history = await recordHubRemovals(admin, file, earlierRows, io);
     const earlier = byName(earlierRows);
-    const endpoint = [...names].every((name) => earlier.has(name))
-      ? undefined
-      : await findEndpoint(admin, options, io);
+    const selected = options.useListed ? [...listedPasswords.keys()] : [...requested];
     // A password that has reached its row is no longer pending, and may have been handed out.
     const pending = byName(
       (await file.readPending('passwd')).filter(
         ({ username, password }) => earlier.get(username)?.password !== password,
       ),
     );
+    const unstartedRows = selected.flatMap((name) => (pending.has(name) ? [] : (earlier.get(name) ?? [])));
+    await barEndedPasswords(admin, file, unstartedRows, history, io);
+    const isRefused = (name: string) =>
+      options.useListed && isOutdated(name, listedPasswords.get(name)!, earlier.get(name), history);
+    const names = new Set(selected.filter((name) => !isRefused(name)));
+    const endpoint = [...names].every((name) => earlier.has(name))
+      ? undefined
+      : await findEndpoint(admin, options, io);
     const unstarted = [...names].filter((name) => !pending.has(name));
     const changing = await listLogins(admin, 'changing', names);
     // The hub itself guards a deadline of `now`, which is 0.
     if (options.oldUntil && !options.replace) rejectPartlySwitched(unstarted, changing);
     for (const username of unstarted)
       pending.set(username, { username, password: generateDevicePassword(settings.passwordHash) });
+    if (options.useListed)
+      for (const username of names)
+        pending.set(username, { username, password: listedPasswords.get(username)! });
     await file.writePending('passwd', [...pending.values()]);
 
     const due = [...names].map((name) => pending.get(name)!);
@@ -83,10 +101,15 @@ export async function changePasswords(
       oldPasswordUntilMs: options.oldUntil,
       replace: options.replace,
     };
-    const outcomes = await sendDevices(admin, 'passwd', request, io, (done) =>
-      describeStop(done, file.pendingPath('passwd'), options),
+    const outcomes = await sendDevices(admin, 'passwd', request, io, {
+      describeStop: (done) => describeStop(done, file.pendingPath('passwd'), options),
+    });
+    const changed = byName(
+      due.filter(
+        ({ username, password }) =>
+          isSuccess(outcomes.get(username)) && password !== earlier.get(username)?.password,
+      ),
     );
-    const changed = byName(due.filter(({ username }) => isSuccess(outcomes.get(username))));
     const unlisted = [...changed.keys()].filter((name) => !earlier.has(name));
     const rows = [
       ...earlierRows.map((row) => ({ ...row, ...changed.get(row.username) })),
@@ -99,12 +122,17 @@ export async function changePasswords(
       earlierRows
         .filter(({ username }) => changed.has(username))
         .map(({ username, password }) => ({
+          ...deadlineEvent(
+            username,
+            options.oldUntil ?? changing.get(username)?.oldPasswordUntilMs ?? undefined,
+          ),
           event: options.oldUntil === 0 ? 'revoked' : 'replaced',
-          username,
           password,
           ...(wasUnused(username) && { unused: true }),
         })),
     );
+    if (options.oldUntil !== undefined)
+      await recordDeadline(file, history, namesWith(outcomes, 'changing'), options.oldUntil);
     if (changed.size > 0) await file.write(rows);
     await file.writePending(
       'passwd',
@@ -125,6 +153,9 @@ export async function changePasswords(
     for (const name of kept) outcomes.set(name, 'unchanged');
     for (const name of changed.keys()) outcomes.set(name, 'changed');
 
+    const refused = selected.filter((name) => !names.has(name));
+    for (const name of refused) outcomes.set(name, 'outdated');
+
     const inherited = [...changing.values()].filter(
       ({ name, oldPasswordUntilMs }) =>
         options.oldUntil === undefined && oldPasswordUntilMs !== null && isSuccess(outcomes.get(name)),
@@ -140,6 +171,8 @@ export async function changePasswords(
       {
         'other-password':
           'The device has no unused new password, so its current one still works. To end only old passwords, use --deadline-only. To replace the current one and lock the device out, use --replace',
+        outdated:
+          'The listed password was replaced, or a removed device had this name, so it may be stolen. To admit an earlier password, run polylog devices readmit',
         changing: `The device has an unused new password, which is not in ${options.out}.${deadline} To discard the new one, use --replace`,
       },
       io,
@@ -147,6 +180,38 @@ export async function changePasswords(
   } finally {
     await file.close();
   }
+}
+
+/**
+ * The hub has another password than these rows if that was set elsewhere, as after a leak or for another device. The
+ * history would otherwise offer the row's password to `readmit`.
+ */
+async function barEndedPasswords(
+  admin: AdminClient,
+  file: DeviceFile,
+  rows: readonly DeviceRow[],
+  history: DeviceHistory,
+  io: CliIo,
+): Promise<void> {
+  const outcomes = await sendDevices(admin, 'check', { devices: rows.map(loginOf) }, io);
+  const events = rows
+    .filter(({ username, password }) => outcomes.get(username) === 'other-password' && password !== '')
+    .map(({ username, password }) => ({ at: UNKNOWN_TIME, event: 'revoked' as const, username, password }));
+  await appendHistory(file, events);
+  history.add(events);
+}
+
+function recordDeadline(
+  file: DeviceFile,
+  history: DeviceHistory,
+  names: readonly string[],
+  untilMs: number,
+): Promise<void> {
+  const due = names.filter((name) => history.has(name) && history.deadlineMsOf(name) !== untilMs);
+  return appendHistory(
+    file,
+    due.map((name) => deadlineEvent(name, untilMs)),
+  );
 }
 
 /** A command that is repeated to move a deadline would also set one for the passwords that devices have just switched to. */

@@ -45,6 +45,7 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
     'devices passwd pump-7',
     'devices passwd --from devices.csv --old-until 30d',
     'devices passwd --from devices.csv --old-until now --deadline-only',
+    'devices passwd --from order.csv --use-listed',
   ])
     .option('--out <file>', 'the .csv or .json file to update', DEFAULT_FILE)
     .option('--host <name>', 'the address for devices that have no row yet', parseHost)
@@ -54,8 +55,12 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
       parseDeadline,
     )
     .option('--replace', 'discard unused new passwords; with --old-until now, also those in use')
+    .option('--use-listed', 'with --from: set the passwords in its password column, and generate none')
     .addOption(
-      new Option('--deadline-only', 'apply --old-until, and generate no passwords').conflicts('replace'),
+      new Option('--deadline-only', 'apply --old-until, and generate no passwords').conflicts([
+        'replace',
+        'useListed',
+      ]),
     )
     .action(
       adminAction(cli, async (admin, options: PasswdOptions, names: string[]) => {
@@ -89,10 +94,10 @@ export function addProvisioningCommand(cli: CommandLine, devices: Command): void
     'allow the names of removed devices again, and any certificates for them',
     ['devices unblock pump-7', 'devices unblock --from repaired.txt'],
   )
-    .option('--out <file>', 'the .csv or .json file whose history has the removal', DEFAULT_FILE)
+    .option('--out <file>', 'the .csv or .json file whose rows move to its history', DEFAULT_FILE)
     .action(
       adminAction(cli, async (admin, options: FileOptions, names: string[]) => {
-        const { unblockDevices } = await import('./change-devices.ts');
+        const { unblockDevices } = await import('./unblock-devices.ts');
         await unblockDevices(admin, names, options, cli.io);
       }),
     );

@@ -92,6 +92,20 @@ export class DeviceFile {
     return rows.length === 0 ? rm(file, { force: true }) : this.#write(file, rows);
   }
 
+  /** A later device with one of these names must not get a password that its predecessor may hold. */
+  async discardPending(names: ReadonlySet<string>): Promise<void> {
+    for (const command of ['add', 'passwd'] as const) {
+      const rows = await this.readPending(command);
+      const kept = rows.filter(({ username }) => !names.has(username));
+      if (kept.length < rows.length) await this.writePending(command, kept);
+    }
+  }
+
+  /** Whether the file stores this password unchanged. CSV escapes the start of a formula, and loses outer spaces. */
+  canHold(password: string): boolean {
+    return this.#isJson || csvRows(formatCsv([{ username: 'device', password }]))[1]?.cells[1] === password;
+  }
+
   write(rows: readonly DeviceRow[]): Promise<void> {
     return this.#write(this.path, rows);
   }
@@ -115,6 +129,22 @@ export class DeviceFile {
     await replaceFile(file, text, SECRET_MODE).catch(({ message }: Error) => {
       throw new CommandError(`Cannot write ${file}: ${message}`);
     });
+  }
+}
+
+/** For a change that the hub has already made, so a failure is only a warning. */
+export async function updateFile(
+  fileName: string,
+  consequence: string,
+  io: CliIo,
+  update: (file: DeviceFile) => Promise<void>,
+): Promise<void> {
+  try {
+    const file = await DeviceFile.open(fileName, io);
+    await update(file).finally(() => file.close());
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    io.err(`warning: ${consequence}: ${error.message}\nCorrect that, and run the same command again.\n`);
   }
 }
 

@@ -10,6 +10,10 @@ export const historyEventSchema = z.object({
   password: z.string().optional(),
   /** The device had not logged in with this password, so it probably holds the one before. */
   unused: z.boolean().optional(),
+  /** When the device's old password ends. A `replaced` event without a password only changes this. */
+  until: z.iso.datetime().optional(),
+  /** `at` is from the hub's clock, so a later removal in the hub is another one. */
+  hubTime: z.boolean().optional(),
   /** The deleted row of a removed device. */
   row: z.record(z.string(), z.unknown()).optional(),
 });
@@ -20,6 +24,17 @@ export type EarlierPassword = HistoryEvent & { readonly password: string };
 
 const LOCKOUTS: readonly string[] = ['revoked', 'removed', 'added'];
 const PASSWORD_CHANGES: readonly string[] = ['replaced', 'revoked'];
+
+/** The time of a lockout that was noticed only later. `readmit --since` must not take it for a recent one. */
+export const UNKNOWN_TIME = new Date(0).toISOString();
+
+export function deadlineEvent(username: string, untilMs: number | undefined): NewEvent {
+  return {
+    event: 'replaced',
+    username,
+    ...(untilMs !== undefined && { until: new Date(untilMs).toISOString() }),
+  };
+}
 
 export function removalEvent(row: DeviceRow): NewEvent {
   // The empty cell keeps the column's position.
@@ -45,12 +60,36 @@ export class DeviceHistory {
   }
 
   lastOf(name: string): HistoryEvent | undefined {
-    return this.#of(name).at(-1);
+    return this.#of(name).findLast(({ event, password }) => event !== 'replaced' || password !== undefined);
+  }
+
+  /** The deadline of the device's last password change. */
+  deadlineMsOf(name: string): number | undefined {
+    const until = this.#of(name).findLast(({ event }) => PASSWORD_CHANGES.includes(event))?.until;
+    return until === undefined ? undefined : Date.parse(until);
+  }
+
+  /** Whether the name has passed from a removed device to another. */
+  isReused(name: string): boolean {
+    return this.#of(name).some(({ event }) => event === 'added');
+  }
+
+  /** Whether the hub's removal at this time is recorded, or has been undone since, as in a restored hub. */
+  knowsRemoval(name: string, removedAtMs: number): boolean {
+    const last = this.#lastChangeOfUse(name);
+    if (last?.event === 'removed') return !last.hubTime || Date.parse(last.at) >= removedAtMs;
+    return last !== undefined && Date.parse(last.at) > removedAtMs;
+  }
+
+  /** The time fields for the hub's removal. A restored hub's time can precede the device that the name has now. */
+  timeOfRemoval(name: string, removedAtMs: number): Pick<HistoryEvent, 'at' | 'hubTime'> {
+    const earlierMs = Date.parse(this.#lastChangeOfUse(name)?.at ?? UNKNOWN_TIME);
+    return { at: new Date(Math.max(removedAtMs, earlierMs)).toISOString(), hubTime: true };
   }
 
   /** The device's removal, unless its name has been put to use again. */
   removalOf(name: string): HistoryEvent | undefined {
-    const last = this.#of(name).findLast(({ event }) => !PASSWORD_CHANGES.includes(event));
+    const last = this.#lastChangeOfUse(name);
     return last?.event === 'removed' ? last : undefined;
   }
 
@@ -73,6 +112,16 @@ export class DeviceHistory {
         name,
         passwords.filter((each) => this.barredAtMs(name, each) !== undefined),
       );
+    }
+    return former;
+  }
+
+  /** The time of the last removal without a known password, for each name that has been unblocked since. */
+  formerUnlistedDevices(): Map<string, number> {
+    const former = new Map<string, number>();
+    for (const [name, events] of this.#events) {
+      const removal = events.findLast(({ event, row, hubTime }) => event === 'removed' && hubTime && !row);
+      if (removal && !this.removalOf(name)) former.set(name, Date.parse(removal.at));
     }
     return former;
   }
@@ -115,7 +164,9 @@ export class DeviceHistory {
    */
   barredAtMs(name: string, password: string): number | undefined {
     const events = this.#of(name);
-    const start = events.findIndex((event) => event.password === password);
+    // Devices with certificates all have the empty password, so an earlier one's removal does not count.
+    const first = password === '' ? events.findLastIndex(({ event }) => event === 'added') : -1;
+    const start = events.findIndex((event, index) => index > first && event.password === password);
     const isLifted = (lockout: HistoryEvent, index: number) =>
       events
         .slice(index)
@@ -127,6 +178,10 @@ export class DeviceHistory {
         start >= 0 && index >= start && LOCKOUTS.includes(event.event) && !isLifted(event, index),
     );
     return lockout && Date.parse(lockout.at);
+  }
+
+  #lastChangeOfUse(name: string): HistoryEvent | undefined {
+    return this.#of(name).findLast(({ event }) => !PASSWORD_CHANGES.includes(event));
   }
 
   #of(name: string): readonly HistoryEvent[] {

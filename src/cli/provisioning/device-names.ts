@@ -10,19 +10,25 @@ const NAME_HEADING =
 /** These columns have the names only if no column has a NAME_HEADING. */
 const HARDWARE_HEADING =
   /^(?:dev|device|enddevice|gateway|sensor|node|thing|meter|asset|chip|host)?(?:eui(?:64)?|id|name|uu?id|guid|s\/?n|serial|imei|imsi|iccid|mac)(?:s|no|nr|number|addr|address|#)?$/;
+const PASSWORD_HEADING = /^(?:mqtt|device|client|user)?(?:password|passwd|pass|pwd|pw)s?$/;
 const TOTAL_LABEL = /^(?:(?:grand )?totals?|sum):?$/i;
 /** An export may add a decimal, and a person a dot. */
 const SMALL_INTEGER = /^(?:0|[1-9]\d{0,5})(?:\.0*)?$/;
 
-interface Entry {
-  readonly line: number;
+export interface ListedDevice {
   readonly name: string;
+  /** Undefined or empty if the list has none. */
+  readonly password?: string | undefined;
+}
+
+interface Entry extends ListedDevice {
+  readonly line: number;
   /** Why the cell may not be the name that the list's author meant. */
   readonly doubt?: string | undefined;
 }
 
 /** @throws CommandError if a name is invalid, or the column is ambiguous */
-export function namesIn(file: string, text: string, column: string | undefined): string[] {
+export function devicesIn(file: string, text: string, column: string | undefined): ListedDevice[] {
   const rows = csvRows(text);
   const entries = nameCells(file, rows, column);
   // A row of totals has a sum or nothing in the column of the names, unless its label is there.
@@ -37,7 +43,7 @@ export function namesIn(file: string, text: string, column: string | undefined):
     }),
   );
   if (entries.length === 0) throw new CommandError(`${file} contains no device names.`);
-  return entries.map(({ name }) => name);
+  return entries;
 }
 
 function nameCells(file: string, rows: readonly CsvRow[], column: string | undefined): Entry[] {
@@ -62,7 +68,8 @@ function nameCells(file: string, rows: readonly CsvRow[], column: string | undef
     throw new CommandError(
       `The column ${JSON.stringify(header.cells[index])} of ${file} seems to have row numbers. Name the column of the device names with --column; the headings on line ${header.line} are ${shownHeadings(header.cells)}.`,
     );
-  return body.map((row) => entryOf(row, index, header));
+  const passwordIndex = header.cells.findIndex((cell) => PASSWORD_HEADING.test(simplified(cell)));
+  return body.map((row) => ({ ...entryOf(row, index, header), password: row.cells[passwordIndex] }));
 }
 
 function shownHeadings(cells: readonly string[]): string {

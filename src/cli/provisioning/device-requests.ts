@@ -15,9 +15,11 @@ const DEVICES_PER_PROGRESS_LINE = 1500;
 /** Allows for the highest `security.password_iterations`. */
 const TIMEOUT_MS = 600_000;
 
-export type Outcomes = Map<string, DeviceOutcome>;
+/** The hub never gets a `switched` device of `readmit --from`, or an `outdated` password of `passwd --use-listed`. */
+export type Outcome = DeviceOutcome | 'switched' | 'outdated';
+export type Outcomes = Map<string, Outcome>;
 
-export const isSuccess = (outcome: DeviceOutcome | undefined): boolean =>
+export const isSuccess = (outcome: Outcome | undefined): boolean =>
   outcome === 'changed' || outcome === 'unchanged';
 
 export const loginOf = ({ username, password }: DeviceRow) => ({
@@ -62,10 +64,13 @@ export async function listLogins(
   return logins;
 }
 
-/**
- * The first Ctrl-C stops after the current request, so that the output can tell the state.
- * @param describeStop tells what an incomplete run has done
- */
+interface SendHooks {
+  /** Tells what an incomplete run has done. */
+  describeStop?(outcomes: Outcomes): string;
+  onResult?(result: DeviceResults['results'][number]): void;
+}
+
+/** The first Ctrl-C stops after the current request, so that the output can tell the state. */
 export async function sendDevices(
   admin: AdminClient,
   action: 'add' | 'check' | 'passwd' | 'readmit' | 'mark' | 'remove' | 'unblock',
@@ -74,7 +79,7 @@ export async function sendDevices(
     ...options
   }: { readonly devices: readonly { readonly name: string }[]; readonly [option: string]: unknown },
   io: CliIo,
-  describeStop?: (outcomes: Outcomes) => string,
+  { describeStop, onResult }: SendHooks = {},
 ): Promise<Outcomes> {
   const progress = new Progress(io);
   const outcomes: Outcomes = new Map();
@@ -96,7 +101,9 @@ export async function sendDevices(
         signal: AbortSignal.timeout(TIMEOUT_MS),
       });
       unconfirmedCount = 0;
-      for (const { name, outcome, sessionError } of results) {
+      for (const result of results) {
+        const { name, outcome, sessionError } = result;
+        onResult?.(result);
         outcomes.set(name, outcome);
         if (sessionError !== undefined) sessionErrors.set(name, sessionError);
       }

@@ -4,7 +4,7 @@ import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { byName, DeviceFile, type DeviceRow, HISTORY_SUFFIX } from './device-file.ts';
-import type { DeviceHistory, EarlierPassword } from './device-history.ts';
+import { type DeviceHistory, deadlineEvent, type EarlierPassword } from './device-history.ts';
 import {
   isSuccess,
   listLogins,
@@ -17,6 +17,7 @@ import { appendHistory } from './history-file.ts';
 import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, printOutcomes, rejectSkipped } from './report.ts';
 import { rejectNamesWith, requestedNames, shortList } from './requested-names.ts';
+import { findSwitchedDevices } from './switched-devices.ts';
 
 export interface ReadmitOptions extends FileOptions {
   readonly first?: true;
@@ -67,12 +68,19 @@ export async function readmitDevices(
       ]);
 
     const outcomes: Outcomes = new Map();
-    const due: Readmission[] = [];
+    const plans: Readmission[] = [];
     for (const name of names) {
-      const planned = plan(name, listed.get(name), removed.has(name), history, options, undoneSinceMs);
+      const removedAtMs = removed.get(name)?.removedAtMs ?? undefined;
+      const planned = plan(name, listed.get(name), removedAtMs, history, options, undoneSinceMs);
       outcomes.set(name, typeof planned === 'string' ? planned : 'unchanged');
-      if (typeof planned !== 'string') due.push(planned);
+      if (typeof planned !== 'string') plans.push(planned);
     }
+    // A list of the whole fleet must not bring back the leaked passwords of the devices that no longer need them.
+    const isPlainList = options.from !== undefined && !options.first && options.back === undefined;
+    const withOld = plans.flatMap(({ row, old }) => (isPlainList && old ? row : []));
+    const switched = await findSwitchedDevices(admin, withOld, io);
+    for (const name of switched) outcomes.set(name, 'switched');
+    const due = plans.filter(({ row }) => !switched.has(row.username));
     const request = {
       devices: due.map(({ row, old }) => ({ ...loginOf(row), oldPassword: old?.password })),
       removedSinceMs: undoneSinceMs,
@@ -83,12 +91,14 @@ export async function readmitDevices(
 
     const admitted = due.filter(({ row }) => isSuccess(outcomes.get(row.username)));
     const returned = admitted.flatMap(({ row }) => (listed.has(row.username) ? [] : row));
-    await appendHistory(
-      file,
-      admitted.flatMap(({ row: { username }, barred }) =>
+    const hasNewDeadline = ({ row: { username }, old }: Readmission) =>
+      old && outcomes.get(username) === 'changed' && history.deadlineMsOf(username) !== options.oldUntil;
+    await appendHistory(file, [
+      ...admitted.filter(hasNewDeadline).map(({ row }) => deadlineEvent(row.username, options.oldUntil)),
+      ...admitted.flatMap(({ row: { username }, barred }) =>
         barred.map((password) => ({ event: 'readmitted' as const, username, password })),
       ),
-    );
+    ]);
     if (returned.length > 0) await file.write([...rows, ...returned]);
 
     // The owner has named no device, and must be able to notice a stolen one.
@@ -96,13 +106,19 @@ export async function readmitDevices(
       io.err(
         `warning: readmitted ${shortList(admitted.map(({ row }) => row.username))}. Remove any stolen one again.\n`,
       );
+    if (switched.size > 0)
+      io.err(
+        `warning: skipped ${shortList([...switched])}, which have used their new password. To admit the old one anyway, name the device.\n`,
+      );
     await printOutcomes('Devices readmitted', outcomes, options, io);
+    // A list is expected to have such devices, so they do not fail the command.
+    for (const name of switched) outcomes.set(name, 'unchanged');
     if (options.output === 'table') io.out(describeOldPasswords(admitted, out));
     const changed = `The hub has another password than ${out}. If the hub was restored, first run polylog devices add --restore`;
     rejectSkipped(
       outcomes,
       {
-        'not-found': `The hub has no such user, or neither ${out} nor its history has the device. Name its file with --out. To allow only its name again, run polylog devices unblock`,
+        'not-found': `The hub has no such user, or neither ${out} nor its history has the device. Name its file with --out. No file has the password of a device that was added in the dashboard. To give it a new one, run polylog devices unblock, and then polylog devices add`,
         'no-password': `${out}${HISTORY_SUFFIX} has no such earlier password`,
         removed:
           'The device was removed, or that password was revoked, so it may be stolen. If it is not, name it with --force',
@@ -119,16 +135,18 @@ export async function readmitDevices(
 function plan(
   name: string,
   listed: DeviceRow | undefined,
-  isRemoved: boolean,
+  removedAtMs: number | undefined,
   history: DeviceHistory,
   { first, back, since, force }: ReadmitOptions,
   undoneSinceMs = Number.POSITIVE_INFINITY,
 ): Readmission | DeviceOutcome {
   const deleted = listed === undefined ? history.deletedRow(name) : undefined;
   const row = listed ?? deleted?.row;
+  const isRemoved = removedAtMs !== undefined;
   // If the name was unblocked and then removed again, the deleted row belongs to an earlier device.
-  if (row === undefined || (deleted && isRemoved && history.lastOf(name)?.event === 'unblocked'))
-    return 'not-found';
+  const isOtherDevice =
+    isRemoved && (history.lastOf(name)?.event === 'unblocked' || !history.knowsRemoval(name, removedAtMs));
+  if (row === undefined || (deleted && isOtherDevice)) return 'not-found';
   const isBarred = (password: string) => history.barredAtMs(name, password) !== undefined;
   const own = history.ownPasswordsBefore(name, row.password);
   const previous = own.findLast(({ unused }) => !unused);

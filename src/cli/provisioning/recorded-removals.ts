@@ -24,10 +24,8 @@ export async function recordHubRemovals(
   const events = rows.flatMap((row) => {
     const removedAtMs = removed.get(row.username)?.removedAtMs ?? undefined;
     if (removedAtMs === undefined || history.removalOf(row.username) !== undefined) return [];
-    // A restored hub can have a removal that has since been undone.
-    const last = history.lastOf(row.username);
-    if (last !== undefined && Date.parse(last.at) > removedAtMs) return [];
-    return { ...removalEvent(row), at: new Date(removedAtMs).toISOString() };
+    if (history.knowsRemoval(row.username, removedAtMs)) return [];
+    return { ...removalEvent(row), ...history.timeOfRemoval(row.username, removedAtMs) };
   });
   await appendHistory(file, events);
   history.add(events);
@@ -67,13 +65,18 @@ export async function namesToRemoveAgain(
   return names;
 }
 
-/** Repeats both steps for a device that was removed and whose name was unblocked, if the hub has its password again. */
+/** Repeats both steps for a device that was removed and whose name was unblocked, if the hub has that device again. */
 export async function removeFormerDevices(
   admin: AdminClient,
   history: DeviceHistory,
   io: CliIo,
 ): Promise<void> {
-  const names = [...(await findHubPasswords(admin, history.formerPasswords(), io)).keys()];
+  const found = new Set((await findHubPasswords(admin, history.formerPasswords(), io)).keys());
+  const unlisted = history.formerUnlistedDevices();
+  if (unlisted.size > 0)
+    for (const { name, addedAtMs } of (await listLogins(admin, undefined, new Set(unlisted.keys()))).values())
+      if (addedAtMs !== null && addedAtMs < unlisted.get(name)!) found.add(name);
+  const names = [...found];
   if (names.length === 0) return;
   for (const action of ['remove', 'unblock'] as const)
     await sendDevices(admin, action, { devices: names.map((name) => ({ name })) }, io);

@@ -1,18 +1,17 @@
 // Prints the outcomes of a command for its devices.
-import type { DeviceOutcome } from '../../../protocols/port/index.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import { table } from '../terminal/table.ts';
 import type { DeviceRow } from './device-file.ts';
-import { isSuccess, type Outcomes } from './device-requests.ts';
+import { isSuccess, type Outcome, type Outcomes } from './device-requests.ts';
 import { type NameOptions, shortList } from './requested-names.ts';
 
 export interface FileOptions extends AdminOptions, NameOptions {
   readonly out: string;
 }
 
-type Reasons = Partial<Record<DeviceOutcome, string>>;
+type Reasons = Partial<Record<Outcome, string>>;
 
 const REASONS: Reasons = {
   invalid: 'The name or the password is invalid',
@@ -23,7 +22,7 @@ const REASONS: Reasons = {
   'no-password': 'The user has no password, as for a certificate',
 };
 
-export function namesWith(outcomes: Outcomes, outcome: DeviceOutcome): string[] {
+export function namesWith(outcomes: Outcomes, outcome: Outcome): string[] {
   return [...outcomes.keys()].filter((name) => outcomes.get(name) === outcome);
 }
 

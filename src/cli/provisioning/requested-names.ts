@@ -4,7 +4,7 @@ import { readImportFile } from '../admin/import-file.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { HISTORY_SUFFIX, hasDeviceHeadings, parseDeviceRows } from './device-file.ts';
-import { namesIn } from './device-names.ts';
+import { devicesIn, type ListedDevice } from './device-names.ts';
 import { changesInSpreadsheet } from './spreadsheet-changes.ts';
 
 export interface NameOptions {
@@ -23,13 +23,17 @@ export function rejectNamesWith(flag: string, operands: readonly string[], hint 
     );
 }
 
+export async function requestedNames(...request: Parameters<typeof requestedDevices>): Promise<Set<string>> {
+  return (await requestedDevices(...request)).names;
+}
+
 /** @param allowsBoth only for a command that neither locks a device out nor lets one in again */
-export async function requestedNames(
+export async function requestedDevices(
   operands: readonly string[],
   { from, column }: NameOptions,
   io: CliIo,
   { allowsBoth = false } = {},
-): Promise<Set<string>> {
+): Promise<{ names: Set<string>; listedPasswords: Map<string, string> }> {
   if (from !== undefined && !allowsBoth)
     rejectNamesWith('--from', operands, ` To name the file that has their rows, use --out ${from}.`);
   if (from?.endsWith(HISTORY_SUFFIX))
@@ -45,28 +49,31 @@ export async function requestedNames(
     const problem = deviceNameProblem(name);
     if (problem !== undefined) throw new CommandError(`The ${problem}.`, EXIT.usage);
   }
-  const listed = from === undefined ? [] : listedNames(from, await readImportFile(from, io), column);
+  const listed = from === undefined ? [] : listedDevices(from, await readImportFile(from, io), column);
   const names = new Set<string>();
   const repeated = new Set<string>();
-  for (const name of [...operands, ...listed]) (names.has(name) ? repeated : names).add(name);
+  for (const name of [...operands, ...listed.map(({ name }) => name)])
+    (names.has(name) ? repeated : names).add(name);
   if (repeated.size > 0)
     io.err(`warning: named more than once: ${shortList([...repeated])}. Two devices cannot share a name.\n`);
-  return names;
+  const passwords = listed.flatMap(({ name, password }) => (password ? [[name, password] as const] : []));
+  return { names, listedPasswords: new Map(passwords) };
 }
 
 /** Also reads the output of `devices add`, which has each name twice and may be JSON. */
-function listedNames(file: string, text: string, column: string | undefined): string[] {
-  if (column !== undefined) return namesIn(file, text, column);
-  if (!/^\s*\[\s*\{/.test(text)) return namesIn(file, text, hasDeviceHeadings(text) ? 'username' : undefined);
+function listedDevices(file: string, text: string, column: string | undefined): ListedDevice[] {
+  if (column !== undefined) return devicesIn(file, text, column);
+  if (!/^\s*\[\s*\{/.test(text))
+    return devicesIn(file, text, hasDeviceHeadings(text) ? 'username' : undefined);
   const rows = parseDeviceRows(text, true);
   if (rows === undefined)
     throw new CommandError(
       `${file} is not a valid JSON list of devices with a username and a password each.`,
     );
-  return rows.map(({ username }) => {
+  return rows.map(({ username, password }) => {
     const problem = deviceNameProblem(username);
     if (problem !== undefined) throw new CommandError(`${file}: the ${problem}.`);
-    return username;
+    return { name: username, password };
   });
 }
 

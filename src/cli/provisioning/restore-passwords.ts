@@ -3,7 +3,8 @@ import type { AdminClient } from '../admin-client.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 import type { DeviceRow } from './device-file.ts';
 import type { DeviceHistory } from './device-history.ts';
-import { findHubPasswords, loginOf, type Outcomes, sendDevices } from './device-requests.ts';
+import { findHubPasswords, listLogins, loginOf, type Outcomes, sendDevices } from './device-requests.ts';
+import { shortList } from './requested-names.ts';
 
 /**
  * A row is newer than the hub if the hub has one of its earlier passwords. Without that proof or `force`, the file may
@@ -31,4 +32,27 @@ export async function restorePasswords(
     ...(await send(due.filter(isBarred), 0)),
     ...(await send(due.filter((row) => !isBarred(row)))),
   ]);
+}
+
+/** A restored hub has forgotten the deadlines, so a leaked password would work until its device next connects. */
+export async function restoreDeadlines(
+  admin: AdminClient,
+  names: readonly string[],
+  history: DeviceHistory,
+  io: CliIo,
+): Promise<void> {
+  const recorded = new Set(names.filter((name) => history.deadlineMsOf(name) !== undefined));
+  if (recorded.size === 0) return;
+  const byDeadline = new Map<number, { name: string }[]>();
+  for (const { name, oldPasswordUntilMs } of (await listLogins(admin, 'changing', recorded)).values()) {
+    const untilMs = history.deadlineMsOf(name)!;
+    if (untilMs === oldPasswordUntilMs) continue;
+    if (!byDeadline.has(untilMs)) byDeadline.set(untilMs, []);
+    byDeadline.get(untilMs)!.push({ name });
+  }
+  for (const [oldPasswordUntilMs, devices] of byDeadline)
+    await sendDevices(admin, 'passwd', { devices, oldPasswordUntilMs, deadlineOnly: true }, io);
+  const changed = [...byDeadline.values()].flat().map(({ name }) => name);
+  if (changed.length > 0)
+    io.err(`warning: the old passwords of ${shortList(changed)} have their recorded deadlines again.\n`);
 }

@@ -45,7 +45,7 @@ const LOGIN_LISTS = {
   },
   removed: {
     label: 'Removed',
-    note: 'These names are locked out. To undo a removal, run polylog devices readmit NAME --force.',
+    note: 'These names are locked out. To undo the removal of a device from devices.csv, run polylog devices readmit NAME --force. A device that was added in the dashboard needs a new password: run polylog devices unblock NAME, and add it again.',
     empty: 'No removed devices',
     columns: [
       { title: 'Device', class: 'fill', cell: ({ name }) => name },

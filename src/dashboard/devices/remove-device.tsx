@@ -29,6 +29,10 @@ function RemoveForm({ name, onClose }: { name: string; onClose(): void }) {
       <p>
         This locks <b>{name}</b> out at once, and drops its waiting commands. Type its name to confirm.
       </p>
+      <p>
+        If this device was added in the dashboard, <b>the removal cannot be undone</b>, because no file has
+        its password. The device would need a new one.
+      </p>
       <Input label="Name" required value={typed} onChange={setTyped} />
       <p class="muted">
         Also run <code>polylog devices remove {name}</code> beside devices.csv, so that the removal can be

@@ -27,6 +27,8 @@ export const storedUserSchema = z.object({
   ...passwordFields,
   /** A device's new password, which replaces the other at its first use or at `oldUntilMs`. */
   next: z.object({ ...passwordFields, oldUntilMs: z.number().optional() }).optional(),
+  /** Whether a device has logged in with the password that a change gave it. An older release drops this field. */
+  isUsed: z.boolean().optional(),
   tokens: z.array(storedTokenSchema),
   /** Marks the user as a device. */
   addedAtMs: z.number().optional(),
@@ -41,6 +43,10 @@ export type StoredUser = z.output<typeof storedUserSchema>;
 export type StoredPassword = Pick<StoredUser, keyof typeof passwordFields>;
 
 /** Makes this the user's only password. */
-export function withPassword(user: StoredUser, { passwordHash, isGenerated }: StoredPassword): StoredUser {
-  return { ...user, passwordHash, isGenerated, next: undefined };
+export function withPassword(
+  user: StoredUser,
+  { passwordHash, isGenerated }: StoredPassword,
+  isUsed?: boolean,
+): StoredUser {
+  return { ...user, passwordHash, isGenerated, isUsed, next: undefined };
 }

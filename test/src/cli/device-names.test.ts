@@ -1,6 +1,19 @@
 import { expect, test } from 'vitest';
-import { namesIn } from '../../../src/cli/provisioning/device-names.ts';
+import { devicesIn } from '../../../src/cli/provisioning/device-names.ts';
 import { changesInSpreadsheet } from '../../../src/cli/provisioning/spreadsheet-changes.ts';
+
+const namesIn = (...list: Parameters<typeof devicesIn>) => devicesIn(...list).map(({ name }) => name);
+
+test.each(['name,password', 'Serial;MQTT Password', 'Batch 7;\nDevice ID;PWD'])(
+  'finds the passwords below %j',
+  (headings) => {
+    const rows = ['a,one', 'b,'].map((row) => (headings.includes(';') ? row.replace(',', ';') : row));
+    expect(devicesIn('f', [headings, ...rows].join('\n'), undefined)).toMatchObject([
+      { name: 'a', password: 'one' },
+      { name: 'b', password: '' },
+    ]);
+  },
+);
 
 test.each([
   ['a list', '# first batch, May\n007\n\n  pump-2 ', undefined],

@@ -86,6 +86,10 @@ export class HubDeviceLogins implements DeviceLogins {
       .sort((left, right) => left.untilMs - right.untilMs);
   }
 
+  hasSwitched(name: string): boolean {
+    return this.#parts.passwordChanges.hasSwitched(name);
+  }
+
   check(actor: Principal, items: readonly DevicePassword[]): DeviceOutcomes {
     return writeBatch(this.#parts, { actor, items, decide: (device) => this.#check(actor, device) });
   }
@@ -322,7 +326,7 @@ export class HubDeviceLogins implements DeviceLogins {
 
   #withNext(entry: StoredUser, next: StoredPassword, oldUntilMs: number | undefined): StoredUser {
     const isOver = oldUntilMs !== undefined && oldUntilMs <= plausibleTimes(this.#parts.clock).earliestMs;
-    return isOver ? withPassword(entry, next) : { ...entry, next: { ...next, oldUntilMs } };
+    return isOver ? withPassword(entry, next, false) : { ...entry, next: { ...next, oldUntilMs } };
   }
 
   async #matches(actor: Principal, password: string, [credential]: readonly Credential[]): Promise<boolean> {

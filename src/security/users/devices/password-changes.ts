@@ -56,8 +56,21 @@ export class PasswordChanges {
     return [...this.#deadlines].filter(([, deadlineMs]) => deadlineMs <= timeMs);
   }
 
+  /** Whether the first use of this credential has yet to be stored. That use can come after the deadline. */
   isNew(name: string, credential: Credential): boolean {
-    return this.#directory.users.get(name)?.next?.credentials.includes(credential) === true;
+    const user = this.#directory.users.get(name);
+    if (user?.next !== undefined) return user.next.credentials.includes(credential);
+    return (
+      this.#stored.entries.get(name)?.isUsed === false && user?.credentials.includes(credential) === true
+    );
+  }
+
+  /** Whether the device is known to have logged in with its newest password, which a change gave it. */
+  hasSwitched(name: string): boolean {
+    const user = this.#directory.users.get(name);
+    if (user === undefined) return false;
+    if ((user.next ?? user).credentials.some((credential) => this.#used.has(credential))) return true;
+    return user.next === undefined && this.#stored.entries.get(name)?.isUsed === true;
   }
 
   onUse(name: string, credential: Credential): void {
@@ -129,13 +142,17 @@ export class PasswordChanges {
   async #storeBatch(): Promise<boolean> {
     const { log } = this.#context;
     const changes = new Map<string, StoredUser>();
+    const retired: string[] = [];
     const plan = () => {
       const timeMs = this.#certainTimeMs();
       for (const name of this.#due) {
         const user = this.#directory.users.get(name);
         const entry = this.#stored.entries.get(name);
-        if (user && entry?.next && this.#isOver(user, timeMs))
-          changes.set(name, withPassword(entry, entry.next));
+        const isUsed = this.hasSwitched(name);
+        if (user && entry?.next && this.#isOver(user, timeMs)) {
+          changes.set(name, withPassword(entry, entry.next, isUsed));
+          retired.push(name);
+        } else if (entry?.isUsed === false && isUsed) changes.set(name, { ...entry, isUsed });
         this.#due.delete(name);
         if (changes.size === CHANGES_PER_TRANSACTION_MAX) break;
       }
@@ -146,7 +163,7 @@ export class PasswordChanges {
       .catch((error: unknown) => ({ error: 'storage', message: String(error) }));
     if (failure === undefined) {
       this.#retry.reset();
-      for (const name of changes.keys()) auditChange(log, undefined, 'old-password-retired', { name });
+      for (const name of retired) auditChange(log, undefined, 'old-password-retired', { name });
       return true;
     }
     for (const name of changes.keys()) this.#due.add(name);

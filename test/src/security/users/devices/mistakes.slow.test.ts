@@ -95,7 +95,7 @@ describe('devices readmit', () => {
     await http('device-logins:remove', { devices: [{ name: 'taken-2' }] });
     const rows = read('batch.csv').replace(/^taken-2.*\n/m, '');
     const undo = undoCommandIn(await succeed('devices remove --from batch.csv --out batch.csv'));
-    expect(await polylog(undo)).toEqual(failure('readmitted: 2.'));
+    expect(await succeed(undo)).toContain('readmitted: 2.');
     expect(read('batch.csv')).toBe(rows);
     const states = ['kept-1', 'kept-2', 'taken-1', 'taken-2'].map(
       async (name) => (await stateOf(name)).state,
