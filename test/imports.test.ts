@@ -15,7 +15,7 @@ const LAYERS = {
   'protocols/kafka/':
     'client network handlers requests quotas security configs shares fetch groups transactions records messages wire',
   'protocols/mqtt/':
-    'added admin bridge handlers input transports cluster standalone system security queue share retained last commands persistence devices delivery reader order publish session outcomes events state-records subscriptions output records limits packets',
+    'added admin bridge handlers input transports cluster standalone system security queue share commands retained last persistence devices delivery reader order publish session outcomes events state-records subscriptions output records limits packets',
   'protocols/mqtt/cluster/': 'shares sessions devices retained',
   'src/':
     'dashboard aedes cli embedded admin series lifecycle cluster import backup security hub topic-index metrics logging config features',

@@ -3,11 +3,11 @@
 import type { Hub, Principal } from '../../port/index.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
 import { type Queue, type QueuedMessage, type Queues, selectSendable } from '../reader/queues.ts';
-import { precedes, type StampedPosition, stampedPositionOf } from '../records/stamped-position.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
 import type { CommandScope } from '../session/command-listener.ts';
 import type { HeldCommand } from '../state-records/held-record.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
+import { precedes, type StampedPosition, stampedPositionOf } from '../state-records/stamped-position.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
 import { preparedSubscription } from './command-filters.ts';
 import { isWithdrawn, refreshRetained } from './retained-commands.ts';

@@ -1,7 +1,7 @@
 // The followers of one connection; see find-followers.ts. A follower is sent only if an older command on its topic was.
 import type { DecodedRecord } from '../reader/decoded-record.ts';
-import { isSamePartition, isSamePosition } from '../records/stamped-position.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
+import { isSamePartition, isSamePosition } from '../state-records/stamped-position.ts';
 import { positionOfOrigin } from '../subscriptions/log-source.ts';
 import {
   FOLLOWED_TOPICS_MAX,

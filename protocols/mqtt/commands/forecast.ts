@@ -2,7 +2,7 @@
 import type { Context } from '../client.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
 import type { QueuedMessage } from '../reader/queues.ts';
-import { isSamePosition, stampedPositionOf } from '../records/stamped-position.ts';
+import { isSamePosition, stampedPositionOf } from '../state-records/stamped-position.ts';
 import { findFollowers } from './find-followers.ts';
 import { isWithdrawn, refreshRetained } from './retained-commands.ts';
 

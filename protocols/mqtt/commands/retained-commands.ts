@@ -4,17 +4,17 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { Hub } from '../../port/index.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
-import {
-  isSamePosition,
-  precedes,
-  type StampedPosition,
-  stampedPositionOf,
-} from '../records/stamped-position.ts';
 import type { EarlyValue, EarlyValues } from '../retained/early-values.ts';
 import { earlyValuesOf } from '../retained/retained-delivery.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
 import type { RetainedEntry } from '../retained/topic-index.ts';
 import type { Session } from '../session/session.ts';
+import {
+  isSamePosition,
+  precedes,
+  type StampedPosition,
+  stampedPositionOf,
+} from '../state-records/stamped-position.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
 
 /** After this time, a retained index that is behind the logs is used as it is. */

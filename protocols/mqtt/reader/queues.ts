@@ -7,10 +7,10 @@ import type { CandidateSelection, Partition, Principal } from '../../port/index.
 import type { MqttOptions } from '../options.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { MessageView } from '../records/message-view.ts';
-import { isSamePartition } from '../records/stamped-position.ts';
 import type { CommandScope } from '../session/command-listener.ts';
 import type { Session } from '../session/session.ts';
 import type { LogPosition } from '../state-records/log-positions.ts';
+import { isSamePartition } from '../state-records/stamped-position.ts';
 import type { EndedSubscription, StoredSubscription } from '../state-records/subscription-record.ts';
 import type { LogSource, Remainder, StartedSubscription } from '../subscriptions/log-source.ts';
 import { lifetimeFor } from './command-lifetime.ts';

@@ -2,8 +2,8 @@
 // Those commands are older than the SUBSCRIBE, but some are newer than the retained messages.
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
-import { precedes, type StampedPosition, stampedPositionOf } from '../records/stamped-position.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
+import { precedes, type StampedPosition, stampedPositionOf } from '../state-records/stamped-position.ts';
 import type { RetainedFilterProgress } from './pending-retained.ts';
 import type { RetainedMessages } from './retained-messages.ts';
 import type { StoredMessage } from './retained-table.ts';

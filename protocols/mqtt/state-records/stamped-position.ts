@@ -1,5 +1,5 @@
 // Compares the arrival of two records.
-import type { LogPosition } from '../state-records/log-positions.ts';
+import type { LogPosition } from './log-positions.ts';
 
 export interface StampedPosition extends LogPosition {
   /** The arrival stamp; 0 if the record has none. */
