@@ -4,7 +4,7 @@ import { SkippingClock } from '../helpers/clocks.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
-import { newDirectory } from '../src/backup/points/fixture.ts';
+import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
 import { crashImageOf, expectCommands, Fleet, POLL, startFleet, tomlOf } from './added-fleet.ts';
 
 const MINUTE = 60_000;
@@ -103,6 +103,70 @@ test.each(['clean', 'persistent'])('a retained command waits for a %s device', a
   expect(await fleet.get('commands/60?to=pump')).toMatchObject({ state: 'waiting', expiresAtMs: null });
   await expectCommands(await wake(fleet, fields), '60');
   await fleet.expectReceipts('pump', '60 acknowledged');
+});
+
+describe.each(['clean', 'persistent'])('a command at QoS 0 for a %s device', (kind) => {
+  const fields = { clean: kind === 'clean' };
+
+  test('shares the fate of the older command on its topic', async () => {
+    const fleet = await startPump();
+    await fleet.leave(await wake(fleet, fields), 'pump');
+    await fleet.command('pump/a', 'a-on');
+    await fleet.command('pump/a', 'a-off', undefined, 0);
+    await fleet.command('pump/b', 'b-on', 7200);
+    await fleet.command('pump/b', 'b-off', undefined, 0);
+    fleet.clock.skip(HOUR);
+    expect(await statesOf(fleet)).toEqual(['a-off offline', 'a-on expired', 'b-off queued', 'b-on queued']);
+    await expectOnly(fleet, await wake(fleet, fields), 'b-on', 'b-off');
+  });
+
+  test('follows one that is repeated because of its own expiry', async () => {
+    const fleet = await startPump();
+    const first = await wake(fleet, fields);
+    await fleet.command('pump', 'on', 7200);
+    await first.expect('publish');
+    await fleet.leave(first, 'pump');
+    await fleet.command('pump', 'off', undefined, 0);
+    fleet.clock.skip(HOUR);
+    await expectOnly(fleet, await wake(fleet, fields), 'on', 'off');
+  });
+
+  test('does not arrive late behind one that was sent, and has expired since', async () => {
+    const fleet = await startPump();
+    await fleet.leave(await wake(fleet, fields), 'pump');
+    await fleet.command('pump', 'off');
+    const first = await wake(fleet, fields);
+    await first.expect('publish');
+    await fleet.leave(first, 'pump');
+    await fleet.command('pump', 'on', undefined, 0);
+    fleet.clock.skip(HOUR);
+    await expectOnly(fleet, await wake(fleet, fields));
+  });
+});
+
+test('an old command expires although the dispatcher reaches it after the device has connected', async () => {
+  const fleet = await startPump();
+  await fleet.leave(await wake(fleet, {}), 'pump');
+  const logger = await fleet.logIn('admin', CLEAN);
+  const { hub } = fleet.broker;
+  const follow = hub.follow.bind(hub);
+  const resumptions: (() => void)[] = [];
+  spyOn(hub, 'follow').mockImplementation((partition, options) => {
+    if (partition.topic !== 'commands') return follow(partition, options);
+    let tailer: ReturnType<typeof follow> | undefined;
+    resumptions.push(() => {
+      tailer = follow(partition, options);
+    });
+    return { close: () => tailer?.close() };
+  });
+  await subscribe(logger, 'commands/#');
+  await fleet.command('pump', 'old');
+  fleet.clock.skip(HOUR);
+  const device = await wake(fleet, {});
+  expect(resumptions).not.toEqual([]);
+  for (const resume of resumptions) resume();
+  await expectCommands(logger, 'old');
+  await expectOnly(fleet, device);
 });
 
 describe('a slow device that stays connected', () => {

@@ -7,7 +7,13 @@ import { DurableSession } from '../../protocols/mqtt/persistence/durable-session
 import { QueueReader } from '../../protocols/mqtt/reader/queue-reader.ts';
 import { CommandPause } from '../../protocols/mqtt/session/command-pause.ts';
 import { startCluster } from '../helpers/cluster.ts';
-import { type Connected, connectPacket, publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
+import {
+  type Connected,
+  connectPacket,
+  publish,
+  publishPacket,
+  subscribe,
+} from '../helpers/mqtt-operations.ts';
 import { rawMqtt } from '../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../helpers/secure-hub.ts';
 import { newDirectory, spyOn } from '../src/backup/points/fixture.ts';
@@ -201,6 +207,33 @@ describe.each([1, 3])('on %i node(s)', (nodeCount) => {
       await fleet.expectReceipts(name, 'on acknowledged');
     },
   );
+
+  test('a device that is removed while it is connected has the removal as the reason', async () => {
+    await fleet.add('evicted');
+    const device = await fleet.logIn('evicted', { ...CLEAN, properties: { receiveMaximum: 1 } }, 5);
+    await subscribe(device, 'commands/evicted/#');
+    for (const id of ['sent', 'queued']) await fleet.command('evicted', id);
+    await device.expect('publish');
+    await fleet.remove('evicted');
+    await fleet.expectReceipts('evicted', 'sent session-deleted', 'queued session-deleted');
+  });
+
+  test('a retained command precedes the PINGRESP in each wake-up', async () => {
+    await fleet.add('configured');
+    await publish(await fleet.logIn('admin', CLEAN), 'commands/configured/interval', {
+      payload: '60',
+      retain: true,
+    });
+    for (let round = 0; round < 3; round++) {
+      const device = await fleet.logIn('configured', CLEAN);
+      const subscriptions = [{ topic: 'commands/configured/#', qos: 0 as const }];
+      device.send({ cmd: 'subscribe', messageId: 1, subscriptions }, PING);
+      await device.expect('suback');
+      await expectCommands(device, '60');
+      await device.expect('pingresp');
+      await fleet.leave(device, 'configured');
+    }
+  });
 
   test('the receipt of another user with an empty client ID names the assigned ID', async () => {
     await fleet.add('watched');

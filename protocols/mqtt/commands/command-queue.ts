@@ -1,10 +1,12 @@
 // The commands of a connected device. Prepared subscriptions find them, but the device receives only what its own
 // filters match. README.md has the rules.
+
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { Timer } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
+import { lifetimeOf } from '../reader/command-lifetime.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import type { MessageView } from '../records/message-view.ts';
@@ -107,7 +109,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   onResent(topicName: string, packetId: number): void {
     if (!this.includes({ topicName })) return;
-    this.#sender.followers.noteSent(topicName, true);
+    this.#sender.followers.noteResent(topicName);
     this.#sender.repeatable.add(topicName, packetId);
   }
 
@@ -120,6 +122,7 @@ export class CommandQueue implements CommandListener<Session> {
     return this.#sender.followers.find(this.#host, {
       clientId: session.clientId,
       owner: session.principal,
+      lifetime: lifetimeOf(session),
       scope: this,
       subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
       cursors,

@@ -1,6 +1,8 @@
 // Finds the followers in a device's queue: behind a waiting command, the newest QoS 0 command on its topic waits too.
 // A controller may publish one each second, so the topic index finds the newest without reading the others.
+
 import type { Hub, Principal } from '../../port/index.ts';
+import { type CommandLifetime, isOutlived } from '../reader/command-lifetime.ts';
 import type { QueueCursor } from '../reader/queue-cursor.ts';
 import { type Queue, type QueuedMessage, type Queues, selectSendable } from '../reader/queues.ts';
 import type { RetainedMessages } from '../retained/retained-messages.ts';
@@ -28,12 +30,16 @@ export interface FollowerHost {
 export interface WaitingCommands {
   readonly clientId: string;
   readonly owner: Principal | undefined;
+  /** That of the connection. For an offline device, it is the lifetime of one that begins now. */
+  readonly lifetime?: CommandLifetime | undefined;
   readonly scope: CommandScope;
   readonly subscriptions: readonly StoredSubscription[];
   readonly cursors: readonly QueueCursor[];
   readonly held: readonly (LogPosition & Pick<HeldCommand, 'isAtQos0'>)[];
   /** See `QueueNotes.owedTopics`. */
   readonly owedTopics: Iterable<string>;
+  /** Those of them on which this connection has resent a command. */
+  readonly resentTopics?: ReadonlySet<string> | undefined;
 }
 
 export interface Follower extends StampedPosition {
@@ -53,6 +59,8 @@ export function findFollowers(
 
 interface TopicState {
   readonly isOwed: boolean;
+  /** A command on the topic has neither expired nor been acknowledged. Otherwise a follower has its own lifetime. */
+  isWaiting?: boolean;
   /** The oldest command that would be sent now. */
   oldest?: StampedPosition;
   /** The newest QoS 0 commands without and with the retain flag. */
@@ -77,8 +85,14 @@ class FollowerSearch {
     const { subscriber, limits } = host.queues.ofStored(clientId, { subscriptions, cursors: [] }, owner);
     this.#host = host;
     this.#waiting = waiting;
-    this.#queue = { subscriber, cursors, limits: { ...limits, queueCountMax: 0 } };
-    for (const topic of waiting.owedTopics) this.#topics.set(topic, { isOwed: true });
+    const lifetime = waiting.lifetime ?? subscriber.lifetime;
+    this.#queue = {
+      subscriber: { ...subscriber, lifetime },
+      cursors,
+      limits: { ...limits, queueCountMax: 0 },
+    };
+    for (const topic of waiting.owedTopics)
+      this.#topics.set(topic, { isOwed: true, isWaiting: waiting.resentTopics?.has(topic) === true });
   }
 
   async run(): Promise<Map<string, Follower> | undefined> {
@@ -129,9 +143,10 @@ class FollowerSearch {
 
   /** Returns false if there are too many topics. */
   #noteWaiting({ mqttTopic, message, origin, verdict }: QueuedMessage): boolean {
-    if (message.remainingMs <= 0) return true;
+    if (message.remainingMs <= 0 || isOutlived(this.#queue.subscriber, origin)) return true;
     const state = this.#topics.get(mqttTopic) ?? { isOwed: false };
     this.#topics.set(mqttTopic, state);
+    state.isWaiting = true;
     if (verdict === 'send') state.oldest ??= stampedPositionOf(origin);
     return this.#topics.size <= FOLLOWED_TOPICS_MAX;
   }
@@ -139,6 +154,7 @@ class FollowerSearch {
   #noteCandidate({ mqttTopic, message, origin }: QueuedMessage): true {
     const state = this.#topics.get(mqttTopic);
     if (state === undefined || message.remainingMs <= 0) return true;
+    if (!state.isWaiting && this.#queue.subscriber.lifetime?.hasEndedAtAnyQos(origin)) return true;
     if (message.isFrom(this.#queue.subscriber.clientIdBytes)) return true;
     if (message.retain && message.payloadStart === message.payloadEnd) return true;
     const kind = message.retain ? 'retained' : 'plain';

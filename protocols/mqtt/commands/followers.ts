@@ -17,6 +17,7 @@ export class Followers {
   /** By MQTT topic. With `all`, the search has failed, and every QoS 0 command counts as a follower. */
   #found: Map<string, LogPosition> | 'all' | undefined;
   #owedTopics: Set<string> | undefined;
+  #resentTopics: Set<string> | undefined;
 
   constructor(owedTopics: readonly string[] = []) {
     if (owedTopics.length > 0) this.#owedTopics = new Set(owedTopics);
@@ -25,9 +26,12 @@ export class Followers {
   /** Makes the cursors stop at the followers. Call while they are paused. Never rejects. */
   async find(host: FollowerHost, waiting: Omit<WaitingCommands, 'owedTopics'>): Promise<void> {
     const owedTopics = this.#owedTopics ?? [];
-    const found = await findFollowers(host, { ...waiting, owedTopics }).catch((error: unknown) => {
-      host.hub.log.warn('mqtt-queue-not-read', { clientId: waiting.clientId, error });
-    });
+    const resentTopics = this.#resentTopics;
+    const found = await findFollowers(host, { ...waiting, owedTopics, resentTopics }).catch(
+      (error: unknown) => {
+        host.hub.log.warn('mqtt-queue-not-read', { clientId: waiting.clientId, error });
+      },
+    );
     if (found === undefined) {
       this.#found = 'all';
       for (const cursor of waiting.cursors) cursor.stops = 'all';
@@ -59,6 +63,12 @@ export class Followers {
     if (hasWaited || (this.#found !== 'all' && this.#found?.has(topic))) this.#owe(topic);
   }
 
+  noteResent(topic: string): void {
+    this.#owe(topic);
+    this.#resentTopics ??= new Set();
+    this.#resentTopics.add(topic);
+  }
+
   /** Whether the next connection could look for a follower on this topic. */
   owes(topic: string): boolean {
     return this.#owedTopics?.has(topic) === true;
@@ -73,7 +83,7 @@ export class Followers {
 
   /** Call when no command waits any longer. */
   clear(): void {
-    this.#found = this.#owedTopics = undefined;
+    this.#found = this.#owedTopics = this.#resentTopics = undefined;
   }
 
   /** Those with a known follower come first. */

@@ -29,16 +29,14 @@ export class CommandLifetime {
     this.#checkedAtMonotonicMs = hub.clock.monotonic();
   }
 
+  /** A command at QoS 0 is exempt, because it waits only behind an older one, and shares its fate. */
   hasEnded(record: WaitingRecord): boolean {
+    return record.message.qos > 0 && this.hasEndedAtAnyQos(record);
+  }
+
+  hasEndedAtAnyQos(record: WaitingRecord): boolean {
     const { message } = record;
-    // A command at QoS 0 waits only behind an older one, and shares its fate.
-    if (
-      message.qos === 0 ||
-      message.retain ||
-      message.remainingMs !== Number.POSITIVE_INFINITY ||
-      record.isReplay
-    )
-      return false;
+    if (message.retain || message.remainingMs !== Number.POSITIVE_INFINITY || record.isReplay) return false;
     const { clock, settings, arrivals } = this.#hub;
     // A producer chooses the timestamp, so a record without an arrival stamp has no known age.
     if (record.stamp === 0) return false;
@@ -70,10 +68,14 @@ export function setLifetime(session: object, lifetime: CommandLifetime | undefin
   if (lifetime !== undefined) lifetimes.set(session, lifetime);
 }
 
+export function lifetimeOf(session: object): CommandLifetime | undefined {
+  return lifetimes.get(session);
+}
+
 /** @param subscriber a connected session, or the view of a stored one, which carries its own lifetime */
 export function isOutlived(
   subscriber: object & { readonly lifetime?: CommandLifetime | undefined },
   record: WaitingRecord,
 ): boolean {
-  return (subscriber.lifetime ?? lifetimes.get(subscriber))?.hasEnded(record) === true;
+  return (subscriber.lifetime ?? lifetimeOf(subscriber))?.hasEnded(record) === true;
 }
