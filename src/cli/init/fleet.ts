@@ -6,6 +6,13 @@ import { DEFAULT_TEMPLATES, DeviceTopics } from '../../../protocols/mapping/devi
 import type { DeviceTemplates } from '../../../protocols/port/index.ts';
 import { lifetimeSetting } from './command-lifetime.ts';
 import { tomlList, tomlString, topicTables, writableCommands } from './fleet-topics.ts';
+import type { LayoutName } from './topic-options.ts';
+
+export interface Fleet {
+  readonly templates: DeviceTemplates;
+  readonly layout: LayoutName | undefined;
+  readonly commandLifetimeMs: number;
+}
 
 export function fleetMqttSettings(templates: DeviceTemplates, commandLifetimeMs = 0): string {
   const filters = isDeepStrictEqual(templates, DEFAULT_TEMPLATES)
@@ -18,14 +25,24 @@ keep_commands = true
 ${lifetimeSetting(commandLifetimeMs)}`;
 }
 
-export const FLEET_INSTRUCTIONS = `Then add devices from the same directory:
+export function fleetInstructions({ layout }: Fleet): string {
+  const guides =
+    layout === undefined
+      ? 'docs/start/fleet.md has a device program and a backend. For microcontrollers, see docs/guides/firmware.md.'
+      : 'docs/guides/device-topics.md has the settings for the devices, Home Assistant and Node-RED.';
+  return `Then add devices from the same directory:
   export POLYLOG_USER=admin POLYLOG_PASSWORD="$(cat admin.password)"
   polylog devices add pump-7
 
-docs/start/fleet.md has a device program and a backend. For microcontrollers, see docs/guides/firmware.md.
+${guides}
 `;
+}
 
-export function fleetTables(backendPasswordHash: string, templates = DEFAULT_TEMPLATES): string {
+export function fleetTables(
+  backendPasswordHash: string,
+  templates = DEFAULT_TEMPLATES,
+  layout?: LayoutName,
+): string {
   return `[security]
 # The rules for "${ALL_DEVICES}" apply to the users of \`polylog devices add\`.
 mark_devices = true
@@ -66,7 +83,19 @@ ${rule('backend', 'write', 'transactional_id', 'backend*')}
 ${rule('backend', 'write', 'client_id', 'backend*')}
 ${rule('backend', 'write', 'client_id', '*')}
 # This also keeps devices out of shared subscriptions, where one member can delay the others.
-${rule('backend', 'read', 'group', '$share/*')}`;
+${rule('backend', 'read', 'group', '$share/*')}${layout === undefined ? '' : controllerRules(layout)}`;
+}
+
+/** Each denial would be a problem in `polylog status`, and Home Assistant's releases keep adding filters for discovery. */
+function controllerRules(layout: LayoutName): string {
+  const tasmota = `
+# Home Assistant clears the discovery messages of a device that you delete there.
+${rule('backend', 'write', 'mqtt', 'tasmota/discovery/#')}`;
+  return `
+# Home Assistant logs in as the backend. It subscribes to the discovery topics of every make that it knows.
+${rule('backend', 'read', 'mqtt', '#')}
+# It publishes its own status here, and clears the discovery messages of deleted entities.
+${rule('backend', 'write', 'mqtt', 'homeassistant/#')}${layout === 'tasmota' ? tasmota : ''}`;
 }
 
 function deviceRules(templates: DeviceTemplates): string[] {

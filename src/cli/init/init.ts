@@ -44,8 +44,7 @@ export async function init(
         options.host ?? [],
         options.rsa ? 'rsa' : 'ecdsa',
         resize ? resize(await edgeSections()) : '',
-        fleetTopics,
-        commandLifetimeMs,
+        fleetTopics && { templates: fleetTopics, layout: options.layout, commandLifetimeMs },
       )
     : localSetup(resize ? resize(await packagedConfig('edge')) : await packagedConfig('default'));
   try {

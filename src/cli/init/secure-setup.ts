@@ -1,10 +1,9 @@
 // Generates the files and client commands of `polylog init --secure`.
 import { randomBytes } from 'node:crypto';
-import type { DeviceTemplates } from '../../../protocols/port/index.ts';
 import { formatAddress, isLoopback } from '../../config/address.ts';
 import { CONFIG_DIR_VARIABLE } from '../../config/interpolation.ts';
 import { hashPassword } from '../../security/users/hashing.ts';
-import { FLEET_INSTRUCTIONS, fleetMqttSettings, fleetTables } from './fleet.ts';
+import { type Fleet, fleetInstructions, fleetMqttSettings, fleetTables } from './fleet.ts';
 import { createLocalCa, type KeyType, serverRequest } from './local-ca.ts';
 import { RECEIPTS_SETTING } from './profiles.ts';
 
@@ -36,28 +35,32 @@ const EXAMPLE_RULE = `# Users without a role can do nothing until a rule allows 
 /**
  * @param hosts names under which remote clients reach the hub; without any, it listens on loopback
  * @param storageSections TOML tables to include, each followed by an empty line
- * @param fleetTopics undefined for a hub without a fleet
+ * @param fleet undefined for a hub without a fleet
  */
 export async function secureSetup(
   hosts: readonly string[],
   keyType: KeyType,
   storageSections: string,
-  fleetTopics: DeviceTemplates | undefined,
-  commandLifetimeMs: number,
+  fleet: Fleet | undefined,
 ): Promise<Setup> {
-  const isFleet = fleetTopics !== undefined;
   const names = [...new Set([...hosts, ...LOOPBACK_NAMES])];
   const ca = await createLocalCa(Date.now(), keyType);
   const hubKeyPair = await ca.issue(serverRequest(names));
   const password = randomBytes(PASSWORD_BYTES).toString('hex');
   const remoteHosts = hosts.filter((host) => !isLoopback(host));
   const backendPassword = randomBytes(PASSWORD_BYTES).toString('hex');
-  const fleet = fleetTopics && {
-    mqtt: fleetMqttSettings(fleetTopics, commandLifetimeMs),
-    tables: fleetTables(await hashPassword(backendPassword), fleetTopics),
+  const fleetText = fleet && {
+    mqtt: fleetMqttSettings(fleet.templates, fleet.commandLifetimeMs),
+    tables: fleetTables(await hashPassword(backendPassword), fleet.templates, fleet.layout),
   };
   const publicHost = remoteHosts[0] ?? hosts[0];
-  const config = configText(publicHost, remoteHosts, await hashPassword(password), storageSections, fleet);
+  const config = configText(
+    publicHost,
+    remoteHosts,
+    await hashPassword(password),
+    storageSections,
+    fleetText,
+  );
   const host = remoteHosts[0] ?? '127.0.0.1';
   return {
     files: [
@@ -72,9 +75,9 @@ export async function secureSetup(
       { name: 'hub.pem', content: hubKeyPair.cert, purpose: `certificate for ${names.join(', ')}` },
       { name: 'hub.key', content: hubKeyPair.key, purpose: 'key of hub.pem', isSecret: true },
       passwordFile('admin', password),
-      ...(isFleet ? [passwordFile('backend', backendPassword)] : []),
+      ...(fleet ? [passwordFile('backend', backendPassword)] : []),
     ],
-    instructions: `${isFleet ? FLEET_INSTRUCTIONS : clientCommands(host)}
+    instructions: `${fleet ? fleetInstructions(fleet) : clientCommands(host)}
 The dashboard is at https://${formatAddress({ host, port: PORTS.http })}/. A browser warns about its certificate until it trusts ca.pem.
 To run this directory as a service or in a container, see docs/operations/deployment.md.
 `,

@@ -132,6 +132,17 @@ test('the default topics need neither a section nor a mapping rule', async () =>
   expect([broker.topics.deviceTemplates, broker.mqtt.mappings]).toEqual([undefined, []]);
 });
 
+test.each([
+  ['', []],
+  ['--layout tasmota', ['read #', 'write homeassistant/#', 'write tasmota/discovery/#']],
+  ['--layout esphome', ['read #', 'write homeassistant/#']],
+  ['--layout shelly --readings {user}/#', ['read #', 'write homeassistant/#']],
+])('init --fleet %s gives the backend the MQTT rules %j', async (options, expected) => {
+  const rules = (await init(`--fleet ${options}`.trim())).read().raw.values.access;
+  const ownRules = rules.filter(({ user, mqtt }) => user === 'backend' && mqtt !== undefined);
+  expect(ownRules.map(({ allow, mqtt }) => `${allow} ${mqtt}`)).toEqual(expected);
+});
+
 test('a template replaces one role of a layout, on every machine of a cluster', async () => {
   const cluster = '--host hub.example --cluster hub-1,hub-2,hub-3';
   const { read } = await init(
@@ -141,6 +152,9 @@ test('a template replaces one role of a layout, on every machine of a cluster', 
     ...LAYOUTS.shelly,
     readings: ['{user}/#', '$aws/"/{user}'],
   });
+  expect(read(`${MACHINES_DIRECTORY}/hub-2/polylog.toml`).raw.values.access).toContainEqual(
+    expect.objectContaining({ user: 'backend', mqtt: 'homeassistant/#' }),
+  );
 });
 
 test.each([
