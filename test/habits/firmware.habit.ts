@@ -1,6 +1,5 @@
 // Libraries with their default settings, and the programs of docs/guides/firmware.md.
-import { X509Certificate } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { Child, run } from '../helpers/child.ts';
@@ -12,10 +11,22 @@ import { habit } from './harness/habit.ts';
 import type { Site } from './harness/site.ts';
 
 const OPTIONS = { hubOnly: 'Mosquitto keeps nothing for a clean session', timeoutMs: 400_000 };
-const PAGE = readFileSync(join(import.meta.dirname, '../../docs/guides/firmware.md'), 'utf8');
+const readPage = (name: string) => readFileSync(join(import.meta.dirname, '../../docs', name), 'utf8');
+const PAGE = readPage('guides/firmware.md');
+
+const blocksOf = (page: string, language: string): string[] =>
+  page
+    .split(`\`\`\`${language}\n`)
+    .slice(1)
+    .map((text) => text.split('```')[0]!);
 
 function saveProgram(site: Site, language: string, name: string): void {
-  writeFileSync(join(site.directory, name), PAGE.split(`\`\`\`${language}\n`)[1]!.split('```')[0]!);
+  writeFileSync(join(site.directory, name), blocksOf(PAGE, language)[0]!);
+}
+
+/** Runs the page's first commands for a device. */
+function prepareBoard({ hub }: Site, name: string): Promise<unknown> {
+  return hub!.shell(blocksOf(PAGE, 'sh')[0]!.replaceAll('pump-7', name));
 }
 
 interface Device {
@@ -62,14 +73,35 @@ async function expectWaitingCommands(site: Site, outcome: string, powerOn: () =>
   }
 }
 
-habit("the manual's MicroPython program gets its waiting commands", OPTIONS, async (site) => {
+/** The site's own device has another name, so that the pages add theirs. */
+const PAGE_DEVICES = { ...OPTIONS, devices: ['valve-1'] };
+
+habit("the manual's MicroPython program gets its waiting commands", PAGE_DEVICES, async (site) => {
   const { program, environment } = await micropython();
   saveProgram(site, 'python', 'main.py');
-  writeFileSync(join(site.directory, 'device.json'), readFileSync(join(site.directory, 'devices.json')));
-  writeFileSync(join(site.directory, 'ca.der'), new X509Certificate(readFileSync(site.caFile)).raw);
+  await prepareBoard(site, 'pump-7');
   await expectWaitingCommands(site, 'sent', () => startProgram(site, program, ['main.py'], environment));
   await until('the wills arrive', () => site.received('status/pump-7').length === 4);
   expect(site.received('status/pump-7')).toEqual(['online', 'offline', 'online', 'offline']);
+});
+
+habit('after the fleet page, each prepared board logs in as itself', PAGE_DEVICES, async (site) => {
+  const { program, environment } = await micropython();
+  saveProgram(site, 'python', 'main.py');
+  const fleetBlocks = blocksOf(readPage('start/fleet.md'), 'sh');
+  await site.hub!.shell(fleetBlocks.find((block) => block.includes('polylog devices add pump-7 pump-8'))!);
+  const names = ['pump-7', 'pump-8', 'pump-9'];
+  const boards: Device[] = [];
+  for (const name of names) {
+    await prepareBoard(site, name);
+    expect(statSync(join(site.directory, 'device.json')).mode & 0o777).toBe(0o600);
+    boards.push(startProgram(site, program, ['main.py'], environment));
+    await until(`${name} sends its reading`, () => site.received(`readings/${name}`).length === 1);
+  }
+  for (const name of names) await site.command(`commands/${name}`, name);
+  await eventually(() =>
+    expect(boards.map((board) => board.commands())).toEqual(names.map((name) => [name])),
+  );
 });
 
 habit("the manual's C program gets its waiting commands", { ...OPTIONS, isSample: true }, async (site) => {

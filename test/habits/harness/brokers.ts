@@ -52,6 +52,8 @@ export interface FleetHub {
   readonly webSocketPort: number;
   /** Runs a command as the admin, in the fleet's directory, and returns its output. */
   polylog(...args: string[]): Promise<string>;
+  /** Runs lines of the manual in the fleet's directory, and fails with the first that does. */
+  shell(script: string): Promise<unknown>;
   get(path: string): Promise<Response>;
   problems(): Promise<{ kind: string; message: string }[]>;
 }
@@ -96,6 +98,11 @@ export async function startFleetHub(directory: string, options: BrokerOptions): 
     webSocketPort,
     polylog: async (...args: string[]) =>
       `${await run(process.execPath, [PROGRAM, ...args], { workingDirectory: directory, environment })}`,
+    shell: (script: string) =>
+      run('sh', ['-ec', `polylog() { "${process.execPath}" "${PROGRAM}" "$@"; }\n${script}`], {
+        workingDirectory: directory,
+        environment: { POLYLOG_ADMIN: admin },
+      }),
     get: (path: string) => fetch(`http://${admin}${path}`, { headers }),
     problems: async () => (await (await hub.get('/api/v1/problems')).json()).items,
   };
