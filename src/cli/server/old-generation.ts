@@ -33,14 +33,20 @@ export function limitOldGenerationGrowth(memoryBytes: number): void {
   if (explicit.includes('heap-growing')) return;
   const hasExternalFlag =
     EXTERNAL_FLAG_VERSIONS.test(process.versions.v8) && !explicit.includes('external-memory');
-  let countsExternal = false;
+  let percent = 0;
+  let countsExternal: boolean | undefined;
+  // Other threads read the flags meanwhile, so each is written only when its value changes.
   const update = (): void => {
     const { used_heap_size: heapBytes, external_memory: externalBytes } = getHeapStatistics();
-    setFlagsFromString(`--heap-growing-percent=${growthPercent(heapBytes)}`);
+    if (growthPercent(heapBytes) !== percent) {
+      percent = growthPercent(heapBytes);
+      setFlagsFromString(`--heap-growing-percent=${percent}`);
+    }
     if (hasExternalFlag) {
       const usage = { heapBytes, externalBytes, residentBytes: process.memoryUsage.rss() };
-      countsExternal = shouldCountExternal(usage, memoryBytes, countsExternal);
-      setFlagsFromString(`--${countsExternal ? '' : 'no-'}${EXTERNAL_FLAG}`);
+      const shouldCount = shouldCountExternal(usage, memoryBytes, countsExternal === true);
+      if (shouldCount !== countsExternal) setFlagsFromString(`--${shouldCount ? '' : 'no-'}${EXTERNAL_FLAG}`);
+      countsExternal = shouldCount;
     }
     fullCollections.register({}, update);
   };

@@ -57,6 +57,11 @@ function returnFreedPages(collect: Collector): void {
   peakHeapPageBytes = 0;
 }
 
+/** Call before any thread starts, and before {@link PROCESS_MEMORY} collects garbage. */
+export function exposeCollector(): void {
+  setFlagsFromString('--expose-gc');
+}
+
 export const PROCESS_MEMORY: ProcessMemory = {
   measure() {
     try {
@@ -88,10 +93,8 @@ export const PROCESS_MEMORY: ProcessMemory = {
   },
 
   collectGarbage() {
-    if (gc === undefined) {
-      setFlagsFromString('--expose-gc');
-      gc = runInNewContext('gc') as Collector;
-    }
+    // The function exists only in contexts that are newer than the flag.
+    gc ??= runInNewContext('gc') as Collector;
     gc();
     // V8 frees buffers in the background, and counts them until the next collection has waited for that.
     gc({ type: 'minor' });

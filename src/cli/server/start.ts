@@ -23,7 +23,7 @@ import { tuneCompilers } from './compilers.ts';
 import { type ConfigOptions, configFromOptions, originOf, toLoadOptions } from './config-option.ts';
 import { retainEventLoopClasses } from './hidden-classes.ts';
 import { limitOldGenerationGrowth } from './old-generation.ts';
-import { PROCESS_MEMORY } from './process-memory.ts';
+import { exposeCollector, PROCESS_MEMORY } from './process-memory.ts';
 import { listenForSignals } from './signals.ts';
 import { startupProblem } from './startup-error.ts';
 import { createSystemdNotifier } from './systemd.ts';
@@ -70,6 +70,7 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   limitOldGenerationGrowth(totalBytes);
   tuneCompilers(isMemorySmall);
   enableBufferTransfer();
+  exposeCollector();
   retainEventLoopClasses();
   for (const warning of [...config.warnings, ...ignoredFleetWarnings(config)])
     log.warn('config-warning', { problem: formatIssue(warning) });

@@ -1,7 +1,9 @@
 import { expect, it } from 'vitest';
-import { PROCESS_MEMORY } from '../../../../src/cli/server/process-memory.ts';
+import { exposeCollector, PROCESS_MEMORY } from '../../../../src/cli/server/process-memory.ts';
 
 const MIB = 1024 * 1024;
+
+exposeCollector();
 
 it('does not count dropped buffers after a collection', () => {
   const cache = Array.from({ length: 100 }, () => Buffer.alloc(MIB, 1));
