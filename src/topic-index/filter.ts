@@ -40,14 +40,18 @@ export class Comparisons {
 /** A term is a hash of a literal level and its depth. A matching topic has all terms of its filter. Terms are stored. */
 export function termsOf(text: string): number[] {
   const terms: number[] = [];
+  forEachTerm(text, (term) => terms.push(term));
+  return terms;
+}
+
+export function forEachTerm(text: string, visit: (term: number) => unknown): void {
   for (let at = 0, depth = 0; at <= text.length && depth < TERM_LEVELS_MAX; at++, depth++) {
     const first = at < text.length ? text.charCodeAt(at) : SLASH;
     let hash = Math.imul(depth + 1, 0x811c9dc5);
     for (; at < text.length && text.charCodeAt(at) !== SLASH; at++)
       hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
-    if (first !== PLUS && first !== HASH) terms.push(Math.imul(hash ^ (hash >>> 15), 0x85ebca6b) >>> 2);
+    if (first !== PLUS && first !== HASH) visit(Math.imul(hash ^ (hash >>> 15), 0x85ebca6b) >>> 2);
   }
-  return terms;
 }
 
 export class IndexFilter {

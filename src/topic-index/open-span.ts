@@ -32,6 +32,14 @@ const NO_TOPICS: readonly number[] = [];
 /** So few comparisons are cheaper than a search by terms. */
 const DIRECT_COMPARISONS_MAX = 32;
 
+/** Frees the original. */
+function doubled(integers: Int32Array): Int32Array<ArrayBuffer> {
+  const copy = new Int32Array(Math.max(4 * FIELDS, 2 * integers.length));
+  copy.set(integers);
+  freeIfLarge(integers);
+  return copy;
+}
+
 export class OpenSpan {
   readonly from: number;
   to: number;
@@ -54,7 +62,7 @@ export class OpenSpan {
   readonly #tables: Entry[] = [];
   readonly #topics = new TopicNames();
   /** By topic, the position of its last run in `#runs`. */
-  readonly #lastRuns: number[] = [];
+  #lastRuns = NO_RUNS;
   #runs = NO_RUNS;
   /** Filled by the lookups with wildcards, for the first `#topicsWithTerms` topics. */
   readonly #byTerm = new Map<number, number[]>();
@@ -93,6 +101,7 @@ export class OpenSpan {
   release(): void {
     if (--this.#userCount > 0) return;
     freeIfLarge(this.#runs);
+    freeIfLarge(this.#lastRuns);
     this.#topics.free();
   }
 
@@ -113,7 +122,8 @@ export class OpenSpan {
     if (size > 0 && topics.equals(this.#lastId, bytes, start, end)) return this.#lastId;
     this.#lastId = topics.idOf(bytes, start, end);
     if (this.#lastId === size) {
-      this.#lastRuns.push(-1);
+      if (size === this.#lastRuns.length) this.#lastRuns = doubled(this.#lastRuns);
+      this.#lastRuns[size] = -1;
       this.firstLevel = commonLevel(this.firstLevel, firstLevelOf(topics.decode(size)));
       this.#heapBytes += TOPIC_BYTES + end - start;
       this.hasGaps ||= start === end;
@@ -147,9 +157,7 @@ export class OpenSpan {
       return;
     }
     if (at === runs.length) {
-      runs = new Int32Array(Math.max(4 * FIELDS, 2 * at));
-      runs.set(this.#runs);
-      freeIfLarge(this.#runs);
+      runs = doubled(runs);
       this.#runs = runs;
     }
     runs[at + START] = start;
@@ -182,16 +190,33 @@ export class OpenSpan {
 
   /** In key order. */
   *entries(): Generator<Entry> {
-    const runs = this.#runs;
+    const { grouped, ends } = this.#groupRuns();
     const chunk = new ChunkWriter(this.runCount);
-    const positions: number[] = [];
     for (const id of this.#topics.sortedIds()) {
-      for (let at = this.#lastRuns[id]!; at >= 0; at = runs[at + PREVIOUS]!) positions.push(at);
-      for (let at = positions.pop(); at !== undefined; at = positions.pop())
-        chunk.add(this.from + runs[at + START]!, runs[at + SIZE]! >>> 4, runs[at + SIZE]! & 15);
+      for (let at = id === 0 ? 0 : ends[id - 1]!; at < ends[id]!; at += 2)
+        chunk.add(this.from + grouped[at]!, grouped[at + 1]! >>> 4, grouped[at + 1]! & 15);
       yield [this.#topics.decode(id), chunk.finish()];
     }
+    for (const buffer of [grouped, ends, chunk.buffer]) freeIfLarge(buffer);
     yield* this.#tables;
+  }
+
+  /** Sorts the runs' `START` and `SIZE` by topic ID. Following `PREVIOUS` instead would miss the CPU cache for each run. */
+  #groupRuns(): { readonly grouped: Int32Array; readonly ends: Int32Array } {
+    const runs = this.#runs;
+    const end = this.runCount * FIELDS;
+    const ends = new Int32Array(this.#topics.size + 1);
+    for (let at = 0; at < end; at += FIELDS) ends[runs[at + TOPIC]! + 1]! += 2;
+    for (let id = 1; id < ends.length; id++) ends[id]! += ends[id - 1]!;
+    const grouped = new Int32Array(2 * this.runCount);
+    for (let at = 0; at < end; at += FIELDS) {
+      const id = runs[at + TOPIC]!;
+      const to = ends[id]!;
+      grouped[to] = runs[at + START]!;
+      grouped[to + 1] = runs[at + SIZE]!;
+      ends[id] = to + 2;
+    }
+    return { grouped, ends };
   }
 
   *#searchRuns(
@@ -220,7 +245,9 @@ export class OpenSpan {
     const matching = new Set<number>();
     if (this.hasGaps) matching.add(this.idOf(GAP_TOPIC));
     for (const [index, filter] of filters.entries()) {
-      for (const id of topics[index] ?? this.#lastRuns.keys()) {
+      const ids = topics[index];
+      for (let at = 0; at < (ids?.length ?? this.#topics.size); at++) {
+        const id = ids?.[at] ?? at;
         if (work.isExcessive) return false;
         const topic = this.#topics.textOf(id);
         if (filter.matches(topic, 0, topic.length)) matching.add(id);

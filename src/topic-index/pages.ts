@@ -5,14 +5,17 @@ import { KIND, type RunCollector } from './candidates.ts';
 import {
   type Comparisons,
   comparisonsOf,
+  forEachTerm,
   type IndexFilter,
   matchesAny,
   TABLE_PREFIX,
-  termsOf,
 } from './filter.ts';
 
 const PAGE_BYTES = 4096;
 const RUN_BYTES_MAX = 9;
+const LENGTH_BYTES_MAX = 5;
+/** Three varints of up to 53 bits. */
+const CHUNK_HEAD_BYTES_MAX = 24;
 const BLOOM_BYTES = 256;
 /** Each probe uses eleven of a term's thirty bits. */
 const BLOOM_SHIFTS = [0, 10, 19];
@@ -66,64 +69,105 @@ export class RowReader {
   }
 }
 
+/** Returns the position after the value, which must be a safe integer. */
+function writeVarint(bytes: Buffer, start: number, value: number): number {
+  let at = start;
+  let rest = value;
+  // `|` keeps the low 32 bits, and the buffer the low 8.
+  for (; rest >= 128; rest = rest < 2 ** 31 ? rest >> 7 : Math.floor(rest / 128)) bytes[at++] = rest | 128;
+  bytes[at] = rest;
+  return at + 1;
+}
+
+const varintBytes = (value: number): number => (value < 128 ? 1 : 1 + varintBytes(Math.floor(value / 128)));
+
 /** Encodes the runs of one topic after another. They must be added in offset order. */
 export class ChunkWriter {
-  readonly #bytes: Buffer;
-  #length = 0;
+  readonly buffer: Buffer;
+  /** The runs follow the room for the chunk's head. */
+  #at = CHUNK_HEAD_BYTES_MAX;
   #start = 0;
   #end = 0;
 
   constructor(runsMax: number) {
-    this.#bytes = Buffer.allocUnsafe(runsMax * RUN_BYTES_MAX);
+    this.buffer = Buffer.allocUnsafe(CHUNK_HEAD_BYTES_MAX + runsMax * RUN_BYTES_MAX);
   }
 
   add(offset: number, length: number, kind: number): void {
-    if (this.#length === 0) this.#start = this.#end = offset;
-    this.#write((offset - this.#end) * 32 + kind * 2 + (length === 1 ? 0 : 1));
-    if (length !== 1) this.#write(length);
+    if (this.#at === CHUNK_HEAD_BYTES_MAX) this.#start = this.#end = offset;
+    this.#at = writeVarint(
+      this.buffer,
+      this.#at,
+      (offset - this.#end) * 32 + kind * 2 + (length === 1 ? 0 : 1),
+    );
+    if (length !== 1) this.#at = writeVarint(this.buffer, this.#at, length);
     this.#end = offset + length;
   }
 
   finish(): string {
-    const runs = this.#bytes.toString('latin1', 0, this.#length);
-    this.#length = 0;
-    return varint(this.#start) + varint(this.#end - this.#start) + varint(runs.length) + runs;
+    const { buffer } = this;
+    const extent = this.#end - this.#start;
+    const runBytes = this.#at - CHUNK_HEAD_BYTES_MAX;
+    const headAt =
+      CHUNK_HEAD_BYTES_MAX - varintBytes(this.#start) - varintBytes(extent) - varintBytes(runBytes);
+    writeVarint(buffer, writeVarint(buffer, writeVarint(buffer, headAt, this.#start), extent), runBytes);
+    const chunk = buffer.toString('latin1', headAt, this.#at);
+    this.#at = CHUNK_HEAD_BYTES_MAX;
+    return chunk;
+  }
+}
+
+/** Collects one page after another. Concatenating strings instead would allocate several times a page's size. */
+class PageWriter {
+  length = 0;
+  readonly pages: string[] = [];
+  readonly blooms: string[] = [];
+  #bytes = Buffer.allocUnsafe(PAGE_BYTES + 2 * LENGTH_BYTES_MAX);
+  readonly #bloom = Buffer.alloc(BLOOM_BYTES);
+
+  add(topic: string, chunks: string): void {
+    const requiredBytes = this.length + topic.length + chunks.length + 2 * LENGTH_BYTES_MAX;
+    if (requiredBytes > this.#bytes.length) this.#bytes = Buffer.concat([this.#bytes], requiredBytes);
+    this.#writeField(topic);
+    this.#writeField(chunks);
+    forEachTerm(topic, this.#addTerm);
   }
 
-  #write(value: number): void {
-    let rest = value;
-    for (; rest >= 128; rest >>>= 7) this.#bytes[this.#length++] = rest | 128;
-    this.#bytes[this.#length++] = rest;
+  end(): void {
+    this.pages.push(this.#bytes.toString('latin1', 0, this.length));
+    this.blooms.push(this.#bloom.toString('latin1'));
+    this.#bloom.fill(0);
+    this.length = 0;
   }
+
+  #writeField(text: string): void {
+    const start = writeVarint(this.#bytes, this.length, text.length);
+    this.length = start + this.#bytes.write(text, start, 'latin1');
+  }
+
+  readonly #addTerm = (term: number): void => {
+    for (const shift of BLOOM_SHIFTS) this.#bloom[bloomByte(term, shift)]! |= bloomMask(term, shift);
+  };
 }
 
 /** @param entries in topic order */
 export async function encodeSpan(entries: Iterable<Entry>): Promise<SpanRows> {
   const directory = [''];
-  const pages: string[] = [];
-  const blooms: string[] = [];
-  const bloom = Buffer.alloc(BLOOM_BYTES);
-  let page = '';
+  const page = new PageWriter();
   let previous = '';
-  const endPage = (): void => {
-    pages.push(flatten(page));
-    blooms.push(bloom.toString('latin1'));
-    bloom.fill(0);
-    page = '';
-  };
-  for (const [topic, chunks] of entries) {
-    if (page !== '' && page.length + topic.length + chunks.length > PAGE_BYTES) {
-      endPage();
+  for (const entry of entries) {
+    const topic = entry[0];
+    const chunks = entry[1];
+    if (page.length > 0 && page.length + topic.length + chunks.length > PAGE_BYTES) {
+      page.end();
       directory.push(topic[0] === TABLE_PREFIX ? topic : separator(previous, topic));
       if (!mayRun('indexes')) await nextSlice('indexes');
     }
-    page += varint(topic.length) + topic + varint(chunks.length) + chunks;
-    for (const term of termsOf(topic))
-      for (const shift of BLOOM_SHIFTS) bloom[bloomByte(term, shift)]! |= bloomMask(term, shift);
+    page.add(topic, chunks);
     previous = topic;
   }
-  endPage();
-  return { directory, blooms: blooms.join(''), pages };
+  page.end();
+  return { directory, blooms: page.blooms.join(''), pages: page.pages };
 }
 
 const bloomByte = (term: number, shift: number) => (term >>> (shift + 3)) % BLOOM_BYTES;

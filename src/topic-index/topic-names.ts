@@ -79,22 +79,20 @@ export class TopicNames {
   /** Yields the IDs in the order of their names. This three-way radix quicksort sorts only as far as it has yielded. */
   *sortedIds(): Generator<number> {
     const ids = new Int32Array(this.size).map((_, id) => id);
-    /** Ranges of `ids` whose names are equal before `depth`. The last range has the lowest names. */
-    const ranges = [{ from: 0, to: ids.length, depth: 0 }];
-    for (let range = ranges.pop(); range !== undefined; range = ranges.pop()) {
-      const { from, to, depth } = range;
+    /** The start, end and depth of ranges of `ids` whose names are equal before that depth. The last has the lowest names. */
+    const ranges = [0, ids.length, 0];
+    while (ranges.length > 0) {
+      const depth = ranges.pop()!;
+      const to = ranges.pop()!;
+      const from = ranges.pop()!;
       if (to - from === 1) yield ids[from]!;
-      if (to - from <= 1) continue;
-      const [equalFrom, equalTo] = this.#partition(ids, from, to, depth);
-      if (equalTo < to) ranges.push({ from: equalTo, to, depth });
-      // Names are distinct, so at most one of them ends at this depth.
-      ranges.push({ from: equalFrom, to: equalTo, depth: depth + 1 });
-      if (from < equalFrom) ranges.push({ from, to: equalFrom, depth });
+      else if (to - from > 1) this.#partition(ids, from, to, depth, ranges);
     }
+    freeIfLarge(ids);
   }
 
-  /** Orders a range by the byte at `depth` into lower, equal and higher names. Returns the bounds of the equal ones. */
-  #partition(ids: Int32Array, from: number, to: number, depth: number): [number, number] {
+  /** Orders a range by the byte at `depth` into lower, equal and higher names, and pushes those ranges. */
+  #partition(ids: Int32Array, from: number, to: number, depth: number, ranges: number[]): void {
     const pivot = this.#byteAt(ids[(from + to) >> 1]!, depth);
     let lowerEnd = from;
     let higherStart = to;
@@ -109,7 +107,10 @@ export class TopicNames {
         ids[higherStart] = id;
       } else at++;
     }
-    return [lowerEnd, higherStart];
+    if (higherStart < to) ranges.push(higherStart, to, depth);
+    // Names are distinct, so at most one of them ends at this depth.
+    ranges.push(lowerEnd, higherStart, depth + 1);
+    if (from < lowerEnd) ranges.push(from, lowerEnd, depth);
   }
 
   /** −1 beyond the end of the name. */
