@@ -458,6 +458,7 @@ export class DurableSession implements SessionPersistence {
   }
 
   #sendHeldPackets(count: number): void {
+    if (count === 0) return;
     const packets = this.#heldPackets.slice(0, count);
     this.#heldPackets = this.#heldPackets.slice(count);
     for (const packet of packets) {

@@ -47,6 +47,11 @@ interface CursorOwner {
   readonly passedStamp?: number | undefined;
 }
 
+function hasSameItems(left: ReadonlySet<LogSource>, right: ReadonlySet<LogSource>): boolean {
+  for (const source of left) if (!right.has(source)) return false;
+  return left.size === right.size;
+}
+
 export class CursorChanges {
   readonly #sources: CursorSources;
   readonly #session: CursorOwner;
@@ -141,7 +146,9 @@ export class CursorChanges {
     );
     // These cursors prevent repeats if the checkpoint is damaged, or ignored by release 0.4.0.
     const homes = usesCheckpoint ? this.#sources.homesOf(subscriptions.keys()) : [];
-    this.#overrides = new Set([...moved, ...divergent, ...homes]);
+    const overrides = new Set([...moved, ...divergent, ...homes]);
+    // A set that is kept reaches V8's old generation, and a device's is usually the same each time.
+    if (!hasSameItems(overrides, this.#overrides)) this.#overrides = overrides;
     this.#overridesAtRebase = this.#overrides.size;
     const cursors = this.#cursorPositions(this.#overrides);
     this.#baseId = usesCheckpoint ? undefined : snapshot.id;
