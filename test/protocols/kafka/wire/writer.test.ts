@@ -125,3 +125,34 @@ describe('shared chunks', () => {
     expect(writer.take().equals(Buffer.concat([Buffer.from([1]), kept.bytes]))).toBe(true);
   });
 });
+
+it.each([100, 200_000])('reports the end of a write of %i bytes once, after all of them', (length) => {
+  const writer = new WireWriter();
+  const events = [];
+  const write = (bytes, done) => {
+    if (bytes.length > 0) events.push(bytes.length);
+    done?.();
+  };
+  writer.raw(Buffer.alloc(length));
+  writer.writeTo({ write, cork() {}, uncork() {} }, () => events.push('written'));
+  expect(events).toEqual([length, 'written']);
+});
+
+it('keeps small frames in small slabs, and shares a slab between larger ones', () => {
+  const writer = new WireWriter();
+  const take = (length) => {
+    writer.raw(Buffer.alloc(length));
+    return writer.take().buffer;
+  };
+  expect(Math.max(...Array.from({ length: 100 }, () => take(300).byteLength))).toBe(4096);
+  expect(new Set(Array.from({ length: 16 }, () => take(8000))).size).toBe(2);
+});
+
+it.each(['7b1c2f4e-9a3d-4c55-8e21-0f6a7d9b3c1g', '7b1c2f4e-9a3d-4c55-8e21+0f6a7d9b3c10', '7b1c2f4e', ''])(
+  'refuses the uuid "%s"',
+  (text) => {
+    const writer = new WireWriter();
+    expect(() => writer.uuid(text)).toThrow('is not a uuid');
+    expect(writer.length).toBe(0);
+  },
+);
