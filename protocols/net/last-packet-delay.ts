@@ -66,9 +66,12 @@ export class LastPacketDelay {
 
   #final(done: (error?: Error | null) => void): void {
     const stream = this.#stream;
-    const { _write, _final }: Writable = Object.getPrototypeOf(stream);
+    const { _writev, _final }: Required<Writable> = Object.getPrototypeOf(stream);
     const packet = this.take();
     if (packet === undefined) _final.call(stream, done);
-    else _write.call(stream, packet, 'binary', (error) => (error ? done(error) : _final.call(stream, done)));
+    else
+      _writev.call(stream, [{ chunk: packet, encoding: 'binary' }], (error) =>
+        error ? done(error) : _final.call(stream, done),
+      );
   }
 }
