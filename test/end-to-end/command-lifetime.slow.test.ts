@@ -131,6 +131,18 @@ describe.each(['clean', 'persistent'])('a command at QoS 0 for a %s device', (ki
     await expectOnly(fleet, await wake(fleet, fields), 'on', 'off');
   });
 
+  test('expires if the connection ended between the older command and it', async () => {
+    const fleet = await startPump();
+    const properties = { receiveMaximum: 1, sessionExpiryInterval: kind === 'clean' ? 0 : 86_400 };
+    await fleet.command('pump', 'off');
+    await fleet.command('pump', 'on', undefined, 0);
+    const first = await wake(fleet, { ...fields, properties }, 1, 5);
+    await first.expect('publish');
+    await fleet.leave(first, 'pump');
+    fleet.clock.skip(HOUR);
+    await expectOnly(fleet, await wake(fleet, fields));
+  });
+
   test('does not arrive late behind one that was sent, and has expired since', async () => {
     const fleet = await startPump();
     await fleet.leave(await wake(fleet, fields), 'pump');

@@ -1,8 +1,10 @@
 // Commands for a device that is about to sleep, has left or was removed, or has an empty client ID.
+
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CommandQueue } from '../../protocols/mqtt/commands/command-queue.ts';
 import { LEAVE_MS } from '../../protocols/mqtt/commands/commands-before-pingresp.ts';
 import { QUEUE_WAIT_MS_MAX } from '../../protocols/mqtt/delivery/queue-before-suback.ts';
+import { DownloadWatch } from '../../protocols/mqtt/output/download-watch.ts';
 import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
 import { QueueReader } from '../../protocols/mqtt/reader/queue-reader.ts';
 import { CommandPause } from '../../protocols/mqtt/session/command-pause.ts';
@@ -90,6 +92,17 @@ describe('a PINGRESP that cannot wait for all commands at QoS 0', () => {
 
   test('sends the rest to a device that stays silent', async () => {
     const { fleet, device } = await answerEarly();
+    fleet.clock.skip(2 * LEAVE_MS);
+    await expect.poll(() => payloadsOf(device), POLL).toEqual(IDS);
+  });
+
+  test('keeps the rest while a slow link still carries the earlier ones', async () => {
+    const { fleet, device, count } = await answerEarly();
+    const isAdvancing = spyOn(DownloadWatch.prototype, 'isAdvancing').mockReturnValueOnce(true);
+    fleet.clock.skip(2 * LEAVE_MS);
+    expect(isAdvancing).toHaveBeenCalledOnce();
+    await roundTrip(device);
+    expect(payloadsOf(device)).toHaveLength(count);
     fleet.clock.skip(2 * LEAVE_MS);
     await expect.poll(() => payloadsOf(device), POLL).toEqual(IDS);
   });
