@@ -15,4 +15,5 @@ export const TIERS = {
   browser: { include: ['test/browser/*.browser.ts'] },
   habits: { include: ['test/habits/*.habit.ts'] },
   comparison: { include: ['test/commands/mosquitto/*.comparison.ts'] },
+  controllers: { include: ['test/controllers/*.controller.ts'] },
 };
