@@ -1,7 +1,7 @@
 // The fleet that a release's own `init --fleet` creates, on free ports, with its devices and its backend.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Kafka, logLevel, Partitioners } from 'kafkajs';
+import { Kafka, logLevel, type Message, Partitioners } from 'kafkajs';
 import mqtt from 'mqtt';
 import { parse, stringify } from 'smol-toml';
 import { expect, onTestFinished } from 'vitest';
@@ -68,6 +68,7 @@ export async function startFleet(released: string, nodes: number) {
   /** The expected outcome of each command whose device was removed. */
   const dropped = new Map<string, string>();
   const current = new Set<string>();
+  const unacknowledged = new Map<string, number>();
 
   async function polylog(command: string, program = OWN_PROGRAM, hub = hubs[0]!): Promise<string> {
     const environment = {
@@ -106,8 +107,15 @@ export async function startFleet(released: string, nodes: number) {
   }
 
   /** The device subscribes only if this first CONNACK has no session, so a lost session loses commands. */
-  async function connect(name: string, { clean = false, password = devices.get(name)!.password } = {}) {
-    const { received } = devices.get(name)!;
+  async function connect(
+    name: string,
+    {
+      clean = false,
+      password = devices.get(name)!.password,
+      acknowledges = true,
+      onMessage = (payload: string): unknown => devices.get(name)!.received.add(payload),
+    } = {},
+  ) {
     const client = mqtt.connect({
       protocol: 'mqtts',
       servers: hubs.map((hub) => ({ host: LOOPBACK, port: hub.port('mqtt') })),
@@ -120,7 +128,9 @@ export async function startFleet(released: string, nodes: number) {
       reconnectPeriod: 250,
     });
     onTestFinished(() => void client.end(true));
-    client.on('message', (_, payload) => received.add(`${payload}`));
+    unacknowledged.set(name, 0);
+    if (acknowledges) client.on('message', (_, payload) => onMessage(`${payload}`));
+    else client.handleMessage = () => void unacknowledged.set(name, unacknowledged.get(name)! + 1);
     const { sessionPresent } = await new Promise<mqtt.IConnackPacket>((resolve, reject) =>
       client.once('connect', resolve).on('error', reject),
     );
@@ -137,6 +147,10 @@ export async function startFleet(released: string, nodes: number) {
       sent.push(id);
       return { key: `commands/${name}`, value: id, headers: { 'polylog.receipt': id } };
     });
+    await produce(messages);
+  }
+
+  async function produce(messages: Message[]): Promise<void> {
     const producer = backend.producer({ createPartitioner: Partitioners.DefaultPartitioner });
     await producer.connect();
     await producer.send({ topic: 'commands', messages }).finally(() => producer.disconnect());
@@ -168,6 +182,10 @@ export async function startFleet(released: string, nodes: number) {
     connect,
     installPassword,
     sendCommands,
+    /** Sends one command, without a receipt. */
+    send: (name: string, value: string, headers = {}) =>
+      produce([{ key: `commands/${name}`, value, headers }]),
+    unacknowledged: (name: string) => unacknowledged.get(name),
     stopCommanding: (name: string) => void current.delete(name),
     expectCommands,
     expectReceipts,
