@@ -13,7 +13,7 @@ const ANY_BYTES = Buffer.alloc(0);
 export interface Follower {
   /** The command's ID. */
   readonly key: string;
-  /** Where reading continues in each partition. The feeds advance these offsets. */
+  /** Where reading continues in each partition. The feeds have advanced these offsets when the wait ends. */
   readonly offsets: Map<Partition, number>;
   /** Gets each record with the key once, and returns whether the wait is over. */
   onRecord(cursor: RecordCursor): boolean;
@@ -60,16 +60,25 @@ export function receiptsPartitions({ settings, topics }: Hub): readonly Partitio
   return settings.receiptsTopic === undefined ? [] : (topics.get(settings.receiptsTopic)?.partitions ?? []);
 }
 
-/** Runs from its first waiter's arrival until the last one leaves. */
+/** Runs from its first waiter's arrival until the last one leaves. A read does no work for a waiter without a receipt. */
 class ReceiptFeed {
   readonly #hub: Hub;
   readonly #partition: Partition;
   readonly #scanner: LogScanner;
   readonly #waiters = new Set<Waiter>();
+  /** The waiters that the next read takes on. A read in progress may have passed records that they need. */
+  readonly #joining = new Set<Waiter>();
+  /** The waiters whose first read is in progress. */
+  readonly #catchingUp = new Set<Waiter>();
+  /** All waiters but the joining ones. */
+  readonly #byKey = new Map<string, Set<Waiter>>();
+  /** The end of the last read. Every waiter that it served has had its records before this offset. */
+  #offset = 0;
+  #nextReadAtMs = Number.NEGATIVE_INFINITY;
   readonly #unsubscribe: () => void;
   #recheck: Timer;
   #pause: Timer | undefined;
-  /** True during a read and the pause after it. */
+  /** True during a read, and while the next one waits for the pause to end. */
   #isBusy = false;
 
   constructor(hub: Hub, partition: Partition) {
@@ -84,11 +93,15 @@ class ReceiptFeed {
 
   join(waiter: Waiter): void {
     this.#waiters.add(waiter);
+    this.#joining.add(waiter);
     this.#readIfDue();
   }
 
   leave(waiter: Waiter): void {
-    this.#waiters.delete(waiter);
+    waiter.offsets.set(this.#partition, this.#offsetOf(waiter));
+    const sameKey = this.#byKey.get(waiter.key);
+    for (const set of [this.#waiters, this.#joining, this.#catchingUp, sameKey]) set?.delete(waiter);
+    if (sameKey?.size === 0) this.#byKey.delete(waiter.key);
     if (this.#waiters.size > 0) return;
     feeds.delete(this.#partition);
     this.#unsubscribe();
@@ -108,51 +121,56 @@ class ReceiptFeed {
   #readIfDue(): void {
     if (this.#isBusy) return;
     const end = this.#partition.highWatermark;
-    let from = end;
-    for (const waiter of this.#waiters) from = Math.min(from, this.#offsetOf(waiter));
-    if (from === end) return;
+    let from = this.#byKey.size > 0 ? this.#offset : end;
+    for (const waiter of this.#joining) from = Math.min(from, this.#offsetOf(waiter));
+    if (from >= end) return;
+    const { clock } = this.#hub;
+    const resume = (): void => {
+      this.#isBusy = false;
+      this.#readIfDue();
+    };
     this.#isBusy = true;
-    void this.#read(from, end).then(() => {
-      if (this.#waiters.size === 0) return;
-      this.#pause = this.#hub.clock.setTimer(PAUSE_MS, () => {
-        this.#isBusy = false;
-        this.#readIfDue();
-      });
-    });
+    const pauseMs = this.#nextReadAtMs - clock.monotonic();
+    if (pauseMs > 0) this.#pause = clock.setTimer(pauseMs, resume);
+    else void this.#read(from, end).then(resume);
   }
 
-  /** Never rejects. Serves only the present waiters, because a later one may need records that the read has passed. */
+  /** Never rejects. */
   async #read(from: number, end: number): Promise<void> {
-    const served = [...this.#waiters];
-    const byKey = new Map<string, Waiter[]>();
-    for (const waiter of served) {
-      if (!byKey.has(waiter.key)) byKey.set(waiter.key, []);
-      byKey.get(waiter.key)!.push(waiter);
+    this.#nextReadAtMs = this.#hub.clock.monotonic() + PAUSE_MS;
+    for (const waiter of this.#joining) {
+      this.#byKey.set(waiter.key, (this.#byKey.get(waiter.key) ?? new Set<Waiter>()).add(waiter));
+      this.#catchingUp.add(waiter);
     }
-    const visit = (cursor: RecordCursor): boolean => {
-      const { bytes, keyStart, keyEnd, offset } = cursor;
-      if (keyStart < 0) return false;
-      for (const waiter of byKey.get(bytes.toString('utf8', keyStart, keyEnd)) ?? [])
-        if (this.#advance(waiter, offset + 1) && waiter.onRecord(cursor)) waiter.end();
-      return false;
+    this.#joining.clear();
+    const search = {
+      needle: ANY_BYTES,
+      query: undefined,
+      visit: (cursor: RecordCursor) => this.#pass(cursor),
     };
     try {
-      await this.#scanner.scan(this.#partition, from, end, { needle: ANY_BYTES, query: undefined, visit });
-      for (const waiter of served) this.#advance(waiter, end);
+      await this.#scanner.scan(this.#partition, from, end, search);
+      this.#offset = end;
+      this.#catchingUp.clear();
     } catch {
       // Each caller's own read meets the fault again, and reports it.
-      for (const waiter of served) waiter.end();
+      for (const waiter of this.#waiters) waiter.end();
     }
   }
 
-  /** Returns false if the waiter has left, or is already there. */
-  #advance(waiter: Waiter, offset: number): boolean {
-    if (!this.#waiters.has(waiter) || this.#offsetOf(waiter) >= offset) return false;
-    waiter.offsets.set(this.#partition, offset);
-    return true;
+  #pass(cursor: RecordCursor): false {
+    const { bytes, keyStart, keyEnd, offset } = cursor;
+    if (keyStart < 0) return false;
+    for (const waiter of this.#byKey.get(bytes.toString('utf8', keyStart, keyEnd)) ?? []) {
+      if (offset < this.#offsetOf(waiter)) continue;
+      waiter.offsets.set(this.#partition, offset + 1);
+      if (waiter.onRecord(cursor)) waiter.end();
+    }
+    return false;
   }
 
-  #offsetOf({ offsets }: Waiter): number {
-    return offsets.get(this.#partition)!;
+  #offsetOf(waiter: Waiter): number {
+    const own = waiter.offsets.get(this.#partition)!;
+    return this.#joining.has(waiter) || this.#catchingUp.has(waiter) ? own : Math.max(own, this.#offset);
   }
 }
