@@ -137,7 +137,7 @@ function patternOf(expected: string): RegExp {
 
 async function run(line: string): Promise<string> {
   const [, echoed, after] = /^echo '([^']*)' \| (.*)$/.exec(line) ?? [undefined, '', line];
-  const words = splitArguments(after!);
+  const words = splitArguments(after!.replace(/^(?:[A-Z_]+=\S+ )+(?=npm )/, ''));
   const program = words[0] === 'npx' ? words[1] : words[0];
   switch (program) {
     case 'polylog':
