@@ -70,7 +70,7 @@ function SendForm({ clientId, onClose }: { clientId: string | undefined; onClose
           <Input label="To" required placeholder="Device, @all or @GROUP" {...bind('to')} />
         )}
         <Input label="Subtopic" placeholder="None" {...bind('subtopic')} />
-        <Input label="Expiry (seconds)" type="number" placeholder="Never" {...bind('expiry')} />
+        <Input label="Expiry (seconds)" type="number" placeholder="Default" {...bind('expiry')} />
       </div>
       <TextArea label="Payload" {...bind('payload')} />
     </Form>
