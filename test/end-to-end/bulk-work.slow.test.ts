@@ -1,5 +1,7 @@
 // Bulk work is spread over turns, loses nothing by pausing, and starves no background work.
+
 import { Duplex } from 'node:stream';
+import { connectAsync } from 'mqtt';
 import { generate } from 'mqtt-packet';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { EncodedRangeCache } from '../../protocols/kafka/fetch/encoded-range-cache.ts';
@@ -166,6 +168,22 @@ it('matches only the records of an unwatched Kafka topic that can leave its name
   expect(matches.mock.calls.length).toBeLessThanOrEqual(21);
   await subscribe(device, '+/0');
   await write(partition!, keyed('meters', 1));
+  expect((await device.expect('publish')).topic).toBe('meters/0');
+});
+
+it('matches only the publishes of an unwatched Kafka topic that can leave its name', async () => {
+  const { broker, device } = await hubWithSession('/meters/#');
+  const url = `mqtt://127.0.0.1:${broker.listeners().find(({ protocol }) => protocol === 'mqtt')!.port}`;
+  const meter = await connectAsync(url);
+  onTestFinished(() => meter.endAsync(true));
+  const matches = vi.spyOn(RecordReader.prototype, 'match');
+  onTestFinished(() => matches.mockRestore());
+  await Promise.all(keyed('meters', 100).map(({ topic }) => meter.publishAsync(topic, '', { qos: 1 })));
+  await meter.publishAsync('/meters/7', '', { qos: 1 });
+  expect((await device.expect('publish')).topic).toBe('/meters/7');
+  expect(matches).toHaveBeenCalledTimes(1);
+  await subscribe(device, '+/0');
+  await meter.publishAsync('meters/0', '', { qos: 1 });
   expect((await device.expect('publish')).topic).toBe('meters/0');
 });
 

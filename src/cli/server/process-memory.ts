@@ -93,8 +93,8 @@ export const PROCESS_MEMORY: ProcessMemory = {
   },
 
   collectGarbage() {
-    // The function exists only in contexts that are newer than the flag.
-    gc ??= runInNewContext('gc') as Collector;
+    // The function exists only in contexts that are newer than the flag. Without it, garbage waits for V8's own collection.
+    gc ??= (runInNewContext('globalThis.gc') as Collector | undefined) ?? (() => {});
     gc();
     // V8 frees buffers in the background, and counts them until the next collection has waited for that.
     gc({ type: 'minor' });
