@@ -178,11 +178,18 @@ export class ModelledDevice {
     }
     if (command.isFinal) fail('returned after an orderly reconnection');
     if (qos > this.#qosMax && link === this.link && link.isClean) fail(`was raised to QoS ${qos}`);
-    if (arrivals.some((earlier) => earlier.qos === 0)) fail('was repeated after QoS 0');
+    // A crash can repeat a command that was published at QoS 0, behind an older one that it repeats.
+    const isFinal = ({ qos: publishedQos, arrivals }: Command) =>
+      arrivals.some((each) => each.qos === 0 && (publishedQos > 0 || each.crashCount === this.crashCount));
+    const isBehindRepeat = all
+      .slice(0, all.indexOf(command))
+      .some((each) => each.topic === topic && each.arrivals.at(-1)?.crashCount === this.crashCount);
+    if (isFinal(command) || (arrivals.some((each) => each.qos === 0) && !isBehindRepeat))
+      fail('was repeated after QoS 0');
     // A crash can lose the record of a send at QoS 1.
     if (qos === 0 && arrivals.some(({ crashCount }) => crashCount === this.crashCount))
       fail('was repeated at QoS 0');
-    const unrepeatable = later.find((each) => each.arrivals.some((arrival) => arrival.qos === 0));
+    const unrepeatable = later.find(isFinal);
     if (!dup && unrepeatable !== undefined && this.checksOvertaking)
       fail(`was repeated after ${unrepeatable.id}`);
     const overtaker = later.find((each) => each.arrivals.length > 0);

@@ -3,6 +3,7 @@ import type { IConnectPacket } from 'mqtt-packet';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import { CLEAN_SENDS_MAX, HELD_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
+import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
 import { Queues } from '../../protocols/mqtt/reader/queues.ts';
 import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
 import { startCluster } from '../helpers/cluster.ts';
@@ -120,6 +121,16 @@ describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
     await fleet.expectReceipts(name, 'OFF expired', 'ON offline');
   });
 
+  test('a QoS 0 command is cancelled with the one before it', async () => {
+    const name = await add();
+    await send(fleet, name, 'ON', { hasReceipt: true });
+    await send(fleet, name, 'OFF', { qos: 0, hasReceipt: true });
+    await send(fleet, `${name}/other`, 'alone', { qos: 0, hasReceipt: true });
+    await fleet.polylog(`devices cancel ${name}`);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+    await fleet.expectReceipts(name, 'ON cancelled', 'OFF cancelled', 'alone offline');
+  });
+
   test('a QoS 0 command follows one that is repeated', async () => {
     const name = await add();
     await send(fleet, name, 'ON');
@@ -231,14 +242,15 @@ describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
   test.each([0, 1])('no value goes back when a new device subscribes twice at QoS %i', async (qos) => {
     const name = await add();
     const values = numbers(98, 1);
-    await send(fleet, `${name}/level`, values);
-    await send(fleet, `${name}/level`, '99', { retain: true });
     await send(fleet, `${name}/mode`, numbers(99, 101), { retain: true });
-    const device = await fleet.logIn(name, CLEAN);
+    await send(fleet, `${name}/level`, values);
+    await send(fleet, `${name}/level`, '99', { qos: 0, retain: true });
+    const device = await fleet.logIn(name, { ...CLEAN, properties: { receiveMaximum: 2 } }, 5);
     await subscribe(device, { topic: `commands/${name}/end`, qos });
-    await expect.poll(() => fleet.get(`mqtt/devices/${name}`), POLL).toMatchObject({ queued: 198 });
+    await send(fleet, `${name}/end`, 'passed');
+    await expectCommands(device, 'passed');
     await subscribe(device, { topic: `commands/${name}/+`, qos });
-    expect(await drain(fleet, device, name)).toEqual([...values, '99!', '199!']);
+    expect(await drain(fleet, device, name)).toEqual(['199!', ...values, '99!']);
   });
 
   test('a repeated SUBSCRIBE does not get a retained command after a newer one that waited', async () => {
@@ -316,6 +328,36 @@ test('giving up a command of 128 bytes leaves the next one five attempts', SLOW,
       await powerOff(fleet, device, 'board');
     }
   expect(JSON.stringify(await fleet.get('problems'))).not.toContain('commands-too-large');
+});
+
+test('a QoS 0 command follows one that was written to another partition', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('relay');
+  await send(fleet, 'relay', 'before', { qos: 0 });
+  const { hub } = fleet.broker;
+  const other = hub.topics.get('commands')!.partitions.find(({ logEndOffset }) => logEndOffset === 0)!;
+  const response = await fetch(`http://127.0.0.1:${fleet.port('api')}/api/v1/topics/commands/records`, {
+    method: 'POST',
+    headers: { authorization: `Basic ${btoa('admin:secret')}`, 'content-type': 'application/json' },
+    body: JSON.stringify({ key: 'commands/relay', value: 'ON', partition: other.partition }),
+  });
+  expect(response.ok, await response.text()).toBe(true);
+  expect(other.logEndOffset).toBe(1);
+  await send(fleet, 'relay', numbers(300), { qos: 0 });
+  expect(await wakeUp(fleet, 'relay')).toEqual(['ON', '299']);
+});
+
+test('live commands of alternating QoS do not each wait for a write', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('dimmer');
+  const device = await wake(fleet, 'dimmer');
+  const waits = spyOn(DurableSession.prototype, 'whenStored');
+  const payloads = numbers(400);
+  await Promise.all(
+    payloads.map((payload, index) => send(fleet, 'dimmer', payload, { qos: 1 - (index % 2) })),
+  );
+  expect(await drain(fleet, device, 'dimmer')).toEqual(payloads);
+  expect(waits.mock.calls.length).toBeLessThan(20);
 });
 
 test('a stream of QoS 0 commands is not read to find its newest', SLOW, async () => {

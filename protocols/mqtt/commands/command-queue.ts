@@ -118,7 +118,9 @@ export class CommandQueue implements CommandListener<Session> {
     const { queues, dispatchers } = this.#host;
     const { cursors } = queues.ofSession(session);
     if (session.closed) return undefined;
-    if (cursors.length + this.#held.count === 0) return void this.#sender.followers.clear();
+    const held = this.#held.toStored();
+    if (!cursors.some((cursor) => cursor.mayHaveOfflineQos0) && !held.some(({ isAtQos0 }) => isAtQos0))
+      return void this.#sender.followers.clear();
     return this.#sender.followers.find(this.#host, {
       clientId: session.clientId,
       owner: session.principal,
@@ -126,7 +128,7 @@ export class CommandQueue implements CommandListener<Session> {
       scope: this,
       subscriptions: dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]),
       cursors,
-      held: this.#held.toStored(),
+      held,
     });
   }
 
@@ -204,14 +206,14 @@ export class CommandQueue implements CommandListener<Session> {
     if (isWithdrawn !== false) return isWithdrawn === true && record.drop(session, 'replaced');
     if (deliveredQos(session, delivery, message) === 0) {
       // The held commands are stored as sent first, so that no crash repeats one.
-      if (message.qos > 0 || wasOffline || sender.needsWriteBefore(message.topicName))
+      if (message.qos > 0 || wasOffline || sender.waitsForWrite(message.topicName))
         return this.#held.add(record, true);
     }
     return !this.isSending && sender.send(record, delivery, record, wasOffline ? QUEUED : LIVE);
   }
 
   allowsRuns(topicName: string, hasQos: boolean): boolean {
-    if ((hasQos && this.includes({ topicName })) || this.#sender.needsWriteBefore(topicName)) return false;
+    if ((hasQos && this.includes({ topicName })) || this.#sender.isExposed(topicName)) return false;
     const own = this.#ownDelivery(topicName);
     return own !== undefined && own.noLocalOverride === undefined;
   }
@@ -227,11 +229,8 @@ export class CommandQueue implements CommandListener<Session> {
     this.#overflowed = NO_FILTERS;
     const wanted = this.#filtersOf(this.#held.onSubscribed(granted), this.#declined);
     if (wanted.length > 0) this.#declined = this.#declined.filter((filter) => !wanted.includes(filter));
-    if (this.#held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed())
-      this.#sender.claim(
-        added.filter((filter) => this.partsOf(filter).length > 0),
-        added.flatMap((filter) => this.partsOf(filter)),
-      );
+    const hasWaiting = this.#held.count > 0 || !this.#host.dispatchers.currentPoint(this.#session).isPassed();
+    this.#sender.onSubscribed(hasWaiting ? added : []);
     this.#session.lag?.resume();
   }
 
@@ -243,7 +242,7 @@ export class CommandQueue implements CommandListener<Session> {
 
   release(filter: string): boolean | undefined {
     this.#hasMovedOn = true;
-    this.#sender.retained.forgetOutdated();
+    this.#sender.onUnsubscribed(filter);
     if (this.#phase !== 'subscribing') this.#beginSubscribing();
     if (this.isUnclaimed(filter)) return false;
     const isQueued = this.#filters.has(filter) || this.#permanent.includes(filter);

@@ -2,6 +2,7 @@
 // cursors and the held commands. README.md has the rules.
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
+import type { Partition } from '../../port/index.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
 import { readableEndOf } from '../reader/log-reads.ts';
 import { deliveredQos } from '../reader/rule.ts';
@@ -11,12 +12,13 @@ import type { LogPosition } from '../state-records/log-positions.ts';
 import { isSamePartition } from '../state-records/stamped-position.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
-import { QUEUE_FILTERS_MAX } from './command-filters.ts';
 import type { FollowerHost } from './find-followers.ts';
 import { Followers } from './followers.ts';
 import { type OversizedDevices, SMALL_BYTES_MAX } from './oversized-devices.ts';
 import { RepeatableCommands } from './repeatable-commands.ts';
 import { RetainedCommands } from './retained-commands.ts';
+
+const WRITE_INTERVAL_MS = 1000;
 
 export interface SenderHost extends FollowerHost {
   readonly oversized: OversizedDevices;
@@ -37,6 +39,9 @@ export class CommandSender {
   readonly #isOwn: (filter: string) => boolean;
   /** The log ends at which the device subscribed to each new filter, if commands waited then. */
   #claims: Map<string, readonly LogPosition[]> | undefined;
+  /** The latest result of {@link precedesSubscription}: the offset at which the topic's subscriptions begin. */
+  #latest: { readonly topicName: string; readonly source: Partition; readonly end: number } | undefined;
+  #nextWriteAtMs = 0;
   #oversized: QueueNotes['oversized'];
 
   /** @param isOwn whether the device itself has subscribed to a filter of the session */
@@ -50,13 +55,20 @@ export class CommandSender {
     this.retained = new RetainedCommands(session, host);
   }
 
-  /** @param filters new subscriptions that can match waiting commands */
-  claim(filters: readonly string[], commandFilters: readonly string[]): void {
-    const ends = this.#endsOf(commandFilters);
-    this.#claims ??= new Map();
-    for (const filter of filters)
-      if (this.#claims.has(filter) || this.#claims.size < QUEUE_FILTERS_MAX) this.#claims.set(filter, ends);
+  /** @param added the device's new filters, if commands wait */
+  onSubscribed(added: readonly string[]): void {
+    this.#latest = undefined;
     this.retained.onSubscribed();
+    if (added.length === 0) return;
+    const ends = this.#endsOf(this.#session.lag?.scope?.partitions ?? []);
+    this.#claims ??= new Map();
+    for (const filter of added) this.#claims.set(filter, ends);
+  }
+
+  onUnsubscribed(filter: string): void {
+    this.#latest = undefined;
+    this.#claims?.delete(filter);
+    this.retained.forgetOutdated();
   }
 
   /** Call when no command waits or is in flight. */
@@ -78,14 +90,19 @@ export class CommandSender {
   }
 
   /** Whether the command is older than all of the device's own subscriptions to its topic. */
-  precedesSubscription({ message, source, offset }: DecodedRecord): boolean {
+  precedesSubscription({ message: { topicName }, source, offset }: DecodedRecord): boolean {
     if (this.#claims === undefined) return false;
-    for (const filter of this.#session.subscriptions.keys()) {
-      if (!this.#isOwn(filter) || !matchesFilter(filter, message.topicName)) continue;
-      const end = this.#claims.get(filter)?.find((each) => isSamePartition(each, source));
-      if (offset >= (end?.offset ?? 0)) return false;
+    if (this.#latest?.topicName !== topicName || this.#latest.source !== source) {
+      let end = Number.POSITIVE_INFINITY;
+      for (const filter of this.#session.subscriptions.keys())
+        if (this.#isOwn(filter) && matchesFilter(filter, topicName))
+          end = Math.min(
+            end,
+            this.#claims.get(filter)?.find((each) => isSamePartition(each, source))?.offset ?? 0,
+          );
+      this.#latest = { topicName, source, end };
     }
-    return true;
+    return offset < this.#latest.end;
   }
 
   /** Whether the command is a retained one that was replaced or cleared, and that MQTT would not have queued. */
@@ -104,9 +121,18 @@ export class CommandSender {
     return this.retained.subscriptionFor(record, delivery.qos) !== undefined || this.followers.isDue(record);
   }
 
-  /** Whether a crash could make the next connection send a live QoS 0 command again, or an older one after it. */
-  needsWriteBefore(topic: string): boolean {
+  /** Whether a crash could make the next connection send a live QoS 0 command again, after an older one. */
+  isExposed(topic: string): boolean {
     return this.followers.owes(topic) || this.repeatable.includes(topic);
+  }
+
+  /** Whether a live QoS 0 command waits for a write that prevents that. A stream of mixed QoS cannot wait for each. */
+  waitsForWrite(topic: string): boolean {
+    if (!this.isExposed(topic)) return false;
+    const nowMs = this.#host.hub.clock.monotonic();
+    if (nowMs < this.#nextWriteAtMs) return false;
+    this.#nextWriteAtMs = nowMs + WRITE_INTERVAL_MS;
+    return true;
   }
 
   /** Whether the command has had its only attempt, because the hub has given up one that was no larger. */
@@ -120,7 +146,10 @@ export class CommandSender {
   noteGivenUp({ message }: DecodedRecord, commandFilters: readonly string[]): void {
     const bytes = message.payloadEnd - message.payloadStart;
     if (bytes <= SMALL_BYTES_MAX) return;
-    this.#oversized = { bytes, ends: this.#endsOf(commandFilters) };
+    this.#oversized = {
+      bytes,
+      ends: this.#endsOf(mappingOf(this.#host.hub).scopes.of(commandFilters).partitions),
+    };
     this.#host.oversized.add(this.#session.clientId, bytes);
   }
 
@@ -142,15 +171,15 @@ export class CommandSender {
     subscription?.noteSent(topic);
     if (message.qos === 0) this.followers.noteFollowed(record, waiting.wasOffline);
     else this.followers.noteSent(topic, isEarly || waiting.wasOffline);
-    if (session.inFlight.size === inFlightCount) return true;
+    if (qos > 0 && session.inFlight.size === inFlightCount) return true;
     if (qos === 1) this.repeatable.add(topic, session.inFlight.lastPacketId);
     else this.repeatable.overtake(topic);
     return true;
   }
 
-  #endsOf(filters: readonly string[]): LogPosition[] {
-    const { mappings, scopes } = mappingOf(this.#host.hub);
-    return scopes.of(filters).partitions.map((log) => {
+  #endsOf(partitions: readonly Partition[]): LogPosition[] {
+    const { mappings } = mappingOf(this.#host.hub);
+    return partitions.map((log) => {
       return { topicId: log.topicId, partition: log.partition, offset: readableEndOf(log, mappings) };
     });
   }

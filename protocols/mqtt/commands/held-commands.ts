@@ -287,10 +287,12 @@ export class HeldCommands {
    */
   #nextBatch(): Entry[] {
     const batch: Entry[] = [];
+    const repeatableTopics = new Set<string | undefined>();
     for (const entry of this.#entries) {
+      if (batch.length === BATCH_MAX) break;
       if (!entry.isDue) continue;
-      const isRepeatable = (earlier: Entry) => earlier.topic === entry.topic && !this.#goesAtQos0(earlier);
-      if (batch.length === BATCH_MAX || (this.#goesAtQos0(entry) && batch.some(isRepeatable))) break;
+      if (!this.#goesAtQos0(entry)) repeatableTopics.add(entry.topic);
+      else if (repeatableTopics.has(entry.topic)) break;
       batch.push(entry);
     }
     return batch;

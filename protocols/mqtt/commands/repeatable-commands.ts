@@ -37,7 +37,6 @@ export class RepeatableCommands {
     return this.#sent.some((sent) => sent.topic === topic);
   }
 
-  /** The later command must wait for the session's next write. */
   overtake(topic: string): void {
     if (this.#sent.length === 0) return;
     for (const sent of this.#sent)

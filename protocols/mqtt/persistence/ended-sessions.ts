@@ -279,7 +279,15 @@ export class EndedSessions {
       const isInPart = ({ message }: QueuedMessage) =>
         part === 'all' || (message.receiptId !== undefined) === (part === 'requests');
       client.replayEnds = undefined;
+      // Behind a waiting command, one at QoS 0 was waiting too; see commands/find-followers.ts.
+      const { commands } = backlog.queue.subscriber;
+      const waitingTopics = new Set<string>();
+      const noteWaiting = ({ message, mqttTopic, verdict }: QueuedMessage) => {
+        if (verdict === 'send' && waitingTopics.size < MESSAGES_MAX && commands?.includes(message))
+          waitingTopics.add(mqttTopic);
+      };
       const dropHeld = async (item: QueuedMessage, command: HeldCommand) => {
+        noteWaiting(item);
         if (!isInPart(item)) return proceeds();
         const isExpired = item.message.remainingMs <= 0 || isOutlived(backlog.queue.subscriber, item.origin);
         const verdict = isExpired ? 'expired' : 'send';
@@ -291,9 +299,11 @@ export class EndedSessions {
       const dropQueued = async (item: QueuedMessage) => {
         // `keeps` tests every remaining filter.
         if (backlog.keeps !== undefined) await yieldIfDue('backlog', client.owner);
+        noteWaiting(item);
         if (!isInPart(item) || backlog.keeps?.(item)) return proceeds();
         if (item.verdict === 'send' || item.verdict === 'not-authorized') scan.waitingCount++;
-        return drop(item);
+        const isFollower = item.verdict === 'offline' && waitingTopics.has(item.mqttTopic);
+        return drop(isFollower ? { ...item, verdict: 'send' } : item);
       };
       const { queue } = backlog;
       const subscriber = { ...queue.subscriber, queryOptions: { onlyRequests: part === 'requests' } };

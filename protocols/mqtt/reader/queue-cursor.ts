@@ -81,6 +81,14 @@ export class QueueCursor extends StampedItem {
     }
   }
 
+  /** False if the cursor's window shows that no QoS 0 message arrived while the client was offline. */
+  get mayHaveOfflineQos0(): boolean {
+    const { window, offset, offlineEnd } = this;
+    if (offset >= offlineEnd) return false;
+    if (!window?.isExact || !window.covers(offset) || window.to < offlineEnd) return true;
+    return window.count(offset, offlineEnd, 'all') > window.count(offset, offlineEnd, 'queued');
+  }
+
   /** The first of the listed {@link stops} that has not been passed, or infinity. */
   get nextStop(): number {
     const stop = this.stops === 'all' ? undefined : this.stops?.find((each) => each >= this.offset);

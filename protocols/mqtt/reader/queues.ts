@@ -20,7 +20,7 @@ import { lossIn } from './losses.ts';
 import type { QueueOwner } from './matcher.ts';
 import { QueueCursor } from './queue-cursor.ts';
 import { PASSES_MAX, type QueueConsumer, QueueReader, type QueueReaderOptions } from './queue-reader.ts';
-import { QueueSearch, type SearchWindow } from './queue-search.ts';
+import { QueueSearch } from './queue-search.ts';
 import { deliveredQos, isQueuedMessage, type Verdict } from './rule.ts';
 
 export interface QueuesOptions extends QueueReaderOptions {
@@ -197,16 +197,12 @@ export class Queues {
   /** The QoS 0 messages that arrived while the subscriber was offline. Unless it is exact, it counts all candidates. */
   async countOfflineQos0({ subscriber, cursors }: Queue): Promise<PartCount> {
     const total = { count: 0, isExact: true };
-    let search: QueueSearch | undefined;
+    const search = new QueueSearch(this.#options.hub, subscriber);
     for (const cursor of cursors)
       for (let from = firstStored(cursor); from < cursor.offlineEnd; ) {
-        // The window of a cursor that has just been restored usually shows that there are none.
-        let { window } = cursor;
-        if (!window?.covers(from) || !window.isExact || qos0CountIn(window, from) > 0) {
-          search ??= new QueueSearch(this.#options.hub, subscriber);
-          window = await search.find(cursor.source, from, cursor.offlineEnd);
-        }
-        total.count += qos0CountIn(window, from);
+        const window = await search.find(cursor.source, from, cursor.offlineEnd);
+        total.count += window.count(from, window.to, 'all');
+        if (window.isExact) total.count -= window.count(from, window.to, 'queued');
         total.isExact &&= window.isExact;
         from = window.to;
       }
@@ -461,12 +457,6 @@ function nearbyPositions<Position extends LogPosition>(
     run.push(next);
   }
   return run;
-}
-
-function qos0CountIn(window: SearchWindow, from: number): number {
-  return (
-    window.count(from, window.to, 'all') - (window.isExact ? window.count(from, window.to, 'queued') : 0)
-  );
 }
 
 function firstStored({ source, offset }: QueueCursor): number {
