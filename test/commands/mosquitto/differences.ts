@@ -49,18 +49,34 @@ export function isWithdrawn(message: Message, view: TopicView): boolean {
 }
 
 /**
- * Each SUBSCRIBE gets the retained message [MQTT-3.8.4-3], even if an earlier subscription has delivered a newer
- * command that waited. The device then ends on the same value as with Mosquitto.
+ * A resumed session gets its queue before its first SUBACK, because the device need not subscribe again. If it does, it
+ * gets the retained message too [MQTT-3.8.4-3], which can be older. It then ends on the same value as with Mosquitto.
  */
-export function answersLaterSubscribe(index: number, { hub, subscriptions }: TopicView): boolean {
-  const { retain } = hub[index];
-  return retain && (subscriptions[0].isResumed || hub.slice(0, index).some((earlier) => earlier.retain));
+export function followsResumedQueue({ retain }: Arrival, { subscriptions }: TopicView): boolean {
+  return retain && subscriptions[0].isResumed;
 }
 
 /**
- * Overlapping subscriptions get one copy at their highest QoS [MQTT-3.3.5-1]. Mosquitto sends a copy for each in
- * MQTT 5, and may choose a lower QoS in MQTT 3.
+ * For the same reason, a retained command arrives from that queue and again for the SUBSCRIBE. Mosquitto does that at
+ * QoS 1 and 2, and the hub also for a subscription at QoS 0. Some firmware discards the copy that precedes its SUBACK.
  */
+export function isQueuedCopyAtQos0({ retain }: Arrival, { subscriptions }: TopicView): boolean {
+  return !retain && subscriptions.some(({ isResumed, qos }) => isResumed && qos === 0);
+}
+
+/** A further SUBSCRIBE does not repeat a retained message after a newer command that waited, or the value would go back. */
+export function isOutdated({ number }: Message, view: TopicView): boolean {
+  return view.hub.some(({ message }) => message.number > number && precedesSubscription(message, view));
+}
+
+/** Overlapping subscriptions get one copy [MQTT-3.3.4-2]. In MQTT 5, Mosquitto sends one for each. */
+export function withoutOverlapCopies(arrivals: readonly Arrival[]): Arrival[] {
+  return arrivals.filter(
+    ({ retain }, index) => retain || index === arrivals.findIndex((each) => !each.retain),
+  );
+}
+
+/** That copy has the highest QoS of the subscriptions [MQTT-3.3.5-1]. Mosquitto may choose a lower one. */
 export function mayDifferInQos({ subscriptions }: TopicView): boolean {
   return new Set(subscriptions.map(({ qos }) => qos)).size > 1;
 }

@@ -1,12 +1,15 @@
 // The properties that the hub's deliveries must have, given Mosquitto's.
 import {
-  answersLaterSubscribe,
+  followsResumedQueue,
+  isOutdated,
+  isQueuedCopyAtQos0,
   isWithdrawn,
   mayDifferInQos,
   type TopicView,
   waitsBehindAnother,
   waitsByItself,
   waitsWithinConnection,
+  withoutOverlapCopies,
 } from './differences.ts';
 import type { Arrival, Transcript } from './play.ts';
 import { type Message, messagesOf, type Script, subscriptionsTo, type WakeUp, wakeUpsOf } from './script.ts';
@@ -86,23 +89,36 @@ function* checkCopies(view: TopicView): Generator<Finding> {
   const [hub, mosquitto] = [byNumber(view.hub), byNumber(view.mosquitto)];
   for (const message of view.published) {
     const [copies = [], expected = []] = [hub.get(message.number), mosquitto.get(message.number)];
-    const isLikeMosquitto = ({ qos, retain }: Arrival) =>
-      expected.some((each) => each.retain === retain && (each.qos === qos || mayDifferInQos(view)));
-    if (expected.length > 0) {
-      if (copies.length === 0) yield ['missing', message];
-      else if (copies.length > expected.length) yield ['repeated', message];
-      else if (!copies.every(isLikeMosquitto)) yield ['altered', message];
-    } else if (copies.length > 0) {
-      if (copies.length > 1 || view.earlier.has(message.number)) yield ['repeated', message];
-      else if (isWithdrawn(message, view)) yield ['withdrawn', message];
-      else if (!WAYS_TO_WAIT.some((waits) => waits(message, view))) yield ['unexpected', message];
-      else if (
-        copies[0].retain ||
-        !view.subscriptions.some(({ qos }) => copies[0].qos === Math.min(qos, message.qos))
-      )
-        yield ['altered', message];
-    }
+    const isExtra = (copy: Arrival) =>
+      expected.length === 0 || (expected.every(({ retain }) => retain) && isQueuedCopyAtQos0(copy, view));
+    const [extras, others] = [copies.filter(isExtra), copies.filter((copy) => !isExtra(copy))];
+    const kind = faultOfExtras(extras, view) ?? faultOfCopies(others, expected, view);
+    if (kind !== undefined) yield [kind, message];
   }
+}
+
+function faultOfExtras(extras: readonly Arrival[], view: TopicView): Fault['kind'] | undefined {
+  if (extras.length === 0) return undefined;
+  const [{ message, qos, retain }] = extras;
+  if (extras.length > 1 || view.earlier.has(message.number)) return 'repeated';
+  if (isWithdrawn(message, view)) return 'withdrawn';
+  if (!WAYS_TO_WAIT.some((waits) => waits(message, view))) return 'unexpected';
+  const hasGrantedQos = view.subscriptions.some((each) => qos === Math.min(each.qos, message.qos));
+  return retain || !hasGrantedQos ? 'altered' : undefined;
+}
+
+function faultOfCopies(
+  copies: readonly Arrival[],
+  expected: readonly Arrival[],
+  view: TopicView,
+): Fault['kind'] | undefined {
+  if (expected.length === 0) return undefined;
+  const count = withoutOverlapCopies(expected).length;
+  if (copies.length > count) return 'repeated';
+  if (copies.length < (isOutdated(expected[0].message, view) ? 1 : count)) return 'missing';
+  const isLikeMosquitto = ({ qos, retain }: Arrival) =>
+    expected.some((each) => each.retain === retain && (each.qos === qos || mayDifferInQos(view)));
+  return copies.every(isLikeMosquitto) ? undefined : 'altered';
 }
 
 function* checkOrder(view: TopicView): Generator<Finding> {
@@ -112,7 +128,8 @@ function* checkOrder(view: TopicView): Generator<Finding> {
   );
   const late = lateIndexes(view.hub);
   const excused = late.filter(
-    (index) => lateWithMosquitto.has(view.hub[index].message.number) || answersLaterSubscribe(index, view),
+    (index) =>
+      lateWithMosquitto.has(view.hub[index].message.number) || followsResumedQueue(view.hub[index], view),
   );
   for (const index of late) if (!excused.includes(index)) yield ['reordered', view.hub[index].message];
 
