@@ -8,6 +8,7 @@ import { defer, mayRun, thread, yieldIfDue } from '../../storage/base/scheduler.
 import type { ConnectionSlot } from '../net/connection-slots.ts';
 import { readChunks } from '../net/direct-reads.ts';
 import { endStream } from '../net/end-stream.ts';
+import { noteWindow } from '../net/packet-slices.ts';
 import type { ClientStream } from '../net/socket-source.ts';
 import { adaptTcpKeepalive } from '../net/tcp-keepalive.ts';
 import type { Timer } from '../port/index.ts';
@@ -251,6 +252,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (accepted.keepAliveMs > 0)
       this.#keepAlive = new KeepAlive(this.context.hub.clock, accepted.keepAliveMs, this);
     adaptTcpKeepalive(this.#socket, accepted.keepAliveMs);
+    noteWindow(this.#socket, Math.min(accepted.receiveMaximum, this.context.options.inflightMax));
     this.context.hub.log.debug('mqtt-connected', this.#logFields());
   }
 
@@ -259,6 +261,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     if (this.#state !== 'connected' && this.#state !== 'awaiting-connect') return;
     const { inflightMax } = this.context.options;
     this.#accepted?.session.setInflightMax(Math.min(this.#accepted.receiveMaximum, inflightMax));
+    noteWindow(this.#socket, inflightMax);
     if (this.#throttle.reconfigure() && this.#isThrottled) this.#read();
   }
 

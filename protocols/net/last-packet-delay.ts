@@ -13,6 +13,10 @@ export const PROMPT_WRITES_MIN = 8;
 const PROMPT_WRITES_MAX = 4096;
 /** The copy does not count in the output budget. */
 const PACKET_BYTES_MAX = 4096;
+/** The most that a client sends to acknowledge one packet, with its WebSocket frame. */
+const ACKNOWLEDGEMENT_BYTES_MAX = 12;
+/** A delayed packet takes a place in the client's window, which would slow a smaller one by over a sixteenth. */
+export const DELAYED_WINDOW_MIN = 16;
 const PUBLISH = 3;
 
 /** Shared by the connections of a thread. */
@@ -26,21 +30,30 @@ export function isWorthDelaying(firstByte: number, bytes: number): boolean {
 }
 
 export class LastPacketDelay {
-  readonly #stream: Writable;
+  readonly #stream: Writable & { readonly bytesRead?: number };
   #packet: Buffer | undefined;
   #timer: NodeJS.Timeout | undefined;
   #seriesWrites = 0;
   #promptWrites = PROMPT_WRITES_MIN;
+  /** The stream's `bytesRead` stays within this while the client sends only acknowledgements during the series. */
+  #bytesReadMax = 0;
 
   constructor(stream: Writable) {
     this.#stream = stream;
     stream._final = (done) => this.#final(done);
   }
 
-  /** Counts a write of the series, and returns whether it has kept a copy of the packet. */
-  offer(buffers: readonly Buffer[], offset: number): boolean {
+  /**
+   * Counts a write of the series, and returns whether it has kept a copy of the packet.
+   * @param packetCount the packets that were written since the last call
+   */
+  offer(buffers: readonly Buffer[], offset: number, packetCount: number): boolean {
     this.#timer = this.#timer?.refresh() ?? timers.setTimeout(() => this.#onPause(), PAUSE_MS).unref();
-    if (++this.#seriesWrites <= this.#promptWrites) return false;
+    const { bytesRead = 0 } = this.#stream;
+    if (this.#seriesWrites === 0) this.#bytesReadMax = bytesRead;
+    else this.#bytesReadMax += packetCount * ACKNOWLEDGEMENT_BYTES_MAX;
+    // A client that sends more is making requests, and may be waiting for this packet.
+    if (++this.#seriesWrites <= this.#promptWrites || bytesRead > this.#bytesReadMax) return false;
     this.#packet = Buffer.concat([buffers[0]!.subarray(offset), ...buffers.slice(1)]);
     return true;
   }

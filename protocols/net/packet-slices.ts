@@ -6,7 +6,7 @@
 import { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
-import { isWorthDelaying, LastPacketDelay } from './last-packet-delay.ts';
+import { DELAYED_WINDOW_MIN, isWorthDelaying, LastPacketDelay } from './last-packet-delay.ts';
 import { type Slicer, slicerOf, sliceWrites, writtenPartOf } from './sliced-writes.ts';
 import type { ClientStream } from './socket-source.ts';
 import { TlsSlicer } from './tls-writes.ts';
@@ -50,8 +50,17 @@ export function slicePackets(stream: ClientStream): void {
   } else sliceWrites(stream, new PacketSlicer(stream, DEVICE_SLICE_BYTES, 0, stream.isEncrypted));
 }
 
+/** @param window the most unacknowledged messages that the client may have. A small one ends all delays for good. */
+export function noteWindow(stream: ClientStream, window: number): void {
+  if (window >= DELAYED_WINDOW_MIN) return;
+  const slicer = slicerOf(stream);
+  if (slicer instanceof PacketSlicer) slicer.mayDelay = false;
+  stream.noteWindowInThread?.(window);
+}
+
 export class PacketSlicer implements Slicer {
   readonly waitsForMemory = true;
+  mayDelay = true;
   readonly #stream: Writable;
   /** 0 unless the stream is a TLS socket. */
   readonly #recordBytes: number;
@@ -64,6 +73,8 @@ export class PacketSlicer implements Slicer {
   /** The rest of the write is one packet, which has been separated from the others. */
   #isAtLastPacket = false;
   #delay: LastPacketDelay | undefined;
+  /** Since the last offer to `#delay`. */
+  #packetCount = 0;
   #bytesUntilPromotion = PROMOTION_BYTES;
   #earlyEnds: TokenBucket | undefined;
   /** Records are filled regardless of packets. */
@@ -101,9 +112,11 @@ export class PacketSlicer implements Slicer {
 
   #sliceLastPacket(buffers: readonly Buffer[], offset: number, bytes: number): number {
     this.#isAtLastPacket = false;
-    if (!isWorthDelaying(buffers[0]![offset]!, bytes)) return bytes;
+    if (!this.mayDelay || !isWorthDelaying(buffers[0]![offset]!, bytes)) return bytes;
     this.#delay ??= new LastPacketDelay(this.#stream);
-    return this.#delay.offer(buffers, offset) ? 0 : bytes;
+    const isKept = this.#delay.offer(buffers, offset, this.#packetCount);
+    this.#packetCount = 0;
+    return isKept ? 0 : bytes;
   }
 
   /** Returns `bytesMax`, or the start of the first packet that would be cut in the wrong place. */
@@ -120,6 +133,7 @@ export class PacketSlicer implements Slicer {
         this.#restBytes = 0;
         return start;
       }
+      this.#packetCount++;
       lastStart = start;
       start += length;
     }

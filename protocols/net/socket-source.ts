@@ -28,6 +28,8 @@ export interface ClientStream extends Duplex {
   pollInput?(): Promise<void>;
   /** Present if another thread writes the socket. Makes it call `slicePackets`. @internal */
   slicePacketsInThread?(): void;
+  /** Present if another thread writes the socket. Makes it call `noteWindow`. @internal */
+  noteWindowInThread?(window: number): void;
 }
 
 /** The part of a `net.Socket` that the protocols use. */

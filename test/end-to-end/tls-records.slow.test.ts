@@ -2,7 +2,9 @@
 import { once } from 'node:events';
 import { connect as connectTcp, createServer } from 'node:net';
 import { connectAsync } from 'mqtt';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { LastPacketDelay, SEPARATE_WRITES } from '../../protocols/net/last-packet-delay.ts';
+import { ThreadSocket } from '../../protocols/net/threads/thread-socket.ts';
 import { createCertificates } from '../helpers/certificates.ts';
 import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { Queue } from '../helpers/mqtt-clients.ts';
@@ -23,7 +25,7 @@ const configOf = (ioThreads: number, settings = '') =>
   listener('wss', TLS, 'mqtt-ws') +
   listener('plain', '');
 
-async function start(scheme: string, ioThreads: number) {
+async function start(scheme: string, ioThreads: number, options = {}) {
   const { path, remove } = temporaryDirectory();
   const { ca } = await createCertificates(path);
   const hub = await startSecureHub(configOf(ioThreads), { directory: path });
@@ -53,6 +55,7 @@ async function start(scheme: string, ioThreads: number) {
     clientId: 'pump',
     clean: false,
     reconnectPeriod: 0,
+    ...options,
   });
   onTestFinished(() => device.endAsync(true));
   const messages = new Queue<string>();
@@ -138,6 +141,43 @@ test.each([
     await receive(count);
     expect(recordSizes.at(-1)).toBeLessThanOrEqual(frameHeaderBytes + 4 + topicOf(0).length + payload.length);
   }
+});
+
+/** Makes the main thread short of separate writes. Returns a function that counts the delayed packets. */
+function watchDelays(): () => number {
+  vi.spyOn(SEPARATE_WRITES, 'take').mockReturnValue(1);
+  const offer = vi.spyOn(LastPacketDelay.prototype, 'offer');
+  onTestFinished(() => void vi.restoreAllMocks());
+  return () => offer.mock.results.filter(({ value }) => value).length;
+}
+
+test.each([
+  ['mqtts', 0],
+  ['wss', 0],
+  ['mqtts', 1],
+])('a small window loses no place to a delayed packet (%s, %i I/O threads)', async (scheme, ioThreads) => {
+  const countDelays = watchDelays();
+  const toThread = vi.spyOn(ThreadSocket.prototype, 'noteWindowInThread');
+  const options = { protocolVersion: 5, properties: { receiveMaximum: 3 } };
+  const { device, backend, receive } = await start(scheme, ioThreads, options);
+  await device.subscribeAsync('pump/#', { qos: 1 });
+  const sent = payloads(300);
+  for (const [index, payload] of sent.entries())
+    backend.send({ cmd: 'publish', topic: 'pump/feed', payload, qos: 1, messageId: index + 1 });
+  expect(await receive(sent.length)).toEqual(sent);
+  expect(countDelays()).toBe(0);
+  expect(toThread.mock.calls).toEqual(ioThreads === 0 ? [] : [[3]]);
+});
+
+test.each(['mqtts', 'wss'])('the responses to pipelined requests are not delayed (%s)', async (scheme) => {
+  const countDelays = watchDelays();
+  const { device, receive } = await start(scheme, 0);
+  await device.subscribeAsync('pump/echo');
+  for (let round = 0; round < 50; round++) {
+    for (const payload of ['first', 'second']) device.publish('pump/echo', payload);
+    expect(await receive(2)).toEqual(['first', 'second']);
+  }
+  expect(countDelays()).toBe(0);
 });
 
 test('a reload changes the record size of new connections', async () => {

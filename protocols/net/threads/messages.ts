@@ -38,6 +38,7 @@ export type SocketCommand = { readonly id: number } & (
   /** Reads without forwarding, to notice a client that disconnects while it waits for admission. */
   | { readonly type: 'watch' }
   | { readonly type: 'forward' | 'slice-packets' }
+  | { readonly type: 'note-window'; readonly window: number }
   | { readonly type: 'consumed'; readonly bytes: number }
   /** Answered with `confirmed` when the kernel has all earlier output. */
   | { readonly type: 'confirm' }

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { pollSockets } from '../../../storage/base/event-loop.ts';
-import { slicePackets } from '../packet-slices.ts';
+import { noteWindow, slicePackets } from '../packet-slices.ts';
 import { LOCAL_SOCKETS } from '../socket-source.ts';
 import { setTcpKeepalive } from '../tcp-keepalive.ts';
 import type { TlsHandshaker } from '../tls-handshaker.ts';
@@ -93,6 +93,9 @@ export class SocketRelay {
         break;
       case 'slice-packets':
         slicePackets(socket);
+        break;
+      case 'note-window':
+        noteWindow(socket, command.window);
         break;
       case 'consumed':
         this.#addUnconsumed(-command.bytes);

@@ -101,6 +101,10 @@ export class ThreadSocket extends Duplex implements ClientSocket {
     this.#commands.send({ type: 'slice-packets', id: this.#id });
   }
 
+  noteWindowInThread(window: number): void {
+    this.#commands.send({ type: 'note-window', id: this.#id, window });
+  }
+
   reset(): void {
     this.#commands.send({ type: 'reset', id: this.#id });
     this.destroy();
