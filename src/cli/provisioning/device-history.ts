@@ -28,11 +28,14 @@ const PASSWORD_CHANGES: readonly string[] = ['replaced', 'revoked'];
 /** The time of a lockout that was noticed only later. `readmit --since` must not take it for a recent one. */
 export const UNKNOWN_TIME = new Date(0).toISOString();
 
+/** A later year has more than four digits, which the schema refuses. */
+const UNTIL_MS_MAX = Date.UTC(9999, 11, 31);
+
 export function deadlineEvent(username: string, untilMs: number | undefined): NewEvent {
   return {
     event: 'replaced',
     username,
-    ...(untilMs !== undefined && { until: new Date(untilMs).toISOString() }),
+    ...(untilMs !== undefined && { until: new Date(Math.min(untilMs, UNTIL_MS_MAX)).toISOString() }),
   };
 }
 

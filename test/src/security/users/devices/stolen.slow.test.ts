@@ -136,6 +136,14 @@ test('readmit does not admit a password that was ended without the file', async 
   expect(await accepts('overridden', leaked)).toBe(false);
 });
 
+test('a deadline after the year 9999 does not damage the history', async () => {
+  const old = await add('distant');
+  await succeed('devices passwd distant --old-until 9999999d');
+  await logIn('distant');
+  expect(await succeed('devices readmit distant')).not.toContain('damaged');
+  expect(await accepts('distant', old)).toBe(true);
+});
+
 test('a replacement with a certificate can be added again', async () => {
   await succeed('devices add certified --certificate');
   await dashboard('remove', 'certified');
