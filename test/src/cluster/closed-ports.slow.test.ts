@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { connectAsync as connectMqtt } from 'mqtt';
 import { afterEach, describe, expect, it } from 'vitest';
+import { runCommandLine } from '../../../src/cli/program.ts';
 import { callApi } from '../../cluster/backups/workload.ts';
 import { startCluster, type TestCluster } from '../../helpers/cluster.ts';
 
@@ -38,6 +39,16 @@ const portProblems = async () =>
     ({ kind }) => kind === 'port-unavailable',
   );
 
+async function status(): Promise<{ exitCode: number; output: string }> {
+  let output = '';
+  const out = (text: string) => {
+    output += text;
+  };
+  const args = ['status', '--admin', `127.0.0.1:${cluster.node(1).adminPort}`];
+  const exitCode = await runCommandLine(args, { out, err: out, environment: {}, workingDirectory: '/' });
+  return { exitCode, output };
+}
+
 describe('the MQTT port', { timeout: 60_000 }, () => {
   it.each([0, 2])('is closed while its node is drained, with %i I/O threads', async (threads) => {
     cluster = await startCluster({ toml: MQTT_LISTENER, settings: [`server.io_threads=${threads}`] });
@@ -53,9 +64,11 @@ describe('the MQTT port', { timeout: 60_000 }, () => {
     expect(await portProblems()).toMatchObject([
       { severity: 'error', nodeId: 3, message: expect.stringMatching(/listener "mqtt".*EADDRINUSE/) },
     ]);
+    expect(await status()).toEqual({ exitCode: 1, output: expect.stringContaining('EADDRINUSE') });
     await new Promise((resolve) => intruder.close(resolve));
     await expectService(3);
     expect(await portProblems()).toEqual([]);
+    await expect.poll(status, POLL).toMatchObject({ exitCode: 0 });
   });
 
   it.each(['its peers', 'its peers and etcd'])(
