@@ -163,7 +163,8 @@ export class CommandSender {
     const subscription = isEarly ? this.retained.subscriptionFor(record, delivery.qos) : undefined;
     const qos = deliveredQos(session, delivery, message);
     const { source, sourceOffset, logSource } = origin;
-    const counted = { source, sourceOffset, logSource, nowMs, commandSends: waiting.sends + 1 };
+    const counted =
+      qos === 0 ? origin : { source, sourceOffset, logSource, nowMs, commandSends: waiting.sends + 1 };
     const inFlightCount = session.inFlight.size;
     // RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8].
     if (!record.send(session, subscription ? { ...delivery, retainAsPublished: true } : delivery, counted))
