@@ -102,9 +102,15 @@ export async function readmitDevices(
     if (returned.length > 0) await file.write([...rows, ...returned]);
 
     // The owner has named no device, and must be able to notice a stolen one.
-    if (named === undefined && admitted.length > 0)
+    const changedNames = [...outcomes].flatMap(([name, outcome]) => (outcome === 'changed' ? name : []));
+    if (named === undefined && changedNames.length > 0)
+      io.err(`warning: readmitted ${shortList(changedNames)}. Remove any stolen one again.\n`);
+    const heirs = admitted.flatMap(({ row: { username, password }, old }) =>
+      old && !history.ownPasswordsBefore(username, password).includes(old) ? username : [],
+    );
+    if (heirs.length > 0)
       io.err(
-        `warning: readmitted ${shortList(admitted.map(({ row }) => row.username))}. Remove any stolen one again.\n`,
+        `warning: the password admitted for ${shortList(heirs)} belongs to an earlier device with that name. If that device was stolen, run polylog devices passwd NAME --replace --old-until now.\n`,
       );
     if (switched.size > 0)
       io.err(

@@ -151,6 +151,7 @@ describe('devices readmit', () => {
     await succeed('devices passwd --from one.txt --replace --old-until now');
     expect(await succeed(`devices readmit --since ${sinceMs}`)).toContain('readmitted: 1.');
     expect(await accepts('revoked', held)).toBe(true);
+    expect(await succeed(`devices readmit --since ${sinceMs}`)).not.toContain('warning: readmitted');
   });
 
   test.each(['command', 'api'])('repeated after a removal by %s admits no revoked password', async (way) => {
@@ -182,6 +183,17 @@ describe('devices readmit', () => {
     await succeed('devices remove merged --out merged.csv');
     await succeed('devices readmit merged --out merged.csv --force --back 1');
     expect(await accepts('merged', row!.split(',')[2])).toBe(true);
+  });
+
+  test('warns when it is forced to admit the password of an earlier device with the name', async () => {
+    const stolen = await add('twin');
+    await succeed('devices remove twin');
+    await succeed('devices unblock twin');
+    await add('twin');
+    const output = await succeed('devices readmit twin --force --back 1');
+    expect(await accepts('twin', stolen)).toBe(true);
+    await succeed(/earlier device.*run polylog (.*)\./.exec(output)![1]!.replace('NAME', 'twin'));
+    expect(await accepts('twin', stolen)).toBe(false);
   });
 
   test('never admits the stolen device whose name a new one has', async () => {
