@@ -2,6 +2,7 @@
 // coordinates. Offline devices share a memory limit; when it is full, the users above an equal share lose their oldest.
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Clock, DeviceRefusal } from '../../port/index.ts';
+import { isAssignedClientId } from '../packets/assigned-client-id.ts';
 import type { DeviceState } from '../state-records/device-state.ts';
 import type { Arrival, Departure } from './departure.ts';
 import { DeviceRecord } from './device-record.ts';
@@ -9,8 +10,6 @@ import { DeviceRecord } from './device-record.ts';
 /** Evicting down to this part of the limit amortises the scan. */
 const EVICTION_TARGET = 0.9;
 const EXPIRY_INTERVAL_MS = 3_600_000;
-/** The form of the IDs that handlers/connect.ts assigns. */
-const ASSIGNED_CLIENT_ID = /^auto-[0-9a-f-]{36}$/;
 
 export class DeviceHistory {
   /** Estimated memory of the offline devices' records. */
@@ -142,7 +141,7 @@ function isOneOff({ connectCount, connections: [last] }: DeviceRecord): boolean 
 
 /** Each call of a tool such as mosquitto_pub would otherwise be listed as a dead device for months. */
 function isTool(clientId: string, record: DeviceRecord): boolean {
-  return isOneOff(record) && ASSIGNED_CLIENT_ID.test(clientId);
+  return isOneOff(record) && isAssignedClientId(clientId);
 }
 
 /** Client IDs that were only refused count as one user, because anyone can invent them. */
