@@ -131,6 +131,14 @@ describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
     await fleet.expectReceipts(name, 'ON cancelled', 'OFF cancelled', 'alone offline');
   });
 
+  test('cancelling says how to remove a retained command', async () => {
+    const name = await add();
+    await send(fleet, name, 'open', { retain: true });
+    expect(await fleet.polylog(`devices cancel ${name}`)).toContain('polylog retained clear TOPIC');
+    await fleet.polylog(`retained clear commands/${name}`);
+    expect(await wakeUp(fleet, name)).toEqual([]);
+  });
+
   test('a QoS 0 command follows one that is repeated', async () => {
     const name = await add();
     await send(fleet, name, 'ON');

@@ -193,7 +193,11 @@ export function addDeviceCommands(cli: CommandLine): Command {
 
 function formatCancellation({ cancelled, alreadySent }: Cancellation): string {
   const note = alreadySent > 0 ? ' (the device may still act on them; they are not sent again)' : '';
-  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n`;
+  const retained =
+    cancelled + alreadySent > 0
+      ? 'A retained message still arrives at each subscription. To remove one, run polylog retained clear TOPIC.\n'
+      : '';
+  return `Queued messages cancelled: ${cancelled}\nAlready sent, and not acknowledged: ${alreadySent}${note}\n${retained}`;
 }
 
 async function printMessages(
