@@ -18,7 +18,7 @@ function fleet(size: number, visit: () => Promise<boolean>) {
     queues: {
       visit: async ({ subscriber }) => !subscriber.queryOptions.onlyRequests || visit(),
       visitPositions: async () => true,
-      ofStored: () => ({}),
+      ofStored: () => ({ subscriber: {} }),
     },
     outcomes: { writesReceipts: () => true },
     devices: { noteDroppedAtConnect() {} },

@@ -3,7 +3,16 @@ import { describe, expect, it, vi } from 'vitest';
 import { type Connected, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { type Serving, serve } from '../front-end-fixture.ts';
-import { crash, leave, message, PERSISTENT, ping, recordCount, stateLogOf } from './sessions-fixture.ts';
+import {
+  crash,
+  leave,
+  message,
+  PERSISTENT,
+  ping,
+  recordCount,
+  roundTrip,
+  stateLogOf,
+} from './sessions-fixture.ts';
 
 const FULL = { refused: 'disk-full', message: 'the disk is full' } as const;
 const WILL = { topic: 't', payload: Buffer.from('gone'), qos: 1 };
@@ -100,7 +109,7 @@ describe('while only a data partition is unavailable', () => {
       const read = vi.spyOn(partition, 'read').mockResolvedValue({ ...rejection, message: 'unreadable' });
       const resumed = await connect(broker);
       await untilTrue(() => read.mock.calls.length > 0);
-      await ping(resumed);
+      await roundTrip(resumed);
       return { broker, read, resumed };
     }
 

@@ -24,6 +24,12 @@ export async function ping(client: Connected): Promise<void> {
   await client.expect('pingresp');
 }
 
+/** Like {@link ping}, for a resumed session, whose first PINGRESP waits for its queue. */
+export async function roundTrip(client: Connected): Promise<void> {
+  client.send({ cmd: 'pubrel', messageId: 65_535 });
+  await client.expect('pubcomp');
+}
+
 export function recordCount({ hub }: Serving, topic: string): number {
   return hub.topics.get(topic)?.partitions[0]?.logEndOffset ?? 0;
 }

@@ -5,7 +5,7 @@ import { RetainedMessages } from '../../../../protocols/mqtt/retained/retained-m
 import { type Connected, publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { serve } from '../front-end-fixture.ts';
-import { leave, message, PERSISTENT, ping } from '../persistence/sessions-fixture.ts';
+import { leave, message, PERSISTENT, ping, roundTrip } from '../persistence/sessions-fixture.ts';
 
 const TOPICS = Array.from({ length: 100 }, (_, number) => `a/${number}`);
 const WINDOW = 10;
@@ -89,7 +89,7 @@ describe.each([
     // Another client's delivery takes as many turns as this one would need.
     await subscribe(publisher, { topic: '#', qos: 0 });
     await receive(publisher, TOPICS.length);
-    await ping(client);
+    await roundTrip(client);
     read.mockRestore();
     if (reconnects) client = await leave(client).then(() => connect());
     broker.hub.clock.advance(500);
