@@ -182,6 +182,11 @@ export interface MqttDeviceAdmin {
   missedCommands(): Promise<{ readonly names: readonly string[]; readonly keepsCommands: boolean }>;
   /** `mqtt.command_lifetime`; 0 if there is none. @internal */
   commandLifetimeMs(): number;
+  /** Whether an offline device will get this command after that lifetime, behind an older one on its topic. @internal */
+  outlastsLifetime(
+    clientId: string,
+    command: { readonly topicId: string; readonly partition: number; readonly offset: number },
+  ): Promise<boolean>;
   /** The devices for which this node has given up a large command in the last hour, newest first. @internal */
   oversizedCommands(): readonly { readonly name: string; readonly bytes: number }[];
   /**

@@ -1,5 +1,6 @@
 // `mqtt.command_lifetime`: a command that has waited too long is dropped when its added device connects.
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { Queues } from '../../protocols/mqtt/reader/queues.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { startCluster } from '../helpers/cluster.ts';
 import { type Connected, publish, subscribe } from '../helpers/mqtt-operations.ts';
@@ -154,6 +155,95 @@ describe.each(['clean', 'persistent'])('a command at QoS 0 for a %s device', (ki
     fleet.clock.skip(HOUR);
     await expectOnly(fleet, await wake(fleet, fields));
   });
+});
+
+describe.each([
+  ['clean', 0, KEYS],
+  ['clean', 1, KEYS],
+  ['persistent', 1, KEYS],
+  ['persistent', 1, LIFETIME],
+] as const)('the last command on a topic, for a %s device at QoS %i (%#)', (kind, qos, settings) => {
+  const fields = { clean: kind === 'clean' };
+
+  async function startAsleep() {
+    const fleet = await startPump(settings);
+    await fleet.leave(await wake(fleet, fields, qos), 'pump');
+    return fleet;
+  }
+
+  test('follows an older one with its own expiry, and is reported as waiting', async () => {
+    const fleet = await startAsleep();
+    await fleet.command('pump/a', 'on', 3600);
+    for (const id of ['between', 'off']) await fleet.command('pump/a', id);
+    await fleet.command('pump/b', 'unrelated');
+    fleet.clock.skip(5 * MINUTE);
+    expect(await statesOf(fleet)).toEqual([
+      'between expired',
+      'off queued',
+      'on queued',
+      'unrelated expired',
+    ]);
+    expect(await fleet.get('commands/off?to=pump')).toMatchObject({ state: 'waiting', expiresAtMs: null });
+    expect(await fleet.get('commands/between?to=pump')).toMatchObject({ state: 'dropped' });
+    await expectOnly(fleet, await wake(fleet, fields, qos), 'on', 'off');
+    const delivered = ['on', 'off', 'last'].map((id) => `${id} ${qos ? 'acknowledged' : 'sent'}`);
+    await fleet.expectReceipts('pump', 'between expired', 'unrelated expired', ...delivered);
+  });
+
+  test('expires if the older one has expired, or a recent one follows', async () => {
+    const fleet = await startAsleep();
+    await fleet.command('pump/a', 'a-on', 120);
+    await fleet.command('pump/a', 'a-off');
+    await fleet.command('pump/b', 'b-on', 3600);
+    await fleet.command('pump/b', 'b-off');
+    fleet.clock.skip(5 * MINUTE);
+    await fleet.command('pump/c', 'c');
+    await fleet.command('pump/b', 'b-recent');
+    await expectOnly(fleet, await wake(fleet, fields, qos), 'b-on', 'c', 'b-recent');
+  });
+
+  test('follows a retained one only if that is delivered', async () => {
+    const fleet = await startAsleep();
+    const controller = await fleet.logIn('admin', CLEAN);
+    for (const name of ['a', 'b']) {
+      await publish(controller, `commands/pump/${name}`, { payload: `${name}-on`, retain: true });
+      await fleet.command(`pump/${name}`, `${name}-off`);
+    }
+    await publish(controller, 'commands/pump/b', { payload: '', retain: true });
+    fleet.clock.skip(5 * MINUTE);
+    const replaced = kind === 'clean' ? [] : ['b-on', ''];
+    await expectOnly(fleet, await wake(fleet, fields, qos), 'a-on', 'a-off', ...replaced);
+  });
+
+  test.each(qos > 0 ? [0, 1] : [])('follows one that is repeated, with %i more in flight', async (count) => {
+    const fleet = await startPump(settings);
+    const first = await wake(fleet, fields);
+    await fleet.command('pump', 'on', 3600);
+    if (count > 0) await fleet.command('pump', 'off');
+    for (let index = 0; index <= count; index++) await first.expect('publish');
+    await fleet.leave(first, 'pump');
+    if (count === 0) await fleet.command('pump', 'off');
+    fleet.clock.skip(5 * MINUTE);
+    expect(await fleet.get('commands/off?to=pump')).toMatchObject({ state: 'waiting' });
+    await expectOnly(fleet, await wake(fleet, fields), 'on', 'off');
+  });
+});
+
+test('the search for last commands does not read a recent backlog', async () => {
+  const fleet = await startPump();
+  const ids = Array.from({ length: 50 }, (_, index) => `${index}`);
+  await Promise.all(ids.map((id) => fleet.command('pump', id)));
+  const { visit } = Queues.prototype;
+  let visitedCount = 0;
+  spyOn(Queues.prototype, 'visit').mockImplementation(function (this: Queues, queue, visitor, selectionAt) {
+    const count: typeof visitor = (item) => {
+      visitedCount++;
+      return visitor(item);
+    };
+    return visit.call(this, queue, count, selectionAt);
+  });
+  await expectOnly(fleet, await wake(fleet), ...ids);
+  expect(visitedCount).toBe(1);
 });
 
 test('an old command expires although the dispatcher reaches it after the device has connected', async () => {
@@ -331,11 +421,12 @@ test('every node of a cluster applies the lifetime', async () => {
   await fleet.add('pump');
   for (const { broker } of cluster.nodes) {
     const id = `old-${broker.hub.cluster.nodeId}`;
-    await fleet.command('pump', id);
     await fleet.command('pump/own', 'own', 3600);
+    await fleet.command('pump/own', 'behind-own');
+    await fleet.command('pump', id);
     await expect.poll(() => fleet.get(`commands/${id}?to=pump`), POLL).toMatchObject({ state: 'dropped' });
     const device = await wake(new Fleet(() => [broker]));
-    await expectOnly(fleet, device, 'own');
+    await expectOnly(fleet, device, 'own', 'behind-own');
     await fleet.leave(device, 'pump');
   }
 });

@@ -11,6 +11,7 @@ import type {
   MqttDeviceAdmin,
 } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { isSpared } from '../commands/forecast.ts';
 import { isUnused } from '../state-records/session-records.ts';
 import { cancelForDevice } from './device-cancel.ts';
 import { listDeliveries, nodeDeliveries } from './device-deliveries.ts';
@@ -162,6 +163,7 @@ export function createDeviceAdmin(
     oversizedCommands: () => context.oversized.list(),
     missedCommands: async () => ({ names: await missed.names(), keepsCommands: options.keepCommands }),
     commandLifetimeMs: () => options.commandLifetimeMs,
+    outlastsLifetime: (clientId, command) => isSpared(context, clientId, command),
     eventProblem: () => devices.eventProblem,
     receiptProblem: () => context.outcomes.receiptProblem,
     deliveries: (clientId, caller) => listDeliveries(context, clientId, caller),

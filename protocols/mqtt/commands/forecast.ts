@@ -2,8 +2,10 @@
 import type { Context } from '../client.ts';
 import type { SessionContents } from '../persistence/session-store.ts';
 import type { QueuedMessage } from '../reader/queues.ts';
+import type { LogPosition } from '../state-records/log-positions.ts';
 import { isSamePosition, stampedPositionOf } from '../state-records/stamped-position.ts';
 import { findFollowers } from './find-followers.ts';
+import { spareLastCommands } from './last-commands.ts';
 import { isWithdrawn, refreshRetained } from './retained-commands.ts';
 
 export type Forecast = QueuedMessage['verdict'] | 'replaced';
@@ -16,13 +18,16 @@ export async function forecastCommands(
 ): Promise<((item: QueuedMessage) => Forecast) | undefined> {
   const { subscriptions, owner, held = [], inFlight = [], notes } = stored;
   const { subscriber, cursors } = queues.ofStored(clientId, stored);
-  const scope = subscriber.commands;
-  if (scope === undefined) return undefined;
+  const { commands: scope, lifetime } = subscriber;
   const host = { hub, queues, retained };
+  if (lifetime !== undefined) await spareLastCommands(host, lifetime, clientId, stored, cursors);
+  if (scope === undefined)
+    return lifetime && (({ origin, verdict }) => (lifetime.spares(origin) ? 'send' : verdict));
   const owedTopics = notes?.owedTopics ?? [];
   const waiting = {
     clientId,
     owner,
+    lifetime,
     scope,
     subscriptions,
     cursors,
@@ -33,6 +38,7 @@ export async function forecastCommands(
   await refreshRetained(host, subscriber.subscriptions.keys());
   const isQueueOnly = subscriptions.every(({ isPrepared }) => isPrepared);
   return ({ message, origin, mqttTopic, verdict, qos }) => {
+    if (lifetime?.spares(origin)) return 'send';
     const position = stampedPositionOf(origin);
     const follower = followers?.get(mqttTopic);
     if (verdict === 'offline' && follower?.isDue && isSamePosition(follower, position)) return 'send';
@@ -41,4 +47,25 @@ export async function forecastCommands(
       ? 'replaced'
       : verdict;
   };
+}
+
+/** Whether the next connection of an offline device would get this command, although the lifetime has ended. */
+export async function isSpared(
+  { hub, retained, sessions, dispatchers: { queues } }: Context,
+  clientId: string,
+  command: LogPosition,
+): Promise<boolean> {
+  const contents = await sessions.peek(clientId);
+  if (contents === undefined) return false;
+  const stored = { owner: sessions.entryOf(clientId)?.owner, ...contents };
+  const { subscriber, cursors } = queues.ofStored(clientId, stored);
+  const { lifetime } = subscriber;
+  if (lifetime === undefined) return false;
+  await spareLastCommands({ hub, queues, retained }, lifetime, clientId, stored, cursors);
+  let isFound = false;
+  await queues.visitPositions([command], ({ origin }) => {
+    isFound = lifetime.spares(origin);
+    return true;
+  });
+  return isFound;
 }

@@ -8,6 +8,7 @@ import type { DeviceQueues } from '../persistence/device-queues.ts';
 import type { EndReason } from '../persistence/ended-sessions.ts';
 import type { SessionLimits } from '../persistence/session-limits.ts';
 import type { SessionChanges, SessionStore, StoredRecords } from '../persistence/session-store.ts';
+import { lifetimeOf } from '../reader/command-lifetime.ts';
 import { PASSES_MAX } from '../reader/queue-reader.ts';
 import type { QueuedMessage } from '../reader/queues.ts';
 import type { Session } from '../session/session.ts';
@@ -23,6 +24,7 @@ import {
   QUEUE_FILTERS_MAX,
 } from './command-filters.ts';
 import { CommandQueue, type QueueHost } from './command-queue.ts';
+import { spareLastCommands } from './last-commands.ts';
 import { findQueueStart, preparedSession } from './prepared-session.ts';
 
 export class StoredQueues implements DeviceQueues {
@@ -49,6 +51,18 @@ export class StoredQueues implements DeviceQueues {
     const hasPrepared = wasPrepared && stored.subscriptions.some(({ isPrepared }) => isPrepared);
     if (!isKept && !hasPrepared && !stored.delivery.held?.length) return undefined;
     return new CommandQueue(session, stored, isKept, this.#host);
+  }
+
+  applyLifetime(session: Session, { delivery }: StoredRecords): Promise<void> | undefined {
+    const lifetime = lifetimeOf(session);
+    if (lifetime === undefined) return undefined;
+    const { dispatchers, queues } = this.#host;
+    const { cursors } = queues.ofSession(session);
+    const { held = [], inFlight } = delivery;
+    if (cursors.length + held.length + inFlight.length === 0) return undefined;
+    const subscriptions = dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]);
+    const commands = { subscriptions, owner: session.principal, held, inFlight };
+    return spareLastCommands(this.#host, lifetime, session.clientId, commands, cursors);
   }
 
   async reset(

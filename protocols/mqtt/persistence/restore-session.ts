@@ -67,7 +67,7 @@ export function restoreSession(
   session.durable = durable;
   storage.connectedSessions.add(durable);
   for (const { packetId } of received.publishes) session.received.set(packetId, 'stored');
-  void catchUp(session, delivery.inFlight, options); // never rejects
+  void catchUp(session, stored, options); // never rejects
   return durable;
 }
 
@@ -81,16 +81,14 @@ function withoutReplays(records: StoredRecords): StoredRecords {
   };
 }
 
-async function catchUp(
-  session: Session,
-  inFlight: StoredRecords['delivery']['inFlight'],
-  options: RestoreOptions,
-): Promise<void> {
+async function catchUp(session: Session, stored: StoredRecords, options: RestoreOptions): Promise<void> {
   const { resumption, dispatchers } = options;
   try {
     const sourceOf = dispatchers.sourceOf.bind(dispatchers);
     const resendOptions = { sourceOf, queues: dispatchers.queues, ...resumption };
-    let postponed = await resendInFlight(session, inFlight, resendOptions);
+    const applying = options.commands.applyLifetime(session, stored);
+    if (applying !== undefined) await applying;
+    let postponed = await resendInFlight(session, stored.delivery.inFlight, resendOptions);
     const preparing = session.commands?.prepare();
     if (preparing !== undefined) await preparing;
     while (postponed.entries.length > 0 && !session.closed) {

@@ -125,7 +125,7 @@ async function resendPublish(
         // A retained message is the topic's current state, whatever its age.
         const ageMaxMs = entry.retain ? 0 : queues.limitsOf(session).queueAgeMaxMs;
         const isTooOld = ageMaxMs > 0 && arrivalMs(hub, reader) < recordCutoffMs(hub.clock, ageMaxMs);
-        const isExpired = !entry.retain && isOutlived(session, { message, stamp: reader.stamp });
+        const isExpired = !entry.retain && isOutlived(session, { message, stamp: reader.stamp, offset });
         return resend(hub, session, entry, message, source.partition.topic, isTooOld, isExpired);
       }
     } finally {

@@ -9,8 +9,11 @@ import { isAddedDevice } from '../session/added-device.ts';
 interface WaitingRecord {
   readonly message: MessageView;
   readonly stamp: number;
+  readonly offset: number;
   readonly isReplay?: boolean;
 }
+
+type SparedRecord = Pick<WaitingRecord, 'stamp' | 'offset'>;
 
 /** By connected session. */
 const lifetimes = new WeakMap<object, CommandLifetime>();
@@ -21,6 +24,7 @@ export class CommandLifetime {
   readonly #lifetimeMs: number;
   readonly #checkedAtMs: number;
   readonly #checkedAtMonotonicMs: number;
+  #spared: ReadonlyMap<string, SparedRecord> | undefined;
 
   constructor(hub: Hub, lifetimeMs: number) {
     this.#hub = hub;
@@ -29,15 +33,30 @@ export class CommandLifetime {
     this.#checkedAtMonotonicMs = hub.clock.monotonic();
   }
 
+  /** Exempts one command for each MQTT topic; see commands/last-commands.ts. */
+  spare(commands: ReadonlyMap<string, SparedRecord>): void {
+    if (commands.size > 0) this.#spared = commands;
+  }
+
+  spares({ message, stamp, offset }: WaitingRecord): boolean {
+    const spared = this.#spared?.get(message.topicName);
+    return spared?.offset === offset && spared.stamp === stamp;
+  }
+
   /** A command at QoS 0 is exempt, because it waits only behind an older one, and shares its fate. */
   hasEnded(record: WaitingRecord): boolean {
-    return record.message.qos > 0 && this.hasEndedAtAnyQos(record);
+    return record.message.qos > 0 && this.hasEndedAtAnyQos(record) && !this.spares(record);
   }
 
   hasEndedAtAnyQos(record: WaitingRecord): boolean {
     const { message } = record;
     if (message.retain || message.remainingMs !== Number.POSITIVE_INFINITY || record.isReplay) return false;
-    const { clock, settings, arrivals } = this.#hub;
+    return this.isExceededBy(record) && deviceTopicsOf(this.#hub.settings).isCommand(message.topicName);
+  }
+
+  /** Compares only the record's age. */
+  isExceededBy(record: WaitingRecord): boolean {
+    const { clock, arrivals } = this.#hub;
     // A producer chooses the timestamp, so a record without an arrival stamp has no known age.
     if (record.stamp === 0) return false;
     const arrivedAtMs = arrivals.timeOf(record.stamp);
@@ -47,7 +66,7 @@ export class CommandLifetime {
       messageTimeMs(clock, this.#checkedAtMs) - messageTimeMs(clock, arrivedAtMs),
       messageAgeMs(clock, arrivedAtMs) - (clock.monotonic() - this.#checkedAtMonotonicMs),
     );
-    return ageMs >= this.#lifetimeMs && deviceTopicsOf(settings).isCommand(message.topicName);
+    return ageMs >= this.#lifetimeMs;
   }
 }
 

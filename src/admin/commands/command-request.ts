@@ -15,7 +15,6 @@ import { requirePlainFilter } from '../records/mqtt-topic.ts';
 import { filtersOf, isGroup, requireCommandTopic, storageOf, targetOf } from './addresses.ts';
 import { newCommandId } from './command-id.ts';
 import type { CommandWriter } from './command-writer.ts';
-import { withDefaultLifetime } from './default-lifetime.ts';
 import { countExpired } from './expired.ts';
 import { findCommand } from './find-command.ts';
 import { LogScanner, requireCurrent } from './log-scan.ts';
@@ -150,15 +149,21 @@ export class CommandRequest {
     const tally = new Tally(command, names);
     const reader = new ReceiptReader(hub, scanner, command, tally, receiptsStart);
     await reader.read(waitMs, this.#cancellation.signal);
-    const expiring = withDefaultLifetime(this.#target, command, to);
-    await countExpired(this.#target, expiring, tally, reader, this.#cancellation.signal);
+    const expiresAtMs = await countExpired(
+      this.#target,
+      command,
+      to,
+      tally,
+      reader,
+      this.#cancellation.signal,
+    );
     // The rules may have changed during the wait.
     if (!mayFollow(hub, principal, command))
       throw auditDenial(hub.access, principal, 'write', 'mqtt', command.mqttTopic);
     const { arrivalStamp: _stamp, sender: _sender, isExemptFromLifetime: _exempt, ...fields } = command;
     return {
       ...fields,
-      expiresAtMs: expiring.expiresAtMs,
+      expiresAtMs,
       to,
       state: tally.state,
       counts: tally.counts,

@@ -2,6 +2,8 @@
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { isGroup } from './addresses.ts';
+import { withDefaultLifetime } from './default-lifetime.ts';
 import type { ReceiptReader } from './receipt-reader.ts';
 import type { StoredCommand } from './stored-command.ts';
 import type { Tally } from './tally.ts';
@@ -10,12 +12,35 @@ import type { Tally } from './tally.ts';
 const WAITING_DEVICES_MAX = 1000;
 const DEVICES_PER_STEP = 16;
 
+/** Returns the time after which the command is not sent, if there is one. */
 export async function countExpired(
+  target: AdminTarget,
+  stored: StoredCommand,
+  to: string,
+  tally: Tally,
+  reader: ReceiptReader,
+  signal: AbortSignal,
+): Promise<number | null> {
+  const command = withDefaultLifetime(target, stored, to);
+  let { expiresAtMs } = command;
+  const topicId = target.hub.topics.get(command.topic)?.partitions[command.partition]?.topicId;
+  const isSpared = async (name: string) => {
+    if (command === stored || topicId === undefined) return false;
+    if (!(await target.messaging!.devices.outlastsLifetime(name, { ...command, topicId }))) return false;
+    if (!isGroup(to)) expiresAtMs = null;
+    return true;
+  };
+  await countMissed(target, command, tally, reader, signal, isSpared);
+  return expiresAtMs;
+}
+
+async function countMissed(
   { hub, messaging }: AdminTarget,
   command: StoredCommand,
   tally: Tally,
   reader: ReceiptReader,
   signal: AbortSignal,
+  isSpared: (name: string) => Promise<boolean>,
 ): Promise<void> {
   const { timestampMs, expiresAtMs } = command;
   if (expiresAtMs === null || messageAgeMs(hub.clock, timestampMs) < expiresAtMs - timestampMs) return;
@@ -27,7 +52,9 @@ export async function countExpired(
     await Promise.all(
       names.slice(start, start + DEVICES_PER_STEP).map(async (name) => {
         const device = await messaging.devices.read(name).catch(() => undefined);
-        if (device !== undefined && !device.connected && device.inflight === 0) missed.push(name);
+        if (device === undefined || device.connected || device.inflight !== 0) return;
+        // Only a command behind one that is still queued can outlast the default lifetime.
+        if (device.queued === 0 || !(await isSpared(name).catch(() => true))) missed.push(name);
       }),
     );
   }
