@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CommandQueue } from '../../protocols/mqtt/commands/command-queue.ts';
 import { LEAVE_MS } from '../../protocols/mqtt/commands/commands-before-pingresp.ts';
+import { CatchUp } from '../../protocols/mqtt/delivery/catch-up.ts';
 import { QUEUE_WAIT_MS_MAX } from '../../protocols/mqtt/delivery/queue-before-suback.ts';
 import { DownloadWatch } from '../../protocols/mqtt/output/download-watch.ts';
 import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
@@ -63,12 +64,14 @@ function stall(prototype, method: string, from = 1) {
 describe('a PINGRESP that cannot wait for all commands at QoS 0', () => {
   const IDS = range(200);
 
-  async function answerEarly() {
+  async function answerEarly(connectsFirst = false) {
     const fleet = await startFleet(newDirectory(), KEY);
     await fleet.add('pump');
+    const early = connectsFirst ? await fleet.logIn('pump', CLEAN) : undefined;
     await Promise.all(IDS.map((id) => fleet.command('pump', id)));
     const writes = stall(DurableSession.prototype, 'whenStored', 3);
-    const device = await wake(fleet, 'pump', 0);
+    const device = early ?? (await fleet.logIn('pump', CLEAN));
+    await subscribe(device, { topic: 'commands/pump/#', qos: 0 });
     await writes.reached();
     device.send(PING);
     await roundTrip(device);
@@ -88,6 +91,14 @@ describe('a PINGRESP that cannot wait for all commands at QoS 0', () => {
     expect(payloadsOf(device)).toEqual(IDS.slice(0, count));
     await expectCommands(await wake(fleet, 'pump', 0), ...IDS.slice(count));
     await fleet.expectReceipts('pump', ...IDS.map((id) => `${id} sent`));
+  });
+
+  test('also leaves those that arrived between CONNECT and SUBSCRIBE', async () => {
+    const begin = spyOn(CommandPause.prototype, 'begin');
+    const { device, count } = await answerEarly(true);
+    await roundTrip(device);
+    expect(payloadsOf(device)).toHaveLength(count);
+    expect(begin).toHaveBeenCalledOnce();
   });
 
   test('sends the rest to a device that stays silent', async () => {
@@ -127,6 +138,46 @@ test('a device that has all its commands gets live ones after its PINGRESP witho
   await fleet.command('pump', 'live');
   await expectCommands(device, 'live');
   expect(begin).not.toHaveBeenCalled();
+});
+
+test('a keep-alive PINGREQ among live commands pauses none of them', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('pump');
+  const device = await wake(fleet, 'pump', 0);
+  const begin = spyOn(CommandPause.prototype, 'begin');
+  const writes = stall(DurableSession.prototype, 'whenStored');
+  await fleet.command('pump', 'live');
+  await writes.reached();
+  device.send(PING);
+  await roundTrip(device);
+  fleet.clock.skip(QUEUE_WAIT_MS_MAX);
+  await device.until(() => device.received.at(-1)!.cmd === 'pingresp');
+  writes.release();
+  await expect.poll(() => payloadsOf(device), POLL).toEqual(['live']);
+  expect(begin).not.toHaveBeenCalled();
+});
+
+test('a SUBSCRIBE behind the first PINGREQ of a resumed session does not delay the PINGRESP', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('pump');
+  const first = await fleet.logIn('pump');
+  await subscribe(first, 'commands/pump/#');
+  await fleet.leave(first, 'pump');
+  await fleet.command('pump', 'on');
+  const reads = stall(QueueReader.prototype, 'pass');
+  const waits = spyOn(CatchUp.prototype, 'awaitPoint');
+  const device = await fleet.logIn('pump');
+  device.send(PING, {
+    cmd: 'subscribe',
+    messageId: 1,
+    subscriptions: [{ topic: 'commands/pump/#', qos: 1 }],
+  });
+  await expect.poll(() => waits.mock.calls.length, POLL).toBe(2);
+  reads.release();
+  // Otherwise only the deadline ends the wait of the PINGRESP.
+  await expect.poll(() => waits.mock.settledResults[0]?.type, POLL).toBe('fulfilled');
+  await expectCommands(device, 'on');
+  await device.expect('pingresp');
 });
 
 describe('a persistent sleeper that only pings', () => {

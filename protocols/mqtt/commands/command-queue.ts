@@ -8,6 +8,7 @@ import { PACKET_TYPE } from '../packets/framing.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
 import { lifetimeOf } from '../reader/command-lifetime.ts';
 import type { DecodedRecord } from '../reader/decoded-record.ts';
+import type { QueueCursor } from '../reader/queue-cursor.ts';
 import { deliveredQos } from '../reader/rule.ts';
 import type { MessageView } from '../records/message-view.ts';
 import type { CommandListener } from '../session/command-listener.ts';
@@ -105,6 +106,13 @@ export class CommandQueue implements CommandListener<Session> {
 
   get isSending(): boolean {
     return this.#held.blocksStream || this.#sender.retained.pending !== undefined;
+  }
+
+  get hasOldBacklog(): boolean {
+    const { cursors } = this.#host.queues.ofSession(this.#session);
+    const isOld = ({ source, offset, offlineEnd }: QueueCursor) =>
+      offset < offlineEnd || this.#sender.precedesClaim(source.partition, offset);
+    return cursors.some(isOld) || this.#held.hasOldDue;
   }
 
   onResent(topicName: string, packetId: number): void {

@@ -105,6 +105,13 @@ export class CommandSender {
     return offset < this.#latest.end;
   }
 
+  /** Whether the record is older than a SUBSCRIBE that found waiting commands. */
+  precedesClaim(source: Omit<LogPosition, 'offset'>, offset: number): boolean {
+    for (const ends of this.#claims?.values() ?? [])
+      if (ends.some((end) => offset < end.offset && isSamePartition(end, source))) return true;
+    return false;
+  }
+
   /** Whether the command is a retained one that was replaced or cleared, and that MQTT would not have queued. */
   isWithdrawn(record: DecodedRecord, delivery: Delivery<Session>, wasOffline: boolean): boolean | 'wait' {
     const { message } = record;

@@ -39,7 +39,10 @@ export function answerAfterCommands(client: ConnectedClient): boolean {
     // Only a SUBACK keeps the PINGRESP waiting for a stalled write.
     if (followsSubscribe) session.send(responses);
     else client.output.write(responses);
-    if (commands?.isSending || lag?.queueCursors().length || !point.isReached(lag?.scope)) pause(client);
+    // Live commands alone cause no pause, because this may be the periodic PINGREQ of a device that never sleeps.
+    // The age of the records that a dispatcher has yet to reach is unknown.
+    const isBusy = commands?.isSending || lag?.queueCursors().length;
+    if (isBusy ? commands?.hasOldBacklog : !point.isReached(lag?.scope)) pause(client);
   };
   const sent = lag?.awaitPoint({
     isReached: (scope) => point.isReached(scope) && !session.retained?.isSending,

@@ -104,6 +104,15 @@ export class HeldCommands {
     return this.#entries.some(({ topic, isDue }) => topic === undefined || isDue);
   }
 
+  /** Like {@link hasDue}, for the commands from before the connection or a SUBSCRIBE. */
+  get hasOldDue(): boolean {
+    return this.#entries.some(
+      ({ command, topic, isDue, wasOffline }) =>
+        (topic === undefined || isDue) &&
+        (wasOffline || this.#owner.sender.precedesClaim(command, command.offset)),
+    );
+  }
+
   /** Whether later messages must wait. `Lag.resume` follows. */
   get blocksStream(): boolean {
     return this.#isRunning && this.#failureCount < ORDERED_FAILURES_MAX;

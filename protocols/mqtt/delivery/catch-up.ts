@@ -62,6 +62,8 @@ const NEXT_STATES: Record<State, readonly State[]> = {
   closed: [],
 };
 
+const SENT_WAITS_MAX = 4;
+
 export class CatchUp implements Lag, QueueConsumer, RunGate {
   scope: Scope | undefined;
   readonly #session: Session;
@@ -81,8 +83,8 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
   #orderWait: OrderWait | undefined;
   #limitDueAtMs = 0;
   #retryTimer: Timer | undefined;
-  /** The latest wait of {@link awaitSent} or {@link awaitPoint}. */
-  #sentWait: { isPending(): boolean; end(): void } | undefined;
+  /** The latest waits of {@link awaitSent} and {@link awaitPoint}. */
+  #sentWaits: { isPending(): boolean; end(): void }[] | undefined;
 
   constructor(session: Session, options: CatchUpOptions) {
     this.#session = session;
@@ -269,7 +271,8 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
   #waitWhile(isPending: () => boolean): Promise<void> | undefined {
     if (!isPending()) return undefined;
     return new Promise((end) => {
-      this.#sentWait = { isPending, end };
+      // A PINGRESP can wait beside one deferred packet. Each has a deadline, so older waits have been abandoned.
+      this.#sentWaits = [...(this.#sentWaits ?? []).slice(1 - SENT_WAITS_MAX), { isPending, end }];
     });
   }
 
@@ -287,9 +290,12 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
 
   checkWaits(): void {
     this.#session.retained?.checkProgress();
-    if (this.#sentWait?.isPending() !== false) return;
-    this.#sentWait.end();
-    this.#sentWait = undefined;
+    if (this.#sentWaits === undefined) return;
+    const pending = [];
+    for (const wait of this.#sentWaits)
+      if (wait.isPending()) pending.push(wait);
+      else wait.end();
+    this.#sentWaits = pending.length > 0 ? pending : undefined;
   }
 
   checkProgress(): void {
@@ -361,7 +367,7 @@ export class CatchUp implements Lag, QueueConsumer, RunGate {
     this.#enter('closed');
     this.#setScope(undefined);
     this.#session.remainders = NO_REMAINDERS;
-    this.#sentWait?.end();
+    for (const wait of this.#sentWaits ?? []) wait.end();
     this.#retryTimer?.cancel();
     this.#closeReader();
   }

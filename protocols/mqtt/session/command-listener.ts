@@ -21,6 +21,8 @@ export interface CommandListener<Session> extends CommandScope {
   readonly awaitsSubscription: boolean;
   /** Commands behind the session's cursors, or retained messages among them, are being sent. `Lag.resume` follows. */
   readonly isSending: boolean;
+  /** Whether messages from before the connection or a SUBSCRIBE have yet to be sent. */
+  readonly hasOldBacklog: boolean;
   readonly pause: CommandPause;
   /** Call for each in-flight message that a resumed session sends again. */
   onResent(topicName: string, packetId: number): void;
