@@ -1,8 +1,8 @@
 // The hashes of one sender's command IDs for one MQTT topic in one partition, in offset order.
 
-/** Estimated heap sizes. An ID takes three numbers, in arrays that grow by half. */
-const ID_BYTES = 36;
-const EMPTY_BYTES = 700;
+/** Estimated heap sizes. An ID takes five numbers, in arrays that grow by half. */
+const ID_BYTES = 60;
+const EMPTY_BYTES = 1000;
 /** Removing IDs copies the arrays, so it takes this share of them at a time. */
 const REMOVED_SHARE = 1 / 16;
 
@@ -13,10 +13,21 @@ export interface ForgottenRange {
   readonly newestMs: number;
 }
 
+/** Enough to answer a retry after retention or compaction has deleted the command's record. */
+export interface KnownCommand {
+  readonly offset: number;
+  readonly timestampMs: number;
+  readonly expiresAtMs: number | null;
+  readonly payloadDigest: number;
+}
+
 export class KnownIds {
   #hashes: number[] = [];
   #offsets: number[] = [];
   #timestampsMs: number[] = [];
+  /** −1 for none, which keeps the numbers unboxed. */
+  #expiriesMs: number[] = [];
+  #payloadDigests: number[] = [];
   #forgotten: ForgottenRange | undefined;
 
   get count(): number {
@@ -32,18 +43,25 @@ export class KnownIds {
     return this.#forgotten;
   }
 
-  add(hash: number, offset: number, timestampMs: number): void {
+  add(hash: number, { offset, timestampMs, expiresAtMs, payloadDigest }: KnownCommand): void {
     this.#hashes.push(hash);
     this.#offsets.push(offset);
     this.#timestampsMs.push(timestampMs);
+    this.#expiriesMs.push(expiresAtMs ?? -1);
+    this.#payloadDigests.push(payloadDigest);
   }
 
-  /** The offsets of the commands whose ID has this hash, newest first. */
-  offsetsOf(hash: number): number[] {
-    const offsets: number[] = [];
+  /** The commands whose ID has this hash, newest first. */
+  commandsOf(hash: number): KnownCommand[] {
+    const commands: KnownCommand[] = [];
     for (let index = this.#hashes.indexOf(hash); index >= 0; index = this.#hashes.indexOf(hash, index + 1))
-      offsets.push(this.#offsets[index]!);
-    return offsets.reverse();
+      commands.push({
+        offset: this.#offsets[index]!,
+        timestampMs: this.#timestampsMs[index]!,
+        expiresAtMs: this.#expiriesMs[index] === -1 ? null : this.#expiriesMs[index]!,
+        payloadDigest: this.#payloadDigests[index]!,
+      });
+    return commands.reverse();
   }
 
   /** May keep some expired IDs. */
@@ -72,5 +90,7 @@ export class KnownIds {
     this.#hashes = this.#hashes.slice(count);
     this.#offsets = this.#offsets.slice(count);
     this.#timestampsMs = this.#timestampsMs.slice(count);
+    this.#expiriesMs = this.#expiriesMs.slice(count);
+    this.#payloadDigests = this.#payloadDigests.slice(count);
   }
 }

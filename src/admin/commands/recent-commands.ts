@@ -1,5 +1,5 @@
 // Finds an earlier command with the same ID, sender and MQTT topic. The log is the only record of what was sent. A cache
-// of hashed IDs tells which of its records to read, so only a record with the ID itself makes a command a duplicate.
+// of hashed IDs tells which of its records to read, and stands in for a record only if retention or compaction has deleted it.
 import { createHash } from 'node:crypto';
 import { RECEIPT_HEADER } from '../../../protocols/mapping/receipts.ts';
 import type { Hub, MqttRecordReader, Partition, RecordCursor } from '../../../protocols/port/index.ts';
@@ -16,7 +16,7 @@ const POSITION_BYTES = 80;
 
 export interface RecentCommand {
   readonly command: StoredCommand;
-  readonly payloadDigest: string;
+  readonly payloadDigest: number;
 }
 
 type Wanted = Pick<StoredCommand, 'id' | 'sender' | 'mqttTopic'>;
@@ -39,13 +39,9 @@ interface History {
   readonly usedAtMs: number;
 }
 
-export function digestOf(payload: Buffer): string {
-  return createHash('sha256').update(payload).digest('base64');
-}
-
 /** A cryptographic hash, because a caller who could choose colliding IDs would cause a read for each. */
-function hashId(id: string): number {
-  return createHash('sha256').update(id).digest().readUIntBE(0, 6);
+export function digestOf(data: Buffer | string): number {
+  return createHash('sha256').update(data).digest().readUIntBE(0, 6);
 }
 
 export class RecentCommands {
@@ -56,7 +52,7 @@ export class RecentCommands {
   readonly #histories = new Map<string, History>();
   #bytes = 0;
 
-  constructor(hub: Hub, bytesMax = CACHE_BYTES_MAX, hash = hashId) {
+  constructor(hub: Hub, bytesMax = CACHE_BYTES_MAX, hash: (id: string) => number = digestOf) {
     this.#hub = hub;
     this.#bytesMax = bytesMax;
     this.#hash = hash;
@@ -86,32 +82,41 @@ export class RecentCommands {
       const { partition, offset: start } = position;
       const end = partition.highWatermark;
       // Both are read before the first wait, during which other searches can evict IDs.
-      const candidates = position.ids?.offsetsOf(hash) ?? [];
+      const candidates = position.ids?.commandsOf(hash) ?? [];
       const forgotten = position.ids?.forgotten;
       let found: RecentCommand | undefined;
-      const scan = (from: number, to: number, isNew = false) =>
+      let visitedOffset = -1;
+      const scan = (from: number, to: number, needle: Buffer, isNew = false) =>
         scanner.scan(partition, from, to, {
-          needle: isNew ? RECEIPT_HEADER : Buffer.from(id),
+          needle,
           query,
           visit: (cursor) => {
+            visitedOffset = cursor.offset;
             // This route writes no transactions, and another producer's may yet abort.
             if (cursor.timestampMs < cutoffMs || cursor.batchIsTransactional) return false;
             if (sender !== undefined && records.senderOf(cursor) !== sender) return false;
             const command = readCommand(records, cursor, partition);
             if (command?.mqttTopic !== mqttTopic) return false;
-            if (command.id === id) found = { command, payloadDigest: digestOf(payloadOf(cursor)) };
-            if (isNew) this.#add(history, position, command);
+            const recent = { command, payloadDigest: digestOf(payloadOf(cursor)) };
+            if (command.id === id) found = recent;
+            if (isNew) this.#add(history, position, recent);
             return false;
           },
         });
       const inWindow = async (from: number, to: number): Promise<number> =>
         to - from > SHORT_RANGE ? Math.max(from, await offsetAt(partition, cutoffMs)) : from;
 
-      await scan(start ?? (await inWindow(partition.logStartOffset, end)), end, true);
+      await scan(start ?? (await inWindow(partition.logStartOffset, end)), end, RECEIPT_HEADER, true);
       position.offset = Math.max(position.offset ?? end, end);
-      for (const offset of candidates) if (found === undefined) await scan(offset, offset + 1);
+      for (const { payloadDigest, ...known } of candidates) {
+        if (found !== undefined) break;
+        await scan(known.offset, known.offset + 1, RECEIPT_HEADER);
+        if (visitedOffset === known.offset) continue;
+        const place = { topic: partition.topic, partition: partition.partition };
+        found = { command: { id, sender, mqttTopic, ...place, ...known, arrivalStamp: 0 }, payloadDigest };
+      }
       if (found === undefined && forgotten !== undefined)
-        await scan(await inWindow(forgotten.from, forgotten.to), forgotten.to);
+        await scan(await inWindow(forgotten.from, forgotten.to), forgotten.to, Buffer.from(id));
       return found;
     };
 
@@ -149,11 +154,12 @@ export class RecentCommands {
     return history;
   }
 
-  #add(history: History, position: Position, { id, offset, timestampMs }: StoredCommand): void {
+  #add(history: History, position: Position, { command, payloadDigest }: RecentCommand): void {
+    const { id, offset, timestampMs, expiresAtMs } = command;
     if (this.#histories.get(history.key) !== history) return;
     this.#bytes -= position.ids?.bytes ?? 0;
     position.ids ??= new KnownIds();
-    position.ids.add(this.#hash(id), offset, timestampMs);
+    position.ids.add(this.#hash(id), { offset, timestampMs, expiresAtMs, payloadDigest });
     position.offset = offset + 1;
     this.#bytes += position.ids.bytes;
     this.#evict();

@@ -65,7 +65,7 @@ it('a send reads as much after 10 minutes at 300 a second as at their start', as
   expect(last).toMatchObject({ reads: first.reads, timeSearches: 0 });
   // The IDs are longer by two digits.
   expect(last.bytes).toBeLessThan(first.bytes * 1.05);
-  expect(recent.bytes).toBeLessThan(7 * 1024 * 1024);
+  expect(recent.bytes).toBeLessThan(11 * 1024 * 1024);
   await offsetOf(0);
   expect(await readsOf('commands', () => expect(offsetOf(50)).resolves.toBe(50))).toMatchObject({ reads: 1 });
 }, 120_000);
@@ -82,7 +82,7 @@ it("the first send after a restart decodes only its own device's commands", asyn
 
 it('beyond the memory, a send reads only the excess, and decodes none of it', async () => {
   const capacity = 20_000;
-  const bytesMax = capacity * 36 + 10 * 1200;
+  const bytesMax = capacity * 60 + 10 * 1500;
   const { records, recent, readsOf, store, offsetOf, costOfRound } = await setUp(10, bytesMax);
   await store(capacity - 100);
   const level = await costOfRound();
@@ -103,6 +103,22 @@ it('beyond the memory, a send reads only the excess, and decodes none of it', as
   expect(messageOf).not.toHaveBeenCalled();
 }, 120_000);
 
+it('still finds a cached command whose record has been deleted, until the window ends', async () => {
+  const { hub, clock, records, recent, store, offsetOf } = await setUp(1);
+  const { partitions } = hub.topics.get('commands')!;
+  const wanted = { id: 'id-1.', sender: undefined, mqttTopic: 'commands/d-0' };
+  const find = () => recent.find(new LogScanner(hub, ''), records, partitions, wanted);
+  await store(3);
+  const { command, payloadDigest } = (await find())!;
+  await partitions[0]!.deleteRecords(2);
+  expect(partitions[0]!.logStartOffset).toBe(2);
+  const { isExemptFromLifetime: _exempt, ...fields } = command;
+  expect(await find()).toEqual({ command: { ...fields, arrivalStamp: 0 }, payloadDigest });
+  expect([await offsetOf(2), await offsetOf(3)]).toEqual([2, undefined]);
+  clock.skip(601_000);
+  expect(await find()).toBeUndefined();
+});
+
 it('frees the IDs that have left the window, and the topics that are no longer used', async () => {
   const { clock, recent, store, offsetOf } = await setUp(2);
   let steadyBytes = 0;
@@ -121,9 +137,9 @@ it('frees the IDs that have left the window, and the topics that are no longer u
 it.each([
   ['enough memory', undefined, undefined],
   ['IDs that all collide', undefined, () => 1],
-  ['memory for some IDs', 6000, undefined],
-  ['memory for some IDs, which collide', 6000, (id: string) => id.length],
-  ['memory for one topic', 1500, undefined],
+  ['memory for some IDs', 9000, undefined],
+  ['memory for some IDs, which collide', 9000, (id: string) => id.length],
+  ['memory for one topic', 2000, undefined],
   ['no memory', 0, undefined],
 ])('with %s, finds exactly the commands of the last 10 minutes', async (_, bytesMax, hash) => {
   const random = testRandom();
