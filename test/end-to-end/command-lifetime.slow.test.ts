@@ -1,5 +1,7 @@
 // `mqtt.command_lifetime`: a command that has waited too long is dropped when its added device connects.
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ReceiptWriter } from '../../protocols/mqtt/outcomes/receipt-writer.ts';
+import { PASSES_MAX } from '../../protocols/mqtt/reader/queue-reader.ts';
 import { Queues } from '../../protocols/mqtt/reader/queues.ts';
 import { SkippingClock } from '../helpers/clocks.ts';
 import { startCluster } from '../helpers/cluster.ts';
@@ -244,6 +246,30 @@ test('the search for last commands does not read a recent backlog', async () => 
   });
   await expectOnly(fleet, await wake(fleet), ...ids);
   expect(visitedCount).toBe(1);
+});
+
+test('a wake-up does not wait for the receipts of other sessions that are ending', async () => {
+  const fleet = await startPump();
+  const others = Array.from({ length: PASSES_MAX }, (_, index) => `valve-${index}`);
+  await fleet.add(...others);
+  for (const name of others) for (const id of ['a', 'b']) await fleet.command(name, `${name}-${id}`);
+  await fleet.command('pump', 'on');
+  let release!: (isWritten: boolean) => void;
+  const written = new Promise<boolean>((resolve) => {
+    release = resolve;
+  });
+  const hasRoom = vi.spyOn(ReceiptWriter.prototype, 'hasRoom', 'get').mockReturnValue(false);
+  const settle = spyOn(ReceiptWriter.prototype, 'settle').mockReturnValue(written);
+  const cancelled = Promise.all(others.map((name) => fleet.broker.messaging!.devices.cancel(name)));
+  try {
+    await expect.poll(() => settle.mock.calls.length, POLL).toBe(PASSES_MAX);
+    hasRoom.mockRestore();
+    await expectCommands(await wake(fleet), 'on');
+  } finally {
+    hasRoom.mockRestore();
+    release(true);
+    await cancelled;
+  }
 });
 
 test('an old command expires although the dispatcher reaches it after the device has connected', async () => {

@@ -15,6 +15,7 @@ import type { MqttOptions } from '../options.ts';
 import type { DropReason } from '../outcomes/outcome.ts';
 import type { Outcomes, Recipient } from '../outcomes/outcomes.ts';
 import { isOutlived } from '../reader/command-lifetime.ts';
+import { PASSES_MAX } from '../reader/queue-reader.ts';
 import type { Queue, QueuedMessage, Queues } from '../reader/queues.ts';
 import type { Session } from '../session/session.ts';
 import type { StoredInFlight } from '../state-records/delivery-record.ts';
@@ -78,6 +79,8 @@ export class EndedSessions {
   #scanCount = 0;
   #backgroundScanCount = 0;
   readonly #receiptScans = new Semaphore(SCANS_MAX);
+  /** A scan keeps its pass while it waits for its receipts to be written. */
+  readonly #passes = new Semaphore(PASSES_MAX);
   /** Each session's first incomplete scan since its last connection. */
   readonly #failures = new WeakMap<
     IndexEntry,
@@ -307,7 +310,9 @@ export class EndedSessions {
       };
       const { queue } = backlog;
       const subscriber = { ...queue.subscriber, queryOptions: { onlyRequests: part === 'requests' } };
-      return (await queues.visit({ ...queue, subscriber }, dropQueued)) && isComplete;
+      return (
+        (await queues.visit({ ...queue, subscriber }, dropQueued, undefined, this.#passes)) && isComplete
+      );
     } catch (error) {
       hub.log.warn('mqtt-queue-not-read', { clientId: client.clientId, error });
       return false;

@@ -140,17 +140,21 @@ export class Queues {
     return { subscriber, cursors, limits: bridge === undefined ? settings : NO_LIMITS };
   }
 
-  /** Visits every matching message in arrival order. Returns false if it was stopped or could not read everything. */
+  /**
+   * Visits every matching message in arrival order. Returns false if it was stopped or could not read everything.
+   * @param passes a visitor that waits for writes needs its own, because a device's wake-up waits for the shared ones
+   */
   async visit(
     queue: Queue,
     visitor: QueueVisitor,
     selectionAt: QueueConsumer['selectionAt'] = () => 'all',
+    passes = this.#visitPasses,
   ): Promise<boolean> {
     const copy = { ...queue, cursors: queue.cursors.map((cursor) => cursor.copy()) };
     await this.markDisplaced(copy);
     return this.#read(
       copy,
-      this.#visitPasses,
+      passes,
       selectionAt,
       (_cursor, record, delivery, verdict) =>
         verdict === 'own' ||
