@@ -6,13 +6,20 @@ import type { ConnectedClient } from '../client.ts';
 import { QUEUE_WAIT_MS_MAX } from '../delivery/queue-before-suback.ts';
 import { DownloadWatch } from '../output/download-watch.ts';
 import { PINGRESP } from '../packets/cold-packets.ts';
+import type { Session } from '../session/session.ts';
 
 /** After a PINGRESP that precedes some commands, the device has this long to leave, plus the time to handle the others. */
 export const LEAVE_MS = 3000;
 export const HANDLING_MS_PER_MESSAGE = 1;
 
-/** The PINGRESPs that wait, from a connection's first PINGREQ on. A later one must not precede the messages either. */
+/** The PINGRESPs that wait. A later one must not precede the messages either. */
 const owedResponses = new WeakMap<ConnectedClient, number>();
+/** The sessions that were resumed, until their first PINGREQ. */
+const resumedSessions = new WeakSet<Session>();
+
+export function noteResumed(session: Session): void {
+  resumedSessions.add(session);
+}
 
 /**
  * Returns false if the PINGRESP has nothing to wait for, and the caller must send it. Input is not paused meanwhile,
@@ -28,13 +35,13 @@ export function answerAfterCommands(client: ConnectedClient): boolean {
     return true;
   }
   const followsSubscribe = commands?.takeNewSubscriptions() === true;
-  if (owedCount !== undefined && !followsSubscribe && !commands?.pause.isActive) return false;
+  if (!resumedSessions.delete(session) && !followsSubscribe && !commands?.pause.isActive) return false;
   owedResponses.set(client, 1);
   commands?.pause.end();
   const point = context.dispatchers.currentPoint(session);
   const answer = () => {
     const responses = Buffer.alloc(owedResponses.get(client)! * PINGRESP.length, PINGRESP);
-    owedResponses.set(client, 0);
+    owedResponses.delete(client);
     if (session.closed) return;
     // Only a SUBACK keeps the PINGRESP waiting for a stalled write.
     if (followsSubscribe) session.send(responses);

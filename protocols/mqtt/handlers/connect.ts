@@ -11,6 +11,7 @@ import { SHORT_MEMORY } from '../../net/connection-slots.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
 import { NOTHING_ANNOUNCED, toRetainedContext } from '../client.ts';
 import { keepsCommands } from '../commands/command-filters.ts';
+import { noteResumed } from '../commands/commands-before-pingresp.ts';
 import { shortened, userOf, VERSION_NAMES } from '../devices/departure.ts';
 import { chargeClientEvents } from '../devices/event-quota.ts';
 import { abandonedError, MqttError, malformed, notAuthorized, unavailableError } from '../errors.ts';
@@ -374,6 +375,7 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   setLifetime(accepted.session, lifetimeFor(hub, options, clientId, connect.principal));
   attachment.restore(accepted.session, records);
   if (records === undefined) return;
+  if (isResumed) noteResumed(accepted.session);
   rejoinGroups(client.context.shared, accepted.session);
   client.context.queues.rejoin(accepted.session);
   resumeRetained(accepted.session, records.subscriptions, toRetainedContext(client.context));
