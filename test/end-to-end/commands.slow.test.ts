@@ -226,11 +226,13 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
   it('charges a receipt to its sender, and never to the subscriber', async () => {
     await reload('[[quota]]\nclient_id = "centre"\nproducer_message_rate = 1');
     const charges: string[] = [];
+    const watched = new Set<object>();
     for (const { quotas } of running.hubs) {
       const meterOf = quotas.meter.bind(quotas);
       const spy = vi.spyOn(quotas, 'meter').mockImplementation((principal, clientId, account) => {
         const meter = meterOf(principal, clientId, account);
-        if (principal.inProcess) return meter;
+        if (principal.inProcess || watched.has(meter)) return meter;
+        watched.add(meter);
         const charge = meter.charge.bind(meter);
         meter.charge = (key, amount) => {
           if (key === 'producer_message_rate') charges.push(...Array(amount).fill(clientId));
