@@ -5,6 +5,8 @@ import type { Message, WakeUp } from './script.ts';
 /** One topic in one wake-up. */
 export interface TopicView {
   readonly isAdded: boolean;
+  /** The script publishes without waiting for the retained messages of a SUBSCRIBE. */
+  readonly isHasty: boolean;
   /** The number of the first message after the wake-up's CONNECT. */
   readonly begin: number;
   /** The topic's messages up to the end of the wake-up. */
@@ -67,6 +69,15 @@ export function isQueuedCopyAtQos0({ retain }: Arrival, { subscriptions }: Topic
 /** A further SUBSCRIBE does not repeat a retained message after a newer command that waited, or the value would go back. */
 export function isOutdated({ number }: Message, view: TopicView): boolean {
   return view.hub.some(({ message }) => message.number > number && precedesSubscription(message, view));
+}
+
+/**
+ * The hub reads a subscription's retained messages after its SUBACK, and omits one that is cleared before its turn. The
+ * client gets the empty message instead, so it ends as with Mosquitto, and does not act on a withdrawn value.
+ */
+export function isClearedMeanwhile({ message: { number }, retain }: Arrival, view: TopicView): boolean {
+  const isLaterClear = ({ message }: Arrival) => message.kind === 'clear' && message.number > number;
+  return view.isHasty && retain && view.hub.some(isLaterClear);
 }
 
 /** Overlapping subscriptions get one copy [MQTT-3.3.4-2]. In MQTT 5, Mosquitto sends one for each. */

@@ -1,6 +1,7 @@
 // The properties that the hub's deliveries must have, given Mosquitto's.
 import {
   followsResumedQueue,
+  isClearedMeanwhile,
   isOutdated,
   isQueuedCopyAtQos0,
   isWithdrawn,
@@ -57,6 +58,7 @@ export function compareWithMosquitto(script: Script, hub: Transcript[], mosquitt
       const onTopic = ({ arrivals }: Transcript) => arrivals.filter(({ message }) => message.topic === topic);
       const view: TopicView = {
         isAdded: script.isAdded,
+        isHasty: script.isHasty,
         begin: wakeUp.begin,
         published: messages.filter((each) => each.topic === topic && each.number < wakeUp.end),
         subscriptions: subscriptionsTo(topic, wakeUp),
@@ -115,7 +117,8 @@ function faultOfCopies(
   if (expected.length === 0) return undefined;
   const count = withoutOverlapCopies(expected).length;
   if (copies.length > count) return 'repeated';
-  if (copies.length < (isOutdated(expected[0].message, view) ? 1 : count)) return 'missing';
+  const dueCount = withoutOverlapCopies(expected).filter((each) => !isClearedMeanwhile(each, view)).length;
+  if (copies.length < Math.min(dueCount, isOutdated(expected[0].message, view) ? 1 : count)) return 'missing';
   const isLikeMosquitto = ({ qos, retain }: Arrival) =>
     expected.some((each) => each.retain === retain && (each.qos === qos || mayDifferInQos(view)));
   return copies.every(isLikeMosquitto) ? undefined : 'altered';
