@@ -1,10 +1,11 @@
-// Reads a thread's TCP sockets into one buffer, and passes copies straight to their protocol. Node's stream allocates
+// Reads a thread's TCP and TLS sockets into one buffer, and passes copies straight to their protocol. Node's stream allocates
 // an ArrayBuffer for each read, which costs a saturated hub up to a tenth more CPU time.
 //
 // This is the `onread` option of `net.Socket`, which Node does not offer for accepted sockets. It is therefore set through
 // the socket's internal fields; if they are missing, the socket stays an ordinary stream.
 import { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
+import { TLSSocket } from 'node:tls';
 import { noteMissing } from '../../storage/base/node-internals.ts';
 import { SLAB_VIEW_BYTES_MAX, Slabs } from '../../storage/base/slabs.ts';
 import { descriptorOf } from './socket-memory.ts';
@@ -45,7 +46,8 @@ export function readChunks(
   onLentChunk?: (chunk: Buffer) => void,
 ): void {
   stream.on('data', onChunk);
-  if (Object.getPrototypeOf(stream) !== Socket.prototype) return;
+  const prototype = Object.getPrototypeOf(stream);
+  if (prototype !== Socket.prototype && prototype !== TLSSocket.prototype) return;
   if (!BUFFER_FIELD || !CALLBACK_FIELD) {
     noteMissing('Socket[kBuffer]');
     return;
@@ -58,7 +60,8 @@ export function readChunks(
     return;
   }
   socket.onChunk = onChunk;
-  socket.onLentChunk = onLentChunk;
+  // A write to a TLS socket can decrypt its input at once, which would overwrite a chunk that is lent.
+  socket.onLentChunk = prototype === Socket.prototype ? onLentChunk : undefined;
   socket[CALLBACK_FIELD] = onRead;
   // With `onread`, Socket's own methods start and stop reading regardless of the stream's buffer. A paused socket would
   // not notice a reset, and `read` would defeat backpressure.

@@ -3,10 +3,13 @@
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { PassThrough } from 'node:stream';
-import { describe, expect, it, vi } from 'vitest';
+import { connect, TLSSocket } from 'node:tls';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { readChunks, SMALL_CHUNKS_MIN } from '../../protocols/net/direct-reads.ts';
 import { nextTurn, pollSockets } from '../../storage/base/event-loop.ts';
 import { SLAB_VIEW_BYTES_MAX } from '../../storage/base/slabs.ts';
+import { createCertificates } from '../helpers/certificates.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { untilTrue } from '../helpers/wait.ts';
 import { socketPair } from './socket-pair.ts';
 
@@ -17,19 +20,38 @@ function collect(stream) {
   return { chunks, next: () => once(events, 'chunk'), bytes: () => Buffer.concat(chunks) };
 }
 
-/** A connection whose socket has had enough reads of `size` to change to direct reads. */
-async function usedPair(size = 1) {
+async function tcpPair() {
   const { client, socket } = await socketPair();
-  const input = collect(socket);
-  for (let count = 0; count < SMALL_CHUNKS_MIN; count++) {
-    client.write(Buffer.alloc(size));
-    await input.next();
-  }
-  input.chunks.length = 0;
-  return { client, socket, input };
+  return { client, socket, link: client };
 }
 
-describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
+async function tlsPair() {
+  const { client: link, socket: accepted } = await socketPair();
+  const directory = temporaryDirectory();
+  onTestFinished(directory.remove);
+  const { ca, server } = await createCertificates(directory.path);
+  const socket = new TLSSocket(accepted, { isServer: true, cert: server.cert, key: server.key });
+  const client = connect({ socket: link, ca, servername: 'localhost' });
+  await Promise.all([once(client, 'secureConnect'), once(socket, 'secure')]);
+  return { client, socket, link };
+}
+
+describe.skipIf(process.platform === 'win32').each([
+  ['TCP', tcpPair],
+  ['TLS', tlsPair],
+])('a %s socket', (_name, newPair) => {
+  /** A connection whose socket has had enough reads of `size` to change to direct reads. */
+  async function usedPair(size = 1) {
+    const { client, socket, link } = await newPair();
+    const input = collect(socket);
+    for (let count = 0; count < SMALL_CHUNKS_MIN; count++) {
+      client.write(Buffer.alloc(size));
+      await input.next();
+    }
+    input.chunks.length = 0;
+    return { client, socket, link, input };
+  }
+
   it.each([
     [SLAB_VIEW_BYTES_MAX, false],
     [SLAB_VIEW_BYTES_MAX + 1, true],
@@ -43,7 +65,7 @@ describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
   });
 
   it('keeps chunks intact while it and another socket read more', async () => {
-    const pairs = [await socketPair(), await socketPair()];
+    const pairs = [await newPair(), await newPair()];
     const sizes = [
       ...Array(SMALL_CHUNKS_MIN).fill(2),
       1,
@@ -84,10 +106,10 @@ describe.skipIf(process.platform === 'win32')('a TCP socket', () => {
   });
 
   it('reports a reset while it is paused', async () => {
-    const { client, socket } = await usedPair();
+    const { link, socket } = await usedPair();
     await nextTurn();
     socket.pause();
-    client.resetAndDestroy();
+    link.resetAndDestroy();
     expect((await once(socket, 'error'))[0].code).toBe('ECONNRESET');
   });
 });
