@@ -162,8 +162,8 @@ export class GroupStore {
   }
 
   /** Writes records atomically. Resolves to NONE once they are durable and applied. Never rejects. */
-  async write(entry: GroupEntry, records: readonly StateRecord[]): Promise<ErrorCode> {
-    if (this.#unloadedEntries.has(entry)) return ERROR_CODES.NOT_COORDINATOR;
+  write(entry: GroupEntry, records: readonly StateRecord[]): Promise<ErrorCode> {
+    if (this.#unloadedEntries.has(entry)) return Promise.resolve(ERROR_CODES.NOT_COORDINATOR);
     return this.writeTo(entry.statePartition, records, { group: entry.groupId });
   }
 

@@ -63,11 +63,20 @@ export class GroupOffsets {
   }
 
   /** Returns one code per item; items fail independently. As in Kafka, unknown partitions are rejected first. */
-  async commit(groupId: string, identity: Committer, items: readonly CommitItem[]): Promise<ErrorCode[]> {
-    const existingItems = items.filter((item) => this.partitionExists(item));
+  commit(groupId: string, identity: Committer, items: readonly CommitItem[]): Promise<ErrorCode[]> {
+    return items.length > 0 && items.every(this.partitionExists, this)
+      ? this.#commitExisting(groupId, identity, items)
+      : this.#commitSome(groupId, identity, items);
+  }
+
+  async #commitSome(
+    groupId: string,
+    identity: Committer,
+    items: readonly CommitItem[],
+  ): Promise<ErrorCode[]> {
+    const existingItems = items.filter(this.partitionExists, this);
     const codes =
       existingItems.length === 0 ? [] : await this.#commitExisting(groupId, identity, existingItems);
-    if (existingItems.length === items.length) return codes;
     const codesByItem = new Map(existingItems.map((item, index) => [item, codes[index]]));
     return items.map((item) => codesByItem.get(item) ?? ERROR_CODES.UNKNOWN_TOPIC_OR_PARTITION);
   }
@@ -97,21 +106,23 @@ export class GroupOffsets {
     // Pin the entry, which may be new and otherwise unused.
     entry.recordsInFlight++;
     try {
-      return await this.#commitTo(entry, identity, items);
+      return await (items.length > COMMIT_CHUNK_ITEMS
+        ? this.#commitInChunks(entry, identity, items)
+        : this.#commitChunk(entry, identity, items));
     } finally {
       entry.recordsInFlight--;
       this.#coordinator.removeIfUnused(entry);
     }
   }
 
-  /** Commits in chunks, yielding to the event loop and revalidating the member for each one. */
-  async #commitTo(
+  /** Yields to the event loop and revalidates the member for each chunk. */
+  async #commitInChunks(
     entry: GroupEntry,
     identity: Committer,
     items: readonly CommitItem[],
   ): Promise<ErrorCode[]> {
     const chunkWrites: Promise<ErrorCode[]>[] = [];
-    for (let start = 0; start === 0 || start < items.length; start += COMMIT_CHUNK_ITEMS) {
+    for (let start = 0; start < items.length; start += COMMIT_CHUNK_ITEMS) {
       if (start > 0) await nextSlice('requests');
       chunkWrites.push(this.#commitChunk(entry, identity, items.slice(start, start + COMMIT_CHUNK_ITEMS)));
     }
@@ -126,7 +137,9 @@ export class GroupOffsets {
     const error = this.#checkMember(entry, identity, items);
     if (error !== ERROR_CODES.NONE) return items.map(() => error);
     const codes = items.map(this.itemChecker(entry));
-    const acceptedItems = items.filter((_item, index) => codes[index] === ERROR_CODES.NONE);
+    const acceptedItems = codes.every(isSuccess)
+      ? items
+      : items.filter((_item, index) => isSuccess(codes[index]));
     const records = acceptedItems.map((item) =>
       encodeOffset({ ...item, groupId: entry.groupId }, this.toStoredOffset(item)),
     );
@@ -134,7 +147,7 @@ export class GroupOffsets {
     entry.inFlightCommits.add(acceptedItems);
     const writeCode = await this.#coordinator.store.write(entry, records);
     entry.inFlightCommits.delete(acceptedItems);
-    return codes.map((code) => (code === ERROR_CODES.NONE ? writeCode : code));
+    return isSuccess(writeCode) ? codes : codes.map((code) => (isSuccess(code) ? writeCode : code));
   }
 
   #checkMember(entry: GroupEntry, identity: Committer, items: readonly CommitItem[]): ErrorCode {
@@ -257,6 +270,10 @@ export class GroupOffsets {
     else if (group.isRecorded) await this.#coordinator.store.write(entry, [encodeGroup(groupId, null)]);
     this.#coordinator.removeIfUnused(entry);
   }
+}
+
+function isSuccess(code: ErrorCode | undefined): boolean {
+  return code === ERROR_CODES.NONE;
 }
 
 /** Includes pending members. */

@@ -46,14 +46,15 @@ function commit(request: OffsetCommitRequest, call: Call): Commit | Promise<Comm
       (response) => auditReset(request, response, call),
       () => {},
     );
-  const items = request.topics.flatMap(({ partitions }) => partitions);
+  let itemCount = 0;
+  let heldBytes = 0;
+  for (const { partitions } of request.topics) {
+    itemCount += partitions.length;
+    for (const { committedMetadata } of partitions)
+      heldBytes += ITEM_BYTES + (committedMetadata?.length ?? 0);
+  }
   // A chunked commit blocks the connection, so that the next request cannot overtake a chunk.
-  if (items.length > COMMIT_CHUNK_ITEMS) return pendingResponse;
-  const metadataBytes = items.reduce(
-    (sum, { committedMetadata }) => sum + (committedMetadata?.length ?? 0),
-    0,
-  );
-  const heldBytes = items.length * ITEM_BYTES + metadataBytes;
+  if (itemCount > COMMIT_CHUNK_ITEMS) return pendingResponse;
   return DeferredResponse.of(pendingResponse, (response) => response, { heldBytes });
 }
 

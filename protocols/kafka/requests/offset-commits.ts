@@ -32,9 +32,6 @@ export async function commitOffsets(
   commit: (identity: Committer, items: readonly CommitItem[]) => Promise<readonly ErrorCode[]>,
 ): Promise<CommitResponse> {
   const { memberId, groupInstanceId, generationIdOrMemberEpoch: generation } = request;
-  const deniedTopics = new Set(
-    request.topics.map(({ name }) => name).filter((name) => !authorize(call, 'read', 'topic', name)),
-  );
   const identity = {
     memberId,
     groupInstanceId,
@@ -42,9 +39,15 @@ export async function commitOffsets(
     version: call.version,
     owner: call.owner,
   };
-  const items = request.topics
-    .filter(({ name }) => !deniedTopics.has(name))
-    .flatMap(({ name, partitions }) => partitions.map((partition) => toCommitItem(name, partition)));
+  let deniedTopics: Set<string> | undefined;
+  const items: CommitItem[] = [];
+  for (const { name, partitions } of request.topics)
+    if (authorize(call, 'read', 'topic', name))
+      for (const partition of partitions) items.push(toCommitItem(name, partition));
+    else {
+      deniedTopics ??= new Set();
+      deniedTopics.add(name);
+    }
   if (items.length * request.groupId.length > GROUP_ID_COPIES_BYTES_MAX)
     return rejectCommit(request, ERROR_CODES.INVALID_COMMIT_OFFSET_SIZE);
   call.resources.hold(items.length * request.groupId.length);
@@ -53,7 +56,7 @@ export async function commitOffsets(
     return rejectCommit(request, ERROR_CODES.NOT_COORDINATOR);
   let next = 0;
   return respond(request, (topic) =>
-    deniedTopics.has(topic)
+    deniedTopics?.has(topic)
       ? ERROR_CODES.TOPIC_AUTHORIZATION_FAILED
       : (codes[next++] ?? ERROR_CODES.UNKNOWN_SERVER_ERROR),
   );

@@ -216,9 +216,17 @@ function recipientName(
 }
 
 function toJson(clientId: string, { request, outcome, detail, atMs }: Receipt): string {
-  const { id, alreadySent, ...address } = request;
-  const result = isDrop(outcome)
-    ? { outcome: 'dropped', reason: outcome, ...(alreadySent && { alreadySent }) }
-    : { outcome, reason: detail };
-  return JSON.stringify({ id, clientId, ...result, ...address, time: new Date(atMs).toISOString() });
+  const isDropped = isDrop(outcome);
+  return JSON.stringify({
+    id: request.id,
+    clientId,
+    outcome: isDropped ? 'dropped' : outcome,
+    reason: isDropped ? outcome : detail,
+    alreadySent: (isDropped && request.alreadySent) || undefined,
+    mqttTopic: request.mqttTopic,
+    topic: request.topic,
+    partition: request.partition,
+    offset: request.offset,
+    time: new Date(atMs).toISOString(),
+  });
 }

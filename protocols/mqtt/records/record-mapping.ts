@@ -48,22 +48,24 @@ export function encodeAttributes(
   publish: PublishAttributes,
   properties?: { readonly bytes: Buffer; readonly values: MessageProperties },
 ): Uint8Array {
-  const names: string[] = [ATTRIBUTE.TOPIC, ATTRIBUTE.CLIENT_ID, ATTRIBUTE.QOS];
-  const pairs: Pairs = { names, values: [publish.topic, publish.clientId, DIGITS[publish.qos]!] };
-  if (publish.retain) addPair(pairs, ATTRIBUTE.RETAIN, DIGITS[1]!);
+  pairs.count = 0;
+  addPair(ATTRIBUTE.TOPIC, publish.topic);
+  addPair(ATTRIBUTE.CLIENT_ID, publish.clientId);
+  addPair(ATTRIBUTE.QOS, DIGITS[publish.qos]!);
+  if (publish.retain) addPair(ATTRIBUTE.RETAIN, DIGITS[1]!);
   if ((publish.retain || publish.isCommand) && publish.owner !== undefined)
-    addPair(pairs, ATTRIBUTE.USER, Buffer.from(publish.owner));
-  if (properties) addProperties(pairs, properties.bytes, properties.values);
-  if (publish.delayId !== undefined) addPair(pairs, DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId));
-  if (publish.schemaId !== undefined) addPair(pairs, SCHEMA_ATTRIBUTE, publish.schemaId);
+    addPair(ATTRIBUTE.USER, Buffer.from(publish.owner));
+  if (properties) addProperties(properties.bytes, properties.values);
+  if (publish.delayId !== undefined) addPair(DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId));
+  if (publish.schemaId !== undefined) addPair(SCHEMA_ATTRIBUTE, publish.schemaId);
   if (publish.receivedAtMs !== undefined) {
     const time = Buffer.allocUnsafe(RECEIVED_BYTES);
     time.writeUIntBE(publish.receivedAtMs, 0, RECEIVED_BYTES);
-    addPair(pairs, RECEIVED_ATTRIBUTE, time);
+    addPair(RECEIVED_ATTRIBUTE, time);
   }
   const keepsPacketId = publish.qos === 2 && publish.packetId > 0;
-  if (keepsPacketId) addPair(pairs, ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber));
-  const encoded = encodePairs(pairs);
+  if (keepsPacketId) addPair(ATTRIBUTE.PACKET_ID, packetIdBytes(publish.sessionNumber));
+  const encoded = encodePairs();
   if (keepsPacketId) patchPacketId(encoded, publish.packetId);
   return encoded;
 }
@@ -101,36 +103,34 @@ export function patchPacketId(attributes: Uint8Array, packetId: number): void {
   attributes[attributes.length - 1] = packetId & 0xff;
 }
 
-/** The attributes in order. Names are ASCII. */
-interface Pairs {
-  readonly names: string[];
-  readonly values: Uint8Array[];
+/** The attributes of the current {@link encodeAttributes} call, in order. Names are ASCII. */
+const pairs = { count: 0, names: [] as string[], values: [] as Uint8Array[] };
+
+function addPair(name: string, value: Uint8Array): void {
+  pairs.names[pairs.count] = name;
+  pairs.values[pairs.count++] = value;
 }
 
-function addPair({ names, values }: Pairs, name: string, value: Uint8Array): void {
-  names.push(name);
-  values.push(value);
-}
-
-function addProperties(pairs: Pairs, bytes: Buffer, values: MessageProperties): void {
+function addProperties(bytes: Buffer, values: MessageProperties): void {
   const addSlice = (name: string, start: number, end: number) => {
-    if (start >= 0) addPair(pairs, name, bytes.subarray(start, end));
+    if (start >= 0) addPair(name, bytes.subarray(start, end));
   };
   addSlice(ATTRIBUTE.CONTENT_TYPE, values.contentTypeStart, values.contentTypeEnd);
   addSlice(ATTRIBUTE.RESPONSE_TOPIC, values.responseTopicStart, values.responseTopicEnd);
   addSlice(ATTRIBUTE.CORRELATION_DATA, values.correlationDataStart, values.correlationDataEnd);
   const addNumber = (name: string, value: number) => {
-    if (value >= 0) addPair(pairs, name, Buffer.from(String(value)));
+    if (value >= 0) addPair(name, Buffer.from(String(value)));
   };
   addNumber(ATTRIBUTE.PAYLOAD_FORMAT, values.payloadFormat);
   addNumber(ATTRIBUTE.EXPIRY, values.expirySeconds);
 }
 
 /** Encodes the pairs as a flat MessagePack array. Assumes under 16 pairs, names under 32 bytes, values under 64 KiB. */
-function encodePairs({ names, values }: Pairs): Uint8Array {
-  const count = names.length * 2;
+function encodePairs(): Uint8Array {
+  const { names, values } = pairs;
+  const count = pairs.count * 2;
   let size = count < 16 ? 1 : 3;
-  for (let index = 0; index < names.length; index++) {
+  for (let index = 0; index < pairs.count; index++) {
     const { length } = values[index]!;
     size += 1 + names[index]!.length + (length < 256 ? 2 : 3) + length;
   }
@@ -139,7 +139,7 @@ function encodePairs({ names, values }: Pairs): Uint8Array {
     count < 16
       ? encoded.writeUInt8(0x90 | count, 0)
       : encoded.writeUInt16BE(count, encoded.writeUInt8(0xdc, 0));
-  for (let index = 0; index < names.length; index++) {
+  for (let index = 0; index < pairs.count; index++) {
     const name = names[index]!;
     const value = values[index]!;
     encoded[at++] = 0xa0 | name.length;
@@ -148,6 +148,8 @@ function encodePairs({ names, values }: Pairs): Uint8Array {
     else at = encoded.writeUInt16BE(value.length, encoded.writeUInt8(0xc5, at));
     encoded.set(value, at);
     at += value.length;
+    // A value can be a view of a large packet.
+    values[index] = DIGITS[0]!;
   }
   return encoded;
 }
