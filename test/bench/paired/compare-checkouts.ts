@@ -118,8 +118,7 @@ export async function measurePair(
         for (let count = 0; count < WARM_UP_RUNS; count++) await row.run(hub, generators, row.operations / 2);
       }),
     );
-    for (const { pid } of hubs)
-      await run('taskset', ['--all-tasks', '--cpu-list', '--pid', lastCore(), `${pid}`]);
+    await confineToOneCore(hubs);
     return await measureTogether(row, hubs, generators);
   } finally {
     for (const hub of hubs) await hub.stop();
@@ -145,8 +144,10 @@ async function measureTogether(
   );
 }
 
-function lastCore(): string {
-  return /^Cpus_allowed_list:.*?(\d+)$/m.exec(readFileSync('/proc/self/status', 'latin1'))![1]!;
+export async function confineToOneCore(hubs: readonly { readonly pid: number }[]): Promise<void> {
+  const lastCore = /^Cpus_allowed_list:.*?(\d+)$/m.exec(readFileSync('/proc/self/status', 'latin1'))![1]!;
+  for (const { pid } of hubs)
+    await run('taskset', ['--all-tasks', '--cpu-list', '--pid', lastCore, `${pid}`]);
 }
 
 async function startBuild({ program, settings }: Build): Promise<Broker> {

@@ -1,4 +1,4 @@
-// The loads of `npm run bench:release`. Each area runs an existing benchmark on both builds.
+// The loads of `npm run bench:release`. Each area runs a benchmark on both builds.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { run } from '../../helpers/child.ts';
@@ -6,6 +6,7 @@ import { programOf } from '../../helpers/hub-process.ts';
 import { Generators } from '../generators.ts';
 import { measurePair } from '../paired/compare-checkouts.ts';
 import { PAIRED_ROWS } from '../paired/rows.ts';
+import { COMMAND_LOADS, measureCommands } from './commands.ts';
 import type { Row } from './regressions.ts';
 
 const TIMEOUT_MS = 1_200_000;
@@ -112,6 +113,19 @@ const steadyFleet: Area = {
   }),
 };
 
+const commands: Area = {
+  name: 'commands',
+  loads: COMMAND_LOADS.map(({ name }) => name),
+  supports: fleet.supports,
+  async measure(checkouts, loads) {
+    const costs = checkouts.map((): Cost[] => []);
+    for (const load of COMMAND_LOADS.filter(({ name }) => loads.includes(name)))
+      for (const [index, microseconds] of (await measureCommands(load, checkouts.map(programOf))).entries())
+        costs[index]!.push(cost(load.name, 'CPU (µs each)', microseconds));
+    return costs;
+  },
+};
+
 const measureFeeds = (...args: string[]) =>
   inTurn(async (checkout, loads, scratch) => {
     const file = join(scratch, 'feeds.json');
@@ -174,4 +188,13 @@ const smallMemory: Area = {
   }),
 };
 
-export const AREAS: readonly Area[] = [throughput, fleet, steadyFleet, feeds, tlsFeeds, beside, smallMemory];
+export const AREAS: readonly Area[] = [
+  throughput,
+  fleet,
+  steadyFleet,
+  commands,
+  feeds,
+  tlsFeeds,
+  beside,
+  smallMemory,
+];

@@ -27,6 +27,10 @@ export interface Broker {
   addClient(name: string, isAdded: boolean): Promise<Login>;
 }
 
+export interface HubBroker extends Broker {
+  readonly pid: number;
+}
+
 export interface Brokers {
   readonly hub: Broker;
   readonly mosquitto: Broker;
@@ -48,7 +52,11 @@ export function withBrokers(program: string, fleet: Fleet, use: (brokers: Broker
   });
 }
 
-async function withHub(program: string, fleet: Fleet, use: (hub: Broker) => Promise<void>): Promise<void> {
+export async function withHub<Result>(
+  program: string,
+  fleet: Fleet,
+  use: (hub: HubBroker) => Promise<Result>,
+): Promise<Result> {
   const { path: directory, remove } = temporaryDirectory();
   const read = (name: string) => readFileSync(join(directory, name), 'utf8').trim();
   const loginOf = (username: string, clientId: string, password = read(`${username}.password`)) => ({
@@ -65,9 +73,10 @@ async function withHub(program: string, fleet: Fleet, use: (hub: Broker) => Prom
       // The hub still checks a layout's lifetime, but no script can outlast it.
       .replace(/^command_lifetime = .*$/m, 'command_lifetime = "1d"');
     writeFileSync(config, mergeToml(`${text}\n`, 'log.format = "json"'));
-    const { mqttPort, adminUrl, kill } = await startConfiguredHub(directory, config, [], program);
+    const { mqttPort, adminUrl, pid, kill } = await startConfiguredHub(directory, config, [], program);
     const tls = { host: LOOPBACK, port: mqttPort, servername: 'localhost', ca: read('ca.pem') };
-    const hub: Broker = {
+    const hub: HubBroker = {
+      pid,
       fleet,
       backend: loginOf('backend', 'backend'),
       open: () => whenOpen(connectTls(tls), 'secureConnect'),
@@ -87,7 +96,7 @@ async function withHub(program: string, fleet: Fleet, use: (hub: Broker) => Prom
         return loginOf(name, name, password);
       },
     };
-    await use(hub).finally(kill);
+    return await use(hub).finally(kill);
   } finally {
     remove();
   }

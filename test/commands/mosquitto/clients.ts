@@ -53,13 +53,13 @@ export class Client {
     await this.awaitResponses();
   }
 
-  async awaitResponses(): Promise<void> {
-    while (this.#awaitedCount > 0) {
-      if (this.#failure !== undefined) throw this.#failure;
-      await new Promise<void>((resolve) => {
-        this.#onProgress = resolve;
-      });
-    }
+  awaitResponses(): Promise<void> {
+    return this.#until(() => this.#awaitedCount <= 0);
+  }
+
+  /** Returns once the connection has received this many messages. */
+  awaitMessages(count: number): Promise<void> {
+    return this.#until(() => this.received.length >= count);
   }
 
   /** Returns once the broker has closed the connection. */
@@ -71,6 +71,15 @@ export class Client {
 
   close(): void {
     this.#raw.socket.destroy();
+  }
+
+  async #until(isDone: () => boolean): Promise<void> {
+    while (!isDone()) {
+      if (this.#failure !== undefined) throw this.#failure;
+      await new Promise<void>((resolve) => {
+        this.#onProgress = resolve;
+      });
+    }
   }
 
   #request(packet: Packet): void {
