@@ -233,6 +233,20 @@ describe.each([1, 3])('on %i node(s)', SLOW, (nodeCount) => {
     expect(await drain(fleet, device, name)).toEqual(['0!']);
   });
 
+  test.each([1, 0])(
+    'a session resumed at QoS 0 gets a retained command of QoS %i without a SUBSCRIBE, and again after one',
+    async (qos) => {
+      const name = await add();
+      await wakeUp(fleet, name, 0, {});
+      await send(fleet, name, 'ON');
+      await send(fleet, name, 'OFF', { qos, retain: true });
+      const device = await fleet.logIn(name);
+      await expectCommands(device, 'ON', 'OFF');
+      await subscribe(device, { topic: `commands/${name}/#`, qos: 0 });
+      expect(await drain(fleet, device, name)).toEqual(['OFF!']);
+    },
+  );
+
   test.each([0, 1])('a cleared or replaced retained command does not arrive at QoS %i', async (qos) => {
     const name = await add();
     const retained = { retain: true, hasReceipt: true };
@@ -366,6 +380,24 @@ test('live commands of alternating QoS do not each wait for a write', async () =
   );
   expect(await drain(fleet, device, 'dimmer')).toEqual(payloads);
   expect(waits.mock.calls.length).toBeLessThan(20);
+});
+
+test('each QoS 0 command overtakes the unacknowledged ones on its topic, and no others', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('relay');
+  const device = await wake(fleet, 'relay');
+  const commands = [
+    ['relay/mode', 'auto', 1],
+    ['relay', 'dim', 0],
+    ['relay', 'ON', 1],
+    ['relay', 'OFF', 0],
+  ] as const;
+  for (const [target, payload, qos] of commands) {
+    await send(fleet, target, payload, { qos });
+    expect(`${(await device.expect('publish')).payload}`).toBe(payload);
+  }
+  await powerOff(fleet, device, 'relay');
+  expect(await wakeUp(fleet, 'relay')).toEqual(['auto']);
 });
 
 test('a stream of QoS 0 commands is not read to find its newest', SLOW, async () => {

@@ -15,6 +15,8 @@ export class RepeatableCommands {
   readonly #session: Session;
   /** Oldest first. */
   #sent: Sent[] = [];
+  /** A topic that `#sent` lacks, so that a stream at QoS 0 does not search the commands of other topics. */
+  #absentTopic: string | undefined;
 
   constructor(session: Session) {
     this.#session = session;
@@ -27,22 +29,24 @@ export class RepeatableCommands {
     const recentFrom = this.#sent.length - ACKNOWLEDGED_MAX;
     if (recentFrom > 2 * inFlight.size + ACKNOWLEDGED_MAX)
       this.#sent = this.#sent.filter((sent, index) => index >= recentFrom || this.#isInFlight(sent));
+    if (topic === this.#absentTopic) this.#absentTopic = undefined;
     this.#sent.push({ topic, packetId, offset });
   }
 
   /** Whether a lost connection or a crash could repeat a command on this topic. */
   includes(topic: string): boolean {
-    if (this.#sent.length === 0) return false;
+    if (this.#sent.length === 0 || topic === this.#absentTopic) return false;
     if (this.#session.durable!.isStored) this.#sent = this.#sent.filter((sent) => this.#isInFlight(sent));
     return this.#sent.some((sent) => sent.topic === topic);
   }
 
   overtake(topic: string): void {
-    if (this.#sent.length === 0) return;
+    if (this.#sent.length === 0 || topic === this.#absentTopic) return;
     for (const sent of this.#sent)
       if (sent.topic === topic && this.#isInFlight(sent))
         this.#session.durable!.recordOvertaken(sent.packetId);
     this.#sent = this.#sent.filter((sent) => sent.topic !== topic);
+    this.#absentTopic = topic;
   }
 
   #isInFlight({ packetId, offset }: Sent): boolean {
