@@ -26,13 +26,21 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
+/** A flood's small packets are handled at once, but their replies are bulk work, and every delivery queues behind them. */
+const FLOODED_OUTPUT_SHARES = 12;
+
 export const BUDGET_MS = 2;
 /** The budget once no small request has arrived for QUIET_MS. Longer turns make for larger writes. */
 export const QUIET_BUDGET_MS = 8;
 export const QUIET_MS = 250;
 /** A client that sends again sooner than this is a stream, for which throughput matters more than latency. */
 const REQUEST_PAUSE_MS_MIN = 20;
-/** Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece. */
+/** Bounds the budget under a flood, so that pings are still answered. */
+export const FLOODED_BUDGET_MS_MAX = 1000;
+/**
+ * Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece.
+ * The bound grows with a flood's budget, or long slices would cost no more than short ones.
+ */
 const BALANCE_MS_MAX = 8;
 /** A piece that overruns the budget also uses up that of this many following turns at most. */
 const OWED_TURNS_MAX = 4;
@@ -89,6 +97,11 @@ export class WorkScheduler {
   #turnStartMs = 0;
   #spentMs = 0;
   /** The average time of a turn outside the scheduler. */
+  #averageOtherMs = 0;
+  /** That time in the last two turns. */
+  #lastOtherMs = 0;
+  #earlierOtherMs = 0;
+  /** The average, or the least of the last three turns if that is more. On a slow machine, the average lags by many seconds. */
   #otherMs = 0;
   #quietFromMs = 0;
   #isPostponed = false;
@@ -155,15 +168,25 @@ export class WorkScheduler {
   /**
    * Keeps deferred work out of this turn, unless it has already waited for BUDGET_MS. libuv accepts one connection per
    * listener and turn, so each connection in the kernel's queue would otherwise wait for a whole budget more.
+   * Under a flood, the turn is long anyway, and the logins of the accepted clients are among the deferred work.
    */
   noteAccepted(): void {
-    this.#isPostponed = this.#waitingCount > 0;
+    this.#isPostponed = this.#waitingCount > 0 && !this.#isFlooded;
+  }
+
+  /** Whether the work outside the scheduler determines the length of the turns. */
+  get #isFlooded(): boolean {
+    return this.#otherMs > QUIET_BUDGET_MS;
+  }
+
+  get #balanceMsMax(): number {
+    return Math.max(BALANCE_MS_MAX, this.#otherMs);
   }
 
   /** Also limits the credit that the kind has gained while it was idle. */
   #groupOf(kind: WorkKind): Group {
     const group = this.#byKind.get(kind)!;
-    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - BALANCE_MS_MAX);
+    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - this.#balanceMsMax);
     return group;
   }
 
@@ -205,8 +228,9 @@ export class WorkScheduler {
     this.#endPiece(nowMs);
     group.lanes.charge(owner, elapsedMs);
     if (this.#waitingCount === 0) return;
-    const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
-    group.virtualMs = Math.min(virtualMs, this.#virtualMs + BALANCE_MS_MAX);
+    const shares =
+      group.kind === 'mqtt-output' && this.#isFlooded ? FLOODED_OUTPUT_SHARES : SHARES[group.kind];
+    group.virtualMs = Math.min(group.virtualMs + elapsedMs / shares, this.#virtualMs + this.#balanceMsMax);
   }
 
   readonly #resumeNext = (): void => {
@@ -246,11 +270,25 @@ export class WorkScheduler {
     for (const group of this.#groups) group.turnMs = 0;
     const budgetMs = this.#budgetAt(nowMs);
     const owedMs = Math.min(Math.max(0, this.#spentMs - budgetMs), OWED_TURNS_MAX * budgetMs);
-    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs, LONG_TURN_MS);
-    this.#otherMs += (sampleMs - this.#otherMs) / AVERAGED_TURNS;
+    this.#noteOtherTime(Math.min(otherMs, FLOODED_BUDGET_MS_MAX), budgetMs);
     this.#spentMs = this.#waitingCount > 0 ? owedMs : 0;
     this.#isTurnOpen = false;
     if (this.#waitingCount > 0) this.#openTurn(nowMs);
+  }
+
+  #noteOtherTime(otherMs: number, budgetMs: number): void {
+    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs);
+    this.#averageOtherMs += (sampleMs - this.#averageOtherMs) / AVERAGED_TURNS;
+    const sustainedMs = Math.min(otherMs, this.#lastOtherMs, this.#earlierOtherMs);
+    this.#earlierOtherMs = this.#lastOtherMs;
+    this.#lastOtherMs = otherMs;
+    const wasFlooded = this.#isFlooded;
+    this.#otherMs = Math.max(this.#averageOtherMs, sustainedMs);
+    if (!wasFlooded) return;
+    // A flood's debts would otherwise outlast it by many short turns.
+    const balanceMsMax = this.#balanceMsMax;
+    for (const group of this.#groups)
+      group.virtualMs = Math.min(group.virtualMs, this.#virtualMs + balanceMsMax);
   }
 
   #reportLongTurn(durationMs: number, otherMs: number): void {

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { NODE_LOOP } from '../../../storage/base/scheduler.ts';
 import {
   BUDGET_MS,
+  FLOODED_BUDGET_MS_MAX,
   LONG_TURN_MS,
   type LongTurn,
   QUIET_BUDGET_MS,
@@ -34,6 +35,15 @@ class Loop {
       this.#run(poll);
       for (const immediate of this.#immediates.splice(0)) this.#run(immediate);
       return this.nowMs - startMs;
+    });
+  }
+
+  /** Turns in which small requests take `otherMs`. */
+  flood(count: number, otherMs: number, alsoPoll = (): void => {}): number[] {
+    return this.turn(count, () => {
+      this.scheduler.noteSmallRequest(1000);
+      alsoPoll();
+      this.nowMs += otherMs;
     });
   }
 
@@ -121,23 +131,72 @@ test('the budget grows while only streams send, and shrinks with the next small 
   expect(loop.turn()).toEqual([BUDGET_MS]);
 });
 
-test('bulk work gets half of the time under a flood of small requests', () => {
+test.each([40, 800])(
+  'bulk work gets half of the time after three turns with %i ms of small requests',
+  (ms) => {
+    const loop = new Loop();
+    loop.load('maintenance');
+    loop.flood(3, ms);
+    expect(new Set(loop.flood(100, ms))).toEqual(new Set([2 * ms]));
+  },
+);
+
+test('bulk work gets half of the time under an uneven flood', () => {
   const loop = new Loop();
-  const maintenance = loop.load('maintenance');
-  loop.turn(500, () => {
-    loop.scheduler.noteSmallRequest(1000);
-    loop.nowMs += 40;
-  });
-  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
+  loop.load('maintenance', undefined, 1);
+  const rounds = Array.from({ length: 100 }, () => loop.flood(1, 800)[0]! + loop.flood(1, 0)[0]!);
+  expect(800 / rounds.at(-1)!).toBeCloseTo(0.5, 1);
 });
 
-test('one long pause does not lengthen the following turns', () => {
+test('the budget under a flood is bounded', () => {
   const loop = new Loop();
   loop.load('maintenance');
-  loop.turn(1, () => {
-    loop.nowMs += 200;
-  });
+  expect(loop.flood(10, 5000).at(-1)).toBe(5000 + FLOODED_BUDGET_MS_MAX);
+});
+
+test('new connections take no turns from deferred work under a flood', () => {
+  const loop = new Loop();
+  loop.load('connections');
+  loop.flood(3, 200);
+  expect(new Set(loop.flood(10, 200, () => loop.scheduler.noteAccepted()))).toEqual(new Set([400]));
+});
+
+test('the shares hold for the long slices of a flood', () => {
+  const loop = new Loop();
+  const [produce, indexes] = [loop.load('produce'), loop.load('indexes')];
+  loop.flood(100, 400);
+  expect(indexes.ms / (indexes.ms + produce.ms)).toBeCloseTo(0.8, 1);
+});
+
+test.each([
+  { otherMs: 0, share: 1 / 3 },
+  { otherMs: 400, share: 3 / 4 },
+])(
+  'MQTT output outweighs fan-out only under a flood: $otherMs ms of small requests',
+  ({ otherMs, share }) => {
+    const loop = new Loop();
+    const [output, fanOut] = [loop.load('mqtt-output'), loop.load('fan-out')];
+    loop.flood(200, otherMs);
+    expect(output.ms / (output.ms + fanOut.ms)).toBeCloseTo(share, 1);
+  },
+);
+
+test.each([1, 2])('%i long pauses in a row do not lengthen the following turns', (count) => {
+  const loop = new Loop();
+  loop.load('maintenance');
+  loop.flood(count, 200);
   expect(new Set(loop.turn(10))).toEqual(new Set([BUDGET_MS]));
+});
+
+test('three long pauses lengthen one turn, and leave no kind with a long debt', () => {
+  const loop = new Loop();
+  const produce = loop.load('produce');
+  loop.load('indexes');
+  loop.flood(3, 200);
+  expect(loop.turn(3)).toEqual([200, BUDGET_MS, BUDGET_MS]);
+  const usedMs = produce.ms;
+  loop.turn(20);
+  expect(produce.ms).toBeGreaterThan(usedMs);
 });
 
 test('an oversized piece is followed by turns without bulk work', () => {
