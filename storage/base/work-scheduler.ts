@@ -124,6 +124,11 @@ export class WorkScheduler {
     return this.#groups;
   }
 
+  /** The length of a turn that uses its whole budget under a flood; otherwise 0. */
+  get floodedTurnMs(): number {
+    return this.#isFlooded ? 2 * this.#otherMs : 0;
+  }
+
   mayRun(kind: WorkKind, owner: string | undefined): boolean {
     const nowMs = this.#loop.now();
     const budgetMs = this.#budgetAt(nowMs);
