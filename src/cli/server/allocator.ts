@@ -1,15 +1,24 @@
-// Makes glibc return large buffers to the kernel when they are freed. By default it raises its mmap threshold as such
-// buffers come and go, and then keeps their peak, which is about 50 MiB more after bulk loads.
-//
-// glibc reads the setting only when a process starts, so the process replaces itself. It keeps its ID and standard streams.
+// Tunes glibc's allocator. It reads its settings only when a process starts, so the process replaces itself.
+// The process keeps its ID and standard streams.
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import type { BrokerConfig } from '../../config/broker-config.ts';
 import { expandHome } from '../../config/data-directory.ts';
+import { automaticIoThreads } from '../../config/io-threads.ts';
 
-const VARIABLE = 'MALLOC_MMAP_THRESHOLD_';
-/** glibc removes its own variable from a program with capabilities, which must not restart again. */
+/**
+ * By default, glibc raises its mmap threshold as large buffers come and go, and then keeps their peak, which is about
+ * 50 MiB more after bulk loads. Setting the initial threshold turns that adjustment off.
+ */
+const FIXED_THRESHOLD = { MALLOC_MMAP_THRESHOLD_: String(128 * 1024) };
+/**
+ * By default, each thread has its own arena. Those of V8's background threads keep 20 to 35 MiB of freed memory, which
+ * varies between runs and lowers the measured limit of TLS connections. In a single arena, the connections reuse it.
+ */
+const SINGLE_ARENA = { MALLOC_ARENA_MAX: '1' };
+/** Several busy I/O threads would contend for the lock of a single arena. */
+const SINGLE_ARENA_IO_THREADS_MAX = 1;
+/** glibc removes its own variables from a program with capabilities, which must not restart again. */
 const RESTARTED = '_POLYLOG_RESTARTED';
-/** The initial threshold. Setting it turns the adjustment off. */
-const THRESHOLD_BYTES = 128 * 1024;
 /** Paths that can name a descriptor, which the new process would not have. */
 const DESCRIPTOR_PATH = /\/(dev\/(fd\/|stdin)|proc\/[^/]+\/fd\/)/;
 /** Node's options that name a file of settings, as `--option=FILE` or `--option FILE`. */
@@ -21,15 +30,39 @@ type Process = Pick<NodeJS.Process, 'platform' | 'env' | 'execPath' | 'execArgv'
   execve?(file: string, args: readonly string[], environment: NodeJS.ProcessEnv): void;
 };
 
-/** Call before the hub opens anything. Returns only if the process stays. An explicit threshold takes precedence. */
-export function restartWithFixedMmapThreshold(configFile: string | undefined, self: Process = process): void {
+type Variables = Readonly<Record<string, string>>;
+
+/** The environment variables that tune the allocator for this hub. */
+export function allocatorVariables(
+  { listeners, ioThreads = 'auto' }: Pick<BrokerConfig, 'listeners' | 'ioThreads'>,
+  memoryBytes: number,
+  isMemorySmall: boolean,
+): Variables {
+  const hasTlsDevices = listeners.some(({ protocol, tls }) => protocol === 'mqtt' && tls !== undefined);
+  const threadCount = ioThreads === 'auto' ? automaticIoThreads(memoryBytes) : ioThreads;
+  return {
+    ...(isMemorySmall && FIXED_THRESHOLD),
+    ...(hasTlsDevices && threadCount <= SINGLE_ARENA_IO_THREADS_MAX && SINGLE_ARENA),
+  };
+}
+
+/** Call before the hub opens anything. Returns only if the process stays. An explicit variable takes precedence. */
+export function restartWith(
+  variables: Variables,
+  configFile: string | undefined,
+  self: Process = process,
+): void {
+  const { env } = self;
   if (self.platform !== 'linux' || self.execve === undefined) return;
-  if (VARIABLE in self.env || RESTARTED in self.env) return;
-  // A supervisor's IPC channel would be closed, and Node's permission model can forbid the call.
+  if (RESTARTED in env || Object.keys(variables).every((name) => name in env)) return;
+  // The manual names an explicit threshold as the way to avoid any restart.
+  if ('MALLOC_MMAP_THRESHOLD_' in env) return;
+  // A supervisor's IPC channel or a debugger's socket would be closed, and Node's permission model can forbid the call.
   if (self.send !== undefined || self.permission !== undefined) return;
+  if ([...self.execArgv, env['NODE_OPTIONS']].join(' ').includes('--inspect')) return;
   if (!canReadInputsAgain(configFile, self)) return;
   const args = [self.execPath, ...self.execArgv, ...self.argv.slice(1)];
-  self.execve(self.execPath, args, { ...self.env, [VARIABLE]: String(THRESHOLD_BYTES), [RESTARTED]: '1' });
+  self.execve(self.execPath, args, { ...variables, ...env, [RESTARTED]: '1' });
 }
 
 function filesOfNode(execArgv: readonly string[]): string[] {

@@ -3,12 +3,14 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { restartWithFixedMmapThreshold } from '../../../../src/cli/server/allocator.ts';
+import { allocatorVariables, restartWith } from '../../../../src/cli/server/allocator.ts';
+import { createCertificates } from '../../../helpers/certificates.ts';
 import { Child } from '../../../helpers/child.ts';
 import { hubConfigText, OWN_PROGRAM } from '../../../helpers/hub-process.ts';
 import { temporaryDirectory } from '../../hub/hub-fixture.ts';
 
 const FILE = join(import.meta.dirname, '../../../../config/polylog.toml');
+const VARIABLES = { MALLOC_MMAP_THRESHOLD_: '131072', MALLOC_ARENA_MAX: '1' };
 const fakeProcess = (fields = {}) => ({
   platform: 'linux',
   env: { HOME: '/home' },
@@ -21,17 +23,40 @@ const fakeProcess = (fields = {}) => ({
 
 it('keeps the arguments and the environment, and restarts once even if glibc removes the variable', () => {
   const first = fakeProcess();
-  restartWithFixedMmapThreshold(FILE, first);
+  restartWith(VARIABLES, FILE, first);
   const [, args, { MALLOC_MMAP_THRESHOLD_, ...env }] = first.execve.mock.calls[0];
   expect(args).toEqual(['/bin/node', '--max-old-space-size=128', '/main.cjs', 'start']);
   expect([MALLOC_MMAP_THRESHOLD_, env.HOME]).toEqual(['131072', '/home']);
   const second = fakeProcess({ env });
-  restartWithFixedMmapThreshold(FILE, second);
+  restartWith(VARIABLES, FILE, second);
   expect(second.execve).not.toHaveBeenCalled();
+});
+
+it('keeps an explicit number of arenas, and restarts only for a missing variable', () => {
+  const self = fakeProcess({ env: { MALLOC_ARENA_MAX: '8' } });
+  restartWith({}, FILE, self);
+  restartWith({ MALLOC_ARENA_MAX: '1' }, FILE, self);
+  expect(self.execve).not.toHaveBeenCalled();
+  restartWith(VARIABLES, FILE, self);
+  expect(self.execve.mock.calls[0][2]).toMatchObject({ ...VARIABLES, MALLOC_ARENA_MAX: '8' });
+});
+
+it.each([
+  ['mqtt', {}, 0, '1'],
+  ['mqtt', {}, 1, '1'],
+  ['mqtt', {}, 'auto', '1'],
+  ['mqtt', {}, 2, undefined],
+  ['mqtt', undefined, 0, undefined],
+  ['kafka', {}, 0, undefined],
+])('limits the arenas of %s with TLS %j and %s I/O threads to %s', (protocol, tls, ioThreads, arenaCount) => {
+  const variables = allocatorVariables({ listeners: [{ protocol, tls }], ioThreads }, 512 * 1024 ** 2, false);
+  expect(variables).toEqual({ MALLOC_ARENA_MAX: arenaCount });
 });
 
 it.each([
   ['its own threshold', FILE, { env: { MALLOC_MMAP_THRESHOLD_: '4096' } }],
+  ['a debugger', FILE, { execArgv: ['--inspect-brk=0'] }],
+  ['a debugger in NODE_OPTIONS', FILE, { env: { NODE_OPTIONS: '--inspect' } }],
   ['an IPC channel', FILE, { send() {} }],
   ['the permission model', FILE, { permission: {} }],
   ['another platform', FILE, { platform: 'darwin' }],
@@ -43,7 +68,7 @@ it.each([
   ['a configuration from a device', '/dev/null', {}],
 ])('leaves a process with %s alone', (_, file, fields) => {
   const self = fakeProcess(fields);
-  restartWithFixedMmapThreshold(file, self);
+  restartWith(VARIABLES, file, self);
   expect(self.execve).not.toHaveBeenCalled();
 });
 
@@ -58,7 +83,7 @@ it.runIf(process.platform === 'linux').each([
   execFileSync('mkfifo', [pipe]);
   const execArgv = options.split(' ').map((option) => option.replace('FILE', FILE).replace('PIPE', pipe));
   const self = fakeProcess({ execArgv });
-  restartWithFixedMmapThreshold(FILE, self);
+  restartWith(VARIABLES, FILE, self);
   expect(self.execve).toHaveBeenCalledTimes(count);
 });
 
@@ -79,6 +104,22 @@ it.runIf(process.platform === 'linux').each([
   hub.kill('SIGTERM');
   expect((await hub.finished).code).toBe(0);
   expect(hub.output).not.toMatch(/Warning|config-warning/);
+});
+
+it.runIf(process.platform === 'linux')('starts a secured fleet with a single arena', async () => {
+  const directory = temporaryDirectory();
+  await createCertificates(directory);
+  const file = join(directory, 'polylog.toml');
+  const tls = `tls = { cert = "${directory}/hub.pem", key = "${directory}/hub.key" }`;
+  const listener = `[[listener]]\nname = "mqtts"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"\n${tls}`;
+  writeFileSync(file, `${hubConfigText(join(directory, 'data'), '')}\n${listener}\n`);
+  const args = [OWN_PROGRAM, 'start', '--config', file, '--set', 'server.memory_limit=512MiB'];
+  const hub = new Child(process.execPath, args, { timeoutMs: 60_000 });
+  onTestFinished(() => void hub.kill('SIGKILL'));
+  await hub.waitFor(/"event":"ready"/);
+  expect(readFileSync(`/proc/${hub.pid}/environ`, 'latin1').match(/MALLOC_[^\0]*/g)).toEqual(
+    'execve' in process ? ['MALLOC_ARENA_MAX=1'] : null,
+  );
 });
 
 it.runIf(process.platform === 'linux')(
