@@ -1,9 +1,13 @@
 // The index of a range of offsets while it is being collected in memory.
 import type { KeyMemo } from '../../protocols/mapping/key-memo.ts';
+import { SLASH } from '../../protocols/mapping/topic-filter.ts';
+import type { RecordRange } from '../../protocols/port/index.ts';
 import { assert } from '../../storage/base/assert.ts';
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { GAP_TOPIC, KIND, type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
+import { ExcerptTables } from './excerpt-table.ts';
 import {
+  ANY_LEVEL,
   COMPARISONS_MAX,
   Comparisons,
   commonLevel,
@@ -13,8 +17,9 @@ import {
   matchesAny,
   termsOf,
 } from './filter.ts';
-import { ChunkWriter, type Entry } from './pages.ts';
-import { freeIfLarge, TopicNames } from './topic-names.ts';
+import { freeIfLarge } from './row-writer.ts';
+import { ChunkWriter, type SpanWriter } from './span-writer.ts';
+import { TopicNames } from './topic-names.ts';
 
 /** A span is stored at any of these sizes. The first is also the most that a crash makes a partition index again. */
 const LOG_BYTES_MAX = 32 * 1024 * 1024;
@@ -31,6 +36,8 @@ const NO_RUNS = new Int32Array(0);
 const NO_TOPICS: readonly number[] = [];
 /** So few comparisons are cheaper than a search by terms. */
 const DIRECT_COMPARISONS_MAX = 32;
+/** Encoding can pause after this many runs. */
+const RUNS_PER_CHECK = 4096;
 
 /** Frees the original. */
 function doubled(integers: Int32Array): Int32Array<ArrayBuffer> {
@@ -38,6 +45,14 @@ function doubled(integers: Int32Array): Int32Array<ArrayBuffer> {
   copy.set(integers);
   freeIfLarge(integers);
   return copy;
+}
+
+/** Whether a span certainly keeps its first level when it gains this topic. */
+function keepsFirstLevel(level: string | undefined, bytes: Buffer, start: number, end: number): boolean {
+  if (level === ANY_LEVEL) return true;
+  if (level === undefined || start + level.length >= end) return false;
+  for (let at = 0; at < level.length; at++) if (bytes[start + at] !== level.charCodeAt(at)) return false;
+  return bytes[start + level.length] === SLASH;
 }
 
 export class OpenSpan {
@@ -59,7 +74,7 @@ export class OpenSpan {
   /** The IDs of topics that are not abridged. */
   idsByKey: KeyMemo | undefined;
   #lastId = 0;
-  readonly #tables: Entry[] = [];
+  #tables: ExcerptTables | undefined;
   readonly #topics = new TopicNames();
   /** By topic, the position of its last run in `#runs`. */
   #lastRuns = NO_RUNS;
@@ -90,7 +105,7 @@ export class OpenSpan {
   }
 
   get hasTables(): boolean {
-    return this.#tables.length > 0;
+    return this.#tables !== undefined;
   }
 
   /** Keeps the span searchable until {@link release}. */
@@ -103,17 +118,18 @@ export class OpenSpan {
     freeIfLarge(this.#runs);
     freeIfLarge(this.#lastRuns);
     this.#topics.free();
+    this.#tables?.free();
   }
 
-  /** Tables must be added in key order. */
-  addTable(key: string, table: string): void {
-    this.#tables.push([key, table]);
-    this.#heapBytes += TOPIC_BYTES + table.length;
+  /** See {@link ExcerptTables.add}. */
+  addTable(offset: number, range: RecordRange, batchStart: number, position: number): void {
+    this.#tables ??= new ExcerptTables();
+    this.#heapBytes += TOPIC_BYTES + this.#tables.add(offset, range, batchStart, position);
   }
 
-  /** The last excerpt table whose key is at most `key`. */
-  floorTable(key: string): string | undefined {
-    return this.#tables[partitionPoint(this.#tables.length, (at) => this.#tables[at]![0] <= key) - 1]?.[1];
+  /** The last excerpt table for at most this offset. */
+  floorTable(offset: number): string | undefined {
+    return this.#tables?.floor(offset);
   }
 
   idOfBytes(bytes: Buffer, start: number, end: number): number {
@@ -124,7 +140,8 @@ export class OpenSpan {
     if (this.#lastId === size) {
       if (size === this.#lastRuns.length) this.#lastRuns = doubled(this.#lastRuns);
       this.#lastRuns[size] = -1;
-      this.firstLevel = commonLevel(this.firstLevel, firstLevelOf(topics.decode(size)));
+      if (!keepsFirstLevel(this.firstLevel, bytes, start, end))
+        this.firstLevel = commonLevel(this.firstLevel, firstLevelOf(topics.decode(size)));
       this.#heapBytes += TOPIC_BYTES + end - start;
       this.hasGaps ||= start === end;
     }
@@ -188,35 +205,29 @@ export class OpenSpan {
       : this.#searchTopics(filters, topics, first, collector);
   }
 
-  /** In key order. */
-  *entries(): Generator<Entry> {
-    const { grouped, ends } = this.#groupRuns();
-    const chunk = new ChunkWriter(this.runCount);
-    for (const id of this.#topics.sortedIds()) {
-      for (let at = id === 0 ? 0 : ends[id - 1]!; at < ends[id]!; at += 2)
-        chunk.add(this.from + grouped[at]!, grouped[at + 1]! >>> 4, grouped[at + 1]! & 15);
-      yield [this.#topics.decode(id), chunk.finish()];
-    }
-    for (const buffer of [grouped, ends, chunk.buffer]) freeIfLarge(buffer);
-    yield* this.#tables;
+  /** Yields where it can pause. The span must not grow meanwhile. */
+  *writeTo(writer: SpanWriter): Generator<void> {
+    const chunks = new ChunkWriter(this.from, this.#topics.size);
+    for (let first = 0; first < this.runCount; first += RUNS_PER_CHECK) yield this.#measureRuns(chunks, first);
+    chunks.allocate();
+    for (let first = 0; first < this.runCount; first += RUNS_PER_CHECK) yield this.#encodeRuns(chunks, first);
+    for (const id of this.#topics.sortedIds()) if (chunks.writeEntry(writer, this.#topics.decode(id), id)) yield;
+    chunks.free();
+    if (this.#tables !== undefined) yield* this.#tables.writeTo(writer);
   }
 
-  /** Sorts the runs' `START` and `SIZE` by topic ID. Following `PREVIOUS` instead would miss the CPU cache for each run. */
-  #groupRuns(): { readonly grouped: Int32Array; readonly ends: Int32Array } {
+  #measureRuns(chunks: ChunkWriter, first: number): void {
     const runs = this.#runs;
-    const end = this.runCount * FIELDS;
-    const ends = new Int32Array(this.#topics.size + 1);
-    for (let at = 0; at < end; at += FIELDS) ends[runs[at + TOPIC]! + 1]! += 2;
-    for (let id = 1; id < ends.length; id++) ends[id]! += ends[id - 1]!;
-    const grouped = new Int32Array(2 * this.runCount);
-    for (let at = 0; at < end; at += FIELDS) {
-      const id = runs[at + TOPIC]!;
-      const to = ends[id]!;
-      grouped[to] = runs[at + START]!;
-      grouped[to + 1] = runs[at + SIZE]!;
-      ends[id] = to + 2;
-    }
-    return { grouped, ends };
+    const end = Math.min(this.runCount, first + RUNS_PER_CHECK) * FIELDS;
+    for (let at = first * FIELDS; at < end; at += FIELDS)
+      chunks.measure(runs[at + TOPIC]!, runs[at + START]!, runs[at + SIZE]! >>> 4);
+  }
+
+  #encodeRuns(chunks: ChunkWriter, first: number): void {
+    const runs = this.#runs;
+    const end = Math.min(this.runCount, first + RUNS_PER_CHECK) * FIELDS;
+    for (let at = first * FIELDS; at < end; at += FIELDS)
+      chunks.add(runs[at + TOPIC]!, runs[at + START]!, runs[at + SIZE]! >>> 4, runs[at + SIZE]! & 15);
   }
 
   *#searchRuns(

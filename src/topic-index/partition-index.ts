@@ -12,8 +12,9 @@ import type { IndexContext, LocalLog, LocalPartition } from './context.ts';
 import { findExcerpt, tableKey } from './excerpt-table.ts';
 import { ANY_LEVEL, commonLevel } from './filter.ts';
 import { OpenSpan } from './open-span.ts';
-import { type Entry, encodeSpan, mergeEntries } from './pages.ts';
 import { anchorOf, RangeIndexer } from './range-indexer.ts';
+import type { Row } from './row-store.ts';
+import { mergePages, SpanWriter } from './span-writer.ts';
 import { planMerge, type StoredSpan } from './stored-spans.ts';
 
 /** Raise it when the rows change, or when a release gives stored records other MQTT topics. */
@@ -142,9 +143,8 @@ export class PartitionIndex {
   /** Requires {@link hasExcerptsAt}. Never rejects. */
   async readExcerpt(offset: number): Promise<RecordRange | undefined> {
     const span = this.around(offset)[0]!;
-    const key = tableKey(offset);
     try {
-      const table = isStored(span) ? await this.#context.stored.floorTable(span, key) : span.floorTable(key);
+      const table = isStored(span) ? await this.#context.stored.floorTable(span, tableKey(offset)) : span.floorTable(offset);
       const excerpt = table === undefined ? undefined : findExcerpt(table, offset);
       const isReadable = this.isValid && offset >= this.partition.logStartOffset && offset < this.stableEnd;
       if (excerpt === undefined || excerpt.byteLength > EXCERPT_BYTES_MAX || !isReadable) return undefined;
@@ -224,9 +224,13 @@ export class PartitionIndex {
   async #upgradeRouting(manifest: Manifest): Promise<boolean> {
     const { hub, store, onStoreError } = this.#context;
     if (this.#isClosed || manifest.routing !== hashRouting(hub.mapping.legacyRouting)) return false;
-    const upgraded = JSON.stringify({ ...manifest, routing: this.#storedRouting });
-    await store.write([[manifestName(this.partition), upgraded]]).catch(onStoreError);
+    const upgraded = this.#rowOf({ ...manifest, routing: this.#storedRouting });
+    await store.write([upgraded]).catch(onStoreError);
     return true;
+  }
+
+  #rowOf(manifest: Manifest): Row {
+    return [manifestName(this.partition), Buffer.from(JSON.stringify(manifest), 'latin1')];
   }
 
   async #matchesLog({ to, anchor }: StoredSpan): Promise<boolean> {
@@ -358,7 +362,7 @@ export class PartitionIndex {
   async #store(span: OpenSpan): Promise<void> {
     try {
       if (!this.has(span) || span.to === span.from) return;
-      const stored = await this.#write([span], span.entries());
+      const stored = await this.#write([span], (writer) => span.writeTo(writer));
       if (stored === undefined) return;
       span.release();
       if (!this.#isMerging) void this.#guard(this.#mergeAround(stored));
@@ -380,7 +384,7 @@ export class PartitionIndex {
           ? Promise.all(group.map((member) => stored.readPages(member)))
           : undefined,
       );
-      if (pages !== undefined) await this.#write(group, mergeEntries(pages));
+      if (pages !== undefined) await this.#write(group, (writer) => mergePages(pages, writer));
     } finally {
       merges.release();
       this.#isMerging = false;
@@ -388,9 +392,20 @@ export class PartitionIndex {
   }
 
   /** Replaces adjacent spans with a stored one, unless they have been dropped meanwhile or the disk is full. */
-  async #write(group: readonly Span[], entries: Iterable<Entry>): Promise<StoredSpan | undefined> {
-    const { hub, stored } = this.#context;
-    const rows = await encodeSpan(entries);
+  async #write(
+    group: readonly Span[],
+    encode: (writer: SpanWriter) => Generator<void>,
+  ): Promise<StoredSpan | undefined> {
+    const writer = new SpanWriter();
+    try {
+      await runSliced('indexes', undefined, encode(writer));
+      return await this.#writeEncoded(group, writer);
+    } finally {
+      writer.free();
+    }
+  }
+
+  async #writeEncoded(group: readonly Span[], writer: SpanWriter): Promise<StoredSpan | undefined> {
     const span: StoredSpan = {
       name: `${manifestName(this.partition)}${randomBytes(8).toString('hex')} `,
       from: group[0]!.from,
@@ -405,22 +420,22 @@ export class PartitionIndex {
       logBytes: sum(group, ({ logBytes }) => logBytes),
       runCount: sum(group, ({ runCount }) => runCount),
       queuedCount: sum(group, ({ queuedCount }) => queuedCount),
-      pageCount: rows.pages.length,
-      bytes: sum(rows.pages, ({ length }) => length),
+      pageCount: writer.pageCount,
+      bytes: writer.output.length,
     };
-    if ((await hub.cacheSpace?.hasRoom(2 * span.bytes)) === false) {
+    if ((await this.#context.hub.cacheSpace?.hasRoom(2 * span.bytes)) === false) {
       this.#pause();
       return undefined;
     }
     return this.#changes.run(async () => {
       if (!group.every((member) => this.has(member))) return undefined;
-      await this.#commit(group, span, stored.add(span, rows));
+      await this.#commit(group, span, writer.rows(span.name));
       return span;
     });
   }
 
   /** Writes the manifest with the new span's rows, and only then lets lookups use them. Requires `#changes`. */
-  async #commit(replaced: readonly Span[], added?: StoredSpan, rows: [string, string][] = []): Promise<void> {
+  async #commit(replaced: readonly Span[], added?: StoredSpan, rows: Row[] = []): Promise<void> {
     const { store } = this.#context;
     const expired = this.#expiredSpans().filter((span) => !replaced.includes(span));
     this.#replace(expired);
@@ -429,7 +444,7 @@ export class PartitionIndex {
     if (added === undefined && dropped.length === 0) return;
     const spans = this.#spansAfter(replaced, added).filter(isStored);
     const manifest: Manifest = { version: FORMAT_VERSION, routing: this.#storedRouting, spans, dropped };
-    await store.write([...rows, [manifestName(this.partition), JSON.stringify(manifest)]]);
+    await store.write([...rows, this.#rowOf(manifest)]);
     if (this.#isClosed) return;
     this.#replace(replaced, added);
     this.#dropped = new Set(dropped);

@@ -11,7 +11,6 @@ import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts'
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
 import { abridge, WHOLE_TOPIC_BYTES_MAX } from './abridged.ts';
 import { GAP_TOPIC, KIND } from './candidates.ts';
-import { encodeTable, tableKey } from './excerpt-table.ts';
 import type { OpenSpan } from './open-span.ts';
 
 const QOS_NAME = Buffer.from(ATTRIBUTE.QOS);
@@ -87,9 +86,9 @@ export class RangeIndexer {
   #addTable(range: RecordRange & { readonly location?: { readonly position: number } }, start: number): void {
     const { batchStart, batchByteLength, batchBaseOffset } = this.#cursor;
     if (batchByteLength < TABLE_BATCH_BYTES_MIN || range.location === undefined) return;
-    const table = encodeTable(range, batchStart, range.location.position + batchStart - range.start);
+    const position = range.location.position + batchStart - range.start;
     // Two spans that share a batch give it different keys, so that a merge keeps the tables apart.
-    this.#span.addTable(tableKey(Math.max(batchBaseOffset, start)), table);
+    this.#span.addTable(Math.max(batchBaseOffset, start), range, batchStart, position);
   }
 
   /** Returns false if it has stopped early, for a pause. */

@@ -12,6 +12,8 @@ export const TOPIC_INDEX_DIRECTORY = 'topic-index';
 /** Starts every key. It is not a key space of the offset index. */
 const KEY_SPACE = 't';
 
+export type Row = readonly [name: string, value: Buffer];
+
 export interface DatabaseSource {
   exists(): Promise<boolean>;
   open(onCorrupt: (error: unknown) => void): Promise<IndexDatabase>;
@@ -47,7 +49,7 @@ export function withinDatabase(database: IndexDatabase): DatabaseSource {
 const keyOf = (name: string) => Buffer.from(KEY_SPACE + name, 'latin1');
 const rangeOf = (prefix: string) => [keyOf(prefix), keyOf(`${prefix}\xff`)] as const;
 
-/** Names and values are Latin-1 strings. Methods reject with a StorageError, whose code is `corrupt` after damage. */
+/** Names are Latin-1 strings. Methods reject with a StorageError, whose code is `corrupt` after damage. */
 export class RowStore {
   readonly #source: DatabaseSource;
   readonly #onCorrupt: (error: unknown) => void;
@@ -61,19 +63,19 @@ export class RowStore {
     this.#onCorrupt = onCorrupt;
   }
 
-  /** Reads a row that may be absent, after all earlier changes. */
+  /** Reads a Latin-1 row that may be absent, after all earlier changes. */
   async find(name: string): Promise<string | undefined> {
     const database = await this.#enqueue(() => this.#openExisting());
     return (await database?.get(keyOf(name)))?.toString('latin1');
   }
 
   /** Reads rows that must exist. */
-  async read(names: readonly string[]): Promise<string[]> {
+  async read(names: readonly string[]): Promise<Buffer[]> {
     const database = this.#database;
     if (typeof database === 'string') throw new StorageError('closed', 'the topic index is closed');
     return (await database.getMany(names.map(keyOf))).map((value, at) => {
       if (value === undefined) throw new StorageError('corrupt', `topic index row ${names[at]} is missing`);
-      return value.toString('latin1');
+      return value;
     });
   }
 
@@ -84,11 +86,11 @@ export class RowStore {
   }
 
   /** Writes the rows atomically, without a flush. */
-  write(rows: readonly (readonly [name: string, value: string])[]): Promise<void> {
+  write(rows: readonly Row[]): Promise<void> {
     return this.#enqueue(async () => {
       const database = (await this.#openExisting()) ?? (await this.#open());
       await database.put(
-        rows.map(([name, value]) => ({ key: keyOf(name), value: Buffer.from(value, 'latin1') })),
+        rows.map(([name, value]) => ({ key: keyOf(name), value })),
       );
     });
   }

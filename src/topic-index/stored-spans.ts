@@ -1,4 +1,4 @@
-// Searches and merges stored spans, through a cache of their rows.
+// Searches stored spans through a cache of their rows, and chooses those to merge.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { runSliced, yieldIfDue } from '../../storage/base/scheduler.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
@@ -6,7 +6,7 @@ import { SizedCache } from '../../storage/base/sized-cache.ts';
 import { sum } from '../../storage/base/sum.ts';
 import { type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
 import { COMPARISONS_MAX, Comparisons, type IndexFilter } from './filter.ts';
-import { floorTable, mayHaveTerms, pageRange, type SpanRows, searchPage } from './pages.ts';
+import { floorTable, mayHaveTerms, pageRange, searchPage } from './pages.ts';
 import type { RowStore } from './row-store.ts';
 
 const DIRECTORY_CACHE_BYTES = 2 * 1024 * 1024;
@@ -65,15 +65,7 @@ export class StoredSpans {
     this.#store = store;
   }
 
-  /** Returns the rows to write for a new span. They are cached, because most lookups are for recent offsets. */
-  add({ name }: StoredSpan, { directory, blooms, pages }: SpanRows): [string, string][] {
-    const rows = pages.map((page, number): [string, string] => [name + number, page]);
-    if (pages.length > 1) rows.push([`${name}d`, JSON.stringify(directory)], [`${name}b`, blooms]);
-    for (const [rowName, value] of rows) this.#cache(rowName, value);
-    return rows;
-  }
-
-  readPages({ name, pageCount }: StoredSpan): Promise<string[]> {
+  readPages({ name, pageCount }: StoredSpan): Promise<Buffer[]> {
     return this.#store.read(Array.from({ length: pageCount }, (_, number) => name + number));
   }
 
@@ -189,7 +181,8 @@ export class StoredSpans {
   async #read(names: readonly string[]): Promise<string[]> {
     const cached = names.map((name) => this.#rows.get(name));
     const missing = names.filter((_, at) => cached[at] === undefined);
-    const values = missing.length === 0 ? [] : await this.#store.read(missing);
+    const rows = missing.length === 0 ? [] : await this.#store.read(missing);
+    const values = rows.map((row) => row.toString('latin1'));
     for (const [at, name] of missing.entries()) this.#cache(name, values[at]!);
     return cached.map((value) => value ?? values.shift()!);
   }

@@ -1,19 +1,13 @@
 // The MQTT topics of an open span, numbered in order of appearance. They are packed into buffers, because a fleet with many
 // sensors fills a span with names that each occur once. As strings, those would be garbage in V8's old generation.
 import { randomInt } from 'node:crypto';
-import { freeBuffer } from '../../storage/base/free-buffer.ts';
+import { freeIfLarge } from './row-writer.ts';
 
 /** Random, so that clients cannot choose names that collide. */
 const SEED = randomInt(2 ** 31);
 const NO_BYTES = Buffer.alloc(0);
 const BYTES_MIN = 64;
 const SLOTS_MIN = 8;
-const FREED_BYTES_MIN = 16 * 1024;
-
-/** A span's buffers reach V8's old generation, where they would wait for a full collection. */
-export function freeIfLarge(buffer: Uint8Array | Int32Array): void {
-  if (buffer.byteLength >= FREED_BYTES_MIN) freeBuffer(buffer);
-}
 
 export class TopicNames {
   size = 0;
