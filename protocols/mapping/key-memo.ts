@@ -41,9 +41,17 @@ export class KeyMemo {
 
   /** Returns the value of an earlier record that has the same key and MQTT topic, or −1. */
   get(record: RecordCursor): number {
-    if (!isMappedByKey(record) || !this.#isCurrent || record.offset < this.#startOffset) return -1;
-    const { view, keyStart } = record;
-    const length = keyLengthOf(record);
+    if (!isMappedByKey(record) || !this.covers(record.offset)) return -1;
+    return this.getKey(record.view, record.keyStart, keyLengthOf(record));
+  }
+
+  /** Whether the memo is in use, and no replaced rule applies from this offset on. */
+  covers(offset: number): boolean {
+    return this.#isCurrent && offset >= this.#startOffset;
+  }
+
+  /** Like {@link get}, for the key of a plain record that the memo {@link covers}. */
+  getKey(view: DataView, keyStart: number, length: number): number {
     const owner = this.#owner;
     const slot = slotOf(owner, view, keyStart, length);
     for (let way = 0; way < 2; way++) {
@@ -59,7 +67,12 @@ export class KeyMemo {
 
   /** Ignores a record whose MQTT topic can depend on more than its key. */
   set(record: RecordCursor, value: number): void {
-    if (!isMappedByKey(record)) return;
+    if (isMappedByKey(record))
+      this.setKey(record.offset, record.view, record.keyStart, keyLengthOf(record), value);
+  }
+
+  /** Like {@link set}, for the key of a plain record. */
+  setKey(offset: number, view: DataView, keyStart: number, length: number, value: number): void {
     if (entriesEnd + ENTRY_WORDS_MAX >= entries.length) {
       slots.fill(0);
       entriesEnd = 1;
@@ -74,9 +87,7 @@ export class KeyMemo {
       this.#rulesVersion = this.#mappings.version;
       this.#owner = entriesEnd++;
     }
-    if (record.offset < this.#startOffset) return;
-    const { view, keyStart } = record;
-    const length = keyLengthOf(record);
+    if (offset < this.#startOffset) return;
     const slot = slotOf(this.#owner, view, keyStart, length);
     if (slots[slot] !== 0) slots[slot ^ 1] = slots[slot]!;
     slots[slot] = entriesEnd;

@@ -48,6 +48,12 @@ export class RecordTopic {
     return this.#readKey(name, bytes, cursor.keyStart, cursor.keyEnd, cursor);
   }
 
+  /** Finds the topic of a record without headers and attributes, to which no replaced rule applies. */
+  readPlain(name: KafkaTopicName, bytes: Buffer, keyStart: number, keyEnd: number): this {
+    this.copy = undefined;
+    return this.#readKey(name, bytes, keyStart, keyEnd, undefined);
+  }
+
   /** Finds the topic that a record would have if it were written now. */
   readUnstored(name: KafkaTopicName, key: Buffer | null, header?: Buffer, looksCopied = false): this {
     this.copy = undefined;

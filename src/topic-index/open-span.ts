@@ -208,10 +208,12 @@ export class OpenSpan {
   /** Yields where it can pause. The span must not grow meanwhile. */
   *writeTo(writer: SpanWriter): Generator<void> {
     const chunks = new ChunkWriter(this.from, this.#topics.size);
-    for (let first = 0; first < this.runCount; first += RUNS_PER_CHECK) yield this.#measureRuns(chunks, first);
+    for (let first = 0; first < this.runCount; first += RUNS_PER_CHECK)
+      yield this.#measureRuns(chunks, first);
     chunks.allocate();
     for (let first = 0; first < this.runCount; first += RUNS_PER_CHECK) yield this.#encodeRuns(chunks, first);
-    for (const id of this.#topics.sortedIds()) if (chunks.writeEntry(writer, this.#topics.decode(id), id)) yield;
+    for (const id of this.#topics.sortedIds())
+      if (chunks.writeEntry(writer, this.#topics.decode(id), id)) yield;
     chunks.free();
     if (this.#tables !== undefined) yield* this.#tables.writeTo(writer);
   }

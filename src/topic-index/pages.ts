@@ -1,13 +1,7 @@
 // Searches the rows of a stored span, as Latin-1 strings; see README.md.
 import { partitionPoint } from '../../storage/base/binary-search.ts';
 import { KIND, type RunCollector } from './candidates.ts';
-import {
-  type Comparisons,
-  comparisonsOf,
-  type IndexFilter,
-  matchesAny,
-  TABLE_PREFIX,
-} from './filter.ts';
+import { type Comparisons, comparisonsOf, type IndexFilter, matchesAny, TABLE_PREFIX } from './filter.ts';
 
 export const BLOOM_BYTES = 256;
 /** Each probe uses eleven of a term's thirty bits. */

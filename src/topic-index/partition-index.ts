@@ -144,7 +144,9 @@ export class PartitionIndex {
   async readExcerpt(offset: number): Promise<RecordRange | undefined> {
     const span = this.around(offset)[0]!;
     try {
-      const table = isStored(span) ? await this.#context.stored.floorTable(span, tableKey(offset)) : span.floorTable(offset);
+      const table = isStored(span)
+        ? await this.#context.stored.floorTable(span, tableKey(offset))
+        : span.floorTable(offset);
       const excerpt = table === undefined ? undefined : findExcerpt(table, offset);
       const isReadable = this.isValid && offset >= this.partition.logStartOffset && offset < this.stableEnd;
       if (excerpt === undefined || excerpt.byteLength > EXCERPT_BYTES_MAX || !isReadable) return undefined;

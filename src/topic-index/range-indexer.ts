@@ -8,6 +8,13 @@ import type { KafkaTopicName } from '../../protocols/mapping/reverse-mapping.ts'
 import type { Scopes } from '../../protocols/mapping/scopes.ts';
 import type { RecordRange } from '../../protocols/port/index.ts';
 import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
+import {
+  KEY_LENGTH,
+  KEY_START,
+  OFFSET_DELTA,
+  PLAIN_RECORD_FIELDS,
+  PlainRecords,
+} from '../../storage/base/plain-records.ts';
 import { AbortedBatches, BATCH_FRAME_BYTES, BatchCursor } from '../../storage/index.ts';
 import { abridge, WHOLE_TOPIC_BYTES_MAX } from './abridged.ts';
 import { GAP_TOPIC, KIND } from './candidates.ts';
@@ -20,10 +27,15 @@ const TABLE_BATCH_BYTES_MIN = 8 * 1024;
 const TABLE_RUNS_MIN = 3;
 const RECORDS_PER_CHECK = 256;
 
+/** Safe to share, because it is used only synchronously. */
+const plainRecords = new PlainRecords();
+
 /** Identifies a batch by its header, which includes its offsets, leader epoch, timestamps and checksum. */
 export function anchorOf({ bytes }: RecordRange, batchStart: number): string {
   return bytes.toString('base64', batchStart, batchStart + BATCH_FRAME_BYTES);
 }
+
+const isWhole = ({ start, end }: RecordTopic): boolean => end - start <= WHOLE_TOPIC_BYTES_MAX;
 
 export class RangeIndexer {
   readonly #span: OpenSpan;
@@ -71,7 +83,6 @@ export class RangeIndexer {
         cursor.batchIsTransactional && aborted?.has(cursor.batchProducerId, cursor.batchBaseOffset);
       const { runCount, to: start } = span;
       while (!cursor.batchIsControl && !this.#addRecords(end, isAborted ? KIND.ABORTED : 0)) {
-        span.to = cursor.offset + 1;
         yield;
         limit = limitOf();
         end = Math.min(end, limit);
@@ -101,11 +112,52 @@ export class RangeIndexer {
       const id = hasLegacyName && cursor.arrivalStamp === 0 ? -1 : this.#idsByKey.get(cursor);
       if (id < 0) this.#mapAndAdd(flags);
       else span.add(id, cursor.offset, 1, flags | KIND.RULE_QOS);
-      if (++this.#uncheckedRecords < RECORDS_PER_CHECK) continue;
+      // Plain records inherit only a timed stamp, and those without a stamp also get their legacy topic.
+      const isKeyed =
+        cursor.headerCount === 0 &&
+        this.#idsByKey.covers(cursor.offset) &&
+        (!hasLegacyName || (cursor.arrival.isTimed && cursor.arrivalStamp > 0));
+      const lastOffset = isKeyed ? this.#addPlainRecords(end, flags) : cursor.offset;
+      if (lastOffset + 1 >= end) break;
+      this.#uncheckedRecords += 1 + lastOffset - cursor.offset;
+      if (this.#uncheckedRecords < RECORDS_PER_CHECK) continue;
       this.#uncheckedRecords = 0;
+      span.to = lastOffset + 1;
       return false;
     }
     return true;
+  }
+
+  /** Adds the plain records below `end` that follow the cursor's record. Returns the offset of the last record read. */
+  #addPlainRecords(end: number, flags: number): number {
+    const span = this.#span;
+    const idsByKey = this.#idsByKey;
+    const cursor = this.#cursor;
+    const { view, offset: baseOffset } = cursor;
+    const { entries } = plainRecords;
+    plainRecords.baseOffset = baseOffset;
+    plainRecords.baseTimestampMs = cursor.timestampMs;
+    const entriesEnd = cursor.nextPlainRecords(plainRecords) * PLAIN_RECORD_FIELDS;
+    let offset = baseOffset;
+    for (let at = 0; at < entriesEnd; at += PLAIN_RECORD_FIELDS) {
+      offset = baseOffset + entries[at + OFFSET_DELTA]!;
+      if (offset >= end) break;
+      const keyStart = entries[at + KEY_START]!;
+      const keyLength = entries[at + KEY_LENGTH]!;
+      const id = idsByKey.getKey(view, keyStart, keyLength);
+      if (id < 0) this.#mapAndAddPlain(offset, keyStart, keyLength, flags);
+      else span.add(id, offset, 1, flags | KIND.RULE_QOS);
+    }
+    return offset;
+  }
+
+  #mapAndAddPlain(offset: number, keyStart: number, keyLength: number, flags: number): void {
+    const { bytes, view } = this.#cursor;
+    const start = keyLength < 0 ? -1 : keyStart;
+    const record = this.#record.readPlain(this.#name, bytes, start, keyLength < 0 ? -1 : start + keyLength);
+    const id = this.#register(record);
+    this.#span.add(id, offset, 1, isWhole(record) ? flags | KIND.RULE_QOS : KIND.UNCERTAIN);
+    if (isWhole(record)) this.#idsByKey.setKey(offset, view, keyStart, keyLength, id);
   }
 
   #mapAndAdd(flags: number): void {
@@ -113,21 +165,28 @@ export class RangeIndexer {
     const cursor = this.#cursor;
     const record = this.#record.read(cursor, this.#name);
     const isPublish = record.by === 'publish';
-    if (!isPublish) span.usesRouting = true;
-    const { nextId } = span;
-    const id = this.#idOf(record);
-    if (id === nextId)
-      this.#scopes.observe(this.#name.text, record.text, record.copy === 'followed' ? 'copy' : 'record');
-    const isWhole = record.end - record.start <= WHOLE_TOPIC_BYTES_MAX;
+    const id = this.#register(record);
+    const isExact = isWhole(record);
     const legacyId = isPublish ? id : (this.#legacyId() ?? id);
     span.add(
       id,
       cursor.offset,
       1,
-      isWhole && legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
+      isExact && legacyId === id ? flags | this.#readKind(isPublish) | this.#readRequest() : KIND.UNCERTAIN,
     );
     if (legacyId !== id) span.add(legacyId, cursor.offset, 1, KIND.UNCERTAIN);
-    else if (isWhole) this.#idsByKey.set(cursor, id);
+    else if (isExact) this.#idsByKey.set(cursor, id);
+  }
+
+  /** Returns the topic's ID, and reports a new topic to the scopes. */
+  #register(record: RecordTopic): number {
+    const span = this.#span;
+    if (record.by !== 'publish') span.usesRouting = true;
+    const { nextId } = span;
+    const id = this.#idOf(record);
+    if (id === nextId)
+      this.#scopes.observe(this.#name.text, record.text, record.copy === 'followed' ? 'copy' : 'record');
+    return id;
   }
 
   /** Defined if the record is from release 0.5.0 or earlier, which may have given it another MQTT topic. */

@@ -89,9 +89,7 @@ export class RowStore {
   write(rows: readonly Row[]): Promise<void> {
     return this.#enqueue(async () => {
       const database = (await this.#openExisting()) ?? (await this.#open());
-      await database.put(
-        rows.map(([name, value]) => ({ key: keyOf(name), value })),
-      );
+      await database.put(rows.map(([name, value]) => ({ key: keyOf(name), value })));
     });
   }
 

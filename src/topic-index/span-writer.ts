@@ -45,10 +45,9 @@ export class SpanWriter {
   /** The rows of the span with this name. They are valid until {@link free}. */
   rows(name: string): Row[] {
     const { bytes, length } = this.output;
-    const rows = this.#pageStarts.map((start, page, starts): Row => [
-      name + page,
-      bytes.subarray(start, starts[page + 1] ?? length),
-    ]);
+    const rows = this.#pageStarts.map(
+      (start, page, starts): Row => [name + page, bytes.subarray(start, starts[page + 1] ?? length)],
+    );
     if (rows.length > 1)
       rows.push(
         [`${name}d`, Buffer.from(JSON.stringify(this.#directory), 'latin1')],
@@ -203,7 +202,8 @@ export function* mergePages(spans: readonly (readonly Buffer[])[], writer: SpanW
 function mergePage(inputs: readonly EntryCursor[], writer: SpanWriter): boolean {
   for (let startsPage = false; !startsPage; ) {
     let lowest: string | undefined;
-    for (const { key } of inputs) if (key !== undefined && (lowest === undefined || key < lowest)) lowest = key;
+    for (const { key } of inputs)
+      if (key !== undefined && (lowest === undefined || key < lowest)) lowest = key;
     if (lowest === undefined) return false;
     let valueBytes = 0;
     for (const { key, start, end } of inputs) if (key === lowest) valueBytes += end - start;

@@ -117,7 +117,10 @@ it('keeps the spans of release 0.6.0, and takes their records for requests', asy
   const [{ marksRequests, ...span }] = manifest.spans;
   await rows.write([
     [name, Buffer.from(JSON.stringify({ ...manifest, version: 1, spans: [span] }))],
-    [`${span.name}0`, Buffer.from('\x06site/a\x06\x00\x05\x03\x02\x21\x02\x06site/b\x06\x01\x05\x03\x01\x02\x20')],
+    [
+      `${span.name}0`,
+      Buffer.from('\x06site/a\x06\x00\x05\x03\x02\x21\x02\x06site/b\x06\x01\x05\x03\x01\x02\x20'),
+    ],
   ]);
   await rows.close();
   await first.close();
