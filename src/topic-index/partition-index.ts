@@ -431,7 +431,9 @@ export class PartitionIndex {
     }
     return this.#changes.run(async () => {
       if (!group.every((member) => this.has(member))) return undefined;
-      await this.#commit(group, span, writer.rows(span.name));
+      const rows = writer.rows(span.name);
+      this.#context.stored.precache(span, rows);
+      await this.#commit(group, span, rows);
       return span;
     });
   }

@@ -7,9 +7,11 @@ import { sum } from '../../storage/base/sum.ts';
 import { type RunCollector, SPAN_OFFSETS_MAX } from './candidates.ts';
 import { COMPARISONS_MAX, Comparisons, type IndexFilter } from './filter.ts';
 import { floorTable, mayHaveTerms, pageRange, searchPage } from './pages.ts';
-import type { RowStore } from './row-store.ts';
+import type { Row, RowStore } from './row-store.ts';
 
 const DIRECTORY_CACHE_BYTES = 2 * 1024 * 1024;
+/** Lookups read few pages of a larger span. The others would evict useful rows, and become garbage in V8's old generation. */
+const PRECACHED_SPAN_BYTES_MAX = 256 * 1024;
 const CACHE_ENTRY_BYTES = 256;
 const DIRECTORY_KEY_BYTES = 32;
 /** Appends share libuv's threads with these searches. */
@@ -63,6 +65,12 @@ export class StoredSpans {
   constructor(store: RowStore, cacheBytes: number) {
     this.#rows = new SizedCache(cacheBytes);
     this.#store = store;
+  }
+
+  /** Caches the rows of a new span if it is small, because most lookups are for recent offsets. */
+  precache({ bytes }: StoredSpan, rows: readonly Row[]): void {
+    if (bytes > PRECACHED_SPAN_BYTES_MAX) return;
+    for (const [name, value] of rows) this.#cache(name, value.toString('latin1'));
   }
 
   readPages({ name, pageCount }: StoredSpan): Promise<Buffer[]> {
