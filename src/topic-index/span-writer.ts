@@ -198,17 +198,21 @@ export function* mergePages(spans: readonly (readonly Buffer[])[], writer: SpanW
   while (mergePage(inputs, writer)) yield;
 }
 
-/** Returns false after the last entry. */
+/** Returns false after the last entry. Merges are too rare to stay optimized, and `for…of` would then allocate. */
 function mergePage(inputs: readonly EntryCursor[], writer: SpanWriter): boolean {
   for (let startsPage = false; !startsPage; ) {
     let lowest: string | undefined;
-    for (const { key } of inputs)
-      if (key !== undefined && (lowest === undefined || key < lowest)) lowest = key;
-    if (lowest === undefined) return false;
     let valueBytes = 0;
-    for (const { key, start, end } of inputs) if (key === lowest) valueBytes += end - start;
+    for (let at = 0; at < inputs.length; at++) {
+      const { key, start, end } = inputs[at]!;
+      if (key === undefined || (lowest !== undefined && key > lowest)) continue;
+      valueBytes = (key === lowest ? valueBytes : 0) + end - start;
+      lowest = key;
+    }
+    if (lowest === undefined) return false;
     startsPage = writer.startEntry(lowest, valueBytes);
-    for (const input of inputs) {
+    for (let at = 0; at < inputs.length; at++) {
+      const input = inputs[at]!;
       if (input.key !== lowest) continue;
       writer.output.copy(input.page, input.start, input.end);
       input.next();
