@@ -81,6 +81,19 @@ export interface HubSettings {
   readonly statePartitions: number;
 }
 
+/**
+ * The commands that the hub may have reported as expired by `mqtt.command_lifetime`. They stay expired on every node,
+ * whatever the lifetime is later. @internal
+ */
+export interface CommandCutoff {
+  /** The arrival stamp of the newest such command; 0 if there is none. It never falls. */
+  readonly stamp: number;
+  /** The lifetime that this command has exceeded; 0 if there is none. */
+  readonly lifetimeMs: number;
+  /** Stores a higher cutoff. Returns whether the cutoff includes the stamp. Never rejects. */
+  raise(stamp: number, lifetimeMs: number): Promise<boolean>;
+}
+
 export interface Security {
   readonly access: Access;
   readonly authenticator: Authenticator;
@@ -96,6 +109,8 @@ export interface Hub extends Security {
   readonly topicIndex: TopicIndex;
   /** @internal */
   readonly arrivals: Arrivals;
+  /** @internal */
+  readonly commandCutoff: CommandCutoff;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
   readonly logDirs: LogDirs;

@@ -40,6 +40,7 @@ import { SchemaValidation } from '../features/schemas/validation/validation.ts';
 import { databaseOf } from '../topic-index/row-store.ts';
 import { HubTopicIndex } from '../topic-index/topic-index.ts';
 import { createSingleNodeCluster } from './cluster.ts';
+import { StoredCommandCutoff } from './command-cutoff.ts';
 import { BlockIdAllocator } from './id-allocator.ts';
 import {
   DEFAULT_REPLICATION_FACTOR,
@@ -166,6 +167,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   });
   hub.mapping.redirects.load(await metaStore.list(REDIRECTS_PREFIX));
   await hub.mapping.redirects.recover(hub.cacheFiles);
+  await hub.commandCutoff.open(metaStore, hub.arrivals);
   hub.logDirs.start(localPlacements(store, backend));
   return hub;
 }
@@ -216,6 +218,8 @@ export class LocalHub implements Hub {
   readonly topicIndex: HubTopicIndex;
   /** @internal */
   readonly arrivals: Hub['arrivals'];
+  /** @internal */
+  readonly commandCutoff = new StoredCommandCutoff();
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
   readonly settings: HubSettings;
@@ -433,6 +437,7 @@ export class LocalHub implements Hub {
     void this.topicIndex.close();
     this.#reopener.close();
     this.logDirs.close();
+    this.commandCutoff.close();
     this.mapping.redirects.close();
     for (const tailer of this.#tailers) tailer.close();
     for (const table of this.#tables) table.close();

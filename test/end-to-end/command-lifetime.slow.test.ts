@@ -231,6 +231,158 @@ describe.each([
   });
 });
 
+describe.each([
+  ['clean', KEYS],
+  ['persistent', KEYS],
+  ['persistent', LIFETIME],
+] as const)('a link that breaks between two commands, for a %s device (%#)', (kind, settings) => {
+  const fields = { clean: kind === 'clean' };
+  const windowOf = (receiveMaximum: number) => ({
+    ...fields,
+    properties: { receiveMaximum, sessionExpiryInterval: kind === 'clean' ? 0 : 86_400 },
+  });
+
+  /** The device acknowledges `on`, and receives `unanswered` without acknowledging it. */
+  async function interrupt(fleet: Fleet, unanswered: string): Promise<Connected> {
+    const device = await wake(fleet, windowOf(1), 1, 5);
+    await expectCommands(device, 'on');
+    expect(`${(await device.expect('publish')).payload}`).toBe(unanswered);
+    return device;
+  }
+
+  async function breakLink(fleet: Fleet, device: Connected): Promise<void> {
+    device.socket.destroy();
+    await fleet.awaitOffline('pump');
+  }
+
+  async function startAsleep() {
+    const fleet = await startPump(settings);
+    await fleet.leave(await wake(fleet, fields), 'pump');
+    return fleet;
+  }
+
+  test.each([
+    ['both are overdue', 5 * MINUTE, 5 * MINUTE],
+    ['the older one is overdue', 5 * MINUTE, 1000],
+    ['both are recent', 1000, 1000],
+  ])('does not end on the older one if %s', async (_, firstMs, secondMs) => {
+    const fleet = await startAsleep();
+    await fleet.command('pump', 'on', 3600);
+    fleet.clock.skip(firstMs);
+    await fleet.command('pump', 'off');
+    fleet.clock.skip(secondMs);
+    await breakLink(fleet, await interrupt(fleet, 'off'));
+    fleet.clock.skip(2 * HOUR);
+    expect(await fleet.get('commands/off?to=pump')).toMatchObject({ state: 'waiting' });
+    await expectOnly(fleet, await wake(fleet, fields), 'off');
+    await fleet.expectReceipts('pump', 'on acknowledged', 'off acknowledged', 'last acknowledged');
+  });
+
+  test.each(settings === KEYS ? ([0, 1] as const) : ([1] as const))(
+    'keeps an unsent one at QoS %i waiting',
+    async (qos) => {
+      const fleet = await startAsleep();
+      await fleet.command('pump', 'on', 3600);
+      await fleet.command('pump/other', 'other', 3600);
+      await fleet.command('pump', 'off', undefined, qos);
+      fleet.clock.skip(5 * MINUTE);
+      await breakLink(fleet, await interrupt(fleet, 'other'));
+      fleet.clock.skip(2 * HOUR);
+      expect(await fleet.get('commands/off?to=pump')).toMatchObject({ state: 'waiting' });
+      expect(await statesOf(fleet)).toContain('off queued');
+      await expectOnly(fleet, await wake(fleet, fields), 'off');
+    },
+  );
+
+  test.each(['sent', 'acknowledged'])('survives a crash after the older one is %s', async (step) => {
+    const before = await startAsleep();
+    await before.command('pump', 'stale');
+    await before.command('pump', 'on', 3600);
+    for (const id of ['between', 'off']) await before.command('pump', id);
+    before.clock.skip(5 * MINUTE);
+    if (step === 'sent') await (await wake(before, windowOf(1), 1, 5)).expect('publish');
+    else {
+      await interrupt(before, 'off');
+      await before.expectReceipts('pump', 'stale expired', 'between expired', 'on acknowledged');
+    }
+    const clock = Object.assign(new SkippingClock(), { skewMs: 2 * HOUR });
+    const fleet = await startFleet(crashImageOf(before), settings, clock);
+    await expectOnly(fleet, await wake(fleet, fields), 'off');
+  });
+
+  test('lets later commands expire once the last one is delivered', async () => {
+    const fleet = await startAsleep();
+    await fleet.command('pump', 'on', 3600);
+    await fleet.command('pump', 'off');
+    fleet.clock.skip(5 * MINUTE);
+    const device = await wake(fleet, fields);
+    await expectCommands(device, 'on', 'off');
+    await fleet.command('pump', 'unanswered');
+    await device.expect('publish');
+    await breakLink(fleet, device);
+    await fleet.command('pump', 'late');
+    fleet.clock.skip(5 * MINUTE);
+    await expectOnly(fleet, await wake(fleet, fields));
+  });
+});
+
+describe('a command that was reported as dropped', () => {
+  const RAISED = 'keep_commands = true\ncommand_lifetime = "1d"';
+  const reports = {
+    status: async (fleet: Fleet) =>
+      expect(await fleet.polylog('devices receipts on --to pump', 4)).toContain('dropped (expired)'),
+    list: async (fleet: Fleet) => expect(await statesOf(fleet)).toContain('on expired'),
+  };
+
+  async function startOverdue() {
+    const fleet = await startPump();
+    await fleet.command('pump', 'on');
+    fleet.clock.skip(2 * MINUTE);
+    await fleet.command('pump/a', 'recent');
+    return fleet;
+  }
+
+  test.each([
+    ['status', 'raised', RAISED],
+    ['status', 'removed', 'keep_commands = true'],
+    ['list', 'raised', RAISED],
+  ] as const)('by its %s stays dropped when the lifetime is %s', async (report, _, settings) => {
+    const fleet = await startOverdue();
+    await reports[report](fleet);
+    await fleet.reload(tomlOf(settings));
+    fleet.clock.skip(HOUR);
+    await reports.status(fleet);
+    expect(await statesOf(fleet)).toEqual(['on expired', 'recent queued']);
+    await expectOnly(fleet, await wake(fleet), 'recent');
+    await fleet.expectReceipts('pump', 'on expired', 'recent acknowledged', 'last acknowledged');
+  });
+
+  test('stays dropped after a crash and a start without the key', async () => {
+    const before = await startOverdue();
+    await reports.status(before);
+    const fleet = await startFleet(crashImageOf(before), 'keep_commands = true');
+    await expectOnly(fleet, await wake(fleet), 'recent');
+  });
+
+  test('is reported as waiting while that cannot be stored', async () => {
+    const fleet = await startOverdue();
+    spyOn(fleet.broker.hub.commandCutoff, 'raise').mockResolvedValue(false);
+    expect(await fleet.get('commands/on?to=pump')).toMatchObject({ state: 'waiting' });
+    expect(await statesOf(fleet)).toEqual(['on queued', 'recent queued']);
+  });
+
+  test('is never one that the expiry of a later command would revive', async () => {
+    const fleet = await startPump();
+    await fleet.command('pump', 'on', 3600);
+    await fleet.command('pump', 'off');
+    await fleet.command('pump', 'brief', 600);
+    fleet.clock.skip(5 * MINUTE);
+    expect(await fleet.get('commands/off?to=pump')).toMatchObject({ state: 'waiting' });
+    fleet.clock.skip(10 * MINUTE);
+    await expectOnly(fleet, await wake(fleet), 'on', 'off');
+  });
+});
+
 test('the search for last commands does not read a recent backlog', async () => {
   const fleet = await startPump();
   const ids = Array.from({ length: 50 }, (_, index) => `${index}`);
@@ -453,6 +605,29 @@ test('every node of a cluster applies the lifetime', async () => {
     await expect.poll(() => fleet.get(`commands/${id}?to=pump`), POLL).toMatchObject({ state: 'dropped' });
     const device = await wake(new Fleet(() => [broker]));
     await expectOnly(fleet, device, 'own', 'behind-own');
+    await fleet.leave(device, 'pump');
+  }
+});
+
+test('a command that one node has reported as dropped is not delivered by a node without the key', async () => {
+  const cluster = await startCluster({ toml: `anonymous = true\n${tomlOf('keep_commands = true')}` });
+  onTestFinished(() => cluster.stop());
+  await cluster.node(1).stop();
+  const reporter = await cluster.start(1, cluster.configOf(1, { settings: ['mqtt.command_lifetime=1s'] }));
+  await cluster.settled();
+  await cluster.electPreferred();
+  const fleet = new Fleet(() => cluster.nodes.map(({ broker }) => broker));
+  await fleet.add('pump');
+  for (const { broker, nodeId } of cluster.nodes.slice(1)) {
+    const status = (node: Fleet) => node.get(`commands/on-${nodeId}?to=pump`);
+    const other = new Fleet(() => [broker]);
+    await fleet.command('pump', `on-${nodeId}`);
+    await expect
+      .poll(() => status(new Fleet(() => [reporter.broker])), POLL)
+      .toMatchObject({ state: 'dropped' });
+    expect(await status(other)).toMatchObject({ state: 'dropped' });
+    const device = await wake(other);
+    await expectOnly(fleet, device);
     await fleet.leave(device, 'pump');
   }
 });

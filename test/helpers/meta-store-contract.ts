@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { afterEach, assert, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import type { ClusterStore } from '../../src/cluster/etcd/cluster-store.ts';
-import { StoredMap } from '../../src/security/stored-map.ts';
+import { StoredMap } from '../../src/hub/stored-map.ts';
 import type { MetaChange, MetaStore } from '../../storage/index.ts';
 
 /** Opens the store of this name, which is empty the first time. */

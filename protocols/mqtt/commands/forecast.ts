@@ -12,7 +12,7 @@ export type Forecast = QueuedMessage['verdict'] | 'replaced';
 
 /** Returns undefined if no commands wait for the client. A persistent session is expected to be resumed. */
 export async function forecastCommands(
-  { hub, retained, dispatchers: { queues } }: Context,
+  { hub, options, retained, dispatchers: { queues } }: Context,
   clientId: string,
   stored: Pick<SessionContents, 'subscriptions' | 'cursors' | 'owner' | 'held' | 'notes' | 'inFlight'>,
 ): Promise<((item: QueuedMessage) => Forecast) | undefined> {
@@ -20,9 +20,17 @@ export async function forecastCommands(
   const { subscriber, cursors } = queues.ofStored(clientId, stored);
   const { commands: scope, lifetime } = subscriber;
   const host = { hub, queues, retained };
-  if (lifetime !== undefined) await spareLastCommands(host, lifetime, clientId, stored, cursors);
-  if (scope === undefined)
-    return lifetime && (({ origin, verdict }) => (lifetime.spares(origin) ? 'send' : verdict));
+  if (lifetime !== undefined) {
+    lifetime.restore(notes?.exemptions);
+    const { overdueStamp } = await spareLastCommands(host, lifetime, clientId, stored, cursors);
+    await hub.commandCutoff.raise(overdueStamp, options.commandLifetimeMs);
+  }
+  // Until the cutoff has passed a command, a longer lifetime could revive it.
+  const isKept = ({ origin, message, verdict }: QueuedMessage) =>
+    lifetime !== undefined &&
+    (lifetime.spares(origin) ||
+      (verdict === 'expired' && message.remainingMs > 0 && origin.stamp > hub.commandCutoff.stamp));
+  if (scope === undefined) return lifetime && ((item) => (isKept(item) ? 'send' : item.verdict));
   const owedTopics = notes?.owedTopics ?? [];
   const waiting = {
     clientId,
@@ -37,8 +45,9 @@ export async function forecastCommands(
   const followers = await findFollowers(host, waiting);
   await refreshRetained(host, subscriber.subscriptions.keys());
   const isQueueOnly = subscriptions.every(({ isPrepared }) => isPrepared);
-  return ({ message, origin, mqttTopic, verdict, qos }) => {
-    if (lifetime?.spares(origin)) return 'send';
+  return (item) => {
+    if (isKept(item)) return 'send';
+    const { message, origin, mqttTopic, verdict, qos } = item;
     const position = stampedPositionOf(origin);
     const follower = followers?.get(mqttTopic);
     if (verdict === 'offline' && follower?.isDue && isSamePosition(follower, position)) return 'send';
@@ -49,7 +58,7 @@ export async function forecastCommands(
   };
 }
 
-/** Whether the next connection of an offline device would get this command, although the lifetime has ended. */
+/** Whether the next connection of an offline device would get this command, although the lifetime has ended. True if in doubt. */
 export async function isSpared(
   { hub, retained, sessions, dispatchers: { queues } }: Context,
   clientId: string,
@@ -61,11 +70,12 @@ export async function isSpared(
   const { subscriber, cursors } = queues.ofStored(clientId, stored);
   const { lifetime } = subscriber;
   if (lifetime === undefined) return false;
+  lifetime.restore(stored.notes?.exemptions);
   await spareLastCommands({ hub, queues, retained }, lifetime, clientId, stored, cursors);
-  let isFound = false;
-  await queues.visitPositions([command], ({ origin }) => {
-    isFound = lifetime.spares(origin);
+  let isExempt = false;
+  const isRead = await queues.visitPositions([command], ({ origin }) => {
+    isExempt = lifetime.isExempt(origin);
     return true;
   });
-  return isFound;
+  return isExempt || !isRead;
 }

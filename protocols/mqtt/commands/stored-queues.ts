@@ -58,11 +58,21 @@ export class StoredQueues implements DeviceQueues {
     if (lifetime === undefined) return undefined;
     const { dispatchers, queues } = this.#host;
     const { cursors } = queues.ofSession(session);
-    const { held = [], inFlight } = delivery;
+    const { held = [], inFlight, notes } = delivery;
+    lifetime.restore(notes?.exemptions);
     if (cursors.length + held.length + inFlight.length === 0) return undefined;
-    const subscriptions = dispatchers.storedSubscriptions(session, [...session.subscriptions.keys()]);
+    const subscriptions = dispatchers
+      .storedSubscriptions(session, [...session.subscriptions.keys()])
+      .map((each) => session.commands?.toStored(each) ?? each);
     const commands = { subscriptions, owner: session.principal, held, inFlight };
-    return spareLastCommands(this.#host, lifetime, session.clientId, commands, cursors);
+    return spareLastCommands(this.#host, lifetime, session.clientId, commands, cursors).then(
+      ({ hasExempted }) => {
+        if (!hasExempted || session.closed) return undefined;
+        // After a crash, the device may have an older command whose own expiry has since passed.
+        session.durable!.recordHeld();
+        return session.durable!.whenStored();
+      },
+    );
   }
 
   async reset(

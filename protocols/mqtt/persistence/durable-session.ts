@@ -5,6 +5,7 @@ import { LazyMap } from '../../../storage/base/lazy-map.ts';
 import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
+import { lifetimeOf } from '../reader/command-lifetime.ts';
 import type { Session } from '../session/session.ts';
 import type { SentPosition, SessionPersistence } from '../session/session-persistence.ts';
 import type { CursorChange, CursorChanges } from '../state-records/cursor-changes.ts';
@@ -14,7 +15,7 @@ import {
   type StoredInFlight,
   unacknowledgedCommands,
 } from '../state-records/delivery-record.ts';
-import { isEmptyHeldRecord } from '../state-records/held-record.ts';
+import { isEmptyHeldRecord, type QueueNotes } from '../state-records/held-record.ts';
 import { byTopicPartition, type LogPosition, mergePositions } from '../state-records/log-positions.ts';
 import type { StoredSession, StoredWill } from '../state-records/session-records.ts';
 import type { StoredSubscription } from '../state-records/subscription-record.ts';
@@ -418,7 +419,7 @@ export class DurableSession implements SessionPersistence {
     }
     const waiting = this.#session.commands?.heldCommands() ?? [];
     const held = this.#isQueueOnly ? [...unacknowledgedCommands(inFlight), ...waiting] : waiting;
-    const notes = this.#session.commands?.notes();
+    const notes = this.#takeNotes(inFlight.length + waiting.length > 0);
     this.#hasHeldRecord ||= !isEmptyHeldRecord({ held, notes });
     return {
       cursors: cursors ?? (held.length > 0 ? [] : undefined),
@@ -432,6 +433,15 @@ export class DurableSession implements SessionPersistence {
       hasUnreportedSkips: this.#session.perClient.hasUnreportedSkips,
       checkpoint,
     };
+  }
+
+  #takeNotes(hasPassedMessages: boolean): QueueNotes | undefined {
+    const session = this.#session;
+    const notes = session.commands?.notes();
+    const exemptions = lifetimeOf(session)?.toStored(
+      hasPassedMessages || !!session.lag?.queueCursors().length,
+    );
+    return exemptions ? { ...notes, exemptions } : notes;
   }
 
   #unfinishedReplays(ends: Map<string, LogPosition>): LogPosition[] {

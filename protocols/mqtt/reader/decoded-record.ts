@@ -6,7 +6,7 @@ import type { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LogSource, Origin } from '../subscriptions/log-source.ts';
-import { isOutlived } from './command-lifetime.ts';
+import { lifetimeOf } from './command-lifetime.ts';
 import { isForOthers } from './readable-filters.ts';
 import { applyNoLocal, type Verdict } from './rule.ts';
 
@@ -46,8 +46,10 @@ export abstract class DecodedRecord implements Origin {
     const message = this.message;
     const isDue = verdict === 'send' || (verdict === 'offline' && session.commands?.keepsOffline(this));
     if (!isDue) return verdict === 'own' || this.drop(session, verdict);
+    const lifetime = session.durable && lifetimeOf(session);
     // A partition that was unavailable at CONNECT can yield old commands as live ones.
-    if (session.durable !== undefined && isOutlived(session, this)) return this.drop(session, 'expired');
+    if (lifetime?.hasEnded(this)) return this.drop(session, 'expired');
+    lifetime?.noteDue(this);
     if (session.retained?.admits(this.logSource!, this.offset, message.topicName) === false) return false;
     return session.commands?.offer(this, delivery) ?? this.send(session, delivery, this);
   }

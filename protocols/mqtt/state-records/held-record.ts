@@ -2,7 +2,8 @@
 //
 //   key: the subscription chunk HELD_CHUNK
 //   value: version = 1; 0; count; per command: topic ID, partition, offset, flags, sends, waits;
-//     optionally, the notes: owed topics; declined filters; an oversized command's size, or 0; if it is not 0, log ends
+//     optionally, the notes: owed topics; declined filters; an oversized command's size, or 0; if it is not 0, log ends;
+//     optionally after that, the exemptions: count; per exemption: MQTT topic, stamp, offset, last stamp
 //
 // Release 0.9.0 ignores the notes and the flag for QoS 0, and drops them with its first write.
 // Releases up to 0.8.0 read it as a chunk without subscriptions. It is valid only while the delivery record has a flag,
@@ -12,6 +13,7 @@ import { RecordWriter } from './record-bytes.ts';
 
 const VERSION = 1;
 const FIELDS = 6;
+const EXEMPTION_FIELDS = 4;
 const FLAG = { WAS_SENT: 1, UNREPEATABLE: 2, AT_QOS_0: 4 } as const;
 
 export interface HeldCommand extends LogPosition {
@@ -27,6 +29,15 @@ export interface HeldCommand extends LogPosition {
   readonly isAtQos0?: boolean | undefined;
 }
 
+/** The commands on an MQTT topic to which `mqtt.command_lifetime` does not apply; see commands/last-commands.ts. */
+export interface Exemption {
+  readonly topic: string;
+  /** The arrival stamp and the offset of the first one. */
+  readonly stamp: number;
+  readonly offset: number;
+  readonly lastStamp: number;
+}
+
 /** The facts about a device's queue that outlast a connection. Empty lists are omitted. */
 export interface QueueNotes {
   /** A waiting command on each of these topics has been sent, and a newer one at QoS 0 may still be in the queue. */
@@ -35,6 +46,7 @@ export interface QueueNotes {
   readonly declinedFilters?: readonly string[] | undefined;
   /** The payload size of a command that was given up, and the log ends at that time. */
   readonly oversized?: { readonly bytes: number; readonly ends: readonly LogPosition[] } | undefined;
+  readonly exemptions?: readonly Exemption[] | undefined;
 }
 
 export interface HeldRecord {
@@ -70,6 +82,11 @@ export function encodeHeld({ held: commands = [], notes }: HeldRecord): Buffer {
     }
     writer.integer(notes.oversized?.bytes ?? 0);
     if (notes.oversized) writePositions(writer, notes.oversized.ends);
+    if (notes.exemptions) writer.integer(notes.exemptions.length);
+    for (const { topic, stamp, offset, lastStamp } of notes.exemptions ?? []) {
+      writer.string(topic);
+      for (const value of [stamp, offset, lastStamp]) writer.integer(value);
+    }
   }
   return writer.finish();
 }
@@ -97,6 +114,14 @@ export function decodeHeld(value: Buffer): HeldRecord {
     ...(owedTopics.length > 0 && { owedTopics }),
     ...(declinedFilters.length > 0 && { declinedFilters }),
     ...(bytes > 0 && { oversized: { bytes, ends: readPositions(parser) } }),
+    ...(parser.remaining > 0 && {
+      exemptions: readList(parser, EXEMPTION_FIELDS, () => ({
+        topic: parser.string(),
+        stamp: parser.integer(),
+        offset: parser.integer(),
+        lastStamp: parser.integer(),
+      })),
+    }),
   };
   return { held, notes };
 }

@@ -9,8 +9,15 @@ export function withDefaultLifetime(
   command: StoredCommand,
   to: string,
 ): StoredCommand {
-  const lifetimeMs = messaging?.devices.commandLifetimeMs() ?? 0;
-  if (lifetimeMs === 0 || command.expiresAtMs !== null || command.isExemptFromLifetime) return command;
+  const { commandCutoff } = hub;
+  const lifetimeMs = Math.min(
+    messaging?.devices.commandLifetimeMs() || Number.POSITIVE_INFINITY,
+    command.arrivalStamp > 0 && command.arrivalStamp <= commandCutoff.stamp
+      ? commandCutoff.lifetimeMs
+      : Number.POSITIVE_INFINITY,
+  );
+  if (!Number.isFinite(lifetimeMs) || command.expiresAtMs !== null || command.isExemptFromLifetime)
+    return command;
   if (!hub.access.enforced || !(isGroup(to) || hub.users.devices.added.has(to))) return command;
   const timestampMs = arrivalMsOf(hub, command);
   return { ...command, timestampMs, expiresAtMs: timestampMs + lifetimeMs };

@@ -12,6 +12,13 @@ import type { Tally } from './tally.ts';
 const WAITING_DEVICES_MAX = 1000;
 const DEVICES_PER_STEP = 16;
 
+/** The steps for a command whose expiry comes from `mqtt.command_lifetime`. */
+interface DefaultLifetime {
+  /** Returns false if a longer lifetime could still revive the command. */
+  makeFinal(): Promise<boolean>;
+  spares(name: string): Promise<boolean>;
+}
+
 /** Returns the time after which the command is not sent, if there is one. */
 export async function countExpired(
   target: AdminTarget,
@@ -24,13 +31,19 @@ export async function countExpired(
   const command = withDefaultLifetime(target, stored, to);
   let { expiresAtMs } = command;
   const topicId = target.hub.topics.get(command.topic)?.partitions[command.partition]?.topicId;
-  const isSpared = async (name: string) => {
-    if (command === stored || topicId === undefined) return false;
-    if (!(await target.messaging!.devices.outlastsLifetime(name, { ...command, topicId }))) return false;
-    if (!isGroup(to)) expiresAtMs = null;
-    return true;
+  const lifetime: DefaultLifetime = {
+    // The lifetime does not apply to a record without an arrival stamp.
+    makeFinal: async () =>
+      stored.arrivalStamp > 0 &&
+      target.hub.commandCutoff.raise(stored.arrivalStamp, command.expiresAtMs! - command.timestampMs),
+    async spares(name) {
+      if (topicId === undefined) return false;
+      if (!(await target.messaging!.devices.outlastsLifetime(name, { ...command, topicId }))) return false;
+      if (!isGroup(to)) expiresAtMs = null;
+      return true;
+    },
   };
-  await countMissed(target, command, tally, reader, signal, isSpared);
+  await countMissed(target, command, tally, reader, signal, command === stored ? undefined : lifetime);
   return expiresAtMs;
 }
 
@@ -40,12 +53,14 @@ async function countMissed(
   tally: Tally,
   reader: ReceiptReader,
   signal: AbortSignal,
-  isSpared: (name: string) => Promise<boolean>,
+  lifetime: DefaultLifetime | undefined,
 ): Promise<void> {
   const { timestampMs, expiresAtMs } = command;
   if (expiresAtMs === null || messageAgeMs(hub.clock, timestampMs) < expiresAtMs - timestampMs) return;
   if (messaging === undefined || reader.isPartial || tally.counts.waiting > WAITING_DEVICES_MAX) return;
   const names = tally.missingNames().filter((name) => tally.isWaiting(name));
+  // This comes first, so that it applies to a device that connects after it was found offline.
+  if (names.length === 0 || (await lifetime?.makeFinal()) === false) return;
   const missed: string[] = [];
   for (let start = 0; start < names.length && !signal.aborted; start += DEVICES_PER_STEP) {
     await yieldIfDue('queries');
@@ -53,8 +68,7 @@ async function countMissed(
       names.slice(start, start + DEVICES_PER_STEP).map(async (name) => {
         const device = await messaging.devices.read(name).catch(() => undefined);
         if (device === undefined || device.connected || device.inflight !== 0) return;
-        // Only a command behind one that is still queued can outlast the default lifetime.
-        if (device.queued === 0 || !(await isSpared(name).catch(() => true))) missed.push(name);
+        if (!(await lifetime?.spares(name).catch(() => true))) missed.push(name);
       }),
     );
   }

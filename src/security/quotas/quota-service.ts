@@ -33,9 +33,9 @@ import {
   QUOTAS_MAX,
 } from '../../config/definitions/quota-entities.ts';
 import { UNLIMITED } from '../../hub/security-disabled.ts';
+import { StoredMap } from '../../hub/stored-map.ts';
 import type { Audit } from '../audit.ts';
 import type { SecurityContext, SecurityService } from '../service.ts';
-import { StoredMap } from '../stored-map.ts';
 import { type Budget, Budgets } from './budgets.ts';
 import { type KeyUsage, Meter, type MeterSource } from './meter.ts';
 import { ThrottledWriters } from './throttled-writers.ts';

@@ -1,9 +1,9 @@
 // The rules of the configuration file, and the run-time rules in the MetaStore.
 import type { AccessRule, AccessRuleView, Principal, SecurityError } from '../../../protocols/port/index.ts';
 import { describeRule, RULES_MAX, ruleProblem, ruleView } from '../../config/definitions/access-rule.ts';
+import { StoredMap } from '../../hub/stored-map.ts';
 import type { Audit } from '../audit.ts';
 import { RULES_PREFIX, type SecurityContext } from '../service.ts';
-import { StoredMap } from '../stored-map.ts';
 
 export class RuleStore {
   readonly #stored: StoredMap<AccessRuleView>;

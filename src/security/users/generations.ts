@@ -8,8 +8,8 @@ import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type { SecurityError, Timer, UserDeletion } from '../../../protocols/port/index.ts';
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
+import { type Changes, type Put, StoredMap } from '../../hub/stored-map.ts';
 import type { SecurityContext } from '../service.ts';
-import { type Changes, type Put, StoredMap } from '../stored-map.ts';
 
 const GENERATIONS_PREFIX = 'security/generation/';
 export const DECLARED_PREFIX = 'security/declared/';

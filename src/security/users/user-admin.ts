@@ -11,8 +11,8 @@ import type {
   UserDeletion,
   UserView,
 } from '../../../protocols/port/index.ts';
+import type { StoredMap } from '../../hub/stored-map.ts';
 import type { SecurityContext } from '../service.ts';
-import type { StoredMap } from '../stored-map.ts';
 import { isScram } from './credentials.ts';
 import type { User, UserDirectory } from './directory.ts';
 import type { UserGenerations } from './generations.ts';

@@ -4,6 +4,7 @@ import type { Authenticator, Logger, UserAdmin } from '../../../protocols/port/i
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
 import type { DeclaredUser } from '../../config/users.ts';
+import { StoredMap } from '../../hub/stored-map.ts';
 import type { LoginService } from '../http-logins/login-service.ts';
 import {
   type Roles,
@@ -12,7 +13,6 @@ import {
   type SecurityService,
   USERS_PREFIX,
 } from '../service.ts';
-import { StoredMap } from '../stored-map.ts';
 import { HubAuthenticator } from './authenticator.ts';
 import { CredentialFactory, loadSaltKey } from './credentials.ts';
 import { HubDeviceLogins } from './devices/device-logins.ts';

@@ -7,8 +7,8 @@ import type {
   SecurityError,
 } from '../../../../protocols/port/index.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
+import { CHANGES_PER_TRANSACTION_MAX, type Put, type StoredMap } from '../../../hub/stored-map.ts';
 import type { SecurityContext } from '../../service.ts';
-import { CHANGES_PER_TRANSACTION_MAX, type Put, type StoredMap } from '../../stored-map.ts';
 import type { UserDirectory } from '../directory.ts';
 import type { StoredUser } from '../stored-user.ts';
 

@@ -24,7 +24,7 @@ import {
   isValidPassword,
   userNameProblem,
 } from '../../../config/definitions/user-names.ts';
-import { CHANGES_PER_TRANSACTION_MAX } from '../../stored-map.ts';
+import { CHANGES_PER_TRANSACTION_MAX } from '../../../hub/stored-map.ts';
 import { type Credential, isScram } from '../credentials.ts';
 import type { User } from '../directory.ts';
 import type { UserGenerations } from '../generations.ts';

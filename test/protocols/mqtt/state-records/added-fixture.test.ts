@@ -64,3 +64,13 @@ it('reads the notes after the held commands', () => {
   expect(encodeHeld(record)).toEqual(held);
   expect(decodeSubscriptions(held!)).toEqual([]);
 });
+
+it('appends the exemptions, so that release 0.9.0 reads the rest', () => {
+  const [held] = recordsOf('device-queue-2.txt');
+  const { notes, ...rest } = decodeHeld(held!);
+  const exemptions = [{ topic: 'commands/pump', stamp: 2 ** 52, offset: 301, lastStamp: 2 ** 52 + 9 }];
+  const record = { ...rest, notes: { ...notes, exemptions } };
+  const value = encodeHeld(record);
+  expect(value.subarray(0, held!.length)).toEqual(held);
+  expect(decodeHeld(value)).toEqual(record);
+});

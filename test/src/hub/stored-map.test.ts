@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test, vi } from 'vitest';
 import * as z from 'zod';
-import { StoredMap } from '../../../src/security/stored-map.ts';
+import { StoredMap } from '../../../src/hub/stored-map.ts';
 import { openMetaStore } from '../../../storage/index.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'polylog-stored-map-'));
