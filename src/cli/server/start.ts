@@ -66,7 +66,7 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
     err: (text) => output.write(text),
   };
   exitOnUncaughtError(log);
-  limitYoungGeneration();
+  limitYoungGeneration(totalBytes);
   limitBufferGarbage(totalBytes);
   limitOldGenerationGrowth(totalBytes);
   tuneCompilers(isMemorySmall);
