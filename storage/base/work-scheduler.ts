@@ -35,6 +35,8 @@ export const QUIET_BUDGET_MS = 8;
 export const QUIET_MS = 250;
 /** A client that sends again sooner than this is a stream, for which throughput matters more than latency. */
 const REQUEST_PAUSE_MS_MIN = 20;
+/** A flood takes more of each turn than this. The acknowledgements of a large fan-out on a fast machine take less. */
+const FLOOD_MS = 50;
 /** Bounds the budget under a flood, so that pings are still answered. */
 export const FLOODED_BUDGET_MS_MAX = 1000;
 /**
@@ -101,7 +103,7 @@ export class WorkScheduler {
   /** That time in the last two turns. */
   #lastOtherMs = 0;
   #earlierOtherMs = 0;
-  /** The average, or the least of the last three turns if that is more. On a slow machine, the average lags by many seconds. */
+  /** The average, or the least of a flood's last three turns if that is more. The average lags a flood by many seconds. */
   #otherMs = 0;
   #quietFromMs = 0;
   #isPostponed = false;
@@ -181,11 +183,11 @@ export class WorkScheduler {
 
   /** Whether the work outside the scheduler determines the length of the turns. */
   get #isFlooded(): boolean {
-    return this.#otherMs > QUIET_BUDGET_MS;
+    return this.#otherMs > FLOOD_MS;
   }
 
   get #balanceMsMax(): number {
-    return Math.max(BALANCE_MS_MAX, this.#otherMs);
+    return this.#isFlooded ? this.#otherMs : BALANCE_MS_MAX;
   }
 
   /** Also limits the credit that the kind has gained while it was idle. */
@@ -288,7 +290,7 @@ export class WorkScheduler {
     this.#earlierOtherMs = this.#lastOtherMs;
     this.#lastOtherMs = otherMs;
     const wasFlooded = this.#isFlooded;
-    this.#otherMs = Math.max(this.#averageOtherMs, sustainedMs);
+    this.#otherMs = Math.max(this.#averageOtherMs, sustainedMs > FLOOD_MS ? sustainedMs : 0);
     if (!wasFlooded) return;
     // A flood's debts would otherwise outlast it by many short turns.
     const balanceMsMax = this.#balanceMsMax;

@@ -131,7 +131,7 @@ test('the budget grows while only streams send, and shrinks with the next small 
   expect(loop.turn()).toEqual([BUDGET_MS]);
 });
 
-test.each([40, 800])(
+test.each([80, 800])(
   'bulk work gets half of the time after three turns with %i ms of small requests',
   (ms) => {
     const loop = new Loop();
@@ -140,6 +140,13 @@ test.each([40, 800])(
     expect(new Set(loop.flood(100, ms))).toEqual(new Set([2 * ms]));
   },
 );
+
+test('bulk work gets half of the time under a flood of small requests', () => {
+  const loop = new Loop();
+  const maintenance = loop.load('maintenance');
+  loop.flood(500, 40);
+  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
+});
 
 test('bulk work gets half of the time under an uneven flood', () => {
   const loop = new Loop();
@@ -170,6 +177,7 @@ test('the shares hold for the long slices of a flood', () => {
 
 test.each([
   { otherMs: 0, share: 1 / 3 },
+  { otherMs: 20, share: 1 / 3 },
   { otherMs: 400, share: 3 / 4 },
 ])(
   'MQTT output outweighs fan-out only under a flood: $otherMs ms of small requests',
