@@ -37,8 +37,8 @@ export const QUIET_MS = 250;
 const REQUEST_PAUSE_MS_MIN = 20;
 /** A flood takes more of each turn than this. The acknowledgements of a large fan-out on a fast machine take less. */
 const FLOOD_MS = 50;
-/** Bounds the budget under a flood, so that pings are still answered. */
-export const FLOODED_BUDGET_MS_MAX = 1000;
+/** Bounds the budget under a flood. A request needs several turns, and with longer ones Kafka clients time out. */
+export const FLOODED_BUDGET_MS_MAX = 250;
 /**
  * Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece.
  * The bound grows with a flood's budget, or long slices would cost no more than short ones.

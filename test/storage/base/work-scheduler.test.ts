@@ -131,7 +131,7 @@ test('the budget grows while only streams send, and shrinks with the next small 
   expect(loop.turn()).toEqual([BUDGET_MS]);
 });
 
-test.each([80, 800])(
+test.each([80, 200])(
   'bulk work gets half of the time after three turns with %i ms of small requests',
   (ms) => {
     const loop = new Loop();
@@ -151,8 +151,8 @@ test('bulk work gets half of the time under a flood of small requests', () => {
 test('bulk work gets half of the time under an uneven flood', () => {
   const loop = new Loop();
   loop.load('maintenance', undefined, 1);
-  const rounds = Array.from({ length: 100 }, () => loop.flood(1, 800)[0]! + loop.flood(1, 0)[0]!);
-  expect(800 / rounds.at(-1)!).toBeCloseTo(0.5, 1);
+  const rounds = Array.from({ length: 100 }, () => loop.flood(1, 200)[0]! + loop.flood(1, 0)[0]!);
+  expect(200 / rounds.at(-1)!).toBeCloseTo(0.5, 1);
 });
 
 test('the budget under a flood is bounded', () => {
