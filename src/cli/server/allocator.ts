@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { expandHome } from '../../config/data-directory.ts';
-import { automaticIoThreads } from '../../config/io-threads.ts';
+import { automaticIoThreads, availableCores } from '../../config/io-threads.ts';
 
 /**
  * By default, glibc raises its mmap threshold as large buffers come and go, and then keeps their peak, which is about
@@ -51,6 +51,7 @@ export function restartWith(
   variables: Variables,
   configFile: string | undefined,
   self: Process = process,
+  cores = availableCores(),
 ): void {
   const { env } = self;
   if (self.platform !== 'linux' || self.execve === undefined) return;
@@ -61,8 +62,18 @@ export function restartWith(
   if (self.send !== undefined || self.permission !== undefined) return;
   if ([...self.execArgv, env['NODE_OPTIONS']].join(' ').includes('--inspect')) return;
   if (!canReadInputsAgain(configFile, self)) return;
-  const args = [self.execPath, ...self.execArgv, ...self.argv.slice(1)];
+  const poolOptions = 'MALLOC_ARENA_MAX' in variables ? v8PoolOptions(self, cores) : [];
+  const args = [self.execPath, ...poolOptions, ...self.execArgv, ...self.argv.slice(1)];
   self.execve(self.execPath, args, { ...variables, ...env, [RESTARTED]: '1' });
+}
+
+/**
+ * Node starts four threads for V8, whatever the number of cores. While they mark a fleet's heap, they take the main thread's
+ * core. One thread shortens the longest wait by about a third on two cores.
+ */
+function v8PoolOptions({ execArgv, env }: Process, cores: number): string[] {
+  const isExplicit = /v8[-_]pool[-_]size/.test([...execArgv, env['NODE_OPTIONS']].join(' '));
+  return cores <= 2 && !isExplicit ? ['--v8-pool-size=1'] : [];
 }
 
 function filesOfNode(execArgv: readonly string[]): string[] {

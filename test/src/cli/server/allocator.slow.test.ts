@@ -23,13 +23,23 @@ const fakeProcess = (fields = {}) => ({
 
 it('keeps the arguments and the environment, and restarts once even if glibc removes the variable', () => {
   const first = fakeProcess();
-  restartWith(VARIABLES, FILE, first);
+  restartWith(VARIABLES, FILE, first, 4);
   const [, args, { MALLOC_MMAP_THRESHOLD_, ...env }] = first.execve.mock.calls[0];
   expect(args).toEqual(['/bin/node', '--max-old-space-size=128', '/main.cjs', 'start']);
   expect([MALLOC_MMAP_THRESHOLD_, env.HOME]).toEqual(['131072', '/home']);
   const second = fakeProcess({ env });
   restartWith(VARIABLES, FILE, second);
   expect(second.execve).not.toHaveBeenCalled();
+});
+
+it.each([
+  ['a secured fleet on two cores', VARIABLES, {}, ['--v8-pool-size=1']],
+  ['a small hub without TLS', { MALLOC_MMAP_THRESHOLD_: '131072' }, {}, []],
+  ['an explicit size', VARIABLES, { env: { NODE_OPTIONS: '--v8-pool-size=3' } }, []],
+])("sizes V8's thread pool for %s", (_, variables, fields, options) => {
+  const self = fakeProcess({ execArgv: [], ...fields });
+  restartWith(variables, FILE, self, 2);
+  expect(self.execve.mock.calls[0][1]).toEqual(['/bin/node', ...options, '/main.cjs', 'start']);
 });
 
 it('keeps an explicit number of arenas, and restarts only for a missing variable', () => {
