@@ -84,7 +84,8 @@ export class RangeIndexer {
       const { runCount, to: start } = span;
       while (!cursor.batchIsControl && !this.#addRecords(end, isAborted ? KIND.ABORTED : 0)) {
         yield;
-        limit = limitOf();
+        // A limit that rose would skip the rest of this batch, whose records beyond `end` are not added.
+        limit = Math.min(limit, limitOf());
         end = Math.min(end, limit);
       }
       if (!isAborted && span.runCount - runCount >= TABLE_RUNS_MIN) this.#addTable(range, start);

@@ -5,7 +5,7 @@ import { commonLevel, firstLevelOf } from '../../../src/topic-index/filter.ts';
 import { OpenSpan } from '../../../src/topic-index/open-span.ts';
 import { RangeIndexer } from '../../../src/topic-index/range-indexer.ts';
 import { SpanWriter } from '../../../src/topic-index/span-writer.ts';
-import { BatchCursor, DetachedBatch } from '../../../storage/index.ts';
+import { BATCH_FRAME_BYTES, BatchCursor, DetachedBatch } from '../../../storage/index.ts';
 
 const RULE = { qos: 1, retain: 'store', direction: 'both', isolation: 'read_committed', replay: true };
 const KEYS = [null, '', 'a', 'b', 'site/a', 'site/ü', 'site/+', 'x'.repeat(200), `site/${'y'.repeat(300)}`];
@@ -94,3 +94,27 @@ test.prop([fc.array(fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength:
     expect(span.firstLevel).toBe(topics.map(firstLevelOf).reduce(commonLevel, undefined));
   },
 );
+
+test('stops within a batch at its limit, even if the limit rises during a pause', () => {
+  const mappings = mappingsOf(undefined);
+  const first = rangeOf(Array(700).fill({ key: 'site/a', isLate: false, hasHeader: false }));
+  const second = Buffer.from(rangeOf([{ key: 'site/b' }]).bytes);
+  second.writeBigInt64BE(700n, 0);
+  second.writeBigInt64BE(700n, BATCH_FRAME_BYTES);
+  const bytes = Buffer.concat([first.bytes, second]);
+  const span = new OpenSpan(0);
+  const indexer = new RangeIndexer(
+    span,
+    { mappings, scopes: { observe() {} } },
+    mappings.createTopicName('site'),
+  );
+  let limit = 600;
+  const range = { bytes, start: 0, end: bytes.length, nextOffset: 701 };
+  for (const _ of indexer.add(
+    range,
+    () => limit,
+    () => false,
+  ))
+    limit = 1000;
+  expect([span.to, span.queuedCount]).toEqual([600, 600]);
+});
