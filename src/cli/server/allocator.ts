@@ -61,6 +61,8 @@ export function restartWith(
   // A supervisor's IPC channel or a debugger's socket would be closed, and Node's permission model can forbid the call.
   if (self.send !== undefined || self.permission !== undefined) return;
   if ([...self.execArgv, env['NODE_OPTIONS']].join(' ').includes('--inspect')) return;
+  // If Node was started through a dynamic loader, as on a system with an old glibc, `execPath` names that loader.
+  if (!/\/node[^/]*$/.test(self.execPath)) return;
   if (!canReadInputsAgain(configFile, self)) return;
   const poolOptions = 'MALLOC_ARENA_MAX' in variables ? v8PoolOptions(self, cores) : [];
   const args = [self.execPath, ...poolOptions, ...self.execArgv, ...self.argv.slice(1)];
@@ -95,7 +97,9 @@ function canReadInputsAgain(configFile: string | undefined, { env, execArgv, arg
   if (DESCRIPTOR_PATH.test(texts.join(' '))) return false;
   try {
     if (files.some((file) => file && !statSync(expandHome(file)).isFile())) return false;
-    return !configFile || !DESCRIPTOR_PATH.test(readFileSync(expandHome(configFile), 'utf8'));
+    const config = configFile ? readFileSync(expandHome(configFile), 'utf8') : '';
+    const referenced = Array.from(config.matchAll(/\$\{(\w+)/g), (match) => env[match[1]!]);
+    return !DESCRIPTOR_PATH.test([config, ...referenced].join(' '));
   } catch {
     return false;
   }

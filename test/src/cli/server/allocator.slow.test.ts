@@ -69,6 +69,7 @@ it.each([
   ['a debugger in NODE_OPTIONS', FILE, { env: { NODE_OPTIONS: '--inspect' } }],
   ['an IPC channel', FILE, { send() {} }],
   ['the permission model', FILE, { permission: {} }],
+  ['a dynamic loader', FILE, { execPath: '/opt/glibc/lib/ld-linux-x86-64.so.2' }],
   ['another platform', FILE, { platform: 'darwin' }],
   ['a configuration from a descriptor', '/dev/stdin', {}],
   ['a secret from a descriptor', FILE, { env: { POLYLOG_CLUSTER_SECRET_FILE: '/dev/fd/63' } }],
@@ -81,6 +82,20 @@ it.each([
   restartWith(VARIABLES, file, self);
   expect(self.execve).not.toHaveBeenCalled();
 });
+
+it.each([
+  ['KEY', 0],
+  ['UNUSED', 1],
+])(
+  'looks for a descriptor in the variables that the file references: %s restarts %i times',
+  (name, count) => {
+    const file = join(temporaryDirectory(), 'polylog.toml');
+    writeFileSync(file, `[[listener]]\ntls.key = "\${KEY:hub.key}"`);
+    const self = fakeProcess({ env: { [name]: '/dev/fd/7' } });
+    restartWith(VARIABLES, file, self);
+    expect(self.execve).toHaveBeenCalledTimes(count);
+  },
+);
 
 it.runIf(process.platform === 'linux').each([
   ['--env-file=PIPE', 0],
