@@ -1,5 +1,6 @@
 // Tunes glibc's allocator. It reads its settings only when a process starts, so the process replaces itself.
 // The process keeps its ID and standard streams.
+import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { expandHome } from '../../config/data-directory.ts';
@@ -19,6 +20,7 @@ const SINGLE_ARENA = { MALLOC_ARENA_MAX: '1' };
 const SINGLE_ARENA_IO_THREADS_MAX = 1;
 /** glibc removes its own variables from a program with capabilities, which must not restart again. */
 const RESTARTED = '_POLYLOG_RESTARTED';
+const PROBE_TIMEOUT_MS = 10_000;
 /** Paths that can name a descriptor, which the new process would not have. */
 const DESCRIPTOR_PATH = /\/(dev\/(fd\/|stdin)|proc\/[^/]+\/fd\/)/;
 /** Node's options that name a file of settings, as `--option=FILE` or `--option FILE`. */
@@ -61,9 +63,7 @@ export function restartWith(
   // A supervisor's IPC channel or a debugger's socket would be closed, and Node's permission model can forbid the call.
   if (self.send !== undefined || self.permission !== undefined) return;
   if ([...self.execArgv, env['NODE_OPTIONS']].join(' ').includes('--inspect')) return;
-  // If Node was started through a dynamic loader, as on a system with an old glibc, `execPath` names that loader.
-  if (!/\/node[^/]*$/.test(self.execPath)) return;
-  if (!canReadInputsAgain(configFile, self)) return;
+  if (!canReadInputsAgain(configFile, self) || !canRunNode(self.execPath)) return;
   const poolOptions = 'MALLOC_ARENA_MAX' in variables ? v8PoolOptions(self, cores) : [];
   const args = [self.execPath, ...poolOptions, ...self.execArgv, ...self.argv.slice(1)];
   self.execve(self.execPath, args, { ...variables, ...env, [RESTARTED]: '1' });
@@ -76,6 +76,15 @@ export function restartWith(
 function v8PoolOptions({ execArgv, env }: Process, cores: number): string[] {
   const isExplicit = /v8[-_]pool[-_]size/.test([...execArgv, env['NODE_OPTIONS']].join(' '));
   return cores <= 2 && !isExplicit ? ['--v8-pool-size=1'] : [];
+}
+
+/**
+ * A failed `execve` ends the process. AppArmor or SELinux can deny it, and if Node was started through a dynamic loader,
+ * `execPath` names that loader.
+ */
+function canRunNode(execPath: string): boolean {
+  const { stdout } = spawnSync(execPath, ['--version'], { encoding: 'utf8', timeout: PROBE_TIMEOUT_MS });
+  return stdout?.trim() === process.version;
 }
 
 function filesOfNode(execArgv: readonly string[]): string[] {

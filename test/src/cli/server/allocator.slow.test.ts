@@ -14,7 +14,7 @@ const VARIABLES = { MALLOC_MMAP_THRESHOLD_: '131072', MALLOC_ARENA_MAX: '1' };
 const fakeProcess = (fields = {}) => ({
   platform: 'linux',
   env: { HOME: '/home' },
-  execPath: '/bin/node',
+  execPath: process.execPath,
   execArgv: ['--max-old-space-size=128'],
   argv: ['node', '/main.cjs', 'start'],
   execve: vi.fn(),
@@ -25,7 +25,7 @@ it('keeps the arguments and the environment, and restarts once even if glibc rem
   const first = fakeProcess();
   restartWith(VARIABLES, FILE, first, 4);
   const [, args, { MALLOC_MMAP_THRESHOLD_, ...env }] = first.execve.mock.calls[0];
-  expect(args).toEqual(['/bin/node', '--max-old-space-size=128', '/main.cjs', 'start']);
+  expect(args).toEqual([process.execPath, '--max-old-space-size=128', '/main.cjs', 'start']);
   expect([MALLOC_MMAP_THRESHOLD_, env.HOME]).toEqual(['131072', '/home']);
   const second = fakeProcess({ env });
   restartWith(VARIABLES, FILE, second);
@@ -39,7 +39,7 @@ it.each([
 ])("sizes V8's thread pool for %s", (_, variables, fields, options) => {
   const self = fakeProcess({ execArgv: [], ...fields });
   restartWith(variables, FILE, self, 2);
-  expect(self.execve.mock.calls[0][1]).toEqual(['/bin/node', ...options, '/main.cjs', 'start']);
+  expect(self.execve.mock.calls[0][1]).toEqual([process.execPath, ...options, '/main.cjs', 'start']);
 });
 
 it('keeps an explicit number of arenas, and restarts only for a missing variable', () => {
@@ -69,7 +69,8 @@ it.each([
   ['a debugger in NODE_OPTIONS', FILE, { env: { NODE_OPTIONS: '--inspect' } }],
   ['an IPC channel', FILE, { send() {} }],
   ['the permission model', FILE, { permission: {} }],
-  ['a dynamic loader', FILE, { execPath: '/opt/glibc/lib/ld-linux-x86-64.so.2' }],
+  ['another program as its path, such as a dynamic loader', FILE, { execPath: '/bin/sh' }],
+  ['a program that it may not execute', FILE, { execPath: FILE }],
   ['another platform', FILE, { platform: 'darwin' }],
   ['a configuration from a descriptor', '/dev/stdin', {}],
   ['a secret from a descriptor', FILE, { env: { POLYLOG_CLUSTER_SECRET_FILE: '/dev/fd/63' } }],
