@@ -90,7 +90,10 @@ export interface CommandCutoff {
   readonly stamp: number;
   /** The lifetime that this command has exceeded; 0 if there is none. */
   readonly lifetimeMs: number;
-  /** Stores a higher cutoff. Returns whether the cutoff includes the stamp. Never rejects. */
+  /**
+   * Stores a higher cutoff, unless only an unconfirmed jump of the clock has made the stamp that old. Returns whether the
+   * cutoff includes the stamp. Never rejects.
+   */
   raise(stamp: number, lifetimeMs: number): Promise<boolean>;
 }
 

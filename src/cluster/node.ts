@@ -339,7 +339,7 @@ class ClusterNode {
     await mirror.recovered();
     await store.resumeClock();
     await this.hub.mapping.redirects.recover(this.hub.cacheFiles);
-    await this.hub.commandCutoff.open(metadata, this.hub.arrivals);
+    await this.hub.commandCutoff.open(metadata, this.hub.arrivals, this.hub.clock);
     this.hub.logDirs.start(this.replicas.startPlacements());
   }
 

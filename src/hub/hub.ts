@@ -167,7 +167,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   });
   hub.mapping.redirects.load(await metaStore.list(REDIRECTS_PREFIX));
   await hub.mapping.redirects.recover(hub.cacheFiles);
-  await hub.commandCutoff.open(metaStore, hub.arrivals);
+  await hub.commandCutoff.open(metaStore, hub.arrivals, hub.clock);
   hub.logDirs.start(localPlacements(store, backend));
   return hub;
 }

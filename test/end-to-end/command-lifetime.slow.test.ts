@@ -371,6 +371,41 @@ describe('a command that was reported as dropped', () => {
     expect(await statesOf(fleet)).toEqual(['on queued', 'recent queued']);
   });
 
+  test.each(['commands/on?to=pump', 'mqtt/devices/pump/messages'])(
+    'is never one that only an unconfirmed jump of the clock has aged, in %s',
+    async (path) => {
+      const fleet = await startPump();
+      await fleet.command('pump', 'on');
+      fleet.clock.skewMs += HOUR;
+      const report = JSON.stringify(await fleet.get(path));
+      fleet.clock.skewMs -= HOUR;
+      await fleet.command('pump/a', 'recent');
+      await expectOnly(fleet, await wake(fleet), 'on', 'recent');
+      expect(report).not.toContain('expired');
+    },
+  );
+
+  test('can be one that has waited for the lifetime since such a jump', async () => {
+    const fleet = await startPump();
+    fleet.clock.skewMs += 63 * HOUR;
+    await fleet.command('pump', 'on');
+    fleet.clock.skip(2 * MINUTE);
+    await reports.status(fleet);
+  });
+
+  test('stays dropped when an accepted jump of the clock is corrected', async () => {
+    const fleet = await startPump();
+    await fleet.command('pump', 'on');
+    fleet.clock.skewMs += HOUR;
+    await fleet.polylog('clock accept');
+    await reports.status(fleet);
+    fleet.clock.skewMs -= HOUR;
+    await fleet.polylog('clock accept');
+    await reports.status(fleet);
+    await fleet.command('pump', 'recent');
+    await expectOnly(fleet, await wake(fleet), 'recent');
+  });
+
   test('is never one that the expiry of a later command would revive', async () => {
     const fleet = await startPump();
     await fleet.command('pump', 'on', 3600);

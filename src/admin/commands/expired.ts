@@ -14,6 +14,8 @@ const DEVICES_PER_STEP = 16;
 
 /** The steps for a command whose expiry comes from `mqtt.command_lifetime`. */
 interface DefaultLifetime {
+  /** Whether the cutoff has passed the command. The clock may have been set back since. */
+  readonly isFinal: boolean;
   /** Returns false if a longer lifetime could still revive the command. */
   makeFinal(): Promise<boolean>;
   spares(name: string): Promise<boolean>;
@@ -32,6 +34,7 @@ export async function countExpired(
   let { expiresAtMs } = command;
   const topicId = target.hub.topics.get(command.topic)?.partitions[command.partition]?.topicId;
   const lifetime: DefaultLifetime = {
+    isFinal: stored.arrivalStamp > 0 && stored.arrivalStamp <= target.hub.commandCutoff.stamp,
     // The lifetime does not apply to a record without an arrival stamp.
     makeFinal: async () =>
       stored.arrivalStamp > 0 &&
@@ -56,7 +59,8 @@ async function countMissed(
   lifetime: DefaultLifetime | undefined,
 ): Promise<void> {
   const { timestampMs, expiresAtMs } = command;
-  if (expiresAtMs === null || messageAgeMs(hub.clock, timestampMs) < expiresAtMs - timestampMs) return;
+  if (expiresAtMs === null) return;
+  if (!lifetime?.isFinal && messageAgeMs(hub.clock, timestampMs) < expiresAtMs - timestampMs) return;
   if (messaging === undefined || reader.isPartial || tally.counts.waiting > WAITING_DEVICES_MAX) return;
   const names = tally.missingNames().filter((name) => tally.isWaiting(name));
   // This comes first, so that it applies to a device that connects after it was found offline.

@@ -3,6 +3,7 @@
 import { RULES_KEY } from '../../../protocols/mapping/history.ts';
 import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
 import { counterKeyOf, type MetaEntry } from '../../../storage/index.ts';
+import { COMMANDS_PREFIX } from '../../hub/command-cutoff.ts';
 import {
   FROM_CLUSTER_KEY,
   type Leadership,
@@ -54,14 +55,15 @@ export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number
 }
 
 /**
- * Equal for two states of the metadata only if topics, users, rules and quotas were constant between them. Counters
- * and redirects are left out: a later state only skips IDs, or makes readers search another topic.
+ * Equal for two states of the metadata only if topics, users, rules and quotas were constant between them. Counters,
+ * redirects and the cutoff of commands are left out: a later state only skips IDs, makes readers search another topic, or
+ * keeps expired commands expired.
  */
 export function contentVersion(entries: readonly MetaEntry[]): string {
+  const omitted = [counterKeyOf(''), REDIRECTS_PREFIX, COMMANDS_PREFIX];
   const content = entries.filter(
     ({ key }) =>
-      key === CATALOG_KEY ||
-      !(CLUSTER_ONLY.test(key) || key.startsWith(counterKeyOf('')) || key.startsWith(REDIRECTS_PREFIX)),
+      key === CATALOG_KEY || !(CLUSTER_ONLY.test(key) || omitted.some((prefix) => key.startsWith(prefix))),
   );
   return `${content.length} ${content.reduce((latest, { revision }) => Math.max(latest, revision), 0)}`;
 }
