@@ -5,7 +5,10 @@ import { encodeCheckpoint } from '../../protocols/mqtt/last/checkpoint.ts';
 import { Session } from '../../protocols/mqtt/session/session.ts';
 import { HttpCounters } from '../../src/admin/http/counters.ts';
 import { History } from '../../src/admin/monitoring/history.ts';
-import { encodeSpan } from '../../src/topic-index/pages.ts';
+import { KIND } from '../../src/topic-index/candidates.ts';
+import { OpenSpan } from '../../src/topic-index/open-span.ts';
+import { SpanWriter } from '../../src/topic-index/span-writer.ts';
+import { runSliced } from '../../storage/base/scheduler.ts';
 import { QUIET_BUDGET_MS } from '../../storage/base/work-scheduler.ts';
 import { FlushLinger } from '../../storage/write/flush-linger.ts';
 import { TestClock } from '../helpers/clocks.ts';
@@ -85,17 +88,17 @@ it('ranks a client by backlog only while it lags', async () => {
 });
 
 it('encodes a topic-index span within the budget of each turn', async () => {
-  let pages = 0;
-  function* entries() {
-    for (; pages < 1000; pages++) yield [`t/${1000 + pages}`, 'x'.repeat(4000)] as const;
-  }
-  useWorkClock(() => pages);
-  expect(
-    await mostPerTurn(
-      () => pages,
-      () => encodeSpan(entries()),
-    ),
-  ).toBeLessThanOrEqual(QUIET_BUDGET_MS + 1);
+  const span = new OpenSpan(0);
+  for (let offset = 0; offset < 4000; offset++)
+    span.add(span.idOf(`t/${offset}/${'x'.repeat(200)}`), offset, 1, KIND.QUEUED);
+  const writer = new SpanWriter();
+  useWorkClock(() => writer.pageCount);
+  const most = await mostPerTurn(
+    () => writer.pageCount,
+    async () => runSliced('indexes', undefined, span.writeTo(writer)),
+  );
+  expect(writer.pageCount).toBeGreaterThan(10 * QUIET_BUDGET_MS);
+  expect(most).toBeLessThanOrEqual(QUIET_BUDGET_MS + 1);
 });
 
 it('encodes a checkpoint of last values within the budget of each turn', async () => {
