@@ -1,8 +1,9 @@
 // A waiting command never arrives stale, twice or against a later one.
 import type { IConnectPacket } from 'mqtt-packet';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
 import { CLEAN_SENDS_MAX, HELD_MAX } from '../../protocols/mqtt/commands/held-commands.ts';
+import { RepeatableCommands } from '../../protocols/mqtt/commands/repeatable-commands.ts';
 import { DurableSession } from '../../protocols/mqtt/persistence/durable-session.ts';
 import { Queues } from '../../protocols/mqtt/reader/queues.ts';
 import { RecordReader } from '../../protocols/mqtt/reader/record-reader.ts';
@@ -380,6 +381,24 @@ test('live commands of alternating QoS do not each wait for a write', async () =
   );
   expect(await drain(fleet, device, 'dimmer')).toEqual(payloads);
   expect(waits.mock.calls.length).toBeLessThan(20);
+});
+
+test('a connection remembers no command whose acknowledgement is stored', async () => {
+  const fleet = await startFleet(newDirectory(), KEY);
+  await fleet.add('relay');
+  const device = await wake(fleet, 'relay');
+  const adds = spyOn(RepeatableCommands.prototype, 'add');
+  const completions = spyOn(DurableSession.prototype, 'recordCompleted');
+  await send(fleet, 'relay/first', 'ON');
+  await expectCommands(device, 'ON');
+  await expect.poll(() => completions.mock.contexts[0]?.isStored, POLL).toBe(true);
+  await send(fleet, 'relay/second', 'OFF');
+  await expectCommands(device, 'OFF');
+  // A lookup would itself forget the commands of a stored session.
+  vi.spyOn(completions.mock.contexts[0], 'isStored', 'get').mockReturnValue(false);
+  const [repeatable] = adds.mock.contexts;
+  expect(repeatable.includes('commands/relay/first')).toBe(false);
+  expect(repeatable.includes('commands/relay/second')).toBe(true);
 });
 
 test('each QoS 0 command overtakes the unacknowledged ones on its topic, and no others', async () => {

@@ -173,6 +173,7 @@ export class CommandSender {
     const counted =
       qos === 0 ? origin : { source, sourceOffset, logSource, nowMs, commandSends: waiting.sends + 1 };
     const inFlightCount = session.inFlight.size;
+    const wasStored = session.durable?.isStored === true;
     // RETAIN is always set on messages sent for a new subscription [MQTT-3.3.1-8].
     if (!record.send(session, subscription ? { ...delivery, retainAsPublished: true } : delivery, counted))
       return false;
@@ -180,7 +181,7 @@ export class CommandSender {
     if (message.qos === 0) this.followers.noteFollowed(record, waiting.wasOffline);
     else this.followers.noteSent(topic, isEarly || waiting.wasOffline);
     if (qos > 0 && session.inFlight.size === inFlightCount) return true;
-    if (qos === 1) this.repeatable.add(topic, session.inFlight.lastPacketId);
+    if (qos === 1) this.repeatable.add(topic, session.inFlight.lastPacketId, wasStored);
     else this.repeatable.overtake(topic);
     return true;
   }

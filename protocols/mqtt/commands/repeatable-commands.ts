@@ -22,12 +22,14 @@ export class RepeatableCommands {
     this.#session = session;
   }
 
-  add(topic: string, packetId: number): void {
+  /** @param wasStored whether the session's state was stored just before this command, with every acknowledgement */
+  add(topic: string, packetId: number, wasStored = false): void {
     const { inFlight, durable } = this.#session;
     const { offset, commandSends } = durable!.sentPositions.get(packetId) ?? {};
     if (offset === undefined || !commandSends) return;
     const recentFrom = this.#sent.length - ACKNOWLEDGED_MAX;
-    if (recentFrom > 2 * inFlight.size + ACKNOWLEDGED_MAX)
+    if (wasStored) this.#forgetAcknowledged();
+    else if (recentFrom > 2 * inFlight.size + ACKNOWLEDGED_MAX)
       this.#sent = this.#sent.filter((sent, index) => index >= recentFrom || this.#isInFlight(sent));
     if (topic === this.#absentTopic) this.#absentTopic = undefined;
     this.#sent.push({ topic, packetId, offset });
@@ -36,7 +38,7 @@ export class RepeatableCommands {
   /** Whether a lost connection or a crash could repeat a command on this topic. */
   includes(topic: string): boolean {
     if (this.#sent.length === 0 || topic === this.#absentTopic) return false;
-    if (this.#session.durable!.isStored) this.#sent = this.#sent.filter((sent) => this.#isInFlight(sent));
+    if (this.#session.durable!.isStored) this.#forgetAcknowledged();
     return this.#sent.some((sent) => sent.topic === topic);
   }
 
@@ -47,6 +49,10 @@ export class RepeatableCommands {
         this.#session.durable!.recordOvertaken(sent.packetId);
     this.#sent = this.#sent.filter((sent) => sent.topic !== topic);
     this.#absentTopic = topic;
+  }
+
+  #forgetAcknowledged(): void {
+    this.#sent = this.#sent.filter((sent) => this.#isInFlight(sent));
   }
 
   #isInFlight({ packetId, offset }: Sent): boolean {
