@@ -56,7 +56,7 @@ function documentedPaths(): string[] {
     name.endsWith('.md'),
   );
   const lines = pages.flatMap(
-    (page) => readFileSync(join(docs, page), 'utf8').match(/ReadWritePaths=[^`\n]+/g) ?? [],
+    (page) => readFileSync(join(docs, page), 'utf8').match(/ReadWritePaths=[^`\\\n]+/g) ?? [],
   );
   ok(lines.length > 0);
   // systemd.exec(5): a missing path fails the start, unless it has the prefix "-".
