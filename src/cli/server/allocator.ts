@@ -71,11 +71,11 @@ export function restartWith(
 
 /**
  * Node starts four threads for V8, whatever the number of cores. While they mark a fleet's heap, they take the main thread's
- * core. One thread shortens the longest wait by about a third on two cores.
+ * core. On two cores, two threads halve the longest wait. With only one, a busy main thread does most of the marking itself.
  */
 function v8PoolOptions({ execArgv, env }: Process, cores: number): string[] {
   const isExplicit = /v8[-_]pool[-_]size/.test([...execArgv, env['NODE_OPTIONS']].join(' '));
-  return cores <= 2 && !isExplicit ? ['--v8-pool-size=1'] : [];
+  return cores <= 2 && !isExplicit ? [`--v8-pool-size=${Math.ceil(cores)}`] : [];
 }
 
 /**

@@ -33,12 +33,13 @@ it('keeps the arguments and the environment, and restarts once even if glibc rem
 });
 
 it.each([
-  ['a secured fleet on two cores', VARIABLES, {}, ['--v8-pool-size=1']],
-  ['a small hub without TLS', { MALLOC_MMAP_THRESHOLD_: '131072' }, {}, []],
-  ['an explicit size', VARIABLES, { env: { NODE_OPTIONS: '--v8-pool-size=3' } }, []],
-])("sizes V8's thread pool for %s", (_, variables, fields, options) => {
+  ['a secured fleet on two cores', VARIABLES, 2, {}, ['--v8-pool-size=2']],
+  ['a CPU quota of half a core', VARIABLES, 0.5, {}, ['--v8-pool-size=1']],
+  ['a small hub without TLS', { MALLOC_MMAP_THRESHOLD_: '131072' }, 2, {}, []],
+  ['an explicit size', VARIABLES, 2, { env: { NODE_OPTIONS: '--v8-pool-size=3' } }, []],
+])("sizes V8's thread pool for %s", (_, variables, cores, fields, options) => {
   const self = fakeProcess({ execArgv: [], ...fields });
-  restartWith(variables, FILE, self, 2);
+  restartWith(variables, FILE, self, cores);
   expect(self.execve.mock.calls[0][1]).toEqual([process.execPath, ...options, '/main.cjs', 'start']);
 });
 
