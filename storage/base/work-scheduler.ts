@@ -26,8 +26,11 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
-/** A flood's small packets are handled at once, but their replies are bulk work, and every delivery queues behind them. */
-const FLOODED_OUTPUT_SHARES = 12;
+/**
+ * A flood's small packets are handled at once, but their replies are bulk work, and every MQTT delivery queues behind them.
+ * Kafka consumers read the same flood, and would otherwise wait for all that output.
+ */
+const FLOODED_SHARES: Record<WorkKind, number> = { ...SHARES, 'mqtt-output': 12, fetch: 12 };
 
 export const BUDGET_MS = 2;
 /** The budget once no small request has arrived for QUIET_MS. Longer turns make for larger writes. */
@@ -235,8 +238,7 @@ export class WorkScheduler {
     this.#endPiece(nowMs);
     group.lanes.charge(owner, elapsedMs);
     if (this.#waitingCount === 0) return;
-    const shares =
-      group.kind === 'mqtt-output' && this.#isFlooded ? FLOODED_OUTPUT_SHARES : SHARES[group.kind];
+    const shares = (this.#isFlooded ? FLOODED_SHARES : SHARES)[group.kind];
     group.virtualMs = Math.min(group.virtualMs + elapsedMs / shares, this.#virtualMs + this.#balanceMsMax);
   }
 

@@ -189,6 +189,13 @@ test.each([
   },
 );
 
+test.each([0, 400])('fetches get as much time as MQTT output, with %i ms of small requests', (otherMs) => {
+  const loop = new Loop();
+  const [fetch, output] = [loop.load('fetch'), loop.load('mqtt-output')];
+  loop.flood(200, otherMs);
+  expect(fetch.ms / (fetch.ms + output.ms)).toBeCloseTo(0.5, 1);
+});
+
 test.each([1, 2])('%i long pauses in a row do not lengthen the following turns', (count) => {
   const loop = new Loop();
   loop.load('maintenance');
