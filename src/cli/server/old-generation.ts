@@ -59,8 +59,8 @@ export function growthPercent(usedBytes: number): number {
 }
 
 /**
- * By default, new buffers and TLS connections use up the growth that is meant for the heap, which doubles the collections
- * of a large fleet. With the flag, their sum may grow by the same percentage. That leaves more dead buffers, so it needs room.
+ * By default, new buffers and TLS connections use up the growth that is meant for the heap, which causes more collections
+ * in a large fleet. With the flag, their sum may grow by the same percentage. That leaves more dead buffers, so it needs room.
  */
 export function shouldCountExternal(usage: Usage, memoryBytes: number, isCounting: boolean): boolean {
   const { heapBytes, externalBytes, residentBytes } = usage;

@@ -1,5 +1,5 @@
 // Limits V8's young generation to 8 MiB; by default it grows to 32 MiB under load. Socket read buffers are freed only by
-// a young-generation collection, so the limit lowers memory use. It also raises Kafka produce throughput by about 15%.
+// a young-generation collection, so the limit lowers memory use. It also saves some CPU time for Kafka producers.
 // A large fleet gets 16 MiB, which halves its collections and promotes a fifth less to the old generation.
 //
 // --max-semi-space-size cannot be set in a running process, but the growth factor can. V8 resets that factor when a
