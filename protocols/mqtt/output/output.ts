@@ -5,6 +5,7 @@ import { runSliced } from '../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX, RECIPIENT_BYTES } from '../copy-bytes.ts';
+import { PACKET_TYPE } from '../packets/framing.ts';
 import { type Borrower, SharedPayloads } from './shared-payloads.ts';
 import { WritePacer } from './write-pacer.ts';
 
@@ -110,18 +111,29 @@ export class FlushQueue {
     const outputs = this.#pendingOutputs;
     this.#pendingOutputs = [];
     if (outputs.length <= WRITES_PER_CHECK) for (const output of outputs) output.flushUnlessBacklogged();
-    else for (const group of groupBySize(outputs)) void runSliced('mqtt-output', undefined, flushEach(group));
+    else
+      for (const [lane, group] of groupByLane(outputs))
+        void runSliced('mqtt-output', `lane ${lane}`, flushEach(group));
   };
 }
 
-/** The outputs of one fan-out have similar sizes, so this mostly separates them from other clients' packets. */
-function groupBySize(outputs: readonly Output[]): Iterable<Output[]> {
+/**
+ * The outputs of one fan-out have similar sizes, so this mostly separates them from other clients' packets. Each lane gets
+ * an equal share of the time, however many groups of acknowledgements an overloaded hub has yet to write.
+ */
+function groupByLane(outputs: readonly Output[]): Map<number, Output[]> {
   const groups = new Map<number, Output[]>();
   for (const output of outputs) {
-    const sizeClass = Math.clz32(output.pendingBytes);
-    if (groups.get(sizeClass)?.push(output) === undefined) groups.set(sizeClass, [output]);
+    const lane = output.joinLane();
+    if (groups.get(lane)?.push(output) === undefined) groups.set(lane, [output]);
   }
-  return groups.values();
+  return groups;
+}
+
+/** CONNACK, SUBACK, UNSUBACK, PINGRESP and later types. Clients close their connection if such a reply is late. */
+function isUrgent(packet: Buffer): boolean {
+  const type = packet[0]! >> 4;
+  return type === PACKET_TYPE.CONNACK || type >= PACKET_TYPE.SUBACK;
 }
 
 function* flushEach(outputs: readonly Output[]): Generator<void> {
@@ -140,6 +152,9 @@ export class Output implements Borrower {
   readonly #buffers: OutputBuffers;
   readonly #queue: FlushQueue;
   #isQueued = false;
+  /** The size with which this output has joined a lane of the {@link FlushQueue}; 0 unless it waits in one. */
+  #laneBytes = 0;
+  #hasUrgentPacket = false;
   #isAwaitingTurn = false;
   /** Whether `#chunks` refers to a large payload. */
   #hasReference = false;
@@ -200,7 +215,7 @@ export class Output implements Borrower {
   commit(length: number): void {
     this.#writePosition += length;
     if (this.#writePosition + this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
-    else this.#enqueue();
+    else this.#enqueue(length);
   }
 
   /** Copies a payload into reserved space at `at`. */
@@ -239,6 +254,10 @@ export class Output implements Borrower {
   /** Copies a complete packet. */
   write(packet: Buffer): void {
     this.#noteLarge(packet);
+    if (!this.#hasUrgentPacket && isUrgent(packet)) {
+      this.#hasUrgentPacket = true;
+      this.#leaveLane();
+    }
     const at = this.reserve(packet.length);
     this.bytes.set(packet, at);
     this.commit(packet.length);
@@ -250,7 +269,7 @@ export class Output implements Borrower {
     if (this.#writePosition === 0 && this.#chunkBytes === 0 && this.#sharedPacket === undefined) {
       this.#noteLarge(packet);
       this.#sharedPacket = packet;
-      this.#enqueue();
+      this.#enqueue(packet.length);
     } else if (packet.length > COPY_BYTES_MAX) {
       this.writeReference(packet);
     } else {
@@ -288,7 +307,7 @@ export class Output implements Borrower {
     this.#chunks.push({ bytes, onWritten });
     this.#chunkBytes += bytes.length;
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
-    else this.#enqueue();
+    else this.#enqueue(bytes.length);
   }
 
   /**
@@ -336,6 +355,8 @@ export class Output implements Borrower {
   #writePending(): void {
     this.#hasReference = false;
     this.#isQueued = false;
+    this.#laneBytes = 0;
+    this.#hasUrgentPacket = false;
     if (this.#closed) {
       this.close();
       return;
@@ -371,7 +392,23 @@ export class Output implements Borrower {
     this.#sharedPacket = undefined;
   }
 
-  #enqueue(): void {
+  /** Returns the lane of the pending output: its size class, which is negative if it includes an urgent packet. */
+  joinLane(): number {
+    this.#laneBytes = this.pendingBytes;
+    const sizeClass = Math.clz32(this.#laneBytes);
+    return this.#hasUrgentPacket ? -sizeClass : sizeClass;
+  }
+
+  /** Lets the next packet queue this output again. The entry in the old lane remains, and finds less or nothing to write. */
+  #leaveLane(): void {
+    if (this.#laneBytes === 0) return;
+    this.#laneBytes = 0;
+    this.#isQueued = false;
+  }
+
+  #enqueue(addedBytes: number): void {
+    // A message must not wait in the lane of the acknowledgements.
+    if (addedBytes > this.#laneBytes) this.#leaveLane();
     if (this.#isQueued || this.#closed) return;
     this.#isQueued = true;
     this.#queue.add(this);

@@ -196,3 +196,59 @@ it.each([
   expect(fleet.slice(0, -1).every(({ sink }) => sink.writes[0] === image)).toBe(true);
   expect([`${Buffer.concat(last.sink.writes).subarray(bytes)}`, last.drains]).toEqual(['next', drains]);
 });
+
+describe('a hub that is behind with its acknowledgements', () => {
+  const ACKNOWLEDGEMENT = Buffer.from([0x40, 2, 0, 1]);
+  const MESSAGE = Buffer.from('\x30\x14\x00\x0ccommands/allupdate');
+
+  /** 50 turns have each left the acknowledgements of 100 devices. A turn has time for 64 writes. */
+  function fallBehind() {
+    const flushes = [];
+    const queue = new FlushQueue((flush) => flushes.push(flush));
+    const buffers = new OutputBuffers();
+    const devices = Array.from({ length: 7000 }, () => new Output(new FakeSink(), buffers, queue));
+    const writes = () => devices.reduce((sum, { sink }) => sum + sink.writes.length, 0);
+    const endTurn = () => {
+      for (const flush of flushes.splice(0)) flush();
+    };
+    useWorkClock(() => writes() / 8);
+    const behind = devices.slice(0, 5000);
+    for (const [index, device] of behind.entries()) {
+      device.write(ACKNOWLEDGEMENT);
+      if (index % 100 === 99) endTurn();
+    }
+    const finish = () => untilTrue(() => devices.every(({ pendingBytes }) => pendingBytes === 0));
+    return { behind, idle: devices.slice(5000), writes, endTurn, finish };
+  }
+
+  it('gives a broadcast half of the writes', async () => {
+    const { behind, idle, writes, endTurn, finish } = fallBehind();
+    const before = writes();
+    for (const device of idle) device.writeShared(MESSAGE);
+    endTurn();
+    await untilTrue(() => idle.every(({ sink }) => sink.text === `${MESSAGE}`));
+    expect((writes() - before) / idle.length).toBeCloseTo(2, 0);
+    await finish();
+    expect(behind.filter(({ sink }) => sink.text !== `${ACKNOWLEDGEMENT}`)).toEqual([]);
+  });
+
+  it.each([
+    ['a copied message', 'write', MESSAGE],
+    ['a shared message', 'writeShared', MESSAGE],
+    ['CONNACK', 'write', Buffer.from([0x20, 2, 0, 0])],
+    ['UNSUBACK', 'write', Buffer.from([0xb0, 2, 0, 1])],
+    ['PINGRESP', 'write', Buffer.from([0xd0, 0])],
+  ])('sends %s soon, in one write with the waiting acknowledgement', async (_, method, packet) => {
+    const { behind, writes, endTurn, finish } = fallBehind();
+    const before = writes();
+    const recipients = behind.filter((_, index) => index % 100 === 99);
+    for (const device of recipients) device[method](packet);
+    endTurn();
+    await untilTrue(() => recipients.every(({ sink }) => sink.writes.length > 0));
+    expect(writes() - before).toBeLessThan(behind.length / 10);
+    await finish();
+    expect(new Set(recipients.map(({ sink }) => `${sink.writes}`))).toEqual(
+      new Set([`${ACKNOWLEDGEMENT}${packet}`]),
+    );
+  });
+});
