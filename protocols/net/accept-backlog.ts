@@ -11,11 +11,8 @@ import { noteMissing } from '../../storage/base/node-internals.ts';
  * default of 511, and each dropped handshake is repeated only after a second or more.
  */
 export const ACCEPT_BACKLOG = 65_535;
-/**
- * A queue advances by one connection in each turn of the event loop, of which a slow machine has three a second.
- * The client's timeout must also cover the many turns from its handshake to its SUBACK.
- */
-export const SHORT_BACKLOG = 2;
+/** A queue advances by one connection in each turn of the event loop, of which a slow machine has five a second. */
+export const SHORT_BACKLOG = 8;
 const ABANDONED_MIN = 8;
 export const CHECK_MS = 1000;
 /** The queue has hardly been empty if this share of the turns have accepted a connection. */

@@ -26,12 +26,6 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
-/**
- * A flood's small packets are handled at once, but their replies are bulk work, and every MQTT delivery queues behind them.
- * Kafka consumers read the same flood, and would otherwise wait for all that output.
- */
-const FLOODED_SHARES: Record<WorkKind, number> = { ...SHARES, 'mqtt-output': 12, fetch: 12 };
-
 export const BUDGET_MS = 2;
 /** The budget once no small request has arrived for QUIET_MS. Longer turns make for larger writes. */
 export const QUIET_BUDGET_MS = 8;
@@ -40,6 +34,8 @@ export const QUIET_MS = 250;
 const REQUEST_PAUSE_MS_MIN = 20;
 /** A flood takes more of each turn than this. The acknowledgements of a large fan-out on a fast machine take less. */
 const FLOOD_MS = 50;
+/** Up to this length, the budget equals the time of all other work. */
+const MATCHED_BUDGET_MS_MAX = 100;
 /** Bounds the budget under a flood. A request needs several turns, and with longer ones Kafka clients time out. */
 export const FLOODED_BUDGET_MS_MAX = 250;
 /**
@@ -102,11 +98,6 @@ export class WorkScheduler {
   #turnStartMs = 0;
   #spentMs = 0;
   /** The average time of a turn outside the scheduler. */
-  #averageOtherMs = 0;
-  /** That time in the last two turns. */
-  #lastOtherMs = 0;
-  #earlierOtherMs = 0;
-  /** The average, or the least of a flood's last three turns if that is more. The average lags a flood by many seconds. */
   #otherMs = 0;
   #quietFromMs = 0;
   #isPostponed = false;
@@ -127,11 +118,6 @@ export class WorkScheduler {
   /** The time that each kind has taken so far. */
   get totals(): readonly { readonly kind: WorkKind; readonly totalMs: number }[] {
     return this.#groups;
-  }
-
-  /** The length of a turn that uses its whole budget under a flood; otherwise 0. */
-  get floodedTurnMs(): number {
-    return this.#isFlooded ? 2 * this.#otherMs : 0;
   }
 
   mayRun(kind: WorkKind, owner: string | undefined): boolean {
@@ -200,9 +186,14 @@ export class WorkScheduler {
     return group;
   }
 
-  /** Bulk work gets at least as much time as all other work, so that a flood of small requests cannot starve it. */
+  /**
+   * Grows with all other work, so that a flood of small requests cannot starve bulk work. Long turns get only half of that
+   * time: a longer turn collects more requests, so a flood that takes half of the CPU would raise an equal budget to its
+   * maximum, and each step of a message takes a turn.
+   */
   #budgetAt(nowMs: number): number {
-    return Math.max(nowMs < this.#quietFromMs ? BUDGET_MS : QUIET_BUDGET_MS, this.#otherMs);
+    const matchedMs = Math.max(Math.min(this.#otherMs, MATCHED_BUDGET_MS_MAX), this.#otherMs / 2);
+    return Math.max(nowMs < this.#quietFromMs ? BUDGET_MS : QUIET_BUDGET_MS, matchedMs);
   }
 
   #openTurn(nowMs: number): void {
@@ -238,8 +229,8 @@ export class WorkScheduler {
     this.#endPiece(nowMs);
     group.lanes.charge(owner, elapsedMs);
     if (this.#waitingCount === 0) return;
-    const shares = (this.#isFlooded ? FLOODED_SHARES : SHARES)[group.kind];
-    group.virtualMs = Math.min(group.virtualMs + elapsedMs / shares, this.#virtualMs + this.#balanceMsMax);
+    const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
+    group.virtualMs = Math.min(virtualMs, this.#virtualMs + this.#balanceMsMax);
   }
 
   readonly #resumeNext = (): void => {
@@ -276,28 +267,19 @@ export class WorkScheduler {
     let otherMs = durationMs;
     for (const group of this.#groups) otherMs -= group.turnMs;
     if (durationMs >= LONG_TURN_MS) this.#reportLongTurn(durationMs, otherMs);
-    for (const group of this.#groups) group.turnMs = 0;
     const budgetMs = this.#budgetAt(nowMs);
     const owedMs = Math.min(Math.max(0, this.#spentMs - budgetMs), OWED_TURNS_MAX * budgetMs);
-    this.#noteOtherTime(Math.min(otherMs, FLOODED_BUDGET_MS_MAX), budgetMs);
+    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs, 2 * FLOODED_BUDGET_MS_MAX);
+    this.#otherMs += (sampleMs - this.#otherMs) / AVERAGED_TURNS;
+    // A flood's debts would otherwise outlast it by many short turns.
+    const virtualMsMax = this.#virtualMs + this.#balanceMsMax;
+    for (const group of this.#groups) {
+      group.turnMs = 0;
+      group.virtualMs = Math.min(group.virtualMs, virtualMsMax);
+    }
     this.#spentMs = this.#waitingCount > 0 ? owedMs : 0;
     this.#isTurnOpen = false;
     if (this.#waitingCount > 0) this.#openTurn(nowMs);
-  }
-
-  #noteOtherTime(otherMs: number, budgetMs: number): void {
-    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs);
-    this.#averageOtherMs += (sampleMs - this.#averageOtherMs) / AVERAGED_TURNS;
-    const sustainedMs = Math.min(otherMs, this.#lastOtherMs, this.#earlierOtherMs);
-    this.#earlierOtherMs = this.#lastOtherMs;
-    this.#lastOtherMs = otherMs;
-    const wasFlooded = this.#isFlooded;
-    this.#otherMs = Math.max(this.#averageOtherMs, sustainedMs > FLOOD_MS ? sustainedMs : 0);
-    if (!wasFlooded) return;
-    // A flood's debts would otherwise outlast it by many short turns.
-    const balanceMsMax = this.#balanceMsMax;
-    for (const group of this.#groups)
-      group.virtualMs = Math.min(group.virtualMs, this.#virtualMs + balanceMsMax);
   }
 
   #reportLongTurn(durationMs: number, otherMs: number): void {

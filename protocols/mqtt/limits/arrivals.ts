@@ -15,11 +15,6 @@ export const STARTS_MAX = 128;
  * falls with each other one. An overloaded cluster would otherwise work on requests that time out before they finish.
  */
 export const SLOW_START_MS = 1000;
-/**
- * A start needs up to this many turns, however few are in progress, so a flooded single node adds their time. Its limit
- * would otherwise admit fewer clients than complete a TLS handshake, and the others would time out after it.
- */
-export const TURNS_PER_START = 8;
 /** Clients that leave the queue per turn of the event loop. With fewer starts in progress, nobody is queued. */
 export const STARTS_PER_TURN = 16;
 /**
@@ -129,7 +124,7 @@ export class Arrivals {
     this.#starts.add(started);
     const startedAtMs = this.#clock.monotonic();
     const finish = (hasSucceeded: boolean): void => {
-      const step = this.#clock.monotonic() - startedAtMs < this.#slowStartMs() ? 1 : -1;
+      const step = this.#clock.monotonic() - startedAtMs < SLOW_START_MS ? 1 : -1;
       this.#startsMax = Math.min(STARTS_MAX, Math.max(STARTS_PER_TURN, this.#startsMax + step));
       // A late success shows that the starts are slow, not stalled.
       if (this.#starts.delete(started) || hasSucceeded) this.#onRoom();
@@ -139,11 +134,6 @@ export class Arrivals {
       () => finish(false),
     );
     return started;
-  }
-
-  #slowStartMs(): number {
-    const isSingleNode = this.#probe === undefined;
-    return SLOW_START_MS + (isSingleNode ? TURNS_PER_START * thread.scheduler.floodedTurnMs : 0);
   }
 
   #onRoom(): void {

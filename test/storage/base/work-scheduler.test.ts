@@ -131,21 +131,25 @@ test('the budget grows while only streams send, and shrinks with the next small 
   expect(loop.turn()).toEqual([BUDGET_MS]);
 });
 
-test.each([80, 200])(
-  'bulk work gets half of the time after three turns with %i ms of small requests',
-  (ms) => {
-    const loop = new Loop();
-    loop.load('maintenance');
-    loop.flood(3, ms);
-    expect(new Set(loop.flood(100, ms))).toEqual(new Set([2 * ms]));
-  },
-);
-
-test('bulk work gets half of the time under a flood of small requests', () => {
+test.each([
+  { otherMs: 40, share: 1 / 2 },
+  { otherMs: 100, share: 1 / 2 },
+  { otherMs: 200, share: 1 / 3 },
+  { otherMs: 500, share: 1 / 3 },
+])('bulk work keeps its share beside $otherMs ms of small requests in each turn', ({ otherMs, share }) => {
   const loop = new Loop();
   const maintenance = loop.load('maintenance');
-  loop.flood(500, 40);
-  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
+  loop.flood(500, otherMs);
+  expect(maintenance.ms / loop.nowMs).toBeCloseTo(share, 1);
+});
+
+test('the turns stay short while devices that send at a fixed rate take 60% of the time', () => {
+  const loop = new Loop();
+  const maintenance = loop.load('maintenance');
+  let turnMs = 0;
+  for (let turn = 0; turn < 1000; turn++) [turnMs] = loop.flood(1, 0.6 * turnMs);
+  expect(turnMs).toBeCloseTo(250, 0);
+  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.4, 1);
 });
 
 test('bulk work gets half of the time under an uneven flood', () => {
@@ -158,14 +162,14 @@ test('bulk work gets half of the time under an uneven flood', () => {
 test('the budget under a flood is bounded', () => {
   const loop = new Loop();
   loop.load('maintenance');
-  expect(loop.flood(10, 5000).at(-1)).toBe(5000 + FLOODED_BUDGET_MS_MAX);
+  expect(loop.flood(200, 5000).at(-1)).toBeCloseTo(5000 + FLOODED_BUDGET_MS_MAX, 0);
 });
 
 test('new connections take no turns from deferred work under a flood', () => {
   const loop = new Loop();
   loop.load('connections');
-  loop.flood(3, 200);
-  expect(new Set(loop.flood(10, 200, () => loop.scheduler.noteAccepted()))).toEqual(new Set([400]));
+  loop.flood(200, 150);
+  expect(new Set(loop.flood(10, 150, () => loop.scheduler.noteAccepted()))).toEqual(new Set([250]));
 });
 
 test('the shares hold for the long slices of a flood', () => {
@@ -175,40 +179,32 @@ test('the shares hold for the long slices of a flood', () => {
   expect(indexes.ms / (indexes.ms + produce.ms)).toBeCloseTo(0.8, 1);
 });
 
-test.each([
-  { otherMs: 0, share: 1 / 3 },
-  { otherMs: 20, share: 1 / 3 },
-  { otherMs: 400, share: 3 / 4 },
-])(
-  'MQTT output outweighs fan-out only under a flood: $otherMs ms of small requests',
-  ({ otherMs, share }) => {
+test.each([0, 400])(
+  'logins keep their share beside deliveries and fetches, with %i ms of small requests',
+  (otherMs) => {
     const loop = new Loop();
-    const [output, fanOut] = [loop.load('mqtt-output'), loop.load('fan-out')];
-    loop.flood(200, otherMs);
-    expect(output.ms / (output.ms + fanOut.ms)).toBeCloseTo(share, 1);
+    const loads = ['connections', 'mqtt-output', 'fan-out', 'fetch'].map((kind) => loop.load(kind));
+    loop.flood(1000, otherMs);
+    expect(loads[0].ms / loads.reduce((sum, { ms }) => sum + ms, 0)).toBeCloseTo(0.2, 1);
   },
 );
 
-test.each([0, 400])('fetches get as much time as MQTT output, with %i ms of small requests', (otherMs) => {
-  const loop = new Loop();
-  const [fetch, output] = [loop.load('fetch'), loop.load('mqtt-output')];
-  loop.flood(200, otherMs);
-  expect(fetch.ms / (fetch.ms + output.ms)).toBeCloseTo(0.5, 1);
-});
-
-test.each([1, 2])('%i long pauses in a row do not lengthen the following turns', (count) => {
+// Each step of a message takes a turn, so its latency grows with their length.
+test.each([1, 2, 3])('%i long pauses in a row do not lengthen the following turns', (count) => {
   const loop = new Loop();
   loop.load('maintenance');
   loop.flood(count, 200);
   expect(new Set(loop.turn(10))).toEqual(new Set([BUDGET_MS]));
 });
 
-test('three long pauses lengthen one turn, and leave no kind with a long debt', () => {
+test('a flood leaves no kind with a long debt', () => {
   const loop = new Loop();
   const produce = loop.load('produce');
-  loop.load('indexes');
-  loop.flood(3, 200);
-  expect(loop.turn(3)).toEqual([200, BUDGET_MS, BUDGET_MS]);
+  loop.flood(200, 200);
+  for (let user = 0; user < 3; user++) loop.load('fan-out', `user-${user}`, 1);
+  loop.scheduler.defer('produce', 'bulk', () => (loop.nowMs += 1000));
+  loop.flood(1, 200);
+  loop.turn(100);
   const usedMs = produce.ms;
   loop.turn(20);
   expect(produce.ms).toBeGreaterThan(usedMs);

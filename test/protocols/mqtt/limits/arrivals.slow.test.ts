@@ -16,13 +16,11 @@ import {
   STALL_MS,
   STARTS_MAX,
   STARTS_PER_TURN,
-  TURNS_PER_START,
 } from '../../../../protocols/mqtt/limits/arrivals.ts';
 import { TestClock } from '../../../helpers/clocks.ts';
 import { connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { turns } from '../../../helpers/turns.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
-import { useWorkClock } from '../../../helpers/work-turns.ts';
 import { type Serving, serve } from '../front-end-fixture.ts';
 import { recordCount, stateLogOf } from '../persistence/sessions-fixture.ts';
 
@@ -61,30 +59,6 @@ it('starts more sessions together while they finish quickly, a few per turn, and
   }
   expect(counts).toEqual([32, 64, STARTS_MAX, STARTS_MAX, STARTS_PER_TURN, 32]);
 });
-
-it.each([
-  { node: 'a single node', probe: undefined, turnCount: TURNS_PER_START, limit: 2 * STARTS_PER_TURN },
-  { node: 'a single node', probe: undefined, turnCount: 2 * TURNS_PER_START, limit: STARTS_PER_TURN },
-  { node: 'a cluster node', probe: async () => {}, turnCount: TURNS_PER_START, limit: STARTS_PER_TURN },
-])(
-  'allows $limit starts after some took $turnCount long turns on $node',
-  async ({ probe, turnCount, limit }) => {
-    const turnMs = 400;
-    let nowMs = 0;
-    const scheduler = useWorkClock(() => nowMs);
-    const { clock, starts } = queueFleet(probe);
-    await turns(20);
-    for (let turn = 0; turn < 3; turn++) {
-      scheduler.defer('maintenance', undefined, () => {});
-      nowMs += turnMs / 2;
-      await turns(1);
-    }
-    clock.advance(turnCount * turnMs);
-    for (const { finish } of starts.splice(0)) finish();
-    await turns(20);
-    expect(starts.length).toBe(limit);
-  },
-);
 
 it("pauses while a cluster's probe is overdue, but not for ever", async () => {
   const probes: (() => void)[] = [];
