@@ -40,7 +40,7 @@ const MATCHED_BUDGET_MS_MAX = 100;
 export const FLOODED_BUDGET_MS_MAX = 250;
 /**
  * Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece.
- * The bound grows with a flood's budget, or long slices would cost no more than short ones.
+ * The bound grows with a flood's turns, or long slices would cost no more than short ones.
  */
 const BALANCE_MS_MAX = 8;
 /** A piece that overruns the budget also uses up that of this many following turns at most. */

@@ -5,7 +5,7 @@ import { runSliced } from '../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX, RECIPIENT_BYTES } from '../copy-bytes.ts';
-import { PACKET_TYPE } from '../packets/framing.ts';
+import { isUrgent, LANE, LANE_NAMES, type Lane, laneOfSize } from './lanes.ts';
 import { type Borrower, SharedPayloads } from './shared-payloads.ts';
 import { WritePacer } from './write-pacer.ts';
 
@@ -112,34 +112,36 @@ export class FlushQueue {
     this.#pendingOutputs = [];
     if (outputs.length <= WRITES_PER_CHECK) for (const output of outputs) output.flushUnlessBacklogged();
     else
-      for (const [lane, group] of groupByLane(outputs))
-        void runSliced('mqtt-output', `lane ${lane}`, flushEach(group));
+      for (const group of groupByLaneAndSize(outputs))
+        void runSliced('mqtt-output', LANE_NAMES[group.lane], flushEach(group));
   };
 }
 
-/**
- * The outputs of one fan-out have similar sizes, so this mostly separates them from other clients' packets. Each lane gets
- * an equal share of the time, however many groups of acknowledgements an overloaded hub has yet to write.
- */
-function groupByLane(outputs: readonly Output[]): Map<number, Output[]> {
-  const groups = new Map<number, Output[]>();
+interface Group {
+  readonly lane: Lane;
+  readonly outputs: Output[];
+}
+
+/** The outputs of one fan-out have similar sizes, so this mostly separates them from other clients' packets. */
+function groupByLaneAndSize(outputs: readonly Output[]): Iterable<Group> {
+  const groups = new Map<number, Group>();
   for (const output of outputs) {
-    const lane = output.joinLane();
-    if (groups.get(lane)?.push(output) === undefined) groups.set(lane, [output]);
+    const { lane } = output;
+    const key = Math.clz32(output.pendingBytes) * LANE_NAMES.length + lane;
+    output.group = groups.get(key) ?? { lane, outputs: [] };
+    if (output.group.outputs.push(output) === 1) groups.set(key, output.group);
   }
-  return groups;
+  return groups.values();
 }
 
-/** CONNACK, SUBACK, UNSUBACK, PINGRESP and later types. Clients close their connection if such a reply is late. */
-function isUrgent(packet: Buffer): boolean {
-  const type = packet[0]! >> 4;
-  return type === PACKET_TYPE.CONNACK || type >= PACKET_TYPE.SUBACK;
-}
-
-function* flushEach(outputs: readonly Output[]): Generator<void> {
-  for (let index = 0; index < outputs.length; index++) {
+function* flushEach(group: Group): Generator<void> {
+  for (let index = 0; index < group.outputs.length; index++) {
     if (index > 0 && index % WRITES_PER_CHECK === 0) yield;
-    outputs[index]!.flushUnlessBacklogged();
+    const output = group.outputs[index]!;
+    // An output that has left the group is queued elsewhere. Writing it here too would let the entries multiply.
+    if (output.group !== group) continue;
+    output.group = undefined;
+    output.flushUnlessBacklogged();
   }
 }
 
@@ -147,14 +149,15 @@ export class Output implements Borrower {
   borrowedBytes = 0;
   /** The value of {@link writtenBytes} behind the latest message above `COPY_BYTES_MAX`; 0 if there has been none. */
   largeMessageEnd = 0;
+  /** The highest lane of the unflushed packets. */
+  lane: Lane = LANE.ACKNOWLEDGEMENTS;
+  /** Set while this output waits in a group of the {@link FlushQueue}. */
+  group: Group | undefined;
   readonly sink: Sink;
   #flushedBytes = 0;
   readonly #buffers: OutputBuffers;
   readonly #queue: FlushQueue;
   #isQueued = false;
-  /** The size with which this output has joined a lane of the {@link FlushQueue}; 0 unless it waits in one. */
-  #laneBytes = 0;
-  #hasUrgentPacket = false;
   #isAwaitingTurn = false;
   /** Whether `#chunks` refers to a large payload. */
   #hasReference = false;
@@ -215,7 +218,7 @@ export class Output implements Borrower {
   commit(length: number): void {
     this.#writePosition += length;
     if (this.#writePosition + this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
-    else this.#enqueue(length);
+    else this.#enqueue(laneOfSize(length));
   }
 
   /** Copies a payload into reserved space at `at`. */
@@ -254,10 +257,7 @@ export class Output implements Borrower {
   /** Copies a complete packet. */
   write(packet: Buffer): void {
     this.#noteLarge(packet);
-    if (!this.#hasUrgentPacket && isUrgent(packet)) {
-      this.#hasUrgentPacket = true;
-      this.#leaveLane();
-    }
+    if (isUrgent(packet)) this.#raiseLane(LANE.URGENT_REPLIES);
     const at = this.reserve(packet.length);
     this.bytes.set(packet, at);
     this.commit(packet.length);
@@ -269,7 +269,7 @@ export class Output implements Borrower {
     if (this.#writePosition === 0 && this.#chunkBytes === 0 && this.#sharedPacket === undefined) {
       this.#noteLarge(packet);
       this.#sharedPacket = packet;
-      this.#enqueue(packet.length);
+      this.#enqueue(LANE.MESSAGES);
     } else if (packet.length > COPY_BYTES_MAX) {
       this.writeReference(packet);
     } else {
@@ -307,7 +307,7 @@ export class Output implements Borrower {
     this.#chunks.push({ bytes, onWritten });
     this.#chunkBytes += bytes.length;
     if (this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
-    else this.#enqueue(bytes.length);
+    else this.#enqueue(LANE.MESSAGES);
   }
 
   /**
@@ -355,8 +355,8 @@ export class Output implements Borrower {
   #writePending(): void {
     this.#hasReference = false;
     this.#isQueued = false;
-    this.#laneBytes = 0;
-    this.#hasUrgentPacket = false;
+    this.lane = LANE.ACKNOWLEDGEMENTS;
+    this.group = undefined;
     if (this.#closed) {
       this.close();
       return;
@@ -392,23 +392,17 @@ export class Output implements Borrower {
     this.#sharedPacket = undefined;
   }
 
-  /** Returns the lane of the pending output: its size class, which is negative if it includes an urgent packet. */
-  joinLane(): number {
-    this.#laneBytes = this.pendingBytes;
-    const sizeClass = Math.clz32(this.#laneBytes);
-    return this.#hasUrgentPacket ? -sizeClass : sizeClass;
-  }
-
-  /** Lets the next packet queue this output again. The entry in the old lane remains, and finds less or nothing to write. */
-  #leaveLane(): void {
-    if (this.#laneBytes === 0) return;
-    this.#laneBytes = 0;
+  /** Leaves the group of a lower lane. The caller must then queue or flush the output. */
+  #raiseLane(lane: Lane): void {
+    if (lane <= this.lane) return;
+    this.lane = lane;
+    if (this.group === undefined) return;
+    this.group = undefined;
     this.#isQueued = false;
   }
 
-  #enqueue(addedBytes: number): void {
-    // A message must not wait in the lane of the acknowledgements.
-    if (addedBytes > this.#laneBytes) this.#leaveLane();
+  #enqueue(lane: Lane): void {
+    this.#raiseLane(lane);
     if (this.#isQueued || this.#closed) return;
     this.#isQueued = true;
     this.#queue.add(this);

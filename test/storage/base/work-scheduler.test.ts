@@ -199,15 +199,15 @@ test.each([1, 2, 3])('%i long pauses in a row do not lengthen the following turn
 
 test('a flood leaves no kind with a long debt', () => {
   const loop = new Loop();
+  const request = () => loop.scheduler.defer('requests', undefined, () => {});
+  loop.flood(200, 200, request);
+  loop.scheduler.defer('produce', undefined, () => (loop.nowMs += 1000));
+  loop.scheduler.defer('backup', undefined, () => {});
+  loop.flood(200, 0, request);
+  loop.load('indexes');
   const produce = loop.load('produce');
-  loop.flood(200, 200);
-  for (let user = 0; user < 3; user++) loop.load('fan-out', `user-${user}`, 1);
-  loop.scheduler.defer('produce', 'bulk', () => (loop.nowMs += 1000));
-  loop.flood(1, 200);
-  loop.turn(100);
-  const usedMs = produce.ms;
-  loop.turn(20);
-  expect(produce.ms).toBeGreaterThan(usedMs);
+  loop.turn(50);
+  expect(produce.ms).toBeGreaterThan(0);
 });
 
 test('an oversized piece is followed by turns without bulk work', () => {

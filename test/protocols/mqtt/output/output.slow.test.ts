@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { Sink } from '../../../../protocols/mqtt/output/output.ts';
 import { FlushQueue, Output, OutputBuffers } from '../../../../protocols/mqtt/output/output.ts';
 import { QUIET_BUDGET_MS } from '../../../../storage/base/work-scheduler.ts';
+import { turns } from '../../../helpers/turns.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { mostPerTurn, useWorkClock } from '../../../helpers/work-turns.ts';
 
@@ -199,6 +200,7 @@ it.each([
 
 describe('a hub that is behind with its acknowledgements', () => {
   const ACKNOWLEDGEMENT = Buffer.from([0x40, 2, 0, 1]);
+  const PINGRESP = Buffer.from([0xd0, 0]);
   const MESSAGE = Buffer.from('\x30\x14\x00\x0ccommands/allupdate');
 
   /** 50 turns have each left the acknowledgements of 100 devices. A turn has time for 64 writes. */
@@ -211,6 +213,13 @@ describe('a hub that is behind with its acknowledgements', () => {
     const endTurn = () => {
       for (const flush of flushes.splice(0)) flush();
     };
+    // An earlier urgent reply must not keep a device in that lane.
+    for (const device of devices) {
+      device.write(PINGRESP);
+      device.flush();
+      device.sink.writes.length = 0;
+    }
+    endTurn();
     useWorkClock(() => writes() / 8);
     const behind = devices.slice(0, 5000);
     for (const [index, device] of behind.entries()) {
@@ -236,9 +245,11 @@ describe('a hub that is behind with its acknowledgements', () => {
     ['a copied message', 'write', MESSAGE],
     ['a shared message', 'writeShared', MESSAGE],
     ['CONNACK', 'write', Buffer.from([0x20, 2, 0, 0])],
+    ['a run of messages', 'writeReference', MESSAGE],
+    ['SUBACK', 'write', Buffer.from([0x90, 3, 0, 1, 1])],
     ['UNSUBACK', 'write', Buffer.from([0xb0, 2, 0, 1])],
-    ['PINGRESP', 'write', Buffer.from([0xd0, 0])],
-  ])('sends %s soon, in one write with the waiting acknowledgement', async (_, method, packet) => {
+    ['PINGRESP', 'write', PINGRESP],
+  ])('sends %s soon, behind its own waiting acknowledgement', async (_, method, packet) => {
     const { behind, writes, endTurn, finish } = fallBehind();
     const before = writes();
     const recipients = behind.filter((_, index) => index % 100 === 99);
@@ -247,8 +258,49 @@ describe('a hub that is behind with its acknowledgements', () => {
     await untilTrue(() => recipients.every(({ sink }) => sink.writes.length > 0));
     expect(writes() - before).toBeLessThan(behind.length / 10);
     await finish();
-    expect(new Set(recipients.map(({ sink }) => `${sink.writes}`))).toEqual(
+    expect(new Set(recipients.map(({ sink }) => `${Buffer.concat(sink.writes)}`))).toEqual(
       new Set([`${ACKNOWLEDGEMENT}${packet}`]),
     );
   });
+});
+
+it('keeps all delays bounded while messages of varying sizes arrive faster than the hub writes them', async () => {
+  const flushes = [];
+  const queue = new FlushQueue((flush) => flushes.push(flush));
+  const buffers = new OutputBuffers();
+  let [turn, writes] = [0, 0];
+  // A turn has time for 128 writes.
+  useWorkClock(() => writes / 16);
+  const createClients = (length: number) => {
+    const clients = { longestWait: 0, send: [] };
+    clients.send = Array.from({ length }, () => {
+      let since: number | undefined;
+      const sink = new FakeSink();
+      sink.write = () => {
+        writes++;
+        clients.longestWait = Math.max(clients.longestWait, turn - since);
+        since = undefined;
+        return true;
+      };
+      const output = new Output(sink, buffers, queue);
+      return (packet: Buffer) => {
+        since ??= turn;
+        output.write(packet);
+      };
+    });
+    return clients;
+  };
+  const [subscribers, publishers] = [createClients(1000), createClients(1000)];
+  for (; turn < 800; turn++) {
+    const message = Buffer.alloc(20 + ((turn * 37) % 400), 0x30);
+    if (turn % 4 === 0) for (const send of subscribers.send) send(message);
+    for (let index = 0; index < 40; index++)
+      publishers.send[(turn * 40 + index) % 1000](Buffer.from([0x40, 2, 0, 1]));
+    for (const flush of flushes.splice(0)) flush();
+    await turns(1);
+  }
+  expect(writes).toBeGreaterThan(100 * turn);
+  expect(publishers.longestWait).toBeLessThanOrEqual(2);
+  // The subscribers have 88 writes in each turn, and need 12 turns for a round.
+  expect(subscribers.longestWait).toBeLessThanOrEqual(3 * 12);
 });
