@@ -1,9 +1,6 @@
 // The deferred work of one kind. The owner that has used the least time goes first (start-time fair queueing).
 import { Heap, type HeapItem } from './heap.ts';
 
-/** The most that one piece counts against its owner. A longer one probably includes a pause of the whole process. */
-const CHARGE_MS_MAX = 20;
-
 interface Waiter {
   readonly resume: () => void;
   next: Waiter | undefined;
@@ -58,7 +55,7 @@ export class OwnerLanes {
       return;
     }
     const lane = this.#byOwner.get(owner) ?? this.#open(owner);
-    lane.virtualMs += Math.min(elapsedMs, CHARGE_MS_MAX);
+    lane.virtualMs += elapsedMs;
     this.#heap.set(lane);
   }
 

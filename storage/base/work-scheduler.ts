@@ -26,6 +26,15 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
+/** Under a flood, acknowledgements and deliveries compete for a short budget. Logins and fetches keep their part of it. */
+const FLOODED_SHARES: Record<WorkKind, number> = {
+  ...SHARES,
+  'mqtt-output': 8,
+  'fan-out': 8,
+  connections: 4,
+  fetch: 4,
+};
+
 export const BUDGET_MS = 2;
 /** The budget once no small request has arrived for QUIET_MS. Longer turns make for larger writes. */
 export const QUIET_BUDGET_MS = 8;
@@ -43,6 +52,11 @@ export const FLOODED_BUDGET_MS_MAX = 250;
  * The bound grows with a flood's turns, or long slices would cost no more than short ones.
  */
 const BALANCE_MS_MAX = 8;
+/**
+ * The most that one slice counts against its owner, except under a flood, whose slices are long. A longer one probably
+ * includes a pause of the whole process.
+ */
+const CHARGE_MS_MAX = 20;
 /** A piece that overruns the budget also uses up that of this many following turns at most. */
 const OWED_TURNS_MAX = 4;
 const AVERAGED_TURNS = 16;
@@ -227,10 +241,10 @@ export class WorkScheduler {
     const elapsedMs = nowMs - startMs;
     this.#slice = undefined;
     this.#endPiece(nowMs);
-    group.lanes.charge(owner, elapsedMs);
+    group.lanes.charge(owner, Math.min(elapsedMs, this.#isFlooded ? this.#otherMs : CHARGE_MS_MAX));
     if (this.#waitingCount === 0) return;
-    const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
-    group.virtualMs = Math.min(virtualMs, this.#virtualMs + this.#balanceMsMax);
+    const shares = (this.#isFlooded ? FLOODED_SHARES : SHARES)[group.kind];
+    group.virtualMs = Math.min(group.virtualMs + elapsedMs / shares, this.#virtualMs + this.#balanceMsMax);
   }
 
   readonly #resumeNext = (): void => {

@@ -5,7 +5,7 @@ import { runSliced } from '../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX, RECIPIENT_BYTES } from '../copy-bytes.ts';
-import { isUrgent, LANE, LANE_NAMES, type Lane, laneOfSize } from './lanes.ts';
+import { LANE, LANE_NAMES, type Lane, laneOf } from './lanes.ts';
 import { type Borrower, SharedPayloads } from './shared-payloads.ts';
 import { WritePacer } from './write-pacer.ts';
 
@@ -93,6 +93,7 @@ export class FlushQueue {
   readonly #schedule: (flush: () => void) => void;
   #pendingOutputs: Output[] = [];
   #isScheduled = false;
+  #passCount = 0;
 
   /** @param schedule runs a function at the end of the current iteration. */
   constructor(schedule: (flush: () => void) => void) {
@@ -112,24 +113,27 @@ export class FlushQueue {
     this.#pendingOutputs = [];
     if (outputs.length <= WRITES_PER_CHECK) for (const output of outputs) output.flushUnlessBacklogged();
     else
-      for (const group of groupByLaneAndSize(outputs))
+      for (const group of groupByLaneAndSize(outputs, ++this.#passCount))
         void runSliced('mqtt-output', LANE_NAMES[group.lane], flushEach(group));
   };
 }
 
 interface Group {
+  /** Numbers the turns in which the queue has formed groups, from 1. */
+  readonly pass: number;
   readonly lane: Lane;
   readonly outputs: Output[];
 }
 
 /** The outputs of one fan-out have similar sizes, so this mostly separates them from other clients' packets. */
-function groupByLaneAndSize(outputs: readonly Output[]): Iterable<Group> {
+function groupByLaneAndSize(outputs: readonly Output[], pass: number): Iterable<Group> {
   const groups = new Map<number, Group>();
   for (const output of outputs) {
     const { lane } = output;
     const key = Math.clz32(output.pendingBytes) * LANE_NAMES.length + lane;
-    output.group = groups.get(key) ?? { lane, outputs: [] };
-    if (output.group.outputs.push(output) === 1) groups.set(key, output.group);
+    output.firstPass ||= pass;
+    if (groups.get(key)?.outputs.push(output) === undefined)
+      groups.set(key, { pass, lane, outputs: [output] });
   }
   return groups.values();
 }
@@ -138,9 +142,9 @@ function* flushEach(group: Group): Generator<void> {
   for (let index = 0; index < group.outputs.length; index++) {
     if (index > 0 && index % WRITES_PER_CHECK === 0) yield;
     const output = group.outputs[index]!;
-    // An output that has left the group is queued elsewhere. Writing it here too would let the entries multiply.
-    if (output.group !== group) continue;
-    output.group = undefined;
+    // Another lane has flushed this output. Writing its later packets here would let the entries multiply.
+    if (output.firstPass === 0 || output.firstPass > group.pass) continue;
+    output.firstPass = 0;
     output.flushUnlessBacklogged();
   }
 }
@@ -151,8 +155,8 @@ export class Output implements Borrower {
   largeMessageEnd = 0;
   /** The highest lane of the unflushed packets. */
   lane: Lane = LANE.ACKNOWLEDGEMENTS;
-  /** Set while this output waits in a group of the {@link FlushQueue}. */
-  group: Group | undefined;
+  /** The pass of the {@link FlushQueue} since which the unflushed packets have waited in a group; 0 if they do not. */
+  firstPass = 0;
   readonly sink: Sink;
   #flushedBytes = 0;
   readonly #buffers: OutputBuffers;
@@ -216,9 +220,10 @@ export class Output implements Borrower {
 
   /** Marks `length` reserved bytes as written. */
   commit(length: number): void {
+    const firstByte = this.bytes[this.#writePosition]!;
     this.#writePosition += length;
     if (this.#writePosition + this.#chunkBytes >= LARGE_CAPACITY) this.flushInTurn();
-    else this.#enqueue(laneOfSize(length));
+    else this.#enqueue(laneOf(firstByte));
   }
 
   /** Copies a payload into reserved space at `at`. */
@@ -257,7 +262,6 @@ export class Output implements Borrower {
   /** Copies a complete packet. */
   write(packet: Buffer): void {
     this.#noteLarge(packet);
-    if (isUrgent(packet)) this.#raiseLane(LANE.URGENT_REPLIES);
     const at = this.reserve(packet.length);
     this.bytes.set(packet, at);
     this.commit(packet.length);
@@ -356,7 +360,7 @@ export class Output implements Borrower {
     this.#hasReference = false;
     this.#isQueued = false;
     this.lane = LANE.ACKNOWLEDGEMENTS;
-    this.group = undefined;
+    this.firstPass = 0;
     if (this.#closed) {
       this.close();
       return;
@@ -392,17 +396,12 @@ export class Output implements Borrower {
     this.#sharedPacket = undefined;
   }
 
-  /** Leaves the group of a lower lane. The caller must then queue or flush the output. */
-  #raiseLane(lane: Lane): void {
-    if (lane <= this.lane) return;
-    this.lane = lane;
-    if (this.group === undefined) return;
-    this.group = undefined;
-    this.#isQueued = false;
-  }
-
+  /** An output that waits in a lower lane joins this one too, and is flushed by the first to reach it. */
   #enqueue(lane: Lane): void {
-    this.#raiseLane(lane);
+    if (lane > this.lane) {
+      this.lane = lane;
+      if (this.firstPass !== 0) this.#isQueued = false;
+    }
     if (this.#isQueued || this.#closed) return;
     this.#isQueued = true;
     this.#queue.add(this);

@@ -179,6 +179,33 @@ test('the shares hold for the long slices of a flood', () => {
   expect(indexes.ms / (indexes.ms + produce.ms)).toBeCloseTo(0.8, 1);
 });
 
+test('owners with long and with short slices get equal time under a flood', () => {
+  const loop = new Loop();
+  const long = loop.load('mqtt-output', 'long');
+  let shortMs = 0;
+  const short = () => {
+    loop.nowMs += 2;
+    shortMs += 2;
+    loop.scheduler.defer('mqtt-output', 'short', short);
+  };
+  short();
+  loop.flood(500, 400);
+  expect(long.ms / shortMs).toBeCloseTo(1, 1);
+});
+
+test.each([
+  { otherMs: 20, share: 1 / 3 },
+  { otherMs: 400, share: 2 / 3 },
+])(
+  'MQTT output outweighs indexing only under a flood: $otherMs ms of small requests',
+  ({ otherMs, share }) => {
+    const loop = new Loop();
+    const [output, indexes] = [loop.load('mqtt-output'), loop.load('indexes')];
+    loop.flood(500, otherMs);
+    expect(output.ms / (output.ms + indexes.ms)).toBeCloseTo(share, 1);
+  },
+);
+
 test.each([0, 400])(
   'logins keep their share beside deliveries and fetches, with %i ms of small requests',
   (otherMs) => {

@@ -241,9 +241,22 @@ describe('a hub that is behind with its acknowledgements', () => {
     expect(behind.filter(({ sink }) => sink.text !== `${ACKNOWLEDGEMENT}`)).toEqual([]);
   });
 
+  it('does not move a waiting acknowledgement to the end of a broadcast', async () => {
+    const { behind, idle, writes, endTurn, finish } = fallBehind();
+    const before = writes();
+    const next = behind.find(({ pendingBytes }) => pendingBytes > 0);
+    for (const device of [...idle, next]) device.write(MESSAGE);
+    endTurn();
+    await untilTrue(() => next.sink.writes.length > 0);
+    expect(writes() - before).toBeLessThan(idle.length / 4);
+    await finish();
+    expect(next.sink.writes.map(String)).toEqual([`${ACKNOWLEDGEMENT}${MESSAGE}`]);
+  });
+
   it.each([
     ['a copied message', 'write', MESSAGE],
     ['a shared message', 'writeShared', MESSAGE],
+    ['PUBREL', 'write', Buffer.from([0x62, 2, 0, 1])],
     ['CONNACK', 'write', Buffer.from([0x20, 2, 0, 0])],
     ['a run of messages', 'writeReference', MESSAGE],
     ['SUBACK', 'write', Buffer.from([0x90, 3, 0, 1, 1])],
