@@ -26,13 +26,13 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
-/** Under a flood, acknowledgements and deliveries compete for a short budget. Logins and fetches keep their part of it. */
+/** Under a flood, acknowledgements and deliveries compete for a short budget. Logins and fetches must not starve. */
 const FLOODED_SHARES: Record<WorkKind, number> = {
   ...SHARES,
-  'mqtt-output': 8,
-  'fan-out': 8,
-  connections: 4,
-  fetch: 4,
+  'mqtt-output': 16,
+  'fan-out': 12,
+  connections: 6,
+  fetch: 6,
 };
 
 export const BUDGET_MS = 2;

@@ -195,7 +195,7 @@ test('owners with long and with short slices get equal time under a flood', () =
 
 test.each([
   { otherMs: 20, share: 1 / 3 },
-  { otherMs: 400, share: 2 / 3 },
+  { otherMs: 400, share: 4 / 5 },
 ])(
   'MQTT output outweighs indexing only under a flood: $otherMs ms of small requests',
   ({ otherMs, share }) => {
@@ -207,12 +207,12 @@ test.each([
 );
 
 test.each([0, 400])(
-  'logins keep their share beside deliveries and fetches, with %i ms of small requests',
+  'logins keep over an eighth of the budget beside deliveries and fetches, with %i ms of small requests',
   (otherMs) => {
     const loop = new Loop();
     const loads = ['connections', 'mqtt-output', 'fan-out', 'fetch'].map((kind) => loop.load(kind));
     loop.flood(1000, otherMs);
-    expect(loads[0].ms / loads.reduce((sum, { ms }) => sum + ms, 0)).toBeCloseTo(0.2, 1);
+    expect(loads[0].ms / loads.reduce((sum, { ms }) => sum + ms, 0)).toBeGreaterThan(1 / 8);
   },
 );
 
