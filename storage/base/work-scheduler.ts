@@ -26,13 +26,19 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
-/** Under a flood, acknowledgements and deliveries compete for a short budget. Logins and fetches must not starve. */
+/**
+ * Under a flood, the work that clients wait for gets three times its share of the short budget. MQTT output gets more,
+ * because it also writes the flood's acknowledgements.
+ */
 const FLOODED_SHARES: Record<WorkKind, number> = {
   ...SHARES,
+  requests: 12,
+  fetch: 6,
   'mqtt-output': 16,
   'fan-out': 12,
+  backlog: 6,
+  retained: 3,
   connections: 6,
-  fetch: 6,
 };
 
 export const BUDGET_MS = 2;
@@ -241,7 +247,7 @@ export class WorkScheduler {
     const elapsedMs = nowMs - startMs;
     this.#slice = undefined;
     this.#endPiece(nowMs);
-    group.lanes.charge(owner, Math.min(elapsedMs, this.#isFlooded ? this.#otherMs : CHARGE_MS_MAX));
+    group.lanes.charge(owner, Math.min(elapsedMs, this.#isFlooded ? this.#budgetAt(nowMs) : CHARGE_MS_MAX));
     if (this.#waitingCount === 0) return;
     const shares = (this.#isFlooded ? FLOODED_SHARES : SHARES)[group.kind];
     group.virtualMs = Math.min(group.virtualMs + elapsedMs / shares, this.#virtualMs + this.#balanceMsMax);

@@ -1,5 +1,5 @@
 // The lanes in which small writes wait for the scheduler. They get equal time, so that a message passes the acknowledgements
-// of a flood, and those pass a fan-out.
+// of a flood, and those pass a fan-out to other clients.
 import { PACKET_TYPE } from '../packets/framing.ts';
 
 export const LANE = { ACKNOWLEDGEMENTS: 0, MESSAGES: 1, URGENT_REPLIES: 2 } as const;

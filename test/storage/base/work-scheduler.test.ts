@@ -179,6 +179,19 @@ test('the shares hold for the long slices of a flood', () => {
   expect(indexes.ms / (indexes.ms + produce.ms)).toBeCloseTo(0.8, 1);
 });
 
+test.each(['requests', 'fetch', 'backlog', 'retained', 'connections'])(
+  'a flood leaves the ratio of %s to fan-out unchanged',
+  (kind) => {
+    const [calm, flooded] = [0, 400].map((otherMs) => {
+      const loop = new Loop();
+      const [load, fanOut] = [loop.load(kind), loop.load('fan-out')];
+      loop.flood(500, otherMs);
+      return load.ms / fanOut.ms;
+    });
+    expect(flooded).toBeCloseTo(calm, 1);
+  },
+);
+
 test('owners with long and with short slices get equal time under a flood', () => {
   const loop = new Loop();
   const long = loop.load('mqtt-output', 'long');
