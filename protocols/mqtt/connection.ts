@@ -36,6 +36,7 @@ import type { SlowSender } from './input/slow-packets.ts';
 import { KeepAlive, type KeepAliveHost } from './keep-alive.ts';
 import { ConnectionBuffers } from './limits/connection-buffers.ts';
 import { FREE_INPUT_BYTES } from './limits/input-budget.ts';
+import { LANE, laneOf } from './output/lanes.ts';
 import { type FlushQueue, Output, type OutputBuffers } from './output/output.ts';
 import type { AuthPacket } from './packets/auth.ts';
 import { encodeDisconnect, PINGRESP } from './packets/cold-packets.ts';
@@ -521,10 +522,8 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
 
   #yieldIfDue(): void {
     if (this.#state !== 'connected' || this.#isUnpaced) return;
-    const type = this.#input.bytes[this.#input.start]! >> 4;
     // A subscriber's acknowledgements must not wait behind the publishes that it has to keep up with.
-    const isAcknowledgement =
-      type === PACKET_TYPE.PUBACK || type === PACKET_TYPE.PUBREC || type === PACKET_TYPE.PUBCOMP;
+    const isAcknowledgement = laneOf(this.#input.bytes[this.#input.start]!) === LANE.ACKNOWLEDGEMENTS;
     const kind = isAcknowledgement ? 'mqtt-output' : 'mqtt-input';
     const { owner } = this.session!;
     if (mayRun(kind, owner)) return;

@@ -1,13 +1,16 @@
 // The deferred work of one kind. The owner that has used the least time goes first (start-time fair queueing).
 import { Heap, type HeapItem } from './heap.ts';
 
+/** A name has one share of its kind's time. An object has the given number, and is compared by identity. */
+export type WorkOwner = string | { readonly shares: number } | undefined;
+
 interface Waiter {
   readonly resume: () => void;
   next: Waiter | undefined;
 }
 
 interface Lane extends HeapItem {
-  readonly owner: string | undefined;
+  readonly owner: WorkOwner;
   virtualMs: number;
   /** Breaks ties in order of arrival. */
   readonly order: number;
@@ -18,16 +21,16 @@ interface Lane extends HeapItem {
 export class OwnerLanes {
   waitingCount = 0;
   /** A lane without waiters stays until the others have caught up with it, so that a pause does not cancel its debt. */
-  readonly #byOwner = new Map<string | undefined, Lane>();
+  readonly #byOwner = new Map<WorkOwner, Lane>();
   readonly #heap = new Heap<Lane>((a, b) => (a.virtualMs - b.virtualMs || a.order - b.order) < 0);
   #virtualMs = 0;
   #laneCount = 0;
 
-  has(owner: string | undefined): boolean {
+  has(owner: WorkOwner): boolean {
     return this.#byOwner.get(owner)?.first !== undefined;
   }
 
-  add(owner: string | undefined, resume: () => void): void {
+  add(owner: WorkOwner, resume: () => void): void {
     const lane = this.#byOwner.get(owner) ?? this.#open(owner);
     const waiter: Waiter = { resume, next: undefined };
     if (lane.last === undefined) lane.first = waiter;
@@ -37,7 +40,7 @@ export class OwnerLanes {
   }
 
   /** Requires a waiter. */
-  shift(): { readonly owner: string | undefined; readonly resume: () => void } {
+  shift(): { readonly owner: WorkOwner; readonly resume: () => void } {
     while (this.#heap.first!.first === undefined) this.#dropFirst();
     const lane = this.#heap.first!;
     const { resume, next } = lane.first!;
@@ -49,13 +52,13 @@ export class OwnerLanes {
   }
 
   /** Time counts only while work is waiting. Otherwise all lanes are dropped. */
-  charge(owner: string | undefined, elapsedMs: number): void {
+  charge(owner: WorkOwner, elapsedMs: number): void {
     if (this.waitingCount === 0) {
       while (this.#heap.size > 0) this.#dropFirst();
       return;
     }
     const lane = this.#byOwner.get(owner) ?? this.#open(owner);
-    lane.virtualMs += elapsedMs;
+    lane.virtualMs += typeof owner === 'object' ? elapsedMs / owner.shares : elapsedMs;
     this.#heap.set(lane);
   }
 
@@ -65,7 +68,7 @@ export class OwnerLanes {
     this.#byOwner.delete(lane.owner);
   }
 
-  #open(owner: string | undefined): Lane {
+  #open(owner: WorkOwner): Lane {
     const order = this.#laneCount++;
     const lane = {
       owner,

@@ -1,6 +1,7 @@
 // The entry points of the thread's scheduler, which runs all bulk work. Hubs in one thread share it, as they share the event loop.
 import { performance } from 'node:perf_hooks';
 import { nextTick } from 'node:process';
+import type { WorkOwner } from './owner-lanes.ts';
 import { timers } from './timers.ts';
 import { type EventLoop, type WorkKind, WorkScheduler } from './work-scheduler.ts';
 
@@ -20,34 +21,34 @@ export const thread: { scheduler: WorkScheduler } = { scheduler: new WorkSchedul
  * Whether bulk work may start or continue. Call it before the work and then every few items. If it returns false, continue
  * through {@link defer} or {@link nextSlice}; the first call after that returns true.
  */
-export function mayRun(kind: WorkKind, owner?: string): boolean {
+export function mayRun(kind: WorkKind, owner?: WorkOwner): boolean {
   return thread.scheduler.mayRun(kind, owner);
 }
 
 /** Calls `resume`, which must not throw, in a slice of its own. Calls with the same kind and owner resume in order. */
-export function defer(kind: WorkKind, owner: string | undefined, resume: () => void): void {
+export function defer(kind: WorkKind, owner: WorkOwner, resume: () => void): void {
   thread.scheduler.defer(kind, owner, resume);
 }
 
 /** Resolves in a slice of its own, which can be in the same turn of the event loop. */
-export function nextSlice(kind: WorkKind, owner?: string): Promise<void> {
+export function nextSlice(kind: WorkKind, owner?: WorkOwner): Promise<void> {
   return new Promise((resolve) => defer(kind, owner, resolve));
 }
 
 /** Returns undefined if the work may continue now, or else a promise that resolves when it may. */
-export function yieldIfDue(kind: WorkKind, owner?: string): Promise<void> | undefined {
+export function yieldIfDue(kind: WorkKind, owner?: WorkOwner): Promise<void> | undefined {
   return mayRun(kind, owner) ? undefined : nextSlice(kind, owner);
 }
 
 /** Whether deferred work of this kind and owner has yet to resume. */
-export function hasWaiting(kind: WorkKind, owner?: string): boolean {
+export function hasWaiting(kind: WorkKind, owner?: WorkOwner): boolean {
   return thread.scheduler.hasWaiting(kind, owner);
 }
 
 /** Runs a generator that yields wherever it can pause. The result is synchronous if it did not have to. */
 export function runSliced<Result>(
   kind: WorkKind,
-  owner: string | undefined,
+  owner: WorkOwner,
   work: Generator<void, Result>,
 ): Result | Promise<Result> {
   for (;;) {
@@ -59,7 +60,7 @@ export function runSliced<Result>(
 
 async function finishSliced<Result>(
   kind: WorkKind,
-  owner: string | undefined,
+  owner: WorkOwner,
   work: Generator<void, Result>,
 ): Promise<Result> {
   for (;;) {

@@ -2,7 +2,7 @@
 //
 // Work runs at once while the budget lasts, unless deferred work has a better claim. That resumes at the end of a turn, one
 // slice at a time. A slice lasts until its microtasks have run, so callers need not report its end.
-import { OwnerLanes } from './owner-lanes.ts';
+import { OwnerLanes, type WorkOwner } from './owner-lanes.ts';
 
 /** Competing kinds get time in these proportions. Work that follows the log outweighs the writers, so that it keeps up. */
 const SHARES = {
@@ -26,42 +26,15 @@ const SHARES = {
 
 export type WorkKind = keyof typeof SHARES;
 
-/**
- * Under a flood, the work that clients wait for gets three times its share of the short budget. MQTT output gets more,
- * because it also writes the flood's acknowledgements.
- */
-const FLOODED_SHARES: Record<WorkKind, number> = {
-  ...SHARES,
-  requests: 12,
-  fetch: 6,
-  'mqtt-output': 16,
-  'fan-out': 12,
-  backlog: 6,
-  retained: 3,
-  connections: 6,
-};
-
 export const BUDGET_MS = 2;
 /** The budget once no small request has arrived for QUIET_MS. Longer turns make for larger writes. */
 export const QUIET_BUDGET_MS = 8;
 export const QUIET_MS = 250;
 /** A client that sends again sooner than this is a stream, for which throughput matters more than latency. */
 const REQUEST_PAUSE_MS_MIN = 20;
-/** A flood takes more of each turn than this. The acknowledgements of a large fan-out on a fast machine take less. */
-const FLOOD_MS = 50;
-/** Up to this length, the budget equals the time of all other work. */
-const MATCHED_BUDGET_MS_MAX = 100;
-/** Bounds the budget under a flood. A request needs several turns, and with longer ones Kafka clients time out. */
-export const FLOODED_BUDGET_MS_MAX = 250;
-/**
- * Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece.
- * The bound grows with a flood's turns, or long slices would cost no more than short ones.
- */
+/** Bounds a kind's credit and debt. With its credit, a kind that uses little goes first, even after one slow piece. */
 const BALANCE_MS_MAX = 8;
-/**
- * The most that one slice counts against its owner, except under a flood, whose slices are long. A longer one probably
- * includes a pause of the whole process.
- */
+/** An owner is charged at most this, or the budget if that is larger. A longer slice probably includes a pause of the process. */
 const CHARGE_MS_MAX = 20;
 /** A piece that overruns the budget also uses up that of this many following turns at most. */
 const OWED_TURNS_MAX = 4;
@@ -88,7 +61,7 @@ export interface LongTurn {
 
 interface Slice {
   readonly group: Group;
-  readonly owner: string | undefined;
+  readonly owner: WorkOwner;
   readonly startMs: number;
 }
 
@@ -125,7 +98,7 @@ export class WorkScheduler {
 
   /** The running piece. */
   #group: Group | undefined;
-  #owner: string | undefined;
+  #owner: WorkOwner;
   #pieceStartMs = 0;
   #isJustResumed = false;
   /** A piece can pass the rest of its slice to work that it causes. The slice still counts against its own share. */
@@ -140,7 +113,7 @@ export class WorkScheduler {
     return this.#groups;
   }
 
-  mayRun(kind: WorkKind, owner: string | undefined): boolean {
+  mayRun(kind: WorkKind, owner: WorkOwner): boolean {
     const nowMs = this.#loop.now();
     const budgetMs = this.#budgetAt(nowMs);
     const running = this.#group;
@@ -166,13 +139,13 @@ export class WorkScheduler {
     return true;
   }
 
-  defer(kind: WorkKind, owner: string | undefined, resume: () => void): void {
+  defer(kind: WorkKind, owner: WorkOwner, resume: () => void): void {
     this.#groupOf(kind).lanes.add(owner, resume);
     this.#waitingCount++;
     if (!this.#isTurnOpen) this.#openTurn(this.#loop.now());
   }
 
-  hasWaiting(kind: WorkKind, owner: string | undefined): boolean {
+  hasWaiting(kind: WorkKind, owner: WorkOwner): boolean {
     return this.#waitingCount > 0 && this.#byKind.get(kind)!.lanes.has(owner);
   }
 
@@ -184,36 +157,21 @@ export class WorkScheduler {
   /**
    * Keeps deferred work out of this turn, unless it has already waited for BUDGET_MS. libuv accepts one connection per
    * listener and turn, so each connection in the kernel's queue would otherwise wait for a whole budget more.
-   * Under a flood, the turn is long anyway, and the logins of the accepted clients are among the deferred work.
    */
   noteAccepted(): void {
-    this.#isPostponed = this.#waitingCount > 0 && !this.#isFlooded;
-  }
-
-  /** Whether the work outside the scheduler determines the length of the turns. */
-  get #isFlooded(): boolean {
-    return this.#otherMs > FLOOD_MS;
-  }
-
-  get #balanceMsMax(): number {
-    return this.#isFlooded ? this.#otherMs : BALANCE_MS_MAX;
+    this.#isPostponed = this.#waitingCount > 0;
   }
 
   /** Also limits the credit that the kind has gained while it was idle. */
   #groupOf(kind: WorkKind): Group {
     const group = this.#byKind.get(kind)!;
-    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - this.#balanceMsMax);
+    group.virtualMs = Math.max(group.virtualMs, this.#virtualMs - BALANCE_MS_MAX);
     return group;
   }
 
-  /**
-   * Grows with all other work, so that a flood of small requests cannot starve bulk work. Long turns get only half of that
-   * time: a longer turn collects more requests, so a flood that takes half of the CPU would raise an equal budget to its
-   * maximum, and each step of a message takes a turn.
-   */
+  /** Bulk work gets at least as much time as all other work, so that a flood of small requests cannot starve it. */
   #budgetAt(nowMs: number): number {
-    const matchedMs = Math.max(Math.min(this.#otherMs, MATCHED_BUDGET_MS_MAX), this.#otherMs / 2);
-    return Math.max(nowMs < this.#quietFromMs ? BUDGET_MS : QUIET_BUDGET_MS, matchedMs);
+    return Math.max(nowMs < this.#quietFromMs ? BUDGET_MS : QUIET_BUDGET_MS, this.#otherMs);
   }
 
   #openTurn(nowMs: number): void {
@@ -223,7 +181,7 @@ export class WorkScheduler {
     this.#loop.atTurnEnd(this.#resumeNext);
   }
 
-  #startPiece(group: Group, owner: string | undefined, nowMs: number): void {
+  #startPiece(group: Group, owner: WorkOwner, nowMs: number): void {
     this.#group = group;
     this.#owner = owner;
     this.#pieceStartMs = nowMs;
@@ -247,10 +205,10 @@ export class WorkScheduler {
     const elapsedMs = nowMs - startMs;
     this.#slice = undefined;
     this.#endPiece(nowMs);
-    group.lanes.charge(owner, Math.min(elapsedMs, this.#isFlooded ? this.#budgetAt(nowMs) : CHARGE_MS_MAX));
+    group.lanes.charge(owner, Math.min(elapsedMs, Math.max(CHARGE_MS_MAX, this.#budgetAt(nowMs))));
     if (this.#waitingCount === 0) return;
-    const shares = (this.#isFlooded ? FLOODED_SHARES : SHARES)[group.kind];
-    group.virtualMs = Math.min(group.virtualMs + elapsedMs / shares, this.#virtualMs + this.#balanceMsMax);
+    const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
+    group.virtualMs = Math.min(virtualMs, this.#virtualMs + BALANCE_MS_MAX);
   }
 
   readonly #resumeNext = (): void => {
@@ -287,16 +245,11 @@ export class WorkScheduler {
     let otherMs = durationMs;
     for (const group of this.#groups) otherMs -= group.turnMs;
     if (durationMs >= LONG_TURN_MS) this.#reportLongTurn(durationMs, otherMs);
+    for (const group of this.#groups) group.turnMs = 0;
     const budgetMs = this.#budgetAt(nowMs);
     const owedMs = Math.min(Math.max(0, this.#spentMs - budgetMs), OWED_TURNS_MAX * budgetMs);
-    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs, 2 * FLOODED_BUDGET_MS_MAX);
+    const sampleMs = Math.min(otherMs, SAMPLE_BUDGETS_MAX * budgetMs, LONG_TURN_MS);
     this.#otherMs += (sampleMs - this.#otherMs) / AVERAGED_TURNS;
-    // A flood's debts would otherwise outlast it by many short turns.
-    const virtualMsMax = this.#virtualMs + this.#balanceMsMax;
-    for (const group of this.#groups) {
-      group.turnMs = 0;
-      group.virtualMs = Math.min(group.virtualMs, virtualMsMax);
-    }
     this.#spentMs = this.#waitingCount > 0 ? owedMs : 0;
     this.#isTurnOpen = false;
     if (this.#waitingCount > 0) this.#openTurn(nowMs);

@@ -5,7 +5,7 @@ import { runSliced } from '../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX, RECIPIENT_BYTES } from '../copy-bytes.ts';
-import { LANE, LANE_NAMES, type Lane, laneOf } from './lanes.ts';
+import { LANE, LANE_OWNERS, type Lane, laneOf } from './lanes.ts';
 import { type Borrower, SharedPayloads } from './shared-payloads.ts';
 import { WritePacer } from './write-pacer.ts';
 
@@ -114,7 +114,7 @@ export class FlushQueue {
     if (outputs.length <= WRITES_PER_CHECK) for (const output of outputs) output.flushUnlessBacklogged();
     else
       for (const group of groupByLaneAndSize(outputs, ++this.#passCount))
-        void runSliced('mqtt-output', LANE_NAMES[group.lane], flushEach(group));
+        void runSliced('mqtt-output', LANE_OWNERS[group.lane], flushEach(group));
   };
 }
 
@@ -130,7 +130,7 @@ function groupByLaneAndSize(outputs: readonly Output[], pass: number): Iterable<
   const groups = new Map<number, Group>();
   for (const output of outputs) {
     const { lane } = output;
-    const key = Math.clz32(output.pendingBytes) * LANE_NAMES.length + lane;
+    const key = Math.clz32(output.pendingBytes) * LANE_OWNERS.length + lane;
     output.firstPass ||= pass;
     if (groups.get(key)?.outputs.push(output) === undefined)
       groups.set(key, { pass, lane, outputs: [output] });

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
+import type { WorkOwner } from '../../../storage/base/owner-lanes.ts';
 import { NODE_LOOP } from '../../../storage/base/scheduler.ts';
 import {
   BUDGET_MS,
-  FLOODED_BUDGET_MS_MAX,
   LONG_TURN_MS,
   type LongTurn,
   QUIET_BUDGET_MS,
@@ -39,16 +39,15 @@ class Loop {
   }
 
   /** Turns in which small requests take `otherMs`. */
-  flood(count: number, otherMs: number, alsoPoll = (): void => {}): number[] {
+  flood(count: number, otherMs: number): number[] {
     return this.turn(count, () => {
       this.scheduler.noteSmallRequest(1000);
-      alsoPoll();
       this.nowMs += otherMs;
     });
   }
 
   /** Starts work that never ends. */
-  load(kind: WorkKind, owner?: string, itemMs = ITEM_MS): { ms: number } {
+  load(kind: WorkKind, owner?: WorkOwner, itemMs = ITEM_MS): { ms: number } {
     const used = { ms: 0 };
     const work = (): void => {
       for (; this.scheduler.mayRun(kind, owner); used.ms += itemMs) this.nowMs += itemMs;
@@ -131,66 +130,41 @@ test('the budget grows while only streams send, and shrinks with the next small 
   expect(loop.turn()).toEqual([BUDGET_MS]);
 });
 
-test.each([
-  { otherMs: 40, share: 1 / 2 },
-  { otherMs: 100, share: 1 / 2 },
-  { otherMs: 200, share: 1 / 3 },
-  { otherMs: 500, share: 1 / 3 },
-])('bulk work keeps its share beside $otherMs ms of small requests in each turn', ({ otherMs, share }) => {
+test.each([40, 100, 250])('bulk work gets half of the time beside %i ms of small requests', (otherMs) => {
   const loop = new Loop();
   const maintenance = loop.load('maintenance');
   loop.flood(500, otherMs);
-  expect(maintenance.ms / loop.nowMs).toBeCloseTo(share, 1);
-});
-
-test('the turns stay short while devices that send at a fixed rate take 60% of the time', () => {
-  const loop = new Loop();
-  const maintenance = loop.load('maintenance');
-  let turnMs = 0;
-  for (let turn = 0; turn < 1000; turn++) [turnMs] = loop.flood(1, 0.6 * turnMs);
-  expect(turnMs).toBeCloseTo(250, 0);
-  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.4, 1);
-});
-
-test('bulk work gets half of the time under an uneven flood', () => {
-  const loop = new Loop();
-  loop.load('maintenance', undefined, 1);
-  const rounds = Array.from({ length: 100 }, () => loop.flood(1, 200)[0]! + loop.flood(1, 0)[0]!);
-  expect(200 / rounds.at(-1)!).toBeCloseTo(0.5, 1);
+  expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
 });
 
 test('the budget under a flood is bounded', () => {
   const loop = new Loop();
   loop.load('maintenance');
-  expect(loop.flood(200, 5000).at(-1)).toBeCloseTo(5000 + FLOODED_BUDGET_MS_MAX, 0);
+  expect(loop.flood(500, 5000).at(-1)).toBeCloseTo(5000 + LONG_TURN_MS, 0);
 });
 
-test('new connections take no turns from deferred work under a flood', () => {
-  const loop = new Loop();
-  loop.load('connections');
-  loop.flood(200, 150);
-  expect(new Set(loop.flood(10, 150, () => loop.scheduler.noteAccepted()))).toEqual(new Set([250]));
-});
-
-test('the shares hold for the long slices of a flood', () => {
-  const loop = new Loop();
-  const [produce, indexes] = [loop.load('produce'), loop.load('indexes')];
-  loop.flood(100, 400);
-  expect(indexes.ms / (indexes.ms + produce.ms)).toBeCloseTo(0.8, 1);
-});
-
-test.each(['requests', 'fetch', 'backlog', 'retained', 'connections'])(
-  'a flood leaves the ratio of %s to fan-out unchanged',
+test.each(['produce', 'mqtt-input', 'sinks', 'backup'])(
+  '%s keeps at least its share beside deliveries under a flood',
   (kind) => {
-    const [calm, flooded] = [0, 400].map((otherMs) => {
+    const [calm, flooded] = [0, 200].map((otherMs) => {
       const loop = new Loop();
-      const [load, fanOut] = [loop.load(kind), loop.load('fan-out')];
+      const [load, output, fanOut] = [loop.load(kind), loop.load('mqtt-output'), loop.load('fan-out')];
       loop.flood(500, otherMs);
-      return load.ms / fanOut.ms;
+      return load.ms / (load.ms + output.ms + fanOut.ms);
     });
-    expect(flooded).toBeCloseTo(calm, 1);
+    expect(flooded).toBeGreaterThan(0.95 * calm);
   },
 );
+
+test.each([0, 200])('owners divide their kind by their shares beside %i ms of small requests', (otherMs) => {
+  const loop = new Loop();
+  const owners = [{ shares: 0.5 }, 'a', { shares: 2 }].map((owner) => loop.load('mqtt-output', owner));
+  const fetch = loop.load('fetch');
+  loop.flood(2000, otherMs);
+  const totalMs = owners.reduce((sum, { ms }) => sum + ms, 0);
+  expect(owners.map(({ ms }) => Math.round((7 * ms) / totalMs))).toEqual([1, 2, 4]);
+  expect(totalMs / fetch.ms).toBeCloseTo(1, 1);
+});
 
 test('owners with long and with short slices get equal time under a flood', () => {
   const loop = new Loop();
@@ -202,52 +176,29 @@ test('owners with long and with short slices get equal time under a flood', () =
     loop.scheduler.defer('mqtt-output', 'short', short);
   };
   short();
-  loop.flood(500, 400);
+  loop.flood(500, 200);
   expect(long.ms / shortMs).toBeCloseTo(1, 1);
 });
 
-test.each([
-  { otherMs: 20, share: 1 / 3 },
-  { otherMs: 400, share: 4 / 5 },
-])(
-  'MQTT output outweighs indexing only under a flood: $otherMs ms of small requests',
-  ({ otherMs, share }) => {
-    const loop = new Loop();
-    const [output, indexes] = [loop.load('mqtt-output'), loop.load('indexes')];
-    loop.flood(500, otherMs);
-    expect(output.ms / (output.ms + indexes.ms)).toBeCloseTo(share, 1);
-  },
-);
-
-test.each([0, 400])(
-  'logins keep over an eighth of the budget beside deliveries and fetches, with %i ms of small requests',
-  (otherMs) => {
-    const loop = new Loop();
-    const loads = ['connections', 'mqtt-output', 'fan-out', 'fetch'].map((kind) => loop.load(kind));
-    loop.flood(1000, otherMs);
-    expect(loads[0].ms / loads.reduce((sum, { ms }) => sum + ms, 0)).toBeGreaterThan(1 / 8);
-  },
-);
-
-// Each step of a message takes a turn, so its latency grows with their length.
-test.each([1, 2, 3])('%i long pauses in a row do not lengthen the following turns', (count) => {
+test('a pause of the process within a slice costs its owner little', () => {
   const loop = new Loop();
-  loop.load('maintenance');
-  loop.flood(count, 200);
-  expect(new Set(loop.turn(10))).toEqual(new Set([BUDGET_MS]));
+  const other = loop.load('mqtt-output', 'other');
+  let otherMsAtResume: number | undefined;
+  loop.scheduler.defer('mqtt-output', 'paused', () => {
+    loop.nowMs += 1000;
+    loop.scheduler.defer('mqtt-output', 'paused', () => (otherMsAtResume = other.ms));
+  });
+  loop.flood(100, 0);
+  expect(otherMsAtResume).toBeLessThan(25);
 });
 
-test('a flood leaves no kind with a long debt', () => {
+test('one long pause does not lengthen the following turns', () => {
   const loop = new Loop();
-  const request = () => loop.scheduler.defer('requests', undefined, () => {});
-  loop.flood(200, 200, request);
-  loop.scheduler.defer('produce', undefined, () => (loop.nowMs += 1000));
-  loop.scheduler.defer('backup', undefined, () => {});
-  loop.flood(200, 0, request);
-  loop.load('indexes');
-  const produce = loop.load('produce');
-  loop.turn(50);
-  expect(produce.ms).toBeGreaterThan(0);
+  loop.load('maintenance');
+  loop.turn(1, () => {
+    loop.nowMs += 200;
+  });
+  expect(new Set(loop.turn(10))).toEqual(new Set([BUDGET_MS]));
 });
 
 test('an oversized piece is followed by turns without bulk work', () => {

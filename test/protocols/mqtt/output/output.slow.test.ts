@@ -41,16 +41,20 @@ class FakeSink implements Sink {
   }
 }
 
-function createOutput() {
-  const sink = new FakeSink();
+function createQueue() {
   const flushes: (() => void)[] = [];
   const buffers = new OutputBuffers();
   const queue = new FlushQueue((flush) => flushes.push(flush));
-  const output = new Output(sink, buffers, queue);
   const endTurn = () => {
     for (const flush of flushes.splice(0)) flush();
   };
-  return { sink, output, endTurn, queue };
+  return { buffers, queue, endTurn };
+}
+
+function createOutput() {
+  const sink = new FakeSink();
+  const { buffers, queue, endTurn } = createQueue();
+  return { sink, output: new Output(sink, buffers, queue), endTurn, queue };
 }
 
 describe('Output', () => {
@@ -205,14 +209,9 @@ describe('a hub that is behind with its acknowledgements', () => {
 
   /** 50 turns have each left the acknowledgements of 100 devices. A turn has time for 64 writes. */
   function fallBehind() {
-    const flushes = [];
-    const queue = new FlushQueue((flush) => flushes.push(flush));
-    const buffers = new OutputBuffers();
+    const { buffers, queue, endTurn } = createQueue();
     const devices = Array.from({ length: 7000 }, () => new Output(new FakeSink(), buffers, queue));
     const writes = () => devices.reduce((sum, { sink }) => sum + sink.writes.length, 0);
-    const endTurn = () => {
-      for (const flush of flushes.splice(0)) flush();
-    };
     // An earlier urgent reply must not keep a device in that lane.
     for (const device of devices) {
       device.write(PINGRESP);
@@ -230,13 +229,13 @@ describe('a hub that is behind with its acknowledgements', () => {
     return { behind, idle: devices.slice(5000), writes, endTurn, finish };
   }
 
-  it('gives a broadcast half of the writes', async () => {
+  it('gives a broadcast two thirds of the writes', async () => {
     const { behind, idle, writes, endTurn, finish } = fallBehind();
     const before = writes();
     for (const device of idle) device.writeShared(MESSAGE);
     endTurn();
     await untilTrue(() => idle.every(({ sink }) => sink.text === `${MESSAGE}`));
-    expect((writes() - before) / idle.length).toBeCloseTo(2, 0);
+    expect(idle.length / (writes() - before)).toBeCloseTo(2 / 3, 1);
     await finish();
     expect(behind.filter(({ sink }) => sink.text !== `${ACKNOWLEDGEMENT}`)).toEqual([]);
   });
@@ -278,9 +277,7 @@ describe('a hub that is behind with its acknowledgements', () => {
 });
 
 it('keeps all delays bounded while messages of varying sizes arrive faster than the hub writes them', async () => {
-  const flushes = [];
-  const queue = new FlushQueue((flush) => flushes.push(flush));
-  const buffers = new OutputBuffers();
+  const { buffers, queue, endTurn } = createQueue();
   let [turn, writes] = [0, 0];
   // A turn has time for 128 writes.
   useWorkClock(() => writes / 16);
@@ -309,7 +306,7 @@ it('keeps all delays bounded while messages of varying sizes arrive faster than 
     if (turn % 4 === 0) for (const send of subscribers.send) send(message);
     for (let index = 0; index < 40; index++)
       publishers.send[(turn * 40 + index) % 1000](Buffer.from([0x40, 2, 0, 1]));
-    for (const flush of flushes.splice(0)) flush();
+    endTurn();
     await turns(1);
   }
   expect(writes).toBeGreaterThan(100 * turn);
