@@ -20,7 +20,10 @@ const SEARCHES_MAX = 4;
 const UNFILTERED_PAGES_MAX = 2;
 /** Searching a page costs about as much as scanning this many records. */
 const RECORDS_PER_PAGE = 8;
-const PAGES_PER_READ = 32;
+/** A search of at most this many pages is always worth making, and is first tried from the cache. */
+const SMALL_SEARCH_PAGES_MAX = 32;
+/** Each read takes a turn of the event loop, which can last half a second on an overloaded gateway. */
+const PAGES_PER_READ = 256;
 const PAGE_SEARCHES_MAX = 20_000;
 
 const MERGED_SPANS_MIN = 4;
@@ -113,7 +116,7 @@ export class StoredSpans {
   ): Generator<void, boolean | undefined> {
     const plan = yield* this.#plan(span, filters, collector);
     if (plan === undefined) return false;
-    if (typeof plan === 'string' || plan.length > PAGES_PER_READ) return undefined;
+    if (typeof plan === 'string' || plan.length > SMALL_SEARCH_PAGES_MAX) return undefined;
     const pages = plan.map(([name]) => this.#rows.get(name));
     if (!pages.every((page) => page !== undefined)) return undefined;
     yield* searchPages(span, plan, pages, collector);
@@ -156,7 +159,7 @@ export class StoredSpans {
     const blooms = needsBlooms ? (loaded?.get(`${span.name}b`) ?? this.#rows.get(`${span.name}b`)) : '';
     if (blooms === undefined) return `${span.name}b`;
     const pages = new Map<number, IndexFilter[]>(span.hasGaps ? [[0, []]] : []);
-    let searchesLeft = Math.min(PAGE_SEARCHES_MAX, PAGES_PER_READ + (to - from) / RECORDS_PER_PAGE);
+    let searchesLeft = Math.min(PAGE_SEARCHES_MAX, SMALL_SEARCH_PAGES_MAX + (to - from) / RECORDS_PER_PAGE);
     const work = new Comparisons();
     for (const [at, filter] of filters.entries()) {
       for (let [page, end] = ranges[at]!; page < end; page++) {

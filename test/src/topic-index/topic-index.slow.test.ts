@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { ClassicLevel } from 'classic-level';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { SYSTEM_CLOCK } from '../../../src/hub/clock.ts';
 import { IndexFilter } from '../../../src/topic-index/filter.ts';
 import { manifestName } from '../../../src/topic-index/partition-index.ts';
@@ -531,6 +531,18 @@ describe('long work', () => {
     );
     expect(most).toBeLessThan(characters / 10);
     expect(characters).toBeLessThan(100_000_000);
+  });
+
+  it('reads the many pages of a wide search in few requests to the database', async () => {
+    const topicOf = (at: number) => `site/${'x'.repeat(60)}${at}/cmd`;
+    const messages = Array.from({ length: 12_000 }, (_, at) => ({ topic: topicOf(at), qos: 1 }));
+    const site = await open((await indexed(messages)).directory);
+    const read = vi.spyOn(RowStore.prototype, 'read');
+    onTestFinished(() => read.mockRestore());
+    expect(await site.find(['site/+/cmd'])).toEqual(matches(messages, ['site/+/cmd']));
+    const rowCounts = read.mock.calls.map(([names]) => names.length);
+    expect(rowCounts.reduce((total, count) => total + count)).toBeGreaterThan(200);
+    expect(rowCounts.length).toBeLessThanOrEqual(6);
   });
 
   it("does not make a user wait for another user's many searches", async () => {
