@@ -1,7 +1,7 @@
 // The deferred work of one kind. The owner that has used the least time goes first (start-time fair queueing).
 import { Heap, type HeapItem } from './heap.ts';
 
-/** A name has one share of its kind's time. An object has the given number, and is compared by identity. */
+/** A name has one share of its kind's time. An object states its positive share, and is compared by identity. */
 export type WorkOwner = string | { readonly shares: number } | undefined;
 
 interface Waiter {

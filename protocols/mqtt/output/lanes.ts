@@ -1,16 +1,38 @@
 // The lanes in which small writes wait for the scheduler. Each has a share of the time, so that a message passes the
 // acknowledgements of a flood, and those pass a fan-out to other clients.
+import { sum } from '../../../storage/base/sum.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 
 export const LANE = { ACKNOWLEDGEMENTS: 0, MESSAGES: 1, URGENT_REPLIES: 2 } as const;
 
 export type Lane = (typeof LANE)[keyof typeof LANE];
 
-/**
- * The owner under which the scheduler queues each lane. Messages outweigh acknowledgements, which would otherwise delay a
- * broadcast to a busy fleet. With a larger ratio, a lasting fan-out would leave the publishers behind.
- */
-export const LANE_OWNERS = [{ shares: 1 }, { shares: 2 }, { shares: 1 }] as const;
+export const LANE_COUNT = Object.keys(LANE).length;
+
+/** Lets a few packets pass a long queue in another lane. That queue loses at most a sixth of its time to them. */
+const SHARES_MIN = 0.2;
+
+/** The owner under which the scheduler queues one lane. Its share is its part of all waiting outputs. */
+export class LaneOwner {
+  waitingCount = 0;
+  readonly #all: readonly LaneOwner[];
+
+  private constructor(all: readonly LaneOwner[]) {
+    this.#all = all;
+  }
+
+  /** Returns the owners by lane. */
+  static createAll(): readonly LaneOwner[] {
+    const all: LaneOwner[] = [];
+    while (all.length < LANE_COUNT) all.push(new LaneOwner(all));
+    return all;
+  }
+
+  get shares(): number {
+    const totalCount = sum(this.#all, ({ waitingCount }) => waitingCount);
+    return Math.max(SHARES_MIN, this.waitingCount / Math.max(1, totalCount));
+  }
+}
 
 export function laneOf(firstByte: number): Lane {
   switch (firstByte >> 4) {

@@ -5,7 +5,7 @@ import { runSliced } from '../../../storage/base/scheduler.ts';
 import { writtenPartOf } from '../../net/sliced-writes.ts';
 import { SOCKET_MEMORY } from '../../net/socket-memory.ts';
 import { COPY_BYTES_MAX, copyBytes, LOOP_BYTES_MAX, RECIPIENT_BYTES } from '../copy-bytes.ts';
-import { LANE, LANE_OWNERS, type Lane, laneOf } from './lanes.ts';
+import { LANE, LANE_COUNT, type Lane, LaneOwner, laneOf } from './lanes.ts';
 import { type Borrower, SharedPayloads } from './shared-payloads.ts';
 import { WritePacer } from './write-pacer.ts';
 
@@ -91,6 +91,7 @@ export class FlushQueue {
   bytesSent = 0;
   readonly pacer = new WritePacer();
   readonly #schedule: (flush: () => void) => void;
+  readonly #owners = LaneOwner.createAll();
   #pendingOutputs: Output[] = [];
   #isScheduled = false;
   #passCount = 0;
@@ -113,8 +114,10 @@ export class FlushQueue {
     this.#pendingOutputs = [];
     if (outputs.length <= WRITES_PER_CHECK) for (const output of outputs) output.flushUnlessBacklogged();
     else
-      for (const group of groupByLaneAndSize(outputs, ++this.#passCount))
-        void runSliced('mqtt-output', LANE_OWNERS[group.lane], flushEach(group));
+      for (const group of groupByLaneAndSize(outputs, ++this.#passCount)) {
+        const owner = this.#owners[group.lane]!;
+        void runSliced('mqtt-output', owner, flushEach(group, owner));
+      }
   };
 }
 
@@ -130,7 +133,7 @@ function groupByLaneAndSize(outputs: readonly Output[], pass: number): Iterable<
   const groups = new Map<number, Group>();
   for (const output of outputs) {
     const { lane } = output;
-    const key = Math.clz32(output.pendingBytes) * LANE_OWNERS.length + lane;
+    const key = Math.clz32(output.pendingBytes) * LANE_COUNT + lane;
     output.firstPass ||= pass;
     if (groups.get(key)?.outputs.push(output) === undefined)
       groups.set(key, { pass, lane, outputs: [output] });
@@ -138,10 +141,12 @@ function groupByLaneAndSize(outputs: readonly Output[], pass: number): Iterable<
   return groups.values();
 }
 
-function* flushEach(group: Group): Generator<void> {
+function* flushEach(group: Group, owner: LaneOwner): Generator<void> {
+  owner.waitingCount += group.outputs.length;
   for (let index = 0; index < group.outputs.length; index++) {
     if (index > 0 && index % WRITES_PER_CHECK === 0) yield;
     const output = group.outputs[index]!;
+    owner.waitingCount--;
     // Another lane has flushed this output. Writing its later packets here would let the entries multiply.
     if (output.firstPass === 0 || output.firstPass > group.pass) continue;
     output.firstPass = 0;

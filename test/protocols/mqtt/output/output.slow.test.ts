@@ -229,13 +229,14 @@ describe('a hub that is behind with its acknowledgements', () => {
     return { behind, idle: devices.slice(5000), writes, endTurn, finish };
   }
 
-  it('gives a broadcast two thirds of the writes', async () => {
+  it('gives a broadcast a part of the writes in proportion to its recipients', async () => {
     const { behind, idle, writes, endTurn, finish } = fallBehind();
     const before = writes();
+    const waitingCount = behind.filter(({ pendingBytes }) => pendingBytes > 0).length;
     for (const device of idle) device.writeShared(MESSAGE);
     endTurn();
     await untilTrue(() => idle.every(({ sink }) => sink.text === `${MESSAGE}`));
-    expect(idle.length / (writes() - before)).toBeCloseTo(2 / 3, 1);
+    expect(idle.length / (writes() - before)).toBeCloseTo(idle.length / (idle.length + waitingCount), 1);
     await finish();
     expect(behind.filter(({ sink }) => sink.text !== `${ACKNOWLEDGEMENT}`)).toEqual([]);
   });
@@ -276,41 +277,82 @@ describe('a hub that is behind with its acknowledgements', () => {
   });
 });
 
-it('keeps all delays bounded while messages of varying sizes arrive faster than the hub writes them', async () => {
-  const { buffers, queue, endTurn } = createQueue();
-  let [turn, writes] = [0, 0];
-  // A turn has time for 128 writes.
-  useWorkClock(() => writes / 16);
-  const createClients = (length: number) => {
-    const clients = { longestWait: 0, send: [] };
-    clients.send = Array.from({ length }, () => {
-      let since: number | undefined;
-      const sink = new FakeSink();
-      sink.write = () => {
-        writes++;
-        clients.longestWait = Math.max(clients.longestWait, turn - since);
-        since = undefined;
-        return true;
+describe('a lasting fan-out that arrives faster than the hub writes it', () => {
+  const ACKNOWLEDGEMENT = Buffer.from([0x40, 2, 0, 1]);
+
+  /** A turn has time for 128 writes. */
+  function createHub() {
+    const { buffers, queue, endTurn } = createQueue();
+    let [turn, writes] = [0, 0];
+    useWorkClock(() => writes / 16);
+    const createClients = (length: number) => {
+      const waitingSince = new Map<Output, number>();
+      let [longestWait, ownWrites] = [0, 0];
+      const outputs = Array.from({ length }, () => {
+        const sink = new FakeSink();
+        const output = new Output(sink, buffers, queue);
+        sink.write = () => {
+          writes++;
+          ownWrites++;
+          longestWait = Math.max(longestWait, turn - waitingSince.get(output));
+          waitingSince.delete(output);
+          return true;
+        };
+        return output;
+      });
+      const send = (recipients: Output[], packet: Buffer) => {
+        for (const output of recipients) {
+          if (!waitingSince.has(output)) waitingSince.set(output, turn);
+          output.write(packet);
+        }
       };
-      const output = new Output(sink, buffers, queue);
-      return (packet: Buffer) => {
-        since ??= turn;
-        output.write(packet);
+      return {
+        outputs,
+        send,
+        served: () => outputs.filter((output) => !waitingSince.has(output)),
+        writes: () => ownWrites,
+        longestWait: () => Math.max(longestWait, turn - Math.min(...waitingSince.values())),
       };
-    });
-    return clients;
-  };
-  const [subscribers, publishers] = [createClients(1000), createClients(1000)];
-  for (; turn < 800; turn++) {
-    const message = Buffer.alloc(20 + ((turn * 37) % 400), 0x30);
-    if (turn % 4 === 0) for (const send of subscribers.send) send(message);
-    for (let index = 0; index < 40; index++)
-      publishers.send[(turn * 40 + index) % 1000](Buffer.from([0x40, 2, 0, 1]));
-    endTurn();
-    await turns(1);
+    };
+    const run = async (onTurn: (turn: number, message: Buffer) => void) => {
+      for (; turn < 800; turn++) {
+        onTurn(turn, Buffer.alloc(20 + ((turn * 37) % 400), 0x30));
+        endTurn();
+        await turns(1);
+      }
+      expect(writes).toBeGreaterThan(100 * turn);
+    };
+    return { createClients, run };
   }
-  expect(writes).toBeGreaterThan(100 * turn);
-  expect(publishers.longestWait).toBeLessThanOrEqual(2);
-  // The subscribers have 88 writes in each turn, and need 12 turns for a round.
-  expect(subscribers.longestWait).toBeLessThanOrEqual(3 * 12);
+
+  it('has a bounded delay, and lets a few acknowledgements pass', async () => {
+    const { createClients, run } = createHub();
+    const [subscribers, publishers] = [createClients(1000), createClients(1000)];
+    await run((turn, message) => {
+      if (turn % 4 === 0) subscribers.send(subscribers.outputs, message);
+      const first = (turn * 20) % 1000;
+      publishers.send(publishers.outputs.slice(first, first + 20), ACKNOWLEDGEMENT);
+    });
+    expect(publishers.longestWait()).toBeLessThanOrEqual(2);
+    // The subscribers have 108 writes in each turn, and need 10 turns for a round.
+    expect(subscribers.longestWait()).toBeLessThanOrEqual(3 * 10);
+  });
+
+  it.each([
+    { publisherCount: 4000, subscriberCount: 1000, share: 0.8 },
+    { publisherCount: 4000, subscriberCount: 100, share: 0.83 },
+    { publisherCount: 1000, subscriberCount: 1000, share: 0.5 },
+    { publisherCount: 200, subscriberCount: 2000, share: 0.17 },
+  ])(
+    'leaves $share of the writes to $publisherCount publishers that await each PUBACK, beside $subscriberCount subscribers',
+    async ({ publisherCount, subscriberCount, share }) => {
+      const { createClients, run } = createHub();
+      const [subscribers, publishers] = [createClients(subscriberCount), createClients(publisherCount)];
+      await run((_, message) => {
+        subscribers.send(subscribers.served(), message);
+        publishers.send(publishers.served(), ACKNOWLEDGEMENT);
+      });
+      expect(publishers.writes() / (publishers.writes() + subscribers.writes())).toBeCloseTo(share, 1);
+    },
+  );
 });
