@@ -4,6 +4,8 @@ import { Heap, type HeapItem } from './heap.ts';
 /** A name has one share of its kind's time. An object states its positive share, and is compared by identity. */
 export type WorkOwner = string | { readonly shares: number } | undefined;
 
+export const sharesOf = (owner: WorkOwner): number => (typeof owner === 'object' ? owner.shares : 1);
+
 interface Waiter {
   readonly resume: () => void;
   next: Waiter | undefined;
@@ -58,7 +60,7 @@ export class OwnerLanes {
       return;
     }
     const lane = this.#byOwner.get(owner) ?? this.#open(owner);
-    lane.virtualMs += typeof owner === 'object' ? elapsedMs / owner.shares : elapsedMs;
+    lane.virtualMs += elapsedMs;
     this.#heap.set(lane);
   }
 

@@ -2,7 +2,7 @@
 //
 // Work runs at once while the budget lasts, unless deferred work has a better claim. That resumes at the end of a turn, one
 // slice at a time. A slice lasts until its microtasks have run, so callers need not report its end.
-import { OwnerLanes, type WorkOwner } from './owner-lanes.ts';
+import { OwnerLanes, sharesOf, type WorkOwner } from './owner-lanes.ts';
 
 /** Competing kinds get time in these proportions. Work that follows the log outweighs the writers, so that it keeps up. */
 const SHARES = {
@@ -62,6 +62,8 @@ export interface LongTurn {
 interface Slice {
   readonly group: Group;
   readonly owner: WorkOwner;
+  /** The owner's share at the start, because the slice can change it. */
+  readonly ownerShares: number;
   readonly startMs: number;
 }
 
@@ -132,7 +134,7 @@ export class WorkScheduler {
       const isBehind = group.lanes.waitingCount === 0 && group.virtualMs <= this.#virtualMs;
       if (this.#waitingCount > 0 && !isBehind) return false;
       this.#openTurn(nowMs);
-      this.#slice = { group, owner, startMs: nowMs };
+      this.#slice = { group, owner, ownerShares: sharesOf(owner), startMs: nowMs };
       this.#loop.afterTask(this.#onInlineSliceEnd);
     } else this.#endPiece(nowMs);
     this.#startPiece(group, owner, nowMs);
@@ -201,11 +203,12 @@ export class WorkScheduler {
 
   #endSlice(nowMs: number): void {
     if (this.#slice === undefined) return;
-    const { group, owner, startMs } = this.#slice;
+    const { group, owner, ownerShares, startMs } = this.#slice;
     const elapsedMs = nowMs - startMs;
     this.#slice = undefined;
     this.#endPiece(nowMs);
-    group.lanes.charge(owner, Math.min(elapsedMs, Math.max(CHARGE_MS_MAX, this.#budgetAt(nowMs))));
+    const chargedMs = Math.min(elapsedMs, Math.max(CHARGE_MS_MAX, this.#budgetAt(nowMs)));
+    group.lanes.charge(owner, chargedMs / ownerShares);
     if (this.#waitingCount === 0) return;
     const virtualMs = group.virtualMs + elapsedMs / SHARES[group.kind];
     group.virtualMs = Math.min(virtualMs, this.#virtualMs + BALANCE_MS_MAX);
@@ -226,7 +229,7 @@ export class WorkScheduler {
     this.#waitingCount--;
     this.#virtualMs = Math.max(this.#virtualMs, group.virtualMs);
     this.#startPiece(group, owner, nowMs);
-    this.#slice = { group, owner, startMs: nowMs };
+    this.#slice = { group, owner, ownerShares: sharesOf(owner), startMs: nowMs };
     this.#isJustResumed = true;
     this.#loop.afterTask(this.#resumeNext);
     resume();

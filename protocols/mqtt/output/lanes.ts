@@ -1,5 +1,5 @@
-// The lanes in which small writes wait for the scheduler. Each has a share of the time, so that a message passes the
-// acknowledgements of a flood, and those pass a fan-out to other clients.
+// The lanes in which small writes wait for the scheduler. Each has a share of the time, so that a few messages pass the
+// acknowledgements of a flood, and a few acknowledgements pass a fan-out to other clients.
 import { sum } from '../../../storage/base/sum.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 
@@ -9,7 +9,7 @@ export type Lane = (typeof LANE)[keyof typeof LANE];
 
 export const LANE_COUNT = Object.keys(LANE).length;
 
-/** Lets a few packets pass a long queue in another lane. That queue loses at most a sixth of its time to them. */
+/** Lets a few packets pass a long queue in another lane. A larger value would slow that queue down. */
 const SHARES_MIN = 0.2;
 
 /** The owner under which the scheduler queues one lane. Its share is its part of all waiting outputs. */

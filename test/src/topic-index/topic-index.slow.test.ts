@@ -535,14 +535,15 @@ describe('long work', () => {
 
   it('reads the many pages of a wide search in few requests to the database', async () => {
     const topicOf = (at: number) => `site/${'x'.repeat(60)}${at}/cmd`;
-    const messages = Array.from({ length: 12_000 }, (_, at) => ({ topic: topicOf(at), qos: 1 }));
+    const messages = Array.from({ length: 16_000 }, (_, at) => ({ topic: topicOf(at), qos: 1 }));
     const site = await open((await indexed(messages)).directory);
     const read = vi.spyOn(RowStore.prototype, 'read');
     onTestFinished(() => read.mockRestore());
     expect(await site.find(['site/+/cmd'])).toEqual(matches(messages, ['site/+/cmd']));
     const rowCounts = read.mock.calls.map(([names]) => names.length);
-    expect(rowCounts.reduce((total, count) => total + count)).toBeGreaterThan(200);
-    expect(rowCounts.length).toBeLessThanOrEqual(6);
+    expect(rowCounts.reduce((total, count) => total + count)).toBeGreaterThan(300);
+    expect(Math.max(...rowCounts)).toBe(256);
+    expect(rowCounts.length).toBeLessThanOrEqual(7);
   });
 
   it("does not make a user wait for another user's many searches", async () => {

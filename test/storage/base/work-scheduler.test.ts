@@ -180,6 +180,20 @@ test('owners with long and with short slices get equal time under a flood', () =
   expect(long.ms / shortMs).toBeCloseTo(1, 1);
 });
 
+test("a slice is charged by its owner's share at the start", () => {
+  const loop = new Loop();
+  const other = loop.load('mqtt-output', 'other');
+  const owner = { shares: 1 };
+  let otherMsAtResume: number | undefined;
+  loop.scheduler.defer('mqtt-output', owner, () => {
+    loop.nowMs += 10;
+    owner.shares = 0.1;
+    loop.scheduler.defer('mqtt-output', owner, () => (otherMsAtResume = other.ms));
+  });
+  loop.flood(100, 0);
+  expect(otherMsAtResume).toBeLessThan(15);
+});
+
 test('a pause of the process within a slice costs its owner little', () => {
   const loop = new Loop();
   const other = loop.load('mqtt-output', 'other');

@@ -325,18 +325,24 @@ describe('a lasting fan-out that arrives faster than the hub writes it', () => {
     return { createClients, run };
   }
 
-  it('has a bounded delay, and lets a few acknowledgements pass', async () => {
-    const { createClients, run } = createHub();
-    const [subscribers, publishers] = [createClients(1000), createClients(1000)];
-    await run((turn, message) => {
-      if (turn % 4 === 0) subscribers.send(subscribers.outputs, message);
-      const first = (turn * 20) % 1000;
-      publishers.send(publishers.outputs.slice(first, first + 20), ACKNOWLEDGEMENT);
-    });
-    expect(publishers.longestWait()).toBeLessThanOrEqual(2);
-    // The subscribers have 108 writes in each turn, and need 10 turns for a round.
-    expect(subscribers.longestWait()).toBeLessThanOrEqual(3 * 10);
-  });
+  // The subscribers get the other writes, and need up to 12 turns for a round.
+  it.each([
+    { perTurn: 20, turnsMax: 2 },
+    { perTurn: 40, turnsMax: 2 * 12 },
+  ])(
+    'delays $perTurn acknowledgements per turn by at most $turnsMax turns',
+    async ({ perTurn, turnsMax }) => {
+      const { createClients, run } = createHub();
+      const [subscribers, publishers] = [createClients(1000), createClients(1000)];
+      await run((turn, message) => {
+        if (turn % 4 === 0) subscribers.send(subscribers.outputs, message);
+        const first = (turn * perTurn) % 1000;
+        publishers.send(publishers.outputs.slice(first, first + perTurn), ACKNOWLEDGEMENT);
+      });
+      expect(publishers.longestWait()).toBeLessThanOrEqual(turnsMax);
+      expect(subscribers.longestWait()).toBeLessThanOrEqual(3 * 12);
+    },
+  );
 
   it.each([
     { publisherCount: 4000, subscriberCount: 1000, share: 0.8 },
