@@ -53,14 +53,17 @@ export class OwnerLanes {
     return { owner: lane.owner, resume };
   }
 
-  /** Time counts only while work is waiting. Otherwise all lanes are dropped. */
-  charge(owner: WorkOwner, elapsedMs: number): void {
+  /**
+   * Time counts only while work is waiting. Otherwise all lanes are dropped.
+   * @param virtualMs the elapsed time, divided by the owner's share
+   */
+  charge(owner: WorkOwner, virtualMs: number): void {
     if (this.waitingCount === 0) {
       while (this.#heap.size > 0) this.#dropFirst();
       return;
     }
     const lane = this.#byOwner.get(owner) ?? this.#open(owner);
-    lane.virtualMs += elapsedMs;
+    lane.virtualMs += virtualMs;
     this.#heap.set(lane);
   }
 

@@ -325,7 +325,6 @@ describe('a lasting fan-out that arrives faster than the hub writes it', () => {
     return { createClients, run };
   }
 
-  // The subscribers get the other writes, and need up to 12 turns for a round.
   it.each([
     { perTurn: 20, turnsMax: 2 },
     { perTurn: 40, turnsMax: 2 * 12 },
@@ -340,7 +339,8 @@ describe('a lasting fan-out that arrives faster than the hub writes it', () => {
         publishers.send(publishers.outputs.slice(first, first + perTurn), ACKNOWLEDGEMENT);
       });
       expect(publishers.longestWait()).toBeLessThanOrEqual(turnsMax);
-      expect(subscribers.longestWait()).toBeLessThanOrEqual(3 * 12);
+      const turnsPerRound = Math.ceil(1000 / (128 - perTurn));
+      expect(subscribers.longestWait()).toBeLessThanOrEqual(3 * turnsPerRound);
     },
   );
 
