@@ -39,9 +39,10 @@ class Loop {
   }
 
   /** Turns in which small requests take `otherMs`. */
-  flood(count: number, otherMs: number): number[] {
+  flood(count: number, otherMs: number, alsoPoll = (): void => {}): number[] {
     return this.turn(count, () => {
       this.scheduler.noteSmallRequest(1000);
+      alsoPoll();
       this.nowMs += otherMs;
     });
   }
@@ -137,6 +138,13 @@ test.each([40, 100, 250])('bulk work gets half of the time beside %i ms of small
   expect(maintenance.ms / loop.nowMs).toBeCloseTo(0.5, 1);
 });
 
+test('bulk work gets half of the time under an uneven flood', () => {
+  const loop = new Loop();
+  loop.load('maintenance', undefined, 1);
+  const rounds = Array.from({ length: 100 }, () => loop.flood(1, 200)[0]! + loop.flood(1, 0)[0]!);
+  expect(200 / rounds.at(-1)!).toBeCloseTo(0.5, 1);
+});
+
 test('the budget under a flood is bounded', () => {
   const loop = new Loop();
   loop.load('maintenance');
@@ -176,7 +184,7 @@ test('owners with long and with short slices get equal time under a flood', () =
     loop.scheduler.defer('mqtt-output', 'short', short);
   };
   short();
-  loop.flood(500, 200);
+  loop.flood(500, 400);
   expect(long.ms / shortMs).toBeCloseTo(1, 1);
 });
 
@@ -206,13 +214,35 @@ test('a pause of the process within a slice costs its owner little', () => {
   expect(otherMsAtResume).toBeLessThan(25);
 });
 
-test('one long pause does not lengthen the following turns', () => {
+test.each([0, 400])(
+  'logins keep their share beside deliveries and fetches, with %i ms of small requests',
+  (otherMs) => {
+    const loop = new Loop();
+    const loads = ['connections', 'mqtt-output', 'fan-out', 'fetch'].map((kind) => loop.load(kind));
+    loop.flood(1000, otherMs);
+    expect(loads[0].ms / loads.reduce((sum, { ms }) => sum + ms, 0)).toBeCloseTo(0.2, 1);
+  },
+);
+
+// Each step of a message takes a turn, so its latency grows with their length.
+test.each([1, 2, 3])('%i long pauses in a row do not lengthen the following turns', (count) => {
   const loop = new Loop();
   loop.load('maintenance');
-  loop.turn(1, () => {
-    loop.nowMs += 200;
-  });
+  loop.flood(count, 200);
   expect(new Set(loop.turn(10))).toEqual(new Set([BUDGET_MS]));
+});
+
+test('a flood leaves no kind with a long debt', () => {
+  const loop = new Loop();
+  const request = () => loop.scheduler.defer('requests', undefined, () => {});
+  loop.flood(200, 200, request);
+  loop.scheduler.defer('produce', undefined, () => (loop.nowMs += 1000));
+  loop.scheduler.defer('backup', undefined, () => {});
+  loop.flood(200, 0, request);
+  loop.load('indexes');
+  const produce = loop.load('produce');
+  loop.turn(50);
+  expect(produce.ms).toBeGreaterThan(0);
 });
 
 test('an oversized piece is followed by turns without bulk work', () => {

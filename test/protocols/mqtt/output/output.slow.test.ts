@@ -7,6 +7,8 @@ import { turns } from '../../../helpers/turns.ts';
 import { untilTrue } from '../../../helpers/wait.ts';
 import { mostPerTurn, useWorkClock } from '../../../helpers/work-turns.ts';
 
+const ACKNOWLEDGEMENT = Buffer.from([0x40, 2, 0, 1]);
+
 /** A socket that records writes and completes them on request. */
 class FakeSink implements Sink {
   readonly writes: Buffer[] = [];
@@ -203,7 +205,6 @@ it.each([
 });
 
 describe('a hub that is behind with its acknowledgements', () => {
-  const ACKNOWLEDGEMENT = Buffer.from([0x40, 2, 0, 1]);
   const PINGRESP = Buffer.from([0xd0, 0]);
   const MESSAGE = Buffer.from('\x30\x14\x00\x0ccommands/allupdate');
 
@@ -278,8 +279,6 @@ describe('a hub that is behind with its acknowledgements', () => {
 });
 
 describe('a lasting fan-out that arrives faster than the hub writes it', () => {
-  const ACKNOWLEDGEMENT = Buffer.from([0x40, 2, 0, 1]);
-
   /** A turn has time for 128 writes. */
   function createHub() {
     const { buffers, queue, endTurn } = createQueue();
