@@ -4,7 +4,7 @@
 import type { Cluster } from '../port/index.ts';
 
 /** The highest level of metadata and peer formats that this release supports. */
-export const FEATURE_LEVEL = 9;
+export const FEATURE_LEVEL = 10;
 
 /** The level that each feature needs. A released row never changes. */
 export const FEATURE_LEVELS = {
@@ -68,7 +68,7 @@ export const FEATURE_LEVELS = {
   'edge-bridges': 5,
   /** An older node would count a message's expiry and retention from the publisher's timestamp. */
   'mqtt-timestamps': 5,
-} as const satisfies Record<string, 2 | 3 | 4 | 5 | 6 | 7 | 8 | typeof FEATURE_LEVEL>;
+} as const satisfies Record<string, 2 | 3 | 4 | 5 | 6 | 7 | 8 | 9 | typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 
