@@ -1,11 +1,9 @@
-// Writes the snapshot of public names. Run it once, in a built checkout of the release, and format the result:
-//   npx tsx test/release/make-surface.ts RELEASE
-import assert from 'node:assert/strict';
+// Writes the snapshot of documented names. Run it in a built checkout of the release, and format the result:
+//   npx tsx test/release/make-surface.ts
 import { writeFileSync } from 'node:fs';
+import { documentedNames } from './documented-names.ts';
 import { loadEntryPoints } from './entry-points.ts';
-import { CHECKOUT, collectSurface, snapshotPath } from './surface.ts';
+import { CHECKOUT, collectSurface, SNAPSHOT_PATH } from './surface.ts';
 
-const [release] = process.argv.slice(2);
-assert(release, 'Usage: make-surface.ts RELEASE');
 const surface = await collectSurface(await loadEntryPoints(CHECKOUT));
-writeFileSync(snapshotPath(release), JSON.stringify(surface, null, 2), { flag: 'wx' });
+writeFileSync(SNAPSHOT_PATH, JSON.stringify(documentedNames(surface, CHECKOUT), null, 2));

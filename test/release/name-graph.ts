@@ -70,20 +70,11 @@ export function missingNames(released: NameGraph, current: NameGraph): string[] 
   return missing;
 }
 
-/** Removes the edges with these labels, except where `released` has them. */
-export function withoutAdded(
-  current: NameGraph,
-  released: NameGraph,
-  labels: ReadonlySet<string>,
-): NameGraph {
-  const edgesOf = (pair: string): Edge<string>[] => {
-    const [currentNode = '', releasedNode] = pair.split(ARROW);
-    const pinned = releasedNode === undefined ? new Map() : targetsOf(released, releasedNode);
-    return [...targetsOf(current, currentNode)]
-      .filter(([label]) => pinned.has(label) || !labels.has(label))
-      .map(([label, target]) => [label, pinned.has(label) ? target + ARROW + pinned.get(label) : target]);
-  };
-  return buildGraph(edgesOf(ARROW), edgesOf);
+/** The part of a graph that is reachable through the accepted labels. */
+export function withLabels(graph: NameGraph, accepts: (label: string) => boolean): NameGraph {
+  const edgesOf = (node: string): Edge<string>[] =>
+    [...targetsOf(graph, node)].filter(([label]) => accepts(label));
+  return buildGraph(edgesOf(''), edgesOf);
 }
 
 function targetsOf(graph: NameGraph, node: string): Map<string, string> {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { run } from '../helpers/child.ts';
 import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 
-export const LAST_RELEASE = '02658e27';
+export const LAST_RELEASE = '9824508f';
 /** Version 0.8.0, which has neither kept commands nor the other features of cluster level 9. */
 export const LEVEL_8_RELEASE = '36d686c2';
 /** Version 0.7.0, which has neither added devices nor the other features of cluster level 8. */

@@ -26,9 +26,6 @@ export async function runtimeMembers(
       await store.persistence.incomingGetPacket({ id: 'unknown' }, { messageId: 1 }).catch((error) => error),
       await emit(),
     ];
-    const topic = running.hub.topics.get('plant')!;
-    // A partition's undeclared `log` member leads into the storage engine, which is not API. The walk stops there.
-    const storageLog: unknown = Reflect.get(topic.partitions[0]!, 'log');
     return buildGraph<unknown>(
       [
         ['polylog', polylog],
@@ -36,10 +33,9 @@ export async function runtimeMembers(
         ['startPolylog()', running],
         ['openAedesStore()', store],
         ['listeners()', running.listeners()],
-        ['hub.topics.get()', topic],
         ...errors.map((error): Edge<unknown> => [`error ${error.code}`, error]),
       ],
-      (value) => (value === storageLog ? [] : memberEdges(value)),
+      memberEdges,
     );
   } finally {
     await running.close();

@@ -88,7 +88,7 @@ test.each(FIXTURES)(
   },
 );
 
-describe.each(['20cf921e', '94673f31', '33eefbcc', 'cc2b5241', '36d686c2', '02658e27'])(
+describe.each(['20cf921e', '94673f31', '33eefbcc', 'cc2b5241', '36d686c2', '02658e27', '9824508f'])(
   'release %s also keeps merged segments, last values, backlogs, messages in flight and wills',
   (release) => {
     test('in a killed node, which goes on writing to its backup target', async () => {

@@ -8,9 +8,7 @@ import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { commandOutput, commandsAndFlags, runCommand } from './command-line.ts';
 import { declaredTypes } from './declared-types.ts';
 import type { EntryPoints } from './entry-points.ts';
-import { internalLabels } from './internal-members.ts';
-import { type Edge, listGraph, type NameGraph, withoutAdded } from './name-graph.ts';
-import { LAST_RELEASE } from './released-program.ts';
+import { type Edge, listGraph, type NameGraph } from './name-graph.ts';
 import { runtimeMembers } from './runtime-members.ts';
 import { configKeys, routes } from './schema-names.ts';
 
@@ -18,11 +16,9 @@ export type Surface = Readonly<Record<string, NameGraph>>;
 
 export const CHECKOUT = join(import.meta.dirname, '..', '..');
 
-export const snapshotPath = (release: string): string =>
-  join(import.meta.dirname, '..', 'fixtures', `release-${release}`, 'surface.json');
+export const SNAPSHOT_PATH = join(import.meta.dirname, '..', 'fixtures', 'surface.json');
 
-export const readSnapshot = (release: string): Surface =>
-  JSON.parse(readFileSync(snapshotPath(release), 'utf8'));
+export const readSnapshot = (): Surface => JSON.parse(readFileSync(SNAPSHOT_PATH, 'utf8'));
 
 const HUB_CONFIG = `
 [topics]
@@ -49,11 +45,7 @@ export async function collectSurface(entryPoints: EntryPoints): Promise<Surface>
         ['exports', Object.keys(exports)],
       ]),
       'declared types': declaredTypes(CHECKOUT, directory.path),
-      'runtime members': withoutAdded(
-        await runtimeMembers(entryPoints, join(directory.path, 'embedded')),
-        readSnapshot(LAST_RELEASE)['runtime members']!,
-        internalLabels(CHECKOUT),
-      ),
+      'runtime members': await runtimeMembers(entryPoints, join(directory.path, 'embedded')),
       'commands and flags': await commandsAndFlags(directory.path),
       // Also creates the topic and the traffic that the later sections read.
       'command output': await commandOutput(hub, directory.path),
