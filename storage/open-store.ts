@@ -138,11 +138,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     const journalContents = await journal.load();
     // Opening the index rewrites its files, so it follows every check that can refuse the directory.
     index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
-    const features: FormatFeatures = new FormatFeatures(
-      identity.features ?? [],
-      options.allowsFormatFeatures ?? (() => options.clusterId === undefined),
-      () => topics.writeVersion(),
-    );
+    const features: FormatFeatures = new FormatFeatures(identity.features ?? [], () => topics.writeVersion());
     const topics = new TopicDirectories(fileSystem, directory, log, (version) =>
       writeIdentity(
         fileSystem,

@@ -3,7 +3,6 @@
 import type { Clock, Logger, Random } from './base/environment.ts';
 import { FULL_COMPACTION_MAP_BYTES, FULL_TAIL_CACHE_BYTES } from './base/memory-scale.ts';
 import type { FileSystem } from './files/file-system.ts';
-import type { FormatFeature } from './files/format-features.ts';
 import type { IndexDatabase } from './indexes/database.ts';
 import type { LogDirConfig } from './log-dirs/log-dir.ts';
 import type { SharedVolume } from './volume/shared-volume.ts';
@@ -14,8 +13,6 @@ export interface LogStoreOptions {
   readonly nodeId: number;
   /** The cluster that the directory belongs to, or joins if it is empty. Absent for a single node. */
   readonly clusterId?: string;
-  /** Whether a feature of format version 5 may be taken into use. Default: only on a single node. */
-  readonly allowsFormatFeatures?: (feature: FormatFeature) => boolean;
   /** Holds the logs in place of the data directory. Disables the journal, preallocation and relaxed flushing. */
   readonly volume?: SharedVolume | undefined;
   /** The volume pool. */

@@ -3,7 +3,6 @@
 // The first start after an upgrade marks the existing topics as `unindexed`. Each is read once, when a scope or a query first needs it.
 // No start offsets are added, so existing queues do not deliver these records.
 import { CoalescedWork } from '../../storage/base/coalesced-work.ts';
-import { allowsFeature } from '../cluster/feature-level.ts';
 import type { Hub, Partition, Timer, TopicView } from '../port/index.ts';
 import { readRanges } from '../records/read-ranges.ts';
 import { mappingOf } from './hub-mapping.ts';
@@ -39,7 +38,7 @@ export class RedirectBackfill {
       this.#retry = undefined;
       if (!this.#isListed || this.#pendingTopics().length > 0) this.start();
     });
-    if (allowsFeature(this.#hub.cluster, 'redirect-index')) queueMicrotask(() => void this.run());
+    queueMicrotask(() => void this.run());
   }
 
   close(): void {
@@ -47,14 +46,14 @@ export class RedirectBackfill {
     this.#isClosed = true;
   }
 
-  /** False while an older node may still write redirects. */
+  /** Whether the topics that need a search have been marked. */
   get #isListed(): boolean {
     return mappingOf(this.#hub).redirects.hasMark(ALL_TOPICS, 'listed');
   }
 
   #listTopics(): void {
-    const { cluster, topics } = this.#hub;
-    if (this.#isListed || !allowsFeature(cluster, 'redirect-index')) return;
+    const { topics } = this.#hub;
+    if (this.#isListed) return;
     const { redirects } = mappingOf(this.#hub);
     const isEmpty = (log: Partition) => log.isLeader && log.openError === undefined && log.logEndOffset === 0;
     for (const { topicId, internal, partitions } of topics.list())

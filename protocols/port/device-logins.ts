@@ -50,8 +50,6 @@ export interface DeviceLoginView {
 export interface DeviceLoginSettings {
   readonly marksDevices: boolean;
   readonly passwordHash: 'scram' | 'sha-512';
-  /** Whether the configuration asks for more, which waits for `polylog cluster upgrade`. */
-  readonly awaitsUpgrade: boolean;
 }
 
 /** @internal */

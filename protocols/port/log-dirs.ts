@@ -41,13 +41,7 @@ export interface LogDirMove {
 }
 
 export interface MoveRefusal {
-  readonly refused:
-    | 'unknown-volume'
-    | 'cordoned'
-    | 'no-replica'
-    | 'internal-topic'
-    | 'needs-upgrade'
-    | 'storage';
+  readonly refused: 'unknown-volume' | 'cordoned' | 'no-replica' | 'internal-topic' | 'storage';
   readonly message: string;
 }
 

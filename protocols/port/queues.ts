@@ -9,7 +9,6 @@ import type { Principal } from './security.ts';
 export interface QueueError {
   readonly error:
     | 'unavailable'
-    | 'awaits-upgrade'
     | 'unknown-queue'
     | 'unknown-topic'
     | 'unknown-member'

@@ -1,6 +1,5 @@
 // Combines a node's configuration file with the cluster-wide settings, and keeps the hub's topic settings current.
 
-import type { Feature } from '../../protocols/cluster/feature-level.ts';
 import {
   affectedTopics,
   type EarlierRules,
@@ -9,13 +8,11 @@ import {
 } from '../../protocols/mapping/history.ts';
 import { compileRules } from '../../protocols/mapping/rule.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
-import { needsLevel2, RULES_NEED_UPGRADE } from '../config/definitions/access-rule.ts';
 import { isSecured } from '../config/security-mode.ts';
 import { checkDefaults, declareTopic, type LiveSettings, type LocalHub } from '../hub/hub.ts';
-import { AFTER_UPGRADE, checkFeatureConfigs } from '../hub/topics/configs.ts';
 import { DeclaredTopics } from '../hub/topics/declared-topics.ts';
 import type { HubTopics } from '../hub/topics/topics.ts';
-import { ClusterError, metadataAllows } from './metadata/cluster-records.ts';
+import { ClusterError } from './metadata/cluster-records.ts';
 import type { NodeContext } from './metadata/context.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
 import {
@@ -102,25 +99,6 @@ export class NodeSettings {
     const next = settingsOf(file);
     const sections = differingSections(this.#shared, next);
     if (sections.length > 0) {
-      if (next.access.some(needsLevel2) && !metadataAllows(metadata, 'client-id-rules'))
-        throw new ClusterError(RULES_NEED_UPGRADE);
-      const allows = (feature: Feature) => metadataAllows(metadata, feature);
-      if (next.topics.schemaBindings !== undefined && !allows('schema-bindings'))
-        throw new ClusterError(`[[schema_binding]] ${AFTER_UPGRADE}`);
-      const rules = compileRules(next.mappings);
-      if (rules.some((rule) => rule.keyUsesUser) && !allows('mapping-user-keys'))
-        throw new ClusterError(`{user} in the key of a [[mapping]] ${AFTER_UPGRADE}`);
-      const hasNewLayout = rules.some(({ rule, isDownlink }) => isDownlink || rule.escape !== undefined);
-      if (hasNewLayout && !allows('mapping-layouts'))
-        throw new ClusterError(`a [[mapping]] with escape = "minimal", or a downlink rule, ${AFTER_UPGRADE}`);
-      if (next.topics.receiptsTopic !== undefined && !allows('receipts'))
-        throw new ClusterError(`mqtt.receipts_topic ${AFTER_UPGRADE}`);
-      if (next.topics.receiptFilters !== undefined && !allows('receipt-filters'))
-        throw new ClusterError(`mqtt.receipts_for ${AFTER_UPGRADE}`);
-      if (next.topics.deviceTemplates !== undefined && !allows('device-topics'))
-        throw new ClusterError(`[device_topics] ${AFTER_UPGRADE}`);
-      const needsUpgrade = checkFeatureConfigs(next.topics.config, allows);
-      if (needsUpgrade) throw new ClusterError(needsUpgrade);
       checkDefaults(next.topics);
       for (const declared of next.declaredTopics) await declareTopic(hub.topics, declared, log, true);
       await storeSettings(metadata, next, await this.#mappingHistoryFor(next, hub));

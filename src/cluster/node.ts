@@ -26,7 +26,7 @@ import type { MountWatch } from './membership/mount-watch.ts';
 import { NodeHealth } from './membership/node-health.ts';
 import { Registration } from './membership/registration.ts';
 import { RevisionFloor } from './membership/revision-floor.ts';
-import { ClusterError, cachedMoveRate, metadataAllows, type NodeRecord } from './metadata/cluster-records.ts';
+import { ClusterError, cachedMoveRate, type NodeRecord } from './metadata/cluster-records.ts';
 import { type NodeContext, waitForMetadata } from './metadata/context.ts';
 import { conditionsOf, unreachableLeaders } from './metadata/impairment.ts';
 import type { MemberConfig } from './metadata/initialize.ts';
@@ -277,16 +277,10 @@ class ClusterNode {
     this.#closeSteps.push(() => this.replicas.close());
     const mirror = new TopicMirror(context, store, this.replicas, live);
     this.#closeSteps.push(() => mirror.close());
-    const topics = createTopics(
-      new Catalog(context, mirror, live, store),
-      declared,
-      live,
-      {
-        ...this.#parts,
-        memory: this.config.memory,
-      },
-      (feature) => metadataAllows(context.metadata, feature),
-    );
+    const topics = createTopics(new Catalog(context, mirror, live, store), declared, live, {
+      ...this.#parts,
+      memory: this.config.memory,
+    });
     const dataPlane = new ClusterDataPlane(
       context,
       this.#network,

@@ -1,7 +1,6 @@
 // Implements `Hub`, the interface that the protocol front ends use, on the local stores. The hub owns the log tailers
 // and state tables; the broker owns the stores.
 
-import type { Feature } from '../../protocols/cluster/feature-level.ts';
 import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { Mappings } from '../../protocols/mapping/mappings.ts';
 import { REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
@@ -177,7 +176,6 @@ export function createTopics(
   declared: DeclaredTopics,
   live: LiveSettings,
   { store, clock, random, log, memory }: Pick<HubOptions, 'store' | 'clock' | 'random' | 'log' | 'memory'>,
-  allowsFeature: (feature: Feature) => boolean = () => true,
 ): HubTopics {
   const heapBytes = memory?.heapBytes ?? Number.POSITIVE_INFINITY;
   return new HubTopics({
@@ -187,7 +185,6 @@ export function createTopics(
     random,
     clock,
     log,
-    allowsFeature,
     isDiskShort: () => store.isDiskSpaceLow,
     checkVolumes: (names, isPlacing) => checkVolumes(store, names, isPlacing),
     get defaults() {

@@ -1,6 +1,5 @@
 // Implements the port's `LogDirs`, and closes and reopens partitions as their volumes go offline and return.
 
-import { UPGRADE_ADVICE } from '../../protocols/cluster/feature-level.ts';
 import type {
   Cluster,
   DiskSpace,
@@ -22,8 +21,6 @@ import {
 import { PARTITION_OPEN_CONCURRENCY } from './limits.ts';
 import type { HubPartition } from './partition.ts';
 import type { HubTopics } from './topics/topics.ts';
-
-const NEEDS_UPGRADE = `the volume pool needs feature level 3; ${UPGRADE_ADVICE}`;
 
 /** Records where partitions are: in the data directory, or in etcd for a shared-volume cluster. */
 export interface Placements {
@@ -54,7 +51,6 @@ export function checkVolumes(
 ): string | undefined {
   const { logDirs } = store;
   if (names.length === 0) return undefined;
-  if (!store.context.features.isAllowed) return NEEDS_UPGRADE;
   const unknown = names.find((name) => logDirs.get(name) === undefined);
   if (unknown !== undefined) return unknownVolume(store, unknown);
   try {
@@ -180,7 +176,6 @@ export class HubLogDirs implements LogDirs {
     if (name === current) return undefined;
     if (topics.get(topic)?.internal)
       return { refused: 'internal-topic', message: `internal topic "${topic}" stays on the default volume` };
-    if (!store.context.features.isAllowed) return { refused: 'needs-upgrade', message: NEEDS_UPGRADE };
     if (dir.config.isCordoned) return { refused: 'cordoned', message: `volume "${name}" is cordoned` };
     try {
       for (const volume of [current, name]) store.logDirs.online(volume);

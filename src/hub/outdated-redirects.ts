@@ -1,17 +1,17 @@
-// Detects that a single node has run a release that indexes no redirects, so that its topics are searched again. A cluster
-// needs no such check, because it marks the index as complete only when it can no longer be downgraded.
-import { levelAllows } from '../../protocols/cluster/feature-level.ts';
 import { isCompletionMark, REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { MetaEntry, MetaStore } from '../../storage/index.ts';
 import { LEADERS_PREFIX, readLeadersEntry } from './topics/meta-records.ts';
+
+/** A leader entry with a lower level, or none, was written by a release that indexes no redirects. */
+const INDEXING_LEVEL = 5;
 
 /** The keys in a single node's metadata that wrongly mark the index of redirects as complete. */
 export function findOutdatedMarks(entries: readonly MetaEntry[]): string[] {
   const isCurrent = entries
     .filter(({ key }) => key.startsWith(LEADERS_PREFIX))
     .flatMap(readLeadersEntry)
-    .every(({ featureLevel = 0 }) => levelAllows(featureLevel, 'redirect-index'));
+    .every(({ featureLevel = 0 }) => featureLevel >= INDEXING_LEVEL);
   return isCurrent ? [] : entries.map(({ key }) => key).filter(isCompletionMark);
 }
 

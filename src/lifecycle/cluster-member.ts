@@ -8,7 +8,7 @@ import { Backups } from '../backup/backups.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
-import { ClusterError, metadataAllows, nodeKey } from '../cluster/metadata/cluster-records.ts';
+import { ClusterError, nodeKey } from '../cluster/metadata/cluster-records.ts';
 import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
 import { cachedMappingHistory } from '../cluster/metadata/settings.ts';
@@ -62,8 +62,6 @@ export async function openClusterMember(
     nodeId,
     clusterId,
     volume,
-    allowsFormatFeatures: (feature) =>
-      metadataAllows(metadata, feature === 'merged-epochs' ? feature : 'format-features'),
     ...environment,
     ...storage,
     logDirs: config.logDirs,
@@ -86,7 +84,6 @@ export async function openClusterMember(
         {
           metaStore: metadata,
           mappings,
-          allowsFeature: (feature) => metadataAllows(metadata, feature),
           isMember: (id) => metadata.cached(nodeKey(id)) !== undefined,
           ...environment,
         },

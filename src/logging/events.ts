@@ -429,8 +429,6 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
       'A change to the set of `[[user]]`s could not be stored, and is retried. A removed name cannot log in until then.',
     'user-deletions-kept':
       'The names of deleted users could not be forgotten, because a node or a state topic is unavailable. The hub tries again the next day.',
-    'user-sessions-kept':
-      'The MQTT sessions of a deleted user were kept, because `polylog cluster upgrade` has not run.',
     'tokens-not-removed':
       'The API tokens of a removed `[[user]]` could not be deleted. The next reload retries.',
   },

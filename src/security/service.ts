@@ -1,5 +1,3 @@
-// The interface between security.ts and the services that it runs: users, rules and quotas.
-import type { Feature } from '../../protocols/cluster/feature-level.ts';
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
 import type { Clock, DeviceMarks, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
 import type { MetaStore } from '../../storage/index.ts';
@@ -15,8 +13,6 @@ export interface SecurityContext {
   readonly log: Logger;
   readonly audit: Audit;
   readonly mappings: Mappings;
-  /** In a cluster, false while the feature must wait for `polylog cluster upgrade`. */
-  readonly allowsFeature?: (feature: Feature) => boolean;
   /** In a cluster, whether a node is a member, even if it is stopped. */
   readonly isMember?: (nodeId: number) => boolean;
 }

@@ -108,7 +108,7 @@ export class LocalPlacement {
       if (replica !== undefined) return this.file.save();
       throw missingDirectory(this.directoryOf(partition));
     }
-    if (internal || !features.isAllowed) return this.file.save();
+    if (internal) return this.file.save();
     const candidates = dirs.candidates(config.volumes ?? []);
     // A node holds only some of a cluster's partitions, whose log IDs may all leave the same remainder.
     const position = replica === undefined ? logId : this.#replicaCount++;

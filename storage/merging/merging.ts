@@ -161,7 +161,7 @@ export class Merging {
   }
 
   #classOf(log: PartitionLog, segment: Segment): string | undefined {
-    const { clock, features } = this.#store;
+    const { clock } = this.#store;
     const { deletes, retentionMs, compacts, minCompactionLagMs } = log.config;
     const times = segment.times ?? segment.index?.times;
     if (times === undefined || segment.damage !== undefined) return undefined;
@@ -173,8 +173,7 @@ export class Merging {
     };
     const retention = deletes ? ageClass(aged, Math.max(1, retentionMs / RETENTION_STEPS)) : '';
     const lag = isDirty && minCompactionLagMs > 0 ? ageClass(aged, minCompactionLagMs / RETENTION_STEPS) : '';
-    const epoch = features.allows('merged-epochs') ? '' : segment.leaderEpoch;
-    return `${epoch},${isDirty},${retention},${lag}`;
+    return `${isDirty},${retention},${lag}`;
   }
 
   async #requireSpace({ compacted: { disk } }: PartitionLog, sources: readonly Segment[]): Promise<void> {

@@ -143,10 +143,8 @@ export class LogAppender {
 
   /** Internal logs are small, and are read one record at a time. */
   get isCompressing(): boolean {
-    const { compression, features } = this.#store;
-    return (
-      compression === 'zstd' && this.config.compresses && !this.#log.state.isInternal && features.isAllowed
-    );
+    const { compression } = this.#store;
+    return compression === 'zstd' && this.config.compresses && !this.#log.state.isInternal;
   }
 
   get segmentBytes(): number {

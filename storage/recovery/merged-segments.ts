@@ -80,7 +80,7 @@ export async function recoverMergedEpochs(
   const { directory, names } = recovery;
   const isListed = features.listed.includes('merged-epochs');
   // On a shared volume, another node may have merged the log.
-  const mayBeMerged = isListed || (volume !== undefined && features.allows('merged-epochs'));
+  const mayBeMerged = isListed || volume !== undefined;
   const isRead = names.includes(LEADER_EPOCHS_FILE) && recovery.files.length > 0;
   const read = isRead ? await readLeaderEpochs(fileSystem, directory) : undefined;
   // A replica does not write the file for every epoch.
@@ -113,8 +113,7 @@ export async function recoverMergedEpochs(
     files.push(isMerged ? { laterEpochs, lastEpoch: laterEpochs.at(-2)!, ...file } : file);
   }
   // The partition may have been restored or copied from another directory, or `node.json` recreated.
-  if (!isListed && features.allows('merged-epochs') && hasMergedEpochs(files))
-    await features.require('merged-epochs');
+  if (!isListed && hasMergedEpochs(files)) await features.require('merged-epochs');
   return { files, isRebuilt };
 }
 

@@ -153,11 +153,7 @@ export async function recoverLog(
   }
   // The partition may have been copied from another directory, or `node.json` recreated.
   const { features } = store;
-  if (
-    features.isAllowed &&
-    !features.listed.includes('compression') &&
-    found.some(({ compressed }) => compressed)
-  )
+  if (!features.listed.includes('compression') && found.some(({ compressed }) => compressed))
     await features.require('compression');
   const [conflict] = conflicting;
   if (conflict !== undefined) {

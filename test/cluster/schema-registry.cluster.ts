@@ -2,10 +2,7 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { CLUSTER_KEY, type ClusterRecord } from '../../src/cluster/metadata/cluster-records.ts';
-import { connectMetadata } from '../../src/lifecycle/cluster-member.ts';
 import { startCluster, type TestNode } from '../helpers/cluster.ts';
-import { recordingLogger } from '../helpers/hub.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { avro, registryAt } from '../helpers/schema-registry.ts';
 import { until } from '../helpers/wait.ts';
@@ -43,27 +40,9 @@ it('keeps schemas and settings through kill -9 and a restore, and reuses no ID',
   expect((await ok(hub, 'POST /subjects/d/versions', avro('d'))).id).toBeGreaterThan(100_000);
 });
 
-it('waits for `cluster upgrade`, then serialises the writes of all nodes through a change of leader', async () => {
+it('serialises the writes of all nodes through a change of leader', async () => {
   const cluster = await startCluster();
   onTestFinished(() => cluster.stop());
-  const environment = { clock: cluster.clock, log: recordingLogger([]) };
-  const metadata = await connectMetadata(cluster.configOf(1).cluster, environment, cluster.etcd.connect());
-  onTestFinished(() => metadata.close());
-  const value = { ...((await metadata.get(CLUSTER_KEY))!.value as ClusterRecord), featureLevel: 2 };
-  await metadata.transact({ put: [{ key: CLUSTER_KEY, value }] });
-  await cluster.settled();
-  const first = cluster.node(1);
-  expect((await registryAt(first.adminUrl)('POST /subjects/s/versions', avro('S'))).body).toEqual({
-    error_code: 42205,
-    message: expect.stringContaining('cluster upgrade'),
-  });
-  expect(first.broker.hub.topics.get('__mqtt_schemas')).toBeUndefined();
-  await fetch(`${first.adminUrl}/api/v1/cluster:upgrade`, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: '{}',
-  });
-  await cluster.settled();
 
   const ids: number[] = [];
   /** Each node adds versions to one subject, and reads each through another node. */

@@ -1,9 +1,6 @@
 // An HTTP sink through kill -9 of a single node, and through changes of its owner in a cluster.
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
-import { CLUSTER_KEY, type ClusterRecord } from '../../src/cluster/metadata/cluster-records.ts';
-import { connectMetadata } from '../../src/lifecycle/cluster-member.ts';
 import { startCluster, type TestCluster, type TestNode } from '../helpers/cluster.ts';
-import { recordingLogger } from '../helpers/hub.ts';
 import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { eventually } from '../helpers/wait.ts';
@@ -170,30 +167,5 @@ it('stops on a node that hands it over, and reports an owner without the declara
     expect(JSON.stringify(await api(second.adminUrl, 'problems'))).toContain(
       'Declare the sink on every node',
     ),
-  );
-});
-
-it('waits for `cluster upgrade` in a cluster that may still have older nodes', async () => {
-  const cluster = await openCluster(TOPIC);
-  const environment = { clock: cluster.clock, log: recordingLogger([]) };
-  const metadata = await connectMetadata(cluster.configOf(1).cluster, environment, cluster.etcd.connect());
-  onTestFinished(() => metadata.close());
-  const value = { ...((await metadata.get(CLUSTER_KEY))!.value as ClusterRecord), featureLevel: 2 };
-  await metadata.transact({ put: [{ key: CLUSTER_KEY, value }] });
-  await cluster.settled();
-  for (const { broker } of cluster.nodes) await reloadSinks(broker, sink);
-  const node = cluster.node(1);
-  await produce(node, 0, 5);
-  expect(viewOf(node.broker, 'hook')).toMatchObject({
-    state: 'waiting',
-    error: expect.stringContaining('cluster upgrade'),
-  });
-  expect(node.broker.hub.topics.get('__sink_cursors')).toBeUndefined();
-  // Older nodes reject fields that they do not know when they merge the list.
-  expect((await api(node.adminUrl, 'sinks')).items[0]).not.toHaveProperty('held');
-  await api(node.adminUrl, 'cluster:upgrade', {});
-  await untilDelivered(5);
-  await eventually(async () =>
-    expect((await api(node.adminUrl, 'sinks')).items).toMatchObject([{ held: 0 }]),
   );
 });

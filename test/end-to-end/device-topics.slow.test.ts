@@ -309,21 +309,11 @@ describe.each([
   });
 });
 
-test('a cluster refuses [device_topics] until its upgrade, and then every node follows it', async () => {
+test('every node of a cluster follows a reloaded [device_topics]', async () => {
   const toml = (templates: DeviceTemplates) => `anonymous = true\n${tomlOf(templates)}`;
   const cluster = await startCluster({ nodes: 2, toml: toml(DEFAULT_TEMPLATES) });
   onTestFinished(() => cluster.stop());
-  const key = '/polylog/test/cluster';
-  const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 8 });
-  cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
-  await cluster.settled();
-  const { broker } = cluster.node(1);
-  const reload = () => broker.reconfigure(cluster.configOf(1, { toml: toml(LAYOUTS.shelly) }));
-  await expect(reload()).rejects.toThrow(/\[device_topics\].*polylog cluster upgrade/);
-  expect(broker.hub.settings.deviceTemplates).toBeUndefined();
-
-  await broker.hub.cluster.multiNode!.operations.upgrade();
-  await reload();
+  await cluster.node(1).broker.reconfigure(cluster.configOf(1, { toml: toml(LAYOUTS.shelly) }));
   const other = cluster.node(2).broker;
   await expect.poll(() => other.config.topics.deviceTemplates, POLL).toEqual(LAYOUTS.shelly);
   expect(await fleetOf([other]).api('device-logins:add', { devices: [{ name: 'shellies' }] })).toMatchObject({

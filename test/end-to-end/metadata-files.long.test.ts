@@ -143,7 +143,7 @@ it.each(casesOf(MEMBER_FILES))('a cluster member with %s: %s', async (file, loss
   writeFileSync(at('data/cluster.json'), '{"revision":1}');
   const { nodeId, clusterId } = identity;
   const open = async (): Promise<void> => {
-    const { store } = await openStore({ directory, nodeId, clusterId, allowsFormatFeatures: () => true });
+    const { store } = await openStore({ directory, nodeId, clusterId });
     try {
       await new ReplicaCheckpoint(store).load();
       await store.metadataRevision.read();
@@ -204,7 +204,7 @@ describe('a lost volumes.json is not guessed', () => {
     const { nodeId, clusterId } = identity;
     const open = (...names: string[]) => {
       const logDirs = names.map((name) => ({ name, path: at(name), reserveBytes: 0 }));
-      return openStore({ directory, nodeId, clusterId, logDirs, allowsFormatFeatures: () => true });
+      return openStore({ directory, nodeId, clusterId, logDirs });
     };
     const { store } = await open('cold', 'spare');
     const checkpoint = new ReplicaCheckpoint(store);

@@ -123,18 +123,6 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
     await site.expectReceipts(id, [...numbers(12).map((each) => `${each} ${reason}`), 'new acknowledged']);
   });
 
-  if (nodeCount > 1)
-    it('drops that queue with receipts while an older node could resume the session', async () => {
-      vi.spyOn(running.hubs[1]!.cluster.multiNode!, 'featureLevel').mockReturnValue(7);
-      await leaveUnsubscribed('mixed', 'commands/mixed/#');
-      await site.expectReceipts(
-        'mixed',
-        numbers(10, 2).map((id) => `${id} unsubscribed`),
-      );
-      await site.send('mixed', ['new']);
-      expect(await receiveUntil(await site.device('mixed'), 'new')).toEqual(['0 again', '1 again', 'new']);
-    });
-
   it.each([false, true])('an ended replay stops at once (after a reconnect: %s)', async (reconnects) => {
     const id = `replay-${reconnects}`;
     await send(`commands/${id}`, numbers(20));

@@ -3,7 +3,6 @@ import type { KafkaContext } from '../../protocols/kafka/api.ts';
 import { KafkaFrontEnd, openKafkaContext } from '../../protocols/kafka/front-end.ts';
 import { createMqttFrontEnd, type MqttFrontEnd } from '../../protocols/mqtt/front-end.ts';
 import { openClusterStore } from '../../src/cluster/etcd/etcd-store.ts';
-import { metadataAllows } from '../../src/cluster/metadata/cluster-records.ts';
 import { readClusterId } from '../../src/cluster/metadata/initialize.ts';
 import { type ClusterNode, openClusterNode } from '../../src/cluster/node.ts';
 import { type LogStore, loadGuardedClock, openLogStore } from '../../storage/index.ts';
@@ -181,7 +180,6 @@ export class SimulatedNode {
       directory: '/data',
       nodeId: this.id,
       clusterId: readClusterId(metadata, config.cluster),
-      allowsFormatFeatures: () => metadataAllows(metadata, 'format-features'),
       ...environment,
       fileSystem,
       index: this.#index,

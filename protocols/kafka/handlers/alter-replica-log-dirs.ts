@@ -16,7 +16,6 @@ const REFUSAL_CODES: Readonly<Record<MoveRefusal['refused'], ErrorCode>> = {
   // kafka-reassign-partitions repeats the request on this error, until the reassignment has added the replica.
   'no-replica': ERROR_CODES.REPLICA_NOT_AVAILABLE,
   'internal-topic': ERROR_CODES.INVALID_TOPIC_EXCEPTION,
-  'needs-upgrade': ERROR_CODES.INVALID_REQUEST,
   storage: ERROR_CODES.KAFKA_STORAGE_ERROR,
 };
 

@@ -4,7 +4,6 @@ import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 
 const NAMES: Readonly<Record<QueueError['error'], keyof typeof ERROR_CODES>> = {
   unavailable: 'COORDINATOR_NOT_AVAILABLE',
-  'awaits-upgrade': 'UNSUPPORTED_VERSION',
   'unknown-queue': 'GROUP_ID_NOT_FOUND',
   'unknown-topic': 'UNKNOWN_TOPIC_OR_PARTITION',
   'unknown-member': 'UNKNOWN_MEMBER_ID',

@@ -1,5 +1,3 @@
-// One direction of a bridge: selects and renames messages, breaks loops, and counts the outcomes.
-import { allowsFeature } from '../../cluster/feature-level.ts';
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { BridgeDirection, BridgeOptions, Hub, MessageProblem } from '../../port/index.ts';
@@ -65,10 +63,8 @@ export class Crossing {
     const properties = message.properties.filter(
       ({ id }) => id !== PROPERTY.SUBSCRIPTION_IDENTIFIER && id !== PROPERTY.TOPIC_ALIAS,
     );
-    const [short, long] = this.#via[this.direction];
-    // The bridge may still move to a node that knows only the long marker.
-    const marker = allowsFeature(this.#hub.cluster, 'edge-bridges') ? short! : long!;
-    return { ...message, topic, properties: [...properties, marker] };
+    const [shortMarker] = this.#via[this.direction];
+    return { ...message, topic, properties: [...properties, shortMarker!] };
   }
 
   /**

@@ -3,7 +3,6 @@
 import type { Duplex } from 'node:stream';
 import type { Packet } from 'mqtt-packet';
 import { inProcessPrincipal } from '../../access/principals.ts';
-import { allowsFeature } from '../../cluster/feature-level.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, BRIDGE_LISTENER } from '../../mapping/bridge-names.ts';
 import type {
   BridgeOptions,
@@ -102,17 +101,14 @@ export class LocalSession {
 
   /** Makes the stored subscriptions equal the filters, so that messages queue even if the remote broker is down. */
   async prepare(): Promise<void> {
-    const { sessions, hub } = this.#host.context;
+    const { sessions } = this.#host.context;
     await sessions.settled(this.clientId);
     const stored = (await sessions.peek(this.clientId))?.subscriptions;
     this.#hasBeenConnected =
       stored?.length === 0 || stored?.some(({ identifier }) => identifier !== RETAINED_PENDING) === true;
     const storedByFilter = new Map(stored?.map((subscription) => [subscription.filter, subscription]));
     this.#isRetainedCheckDue = storedByFilter.delete(RETAINED_CHECK_FILTER);
-    this.#hasPrefixedId ??=
-      stored === undefined
-        ? allowsFeature(hub.cluster, 'edge-bridges')
-        : storedByFilter.has(PREFIXED_ID_FILTER);
+    this.#hasPrefixedId ??= stored === undefined || storedByFilter.has(PREFIXED_ID_FILTER);
     const added = this.#filters.filter((filter) => storedByFilter.get(filter)?.qos !== this.#qos);
     const removed = [...storedByFilter.keys()].filter((filter) => !this.#filters.includes(filter));
     this.#retainedPendingFilters = this.#filters.filter(

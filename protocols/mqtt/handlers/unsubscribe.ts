@@ -1,6 +1,5 @@
 // UNSUBSCRIBE (section 3.10).
 
-import { allowsFeature } from '../../cluster/feature-level.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import { checkTopicFilter } from '../check-topic-filter.ts';
 import type { ConnectedClient, PacketHandler } from '../client.ts';
@@ -61,8 +60,8 @@ const pendingDrops = new WeakMap<ConnectedClient, Promise<void>>();
 
 /** Call when the connection ends, before the session's final write. */
 export function dropUnstoredRemainders(client: ConnectedClient): void {
-  const { session, context } = client;
-  const kept = allowsFeature(context.hub.cluster, 'stored-remainders') ? storableRemainders(session) : [];
+  const { session } = client;
+  const kept = storableRemainders(session);
   const dropped = session.remainders.filter((remainder) => !kept.includes(remainder));
   if (dropped.length === 0) return;
   void dropRemainders(client, dropped);

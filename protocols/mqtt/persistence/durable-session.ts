@@ -2,7 +2,6 @@
 // on is on disk. Changes are batched, with one write in flight at a time.
 import { assert } from '../../../storage/base/assert.ts';
 import { LazyMap } from '../../../storage/base/lazy-map.ts';
-import { allowsFeature } from '../../cluster/feature-level.ts';
 import type { AppendRejected, Hub, Partition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { lifetimeOf } from '../reader/command-lifetime.ts';
@@ -454,12 +453,11 @@ export class DurableSession implements SessionPersistence {
 
   #takeCursors(): CursorChange {
     const cursors = this.#cursors;
-    const { clock, cluster } = this.#host.hub;
     const writeAll = this.#writeAllCursors;
     this.#writeAllCursors = false;
     const { subscriptions, remainders } = this.#session;
     if (subscriptions.size + remainders.length === 0) return cursors.takeUnsubscribed();
-    return cursors.take(writeAll, clock.monotonic(), allowsFeature(cluster, 'session-checkpoints'));
+    return cursors.take(writeAll, this.#host.hub.clock.monotonic(), true);
   }
 
   #wakeWaiters(count: number): void {

@@ -1,7 +1,6 @@
 // The user property with which a publisher chooses its record's timestamp.
 import { plausibleTimes } from '../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../access/owners.ts';
-import { allowsFeature } from '../../cluster/feature-level.ts';
 import { nameIs } from '../../mapping/attribute-names.ts';
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
 import type { Hub, Principal } from '../../port/index.ts';
@@ -38,8 +37,7 @@ export function chosenTimestamp(
   receivedAtMs?: number,
 ): number | PublishRejection | undefined {
   const value = userProperty(properties, bytes, TIMESTAMP_NAME);
-  if (value === undefined || properties.isDeferred || !allowsFeature(hub.cluster, 'mqtt-timestamps'))
-    return undefined;
+  if (value === undefined || properties.isDeferred) return undefined;
   const rules = timestampRules(route.rules!, hub.clock);
   if (rules.logAppendTimeMs >= 0) return undefined;
   const { mqttTopic } = route;

@@ -3,8 +3,7 @@
 // - Most cover only the partitions with deliveries. A stale cursor elsewhere causes no duplicates, since no record
 //   there matched.
 // - New subscriptions or mapping rules can change that, so they bring every cursor up to date, as do a disconnect and
-//   the periodic refresh. A session then refers to a shared checkpoint. A shared group stores a base of its own, and so
-//   does a session in a cluster whose feature level lacks checkpoints.
+//   the periodic refresh. A session then refers to a shared checkpoint. A shared group stores a base of its own.
 import { type Lag, type LogSource, sessionCursor } from '../subscriptions/log-source.ts';
 import type { CheckpointReference } from './delivery-record.ts';
 import { fromEpochStart, isEpochStart } from './epoch-starts.ts';
@@ -144,7 +143,7 @@ export class CursorChanges {
       nowMs,
       usesCheckpoint && isLive ? subscriptions : undefined,
     );
-    // These cursors prevent repeats if the checkpoint is damaged, or ignored by release 0.4.0.
+    // These cursors prevent repeats if the checkpoint is damaged.
     const homes = usesCheckpoint ? this.#sources.homesOf(subscriptions.keys()) : [];
     const overrides = new Set([...moved, ...divergent, ...homes]);
     // A set that is kept reaches V8's old generation, and a device's is usually the same each time.

@@ -1,7 +1,6 @@
 // The routes that list and reset the bridges to other MQTT brokers.
 
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { BridgeView } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { requireAccess } from '../http/access.ts';
@@ -156,10 +155,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
           dropped,
         } = view;
         const summary = { name, url, state, sinceMs, error, session, lag, sent, received, dropped };
-        // A node that has not been upgraded cannot merge a list with fields that it does not know.
-        const { held: _held, takeovers: _takeovers, droppedOffline: _dropped, ...olderFields } = view;
-        const fields = allowsFeature(hub.cluster, 'edge-bridges') ? view : olderFields;
-        const details = request.query.details === 'true' && { ...fields, notes: [...notesOf(view)] };
+        const details = request.query.details === 'true' && { ...view, notes: [...notesOf(view)] };
         return { ...details, ...summary, ...(nodeId !== undefined && { nodeId }) };
       });
       return paginate(items, ({ name }) => name, request.query);

@@ -1,7 +1,6 @@
 // Routes that list, describe and delete persistent MQTT sessions.
 
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { MqttMappingAdmin, SessionDetail, SessionView, Topics } from '../../../protocols/port/index.ts';
 import { lagFrom } from '../../../protocols/records/lag.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
@@ -97,9 +96,7 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
         ...toSessionItem(detail),
         ...queueItem(detail, request.query),
         lostToRetention: detail.lostToRetention,
-        ...(allowsFeature(target.hub.cluster, 'unknown-losses') && {
-          hasUnknownLoss: detail.hasUnknownLoss === true,
-        }),
+        hasUnknownLoss: detail.hasUnknownLoss === true,
         filters: detail.filters.map(subscriptionItem),
         partitions,
       };

@@ -1,6 +1,5 @@
 // The routes that report each node's continuous backup, and that take a restore point.
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import { backupStatusSchema, keptPointSchema } from '../../backup/status.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
@@ -39,9 +38,7 @@ export function backupStatusRoute(server: HttpServer, target: AdminTarget): void
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       const status = target.continuousBackup?.status();
       if (status === undefined) return { items: [], next: null };
-      const { checkedBytes: _, repairedObjects: __, ...older } = status;
-      const shown = allowsFeature(hub.cluster, 'backup-health') ? status : older;
-      return { items: [{ nodeId: hub.cluster.nodeId, ...shown }], next: null };
+      return { items: [{ nodeId: hub.cluster.nodeId, ...status }], next: null };
     },
   });
 

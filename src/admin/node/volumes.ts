@@ -76,7 +76,6 @@ const REFUSAL_CODES: Readonly<Record<MoveRefusal['refused'], ErrorCode>> = {
   cordoned: 'conflict',
   'no-replica': 'not_found',
   'internal-topic': 'internal_topic',
-  'needs-upgrade': 'conflict',
   storage: 'storage',
 };
 

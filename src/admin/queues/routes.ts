@@ -23,7 +23,6 @@ const tags = ['queues'];
 
 const ERROR_CODES: Partial<Record<QueueError['error'], ErrorCode>> = {
   unavailable: 'not_ready',
-  'awaits-upgrade': 'conflict',
   'unknown-queue': 'not_found',
   'not-empty': 'group_not_empty',
   limit: 'limit_reached',

@@ -166,9 +166,6 @@ const settingsSchema = z
       description:
         'The length of a generated password. A node without this field gives a shorter one than 32 a slow hash.',
     }),
-    awaitsUpgrade: z
-      .boolean()
-      .meta({ description: 'Whether the configured values wait for `polylog cluster upgrade`.' }),
     topics: z
       .strictObject({
         readings: texts,

@@ -1,6 +1,5 @@
 // Routes that list, test, reset, release and delete sinks.
 import * as z from 'zod';
-import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type { SinkPosition } from '../../../protocols/port/index.ts';
 import { cursorResetBody, cursorResetResult, resetCursors, selectTopics } from '../groups/cursor-reset.ts';
 import { requireAccess } from '../http/access.ts';
@@ -167,11 +166,8 @@ export function sinkRoutes(server: HttpServer, target: AdminTarget): void {
     },
     handler: ({ principal, query }) => {
       requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
-      // A node that has not been upgraded cannot merge a list with fields that it does not know.
-      const hasCounters = allowsFeature(hub.cluster, 'sink-counters');
-      const items = (target.sinks?.list() ?? []).map(({ looped, held, lastRejection, ...sink }) => ({
+      const items = (target.sinks?.list() ?? []).map(({ lastRejection, ...sink }) => ({
         ...sink,
-        ...(hasCounters && { looped, held }),
         // The target's reason can quote the record.
         lastRejection:
           lastRejection && hub.access.allows(principal, 'read', 'topic', lastRejection.topic)

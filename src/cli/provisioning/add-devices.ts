@@ -1,5 +1,3 @@
-// `polylog devices add`: creates a user for each device. Only --restore changes an existing user.
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { generateDevicePassword } from '../../config/definitions/generated-passwords.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -45,16 +43,12 @@ export async function addDevices(
   const file = await DeviceFile.open(options.out, io);
   try {
     const settings = await (options.certificate ? readLoginSettings : findLoginSettings)(admin);
-    const { passwordHash = 'scram', marksDevices = false, awaitsUpgrade = false } = settings ?? {};
+    const { passwordHash = 'scram', marksDevices = false } = settings ?? {};
     if (settings === undefined)
       io.err(
         'warning: this node is older than version 0.8.0, so new devices get neither a mark nor a fast hash.\n',
       );
     else warnOfSlowHashes(settings, io);
-    if (awaitsUpgrade)
-      io.err(
-        `warning: new devices get neither a mark nor a fast hash until you ${UPGRADE_ADVICE}. Then run polylog devices mark.\n`,
-      );
     refuseReservedNames(names, settings);
     const endpoint = await findEndpoint(admin, options, io);
     file.warnOfUnfinishedChange();
@@ -132,7 +126,7 @@ export async function addDevices(
       outcomes.set(name, isSuccess(created.get(name)) ? 'changed' : (created.get(name) ?? known.get(name)!));
     await printRows('Devices added', outcomes, byName(allRows), options, io);
     const sample = [...names].find((name) => isSuccess(outcomes.get(name)));
-    if (sample !== undefined) await warnOfMissingRules(admin, sample, marksDevices || awaitsUpgrade, io);
+    if (sample !== undefined) await warnOfMissingRules(admin, sample, marksDevices, io);
     const advice = options.restore
       ? 'If the file is newer than the hub, add --force'
       : 'If the hub was restored from a backup, use --restore';

@@ -1,13 +1,10 @@
 // Coordinates one instant of a whole cluster: every leader's log ends, and the metadata in etcd.
 
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type { Timer } from '../../../protocols/port/index.ts';
 import { delay } from '../../../storage/base/timeout.ts';
 import { type MetaEntry, StorageError } from '../../../storage/index.ts';
 import { BackupError } from '../../backup/format.ts';
 import type { LogName } from '../../backup/point-source.ts';
-import type { ClusterStore } from '../etcd/cluster-store.ts';
-import { metadataAllows } from '../metadata/cluster-records.ts';
 import { hasLiveLeader } from '../metadata/view.ts';
 import type { NodeParts } from './leader-captures.ts';
 import {
@@ -70,7 +67,6 @@ export class ClusterCut {
     signal: AbortSignal,
     tolerates: () => boolean = () => false,
   ): Promise<ClusterCut> {
-    requireFeatureLevel(parts.context.metadata);
     for (let attempt = 0; ; attempt++) {
       const cut = new ClusterCut(parts, signal);
       try {
@@ -190,12 +186,6 @@ export class ClusterCut {
       void Promise.allSettled(this.#callAll('renew')); // the next read reports a failure
     });
   }
-}
-
-/** @throws StorageError busy */
-export function requireFeatureLevel(metadata: ClusterStore): void {
-  if (!metadataAllows(metadata, 'online-backup'))
-    throw new StorageError('busy', `to back up a cluster, ${UPGRADE_ADVICE}`);
 }
 
 /** Reports an abandoned backup as one to try again, not as a fault of this node's storage. */

@@ -1,6 +1,6 @@
 // The source of a cluster's restore points. One node takes them, and reads each log from its leader.
 import type { CapturedLog, PointSource } from '../../backup/point-source.ts';
-import { BACKUP_KEY, metadataAllows } from '../metadata/cluster-records.ts';
+import { BACKUP_KEY } from '../metadata/cluster-records.ts';
 import { ClusterCut, throwAsBusy } from './cluster-cut.ts';
 import { describeCut } from './cluster-snapshot.ts';
 import { CoordinatorElection } from './coordinator-election.ts';
@@ -16,7 +16,7 @@ export function clusterSource(parts: NodeParts): PointSource {
   let tryingSinceMs: number | undefined;
   const tolerates = (): boolean => {
     tryingSinceMs ??= clock.monotonic();
-    return clock.monotonic() - tryingSinceMs >= UNAVAILABLE_MS && metadataAllows(metadata, 'backup-health');
+    return clock.monotonic() - tryingSinceMs >= UNAVAILABLE_MS;
   };
   return {
     election,

@@ -11,7 +11,6 @@ import type {
 } from '../../backup/point-source.ts';
 import { BACKUP_COORDINATOR_KEY, unchanged } from '../metadata/cluster-records.ts';
 import { liveKey } from '../metadata/records.ts';
-import { requireFeatureLevel } from './cluster-cut.ts';
 import type { NodeParts } from './leader-captures.ts';
 
 const STATUS_METHOD = 'backup/status';
@@ -40,7 +39,6 @@ export class CoordinatorElection implements Election {
   async campaign(self: Coordinator): Promise<Role> {
     const { peers, context } = this.#parts;
     const { nodeId, metadata, view } = context;
-    requireFeatureLevel(metadata);
     this.#stopAnswering ??= [
       peers.handle(STATUS_METHOD, self.status),
       peers.handle(POINT_METHOD, self.keepPoint),

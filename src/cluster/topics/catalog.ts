@@ -181,7 +181,7 @@ export class Catalog implements TopicBackend {
 
   /** Chooses a pool volume in a shared-volume cluster. A replica is placed by its own node instead. */
   #locate({ internal, config }: TopicRecord, logId: number): Pick<PartitionRecord, 'location'> {
-    if (internal || !this.#store.context.features.isAllowed) return {};
+    if (internal) return {};
     const candidates = this.#store.logDirs.candidates(volumesOf(config, this.#settings.defaults.config));
     const volume = candidates[logId % candidates.length]!.config.name;
     return volume === DEFAULT_LOG_DIR ? {} : { location: { volume, generation: 0 } };

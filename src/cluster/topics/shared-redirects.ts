@@ -1,6 +1,3 @@
-// Keeps a node's index of redirects current. A watch on etcd can lag behind the records, so a writer also announces each new
-// entry to the live nodes before it appends the record.
-import { levelAllows } from '../../../protocols/cluster/feature-level.ts';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
 import type { Hub } from '../../../protocols/port/index.ts';
@@ -29,7 +26,6 @@ export function shareRedirects(
   const { redirects, scopes } = mappingOf(hub);
   const { peers } = hub.cluster.multiNode!;
   const otherNodes = () => [...view.live.keys()].filter((id) => id !== nodeId);
-  let doAllAnnounce: boolean | undefined;
   /** Writers do not wait for these nodes until they have answered again. */
   const lateNodes = new Set<number>();
 
@@ -42,22 +38,14 @@ export function shareRedirects(
   }
 
   redirects.load(metadata.cachedList(REDIRECTS_PREFIX));
-  const stopWatching = metadata.onChange((changes) => {
-    doAllAnnounce = undefined;
-    redirects.load(changes);
-  });
+  const stopWatching = metadata.onChange((changes) => redirects.load(changes));
   const stopServing = peers.handle(ANNOUNCE, ({ topicId, entry }: Announcement) => {
     redirects.adopt(topicId, entry);
     return null;
   });
   redirects.announce = (topicId, entry) =>
     Promise.all(otherNodes().map((id) => announce(id, { topicId, entry })));
-  scopes.hasCurrentRedirects = () => {
-    doAllAnnounce ??= otherNodes().every((id) =>
-      levelAllows(view.nodes.get(id)?.value.featureLevel ?? 0, 'redirect-announcements'),
-    );
-    return doAllAnnounce && holdsLease();
-  };
+  scopes.hasCurrentRedirects = holdsLease;
   return () => {
     stopWatching();
     stopServing();

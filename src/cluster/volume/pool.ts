@@ -1,9 +1,8 @@
 // Attaches the pool volumes of a shared-volume cluster. etcd holds the ID of each, which names its marker file.
 
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { type LogDirConfig, type LogDirIdentities, StorageError } from '../../../storage/index.ts';
 import type { SharedVolume } from '../../../storage/volume/index.ts';
-import { metadataAllows, poolVolumeKey } from '../metadata/cluster-records.ts';
+import { poolVolumeKey } from '../metadata/cluster-records.ts';
 import type { NodeContext } from '../metadata/context.ts';
 import type { PartitionRecord } from '../metadata/records.ts';
 
@@ -49,8 +48,6 @@ export class SharedPool implements LogDirIdentities {
   async #mark(name: string, volume: SharedVolume): Promise<void> {
     const { metadata, random } = this.#context;
     const key = poolVolumeKey(name);
-    if (!metadataAllows(metadata, 'volume-pool'))
-      throw new StorageError('offline', `to use it, ${UPGRADE_ADVICE}`);
     if (this.holdsPartitions(name))
       throw new StorageError('offline', `it holds partitions, but the key "${key}" is missing from etcd`);
     await volume.requireUnused();

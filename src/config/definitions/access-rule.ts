@@ -1,7 +1,6 @@
 // Validation, canonical form and placeholders of a single access rule.
 import { createHash } from 'node:crypto';
 import { ANONYMOUS } from '../../../protocols/access/principals.ts';
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { isTopicFilter } from '../../../protocols/mapping/topic-filter.ts';
 import type { AccessRule, AccessRuleView, Operation, Principal } from '../../../protocols/port/index.ts';
 import { isNetwork } from '../address.ts';
@@ -41,12 +40,6 @@ const OPERATIONS_BY_KIND: Partial<Record<AccessRule['kind'], AccessRule['operati
   mqtt: ['all', 'read', 'write'],
   'client-id': ['all', 'write'],
 };
-
-/** A node of feature level 1 would not enforce such a rule, and could not start with one stored. */
-export const needsLevel2 = ({ kind, overridable }: AccessRule): boolean =>
-  kind === 'client-id' || overridable === true;
-
-export const RULES_NEED_UPGRADE = `Client ID rules and overridable rules can be used after you ${UPGRADE_ADVICE}.`;
 
 /** For each operation, the other operations that also grant it. As in Kafka, this applies only to allow rules. */
 const IMPLIED_BY: Partial<Record<Operation, AccessRule['operations']>> = {

@@ -1,6 +1,5 @@
 // `Hub.delays`. It imports and opens the delay queue on first use, so that a hub without delayed messages loads no more.
 
-import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { openWithTopic } from '../../../protocols/cluster/open-with-topic.ts';
 import type {
   DelayLimits,
@@ -14,11 +13,6 @@ import type {
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
 import type { Queue } from './queue.ts';
 
-/** An older node could lead the delay topic without delivering its messages. */
-const NEEDS_UPGRADE: DelayRefusal = {
-  refused: 'invalid',
-  message: `Delayed delivery starts after you ${UPGRADE_ADVICE}.`,
-};
 const MQTT_NOT_OPEN: DelayRefusal = { refused: 'unavailable', message: 'The MQTT front end is not open.' };
 
 export class LazyDelays implements Delays, Service {
@@ -44,9 +38,7 @@ export class LazyDelays implements Delays, Service {
   }
 
   async open(): Promise<DelayRefusal | undefined> {
-    const { cluster, topics, log } = this.#hub;
-    if (!allowsFeature(cluster, 'delayed-delivery') && topics.get(DELAY_TOPIC) === undefined)
-      return NEEDS_UPGRADE;
+    const { log } = this.#hub;
     this.#opening ??= this.#openQueue().catch((error: Error): DelayRefusal => {
       this.#opening = undefined;
       log.warn('delayed-delivery-failed', { reason: error.message });

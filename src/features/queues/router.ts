@@ -1,6 +1,5 @@
 // Passes each request to its queue's coordinator, on this node or another.
 
-import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   FilterMember,
   Hub,
@@ -107,8 +106,6 @@ export class Router {
       const reply = await this.#answerUnused(method, queue, request, isCreating);
       if (reply !== undefined) return reply as Reply<Name>;
     }
-    if (method === 'dismiss' && !allowsFeature(cluster, 'queue-dismissal'))
-      return queueError('awaits-upgrade', `Dismissing records needs feature level 4; ${UPGRADE_ADVICE}.`);
     const coordinator = this.#coordinator ?? (await this.open());
     if (coordinator === undefined) return UNAVAILABLE;
     if (cluster.multiNode === undefined)
@@ -141,9 +138,7 @@ export class Router {
       if ('error' in changed) return changed;
       if (request.validateOnly || Object.keys(changed.overrides).length === 0) return {};
     }
-    // An older node could be elected to lead a state partition, which it cannot serve.
-    if (allowsFeature(cluster, 'queues')) return undefined;
-    return queueError('awaits-upgrade', `Queues need feature level 3; ${UPGRADE_ADVICE}.`);
+    return undefined;
   }
 
   worker(queue: string, member: FilterMember | string): QueueWorker {

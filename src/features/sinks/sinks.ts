@@ -1,7 +1,6 @@
 // The configured sinks of one node. Runs those that the node owns, and serves the admin API and the metrics.
 
 import { isDeepStrictEqual } from 'node:util';
-import { allowsFeature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   Hub,
   MetricSink,
@@ -51,10 +50,8 @@ export class Sinks implements SinkAdmin {
 
   /** Opens the cursor table and starts the sinks. If that is not possible yet, it is retried in the background. */
   async open(): Promise<void> {
-    const { cluster, clock } = this.#hub;
+    const { clock } = this.#hub;
     try {
-      // An older node could lead a partition of the cursor table without running its sinks.
-      if (!allowsFeature(cluster, 'sinks')) throw new Error(`Sinks start after you ${UPGRADE_ADVICE}.`);
       // The table is in the middle of a change when it reports one.
       this.#table = await CursorTable.open(this.#hub, () => queueMicrotask(() => void this.#reconcileAll()));
     } catch (error) {

@@ -1,7 +1,6 @@
 // Validates, alters and resolves topic configs. Unknown names and invalid values are rejected; configs without effect
 // are accepted.
 
-import { type Feature, UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   TopicBindings,
   TopicConfig,
@@ -168,26 +167,6 @@ export function effectiveTopicConfig(
           }
         : undefined,
   };
-}
-
-/** The configs that nodes below a feature's level do not know, and so would not enforce. */
-const FEATURE_CONFIGS: readonly (readonly [name: string, Feature])[] = [
-  [VALIDATION_CONFIG, 'schema-validation'],
-  [REJECTS_TOPIC_CONFIG, 'schema-validation'],
-  [STRATEGY_CONFIG, 'schema-bindings'],
-  [WRITERS_REGISTER_CONFIG, 'schema-bindings'],
-];
-
-export const AFTER_UPGRADE = `can be set after you ${UPGRADE_ADVICE}`;
-
-/** Returns an error message if a config must wait for `polylog cluster upgrade`. */
-export function checkFeatureConfigs(
-  config: ConfigValues,
-  allows: (feature: Feature) => boolean,
-): string | undefined {
-  const [name] =
-    FEATURE_CONFIGS.find(([name, feature]) => Object.hasOwn(config, name) && !allows(feature)) ?? [];
-  return name && `topic config "${name}" ${AFTER_UPGRADE}`;
 }
 
 /** Like {@link effectiveTopicConfig}, for the storage layer's settings. */

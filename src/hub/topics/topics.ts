@@ -2,7 +2,6 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { auditChange } from '../../../protocols/access/audit.ts';
-import type { Feature } from '../../../protocols/cluster/feature-level.ts';
 import { OVERFLOW_TOPIC } from '../../../protocols/mapping/overflow-topic.ts';
 import type {
   CreateTopicRequest,
@@ -23,7 +22,6 @@ import { warnAboutConfigsWithoutEffect } from './config-warnings.ts';
 import {
   applyConfigChanges,
   checkConfigConflicts,
-  checkFeatureConfigs,
   checkTopicConfig,
   describeTopicConfig,
   effectiveTopicConfig,
@@ -51,8 +49,6 @@ interface TopicsOptions extends HubTopicContext {
   readonly random: Random;
   /** Maximum partitions across all topics. */
   readonly totalPartitionsMax: number;
-  /** Whether every node supports the feature. */
-  readonly allowsFeature: (feature: Feature) => boolean;
   /** Whether free disk space is below the reserve. */
   readonly isDiskShort: () => boolean;
   /** Returns an error message for a value of `polylog.volumes`. @param isPlacing whether partitions are being created */
@@ -256,9 +252,7 @@ export class HubTopics implements Topics {
       const volumes = volumesOf(changed.config, {});
       const isRebound = !isDeepStrictEqual(volumes, volumesOf(topic.record.config, {}));
       const rejection =
-        checkDeclared(changed.config) ??
-        this.#checkUpgraded(changed.config) ??
-        (isRebound ? this.#checkVolumes(volumes, false) : undefined);
+        checkDeclared(changed.config) ?? (isRebound ? this.#checkVolumes(volumes, false) : undefined);
       if (rejection !== undefined || validateOnly) return rejection;
       return this.#options.backend.setConfig(topic, changed.config);
     });
@@ -385,15 +379,9 @@ export class HubTopics implements Topics {
     }
     if (internal || name === OVERFLOW_TOPIC) return undefined;
     return (
-      this.#checkUpgraded(config) ??
       this.#checkPartitionsFit(partitions, creator) ??
       this.#checkVolumes(volumesOf(config, this.#options.defaultConfig), true)
     );
-  }
-
-  #checkUpgraded(config: TopicRecord['config']): TopicError | undefined {
-    const message = checkFeatureConfigs(config, this.#options.allowsFeature);
-    return message === undefined ? undefined : { error: 'invalid-config', message };
   }
 
   #checkVolumes(names: readonly string[], isPlacing: boolean): TopicError | undefined {

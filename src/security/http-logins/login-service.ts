@@ -4,7 +4,6 @@
 import { isUtf8 } from 'node:buffer';
 import { createHash, createHmac, randomBytes } from 'node:crypto';
 import { truncate } from '../../../protocols/access/audit.ts';
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import { TlsFileError } from '../../../protocols/net/tls-files.ts';
 import type { MetricSink, Origin } from '../../../protocols/port/index.ts';
 import { systemTimeMs } from '../../../storage/base/wall-time.ts';
@@ -25,7 +24,7 @@ const UNPROVEN_URL = 'no login has been allowed yet; check security.http.url';
 const CERTIFICATE_SUBJECT = /(?:^|,)\s*CN=/i;
 const TOKEN_USER = /^token-[\da-f]{32}$/;
 
-type Context = Pick<SecurityContext, 'clock' | 'log' | 'allowsFeature'>;
+type Context = Pick<SecurityContext, 'clock' | 'log'>;
 
 export interface LoginRequest {
   readonly origin: Origin;
@@ -133,9 +132,6 @@ export class LoginService {
     // An account of this name would share the sessions and rules of a token.
     if (!isToken && this.#settings?.allowsEmptyPassword && TOKEN_USER.test(name)) return 'invalid-name';
     if (this.#settings === undefined) return 'busy';
-    // An older node would decide wills and shared messages without the login's deny rules, and drop them from its session.
-    if (this.#context.allowsFeature?.('login-service') === false)
-      return this.#fail(`it is not used until you ${UPGRADE_ADVICE}`);
     const { queue, protocols, hasQueues } = this.#settings;
     const json = JSON.stringify({
       username: user,
@@ -234,9 +230,8 @@ export class LoginService {
     }
   }
 
-  #fail(reason: string): 'busy' {
+  #fail(reason: string): void {
     this.#lastFailure = { reason, atMs: this.#context.clock.monotonic() };
     this.#context.log.warn('login-service-failed', { reason });
-    return 'busy';
   }
 }

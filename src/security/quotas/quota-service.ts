@@ -2,8 +2,6 @@
 // `auth`.
 
 import * as z from 'zod';
-import { ALL_DEVICES } from '../../../protocols/access/principals.ts';
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type {
   CapKey,
   Clock,
@@ -69,7 +67,6 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   readonly #throttled = new ThrottledWriters();
   readonly #writes: WriteSamples;
   readonly #devices: DeviceMarks;
-  readonly #allowsFeature: SecurityContext['allowsFeature'];
   readonly #audit: Audit;
   readonly #stored: StoredMap<Quota>;
   readonly #isSecured: boolean;
@@ -79,7 +76,7 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
   #capsByUser: ReadonlyMap<string | undefined, Quota['caps']> = new Map();
 
   private constructor(
-    { clock, audit, allowsFeature }: SecurityContext,
+    { clock, audit }: SecurityContext,
     stored: StoredMap<Quota>,
     isSecured: boolean,
     devices: DeviceMarks,
@@ -90,7 +87,6 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     this.#isSecured = isSecured;
     this.#writes = new WriteSamples(clock);
     this.#devices = devices;
-    this.#allowsFeature = allowsFeature;
     devices.onChange(() => this.#changed());
     stored.onChange(() => this.#changed());
   }
@@ -212,11 +208,6 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
         message: 'This quota is declared in the configuration file. Change it there and reload.',
       };
     const setsRate = [...changes.values()].some((rate) => rate !== null);
-    if (setsRate && entity.user === ALL_DEVICES && this.#allowsFeature?.('devices') === false)
-      return {
-        error: 'invalid',
-        message: `A quota for ${ALL_DEVICES} needs feature level 8; ${UPGRADE_ADVICE}.`,
-      };
     if (setsRate && !this.#isSecured && needsAuthentication(entity))
       return {
         error: 'invalid',

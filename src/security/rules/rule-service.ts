@@ -1,6 +1,5 @@
 import type { Access, RuleAdmin } from '../../../protocols/port/index.ts';
 import type { BrokerConfig } from '../../config/broker-config.ts';
-import { needsLevel2, RULES_NEED_UPGRADE } from '../../config/definitions/access-rule.ts';
 import type { Roles, SecurityContext, SecurityService } from '../service.ts';
 import { ClientIdChanges } from './client-id-changes.ts';
 import { DeviceSelector } from './device-selector.ts';
@@ -59,10 +58,7 @@ export async function openRules(
     access,
     rules: {
       list: () => store.list(),
-      add: async (actor, rules) =>
-        rules.some(needsLevel2) && context.allowsFeature?.('client-id-rules') === false
-          ? { error: 'invalid', message: RULES_NEED_UPGRADE }
-          : store.add(actor, rules),
+      add: (actor, rules) => store.add(actor, rules),
       remove: (actor, ids) => store.remove(actor, ids),
       explain: decide,
       denials: (clientId) => recent.list(access.version, clientId),

@@ -4,7 +4,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
 import { auditChange } from '../../../protocols/access/audit.ts';
-import { UPGRADE_ADVICE } from '../../../protocols/cluster/feature-level.ts';
 import type { SecurityError, Timer, UserDeletion } from '../../../protocols/port/index.ts';
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import { USERS_MAX } from '../../config/definitions/user-names.ts';
@@ -97,7 +96,7 @@ export class UserGenerations {
 
   /** No earlier deletion of the name exceeds the result, even a forgotten one that a restored snapshot brings back. */
   forNewState(name: string): number {
-    return this.of(name) || (this.#canForget ? this.of(FORGOTTEN) : 0);
+    return this.of(name) || this.of(FORGOTTEN);
   }
 
   /** Calls the listener after a generation has risen. Returns a function that unsubscribes. */
@@ -112,7 +111,7 @@ export class UserGenerations {
 
   isSettled([name, generation]: UserDeletion): boolean {
     const { clock } = this.#context;
-    if (!this.#canForget || this.of(name) !== generation || this.#isUser(name)) return false;
+    if (this.of(name) !== generation || this.#isUser(name)) return false;
     const seenAtMs = this.#seenAtMs.get(name);
     const settledAtMs =
       seenAtMs === undefined ? this.#openedAtMonotonicMs + SETTLED_AFTER_START_MS : seenAtMs + SETTLED_AGE_MS;
@@ -144,17 +143,12 @@ export class UserGenerations {
 
   /** Records the deletion of a user who has no entry. */
   async delete(name: string): Promise<SecurityError | undefined> {
-    if (this.#context.allowsFeature?.('user-generations') === false)
-      return {
-        error: 'invalid',
-        message: `To delete an external user, ${UPGRADE_ADVICE}.`,
-      };
     return this.#generations.update(() => new Map([[name, this.#next(name)]]));
   }
 
   /** The writes that must be in the transaction that deletes a run-time user. */
   deletion(name: string): Put[] {
-    return this.#canRecord([name]) ? [this.#generations.put(name, this.#next(name))] : [];
+    return [this.#generations.put(name, this.#next(name))];
   }
 
   /**
@@ -182,10 +176,6 @@ export class UserGenerations {
     this.#declaredEntries.close();
   }
 
-  get #canForget(): boolean {
-    return this.#context.allowsFeature?.('forgotten-users') !== false;
-  }
-
   /** Raises FORGOTTEN first, because the changes may take several transactions. */
   #removalOf(deletions: readonly UserDeletion[]): Changes<number> {
     const highest = deletions.reduce((max, [, generation]) => Math.max(max, generation), this.of(FORGOTTEN));
@@ -207,7 +197,7 @@ export class UserGenerations {
     const { isMember, log } = this.#context;
     const elsewhere = new Set(this.#declaredBy((id) => id !== this.#nodeId && isMember?.(id) === true));
     const deleted = removed.filter((name) => !elsewhere.has(name));
-    if (deleted.length > 0 && this.#canRecord(deleted)) {
+    if (deleted.length > 0) {
       for (const name of deleted) {
         this.#pending.add(name);
         auditChange(log, undefined, 'user-removed', { name });
@@ -215,13 +205,6 @@ export class UserGenerations {
       this.#notify(deleted);
     }
     return removed.filter((name) => elsewhere.has(name));
-  }
-
-  /** An older node stores sessions without a generation, so those of a new user would count as the deleted user's. */
-  #canRecord(names: readonly string[]): boolean {
-    if (this.#context.allowsFeature?.('user-generations') !== false) return true;
-    this.#context.log.warn('user-sessions-kept', { user: names[0], users: names.length });
-    return false;
   }
 
   /** Based on the time, so that it also exceeds a generation whose entry has been dropped. */

@@ -235,21 +235,3 @@ it('maps messages away from a leaderless topic, unless its queued commands would
   await reload(commandsIn('commands') + rule('plant/#', { topic: 'spare' }));
   expect(mapping.topicsFor('plant/7/#')).toMatchObject([{ topic: 'plant' }]);
 });
-
-it('keeps the new layouts from a cluster until its upgrade', async () => {
-  const cluster = await startCluster({ nodes: 1 });
-  onTestFinished(() => cluster.stop());
-  const key = '/polylog/test/cluster';
-  const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 4 });
-  cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
-  await cluster.settled();
-  const { broker } = cluster.node(1);
-  const configs = [
-    rule('p/{site}', { topic: 't-{site}', escape: 'minimal' }),
-    rule('#', { topic: 'up' }) + rule('#', { topic: 'down', direction: 'out' }),
-  ].map((toml) => cluster.configOf(1, { toml }));
-  for (const config of configs)
-    await expect(broker.reconfigure(config)).rejects.toThrow('polylog cluster upgrade');
-  await broker.hub.cluster.multiNode!.operations.upgrade();
-  for (const config of configs) await broker.reconfigure(config);
-});

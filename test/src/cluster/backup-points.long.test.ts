@@ -198,23 +198,6 @@ it('lets a point and two archives from different nodes take turns', async () => 
   expect(await valuesOf(await restore(cluster, '', 'restore 3.tar data'))).toEqual([1]);
 });
 
-it('writes nothing before the cluster is upgraded, and then starts by itself', async () => {
-  const cluster = await open([]);
-  const node = cluster.node(1);
-  const key = '/polylog/test/cluster';
-  const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 3 });
-  cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
-  await cluster.settled();
-  const advice = /run `polylog cluster upgrade`/;
-  expect(await enableBackup(cluster, node)).toMatchObject({ error: expect.stringMatching(advice) });
-  expect(await problemsOf(cluster.node(2), 'backup-failing')).toHaveLength(1);
-  await expect(callApi(node, 'POST /backup')).rejects.toThrow(advice);
-  expect([...cluster.etcd.entries.keys()].filter((name) => name.includes('backup'))).toEqual([]);
-  await polylog(cluster, `cluster upgrade --admin ${node.adminUrl}`);
-  await cluster.settled();
-  expect(await takePoint(node)).toMatchObject({ state: 'ok', points: 1 });
-});
-
 it('keeps a deposed coordinator from writing a point or starting a generation', async () => {
   const cluster = await open([]);
   const [deposed, successor] = cluster.nodes;

@@ -130,18 +130,6 @@ it('recovers a redirect that reached neither etcd nor another node before a cras
   await cluster.settled();
 });
 
-it('has every topic in scope while a node of an older release runs', async () => {
-  const key = [...cluster.etcd.entries.keys()].find((name) => /\/nodes?\/3$/.test(name))!;
-  const current = cluster.etcd.entries.get(key)!.value!;
-  // The node would correct its record.
-  cluster.node(3).etcd.faultOf = () => 'lost-request';
-  for (const value of [JSON.stringify({ ...JSON.parse(current), featureLevel: 6 }), current]) {
-    cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [] });
-    await hubOf(2).cluster.sync();
-    expect(scope().isEverything).toBe(value !== current);
-  }
-});
-
 it('has every topic in scope once its lease has run out', () => {
   expect(scope().isEverything).toBe(false);
   const { leaseTtlMs } = hubOf(2).cluster.multiNode!;

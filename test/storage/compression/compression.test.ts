@@ -128,7 +128,6 @@ describe('compression', () => {
     ['the store has it off', [{}, { compression: 'none' }]],
     ['the topic has it off', [{ compresses: false }]],
     ['the log is internal', [{}, {}, { internal: true }]],
-    ['the cluster is not upgraded', [{}, { allowsFormatFeatures: () => false }]],
   ])('changes neither files nor segment sizes if %s', async (_, settings) => {
     const { forms, formatVersion, log } = await (
       await filledLog(VALUES, { segmentBytes: 2 ** 30, ...settings[0] }, settings[1], settings[2])

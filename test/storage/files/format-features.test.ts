@@ -23,10 +23,8 @@ it('lists a required feature durably, and keeps it across restarts', async () =>
 
 it('keeps a cluster member from starting alone', async () => {
   const files = new FaultyFileSystem(['/']);
-  let isUpgraded = false;
-  const store = await start(files, { clusterId: 'c', allowsFormatFeatures: () => isUpgraded });
-  expect([store.context.features.isAllowed, nodeFile(files).formatVersion]).toEqual([false, 4]);
-  isUpgraded = true;
+  const store = await start(files, { clusterId: 'c' });
+  expect(nodeFile(files).formatVersion).toBe(4);
   await store.context.features.require('compression');
   await store.close();
   expect(nodeFile(files).formatVersion).toBe(5);

@@ -52,16 +52,6 @@ describe('merging', () => {
     expect([aged.files.length, operations]).toEqual([2, 0]);
   });
 
-  it('stays within leader epochs until the cluster allows more', async () => {
-    const aged = await new AgedLog({}, { allowsFormatFeatures: (name) => name !== 'merged-epochs' }).open();
-    for (let index = 0; index < 10; index++) await (index === 5 ? await aged.reopen() : aged).fill(['a']);
-    await aged.store.maintain();
-    expect([aged.log.segments.map(({ baseOffset }) => baseOffset), aged.features]).toEqual([
-      [0, 5, 9],
-      undefined,
-    ]);
-  });
-
   it('opens no closed segment at a start', async () => {
     const aged = await agedLog(7);
     await aged.store.close();

@@ -2,7 +2,6 @@
 // one at a time and repeated until a coordinator answers, so the connection survives a failover.
 
 import { assert } from '../../../../storage/base/assert.ts';
-import { allowsFeature } from '../../../cluster/feature-level.ts';
 import type { AppendRejected, Partition, StateRecord } from '../../../port/index.ts';
 import type { Departure } from '../../devices/departure.ts';
 import { MqttError, unavailableError } from '../../errors.ts';
@@ -169,10 +168,6 @@ export class ClusterAttachment implements Attachment, PublishGate, Requester {
     const result = await write();
     this.#gatingWriteCount--;
     return result;
-  }
-
-  allowsBitmap(): boolean {
-    return allowsFeature(this.#host.options.hub.cluster, 'packet-id-bitmaps');
   }
 
   /** Limits the part of the log that a QoS 2 recovery would scan. */

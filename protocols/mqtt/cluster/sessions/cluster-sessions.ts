@@ -2,7 +2,6 @@
 // coordinates the client IDs of the state partitions that it leads (coordinators.ts).
 
 import { withDeadline } from '../../../../storage/base/timeout.ts';
-import { allowsFeature, UPGRADE_ADVICE } from '../../../cluster/feature-level.ts';
 import type {
   AppendRejected,
   Cancellation,
@@ -189,8 +188,6 @@ export class ClusterSessions implements Sessions {
   }
 
   async cancel(clientId: string): Promise<Cancellation> {
-    if (!allowsFeature(this.#client.hub.cluster, 'cancellation'))
-      return { refused: 'unavailable', message: `First ${UPGRADE_ADVICE}` };
     const reply = await this.#client.ask('cancel', { clientId }, CANCEL_TIMEOUT_MS);
     return reply ?? { refused: 'unavailable', message: NO_COORDINATOR.message };
   }

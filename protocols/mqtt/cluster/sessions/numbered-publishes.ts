@@ -24,8 +24,6 @@ export interface PublishGate {
   isRegistered(): boolean;
   /** Commits a snapshot and registers the broker epoch. False if the connection has lost its session. */
   commitReceived(): Promise<boolean>;
-  /** Whether every node can read a snapshot that has a bitmap. */
-  allowsBitmap(): boolean;
 }
 
 export class NumberedPublishes implements ReceivedState {
@@ -41,7 +39,7 @@ export class NumberedPublishes implements ReceivedState {
 
   /** @param firstNumber random, so that a scan does not select the records of earlier connections */
   constructor({ publishes }: StoredReceived, firstNumber: number, gate: PublishGate) {
-    const usesBitmap = publishes.length > LISTED_EXCHANGES_MAX && gate.allowsBitmap();
+    const usesBitmap = publishes.length > LISTED_EXCHANGES_MAX;
     for (const publish of publishes) {
       // A publish that a scan has found may not be retained yet, so its duplicate needs the position.
       if (usesBitmap && !hasPosition(publish)) this.#addToBitmap(publish.packetId);
@@ -74,7 +72,7 @@ export class NumberedPublishes implements ReceivedState {
     if (publish === undefined) return;
     this.#pending.delete(packetId);
     const openCount = this.#stored.size + (this.#unlisted?.size ?? 0);
-    if (openCount >= LISTED_EXCHANGES_MAX && this.#gate.allowsBitmap()) this.#addToBitmap(packetId);
+    if (openCount >= LISTED_EXCHANGES_MAX) this.#addToBitmap(packetId);
     else this.#stored.set(packetId, { packetId, ...toPosition(publish.partition, publish.offset) });
   }
 

@@ -1,6 +1,5 @@
 // Reads the partitions of one Kafka topic forwards, indexes their Sparkplug births, and copies those to the state table.
 import { createHash } from 'node:crypto';
-import { allowsFeature } from '../../../../protocols/cluster/feature-level.ts';
 import { routingOf } from '../../../../protocols/mapping/routing-headers.ts';
 import type {
   Hub,
@@ -163,7 +162,7 @@ export class TopicBirths implements BirthListener {
     return this.#saves.run(async () => {
       const progress = this.#scanned.get(partition) ?? START;
       const isUnused = this.index.byteLength === 0 && this.#saved.size === 0;
-      if (isUnused || !allowsFeature(this.#services.hub.cluster, 'sparkplug-births')) return;
+      if (isUnused) return;
       const dropped = [...this.#dropped];
       await this.#write(dropped.map((birth) => [this.#keyOf(birth), null]));
       for (const birth of dropped) this.#dropped.delete(birth);

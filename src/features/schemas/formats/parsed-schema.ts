@@ -78,8 +78,6 @@ export interface ParsedSchema extends ValueReader {
   readonly serialized: string | undefined;
   /** Sentences about faults that other registries accept, and that do not prevent decoding. */
   readonly defects: readonly string[];
-  /** Names a construct that needs the cluster feature `schema-extensions`, if the schema has one. */
-  readonly extension?: string | undefined;
   /** All that the schema retains apart from its texts and compiled forms, as a model. It includes `model`. */
   readonly graph: object;
   /** An upper bound on the memory that a reader builds from `model`, at once or as values arrive. */

@@ -2,7 +2,6 @@
 // that one user's slow schemas do not hold up the changes of others.
 
 import type { Owner } from '../../../../protocols/access/owners.ts';
-import { UPGRADE_ADVICE } from '../../../../protocols/cluster/feature-level.ts';
 import type { JobInput, JobName, JobResult, SchemaSource, SchemaTexts } from '../worker/jobs.ts';
 import { invalidSchema, RegistryError } from './errors.ts';
 import { REFERENCES_MAX, SCHEMA_BYTES_MAX } from './limits.ts';
@@ -30,8 +29,6 @@ export interface Context {
   readonly run: <Name extends JobName>(name: Name, input: JobInput<Name>) => Promise<JobResult<Name>>;
   readonly access: SubjectAccess;
   readonly owner: Owner;
-  /** Whether every node can parse a schema with an `extension`. */
-  readonly allowsExtensions: boolean;
 }
 
 export interface Candidate {
@@ -164,7 +161,6 @@ export async function register(
     const existing = existingIn(store.state);
     if (existing !== undefined) return describeExisting(existing);
     if (attempt === 0 && imported === undefined) await refuseNewDefects(context, subject, candidate);
-    requireParsableEverywhere(context, candidate);
     const registered = await change((state) => {
       if (existingIn(state) !== undefined) return { changes: [], result: undefined };
       requireAdmissible(context, state, subject, candidate, imported !== undefined);
@@ -200,18 +196,6 @@ async function refuseNewDefects(
   const inherited = new Set(latest && (await run('parse', sourceOf(state, latest))).defects);
   const defect = defects.find((one) => !inherited.has(one));
   if (defect !== undefined) throw invalidSchema(defect);
-}
-
-function requireParsableEverywhere(
-  { store: { state }, allowsExtensions }: Context,
-  { content, parsed: { extension } }: Candidate,
-): void {
-  if (extension === undefined || allowsExtensions || state.byFingerprint(identify(content).fingerprint))
-    return;
-  throw new RegistryError(
-    'not-permitted',
-    `A schema with ${extension} can be added after you ${UPGRADE_ADVICE}.`,
-  );
 }
 
 function requireAdmissible(

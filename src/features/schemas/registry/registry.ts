@@ -2,7 +2,6 @@
 
 import { auditChange, truncate } from '../../../../protocols/access/audit.ts';
 import { ownerOf, resourceOwner } from '../../../../protocols/access/owners.ts';
-import { allowsFeature } from '../../../../protocols/cluster/feature-level.ts';
 import type {
   DecoderOptions,
   Hub,
@@ -217,7 +216,6 @@ export class Registry {
         this.#worker.run({ owner: caller, isAbandoned: () => request.isAbandoned() }, name, input),
       access: new SubjectAccess(hub, principal),
       owner: ownerOf(hub.access, principal),
-      allowsExtensions: allowsFeature(hub.cluster, 'schema-extensions'),
       log: hub.log,
       audit: (action, details) => auditChange(hub.log, principal, action, details),
     };

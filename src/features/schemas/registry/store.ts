@@ -3,7 +3,6 @@
 // Any node plans a change from its own copy. The partition's leader appends the batch only if no other came first, and
 // otherwise the node catches up and plans again. Changes are therefore serial, and a repeated request appends nothing.
 
-import { allowsFeature, UPGRADE_ADVICE } from '../../../../protocols/cluster/feature-level.ts';
 import type { Hub, StateRecord, StateTable } from '../../../../protocols/port/index.ts';
 import { CoalescedWork } from '../../../../storage/base/coalesced-work.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
@@ -146,9 +145,6 @@ export class RegistryStore {
 
   async #create(): Promise<void> {
     if (this.#table !== undefined) return;
-    const { cluster } = this.#hub;
-    if (!allowsFeature(cluster, 'schema-registry'))
-      throw new RegistryError('not-permitted', `The registry accepts changes after you ${UPGRADE_ADVICE}.`);
     try {
       await this.#open();
     } catch (error) {

@@ -11,10 +11,7 @@ export interface SchemaSource {
   readonly references: readonly ResolvedReference[];
 }
 
-export type SchemaTexts = Pick<
-  ParsedSchema,
-  'canonical' | 'normalized' | 'serialized' | 'defects' | 'extension'
->;
+export type SchemaTexts = Pick<ParsedSchema, 'canonical' | 'normalized' | 'serialized' | 'defects'>;
 
 export interface Jobs {
   parse(schema: SchemaSource): SchemaTexts;

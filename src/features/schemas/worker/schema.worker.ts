@@ -28,8 +28,8 @@ function load(source: SchemaSource): ParsedSchema {
 
 const JOBS: Jobs = {
   parse(schema) {
-    const { canonical, normalized, serialized, defects, extension } = load(schema);
-    return { canonical, normalized, serialized, defects, extension };
+    const { canonical, normalized, serialized, defects } = load(schema);
+    return { canonical, normalized, serialized, defects };
   },
   model(schema) {
     const parsed = load(schema);

@@ -1,5 +1,3 @@
-// Adds, marks and removes devices, and gives them new passwords.
-import { UPGRADE_ADVICE } from '../../../../protocols/cluster/feature-level.ts';
 import type {
   DeviceLoginSettings,
   DeviceLogins,
@@ -11,7 +9,6 @@ import type {
   PasswordChangeOptions,
   Principal,
   ReadmissionOptions,
-  SecurityError,
 } from '../../../../protocols/port/index.ts';
 import { plausibleTimes } from '../../../../storage/base/wall-time.ts';
 import {
@@ -37,10 +34,6 @@ import type { PasswordChanges } from './password-changes.ts';
 
 /** A removal writes a tombstone, a generation and two rules. */
 const NAMES_PER_TRANSACTION = CHANGES_PER_TRANSACTION_MAX / 2;
-const NEEDS_UPGRADE: SecurityError = {
-  error: 'disabled',
-  message: `This change of devices needs feature level 8; ${UPGRADE_ADVICE}.`,
-};
 
 interface DeviceLoginParts extends BatchParts {
   readonly generations: UserGenerations;
@@ -63,9 +56,7 @@ export class HubDeviceLogins implements DeviceLogins {
 
   settings(): DeviceLoginSettings {
     const { isMarked, passwordHash } = this.#parts.config;
-    return this.#isAllowed
-      ? { marksDevices: isMarked, passwordHash, awaitsUpgrade: false }
-      : { marksDevices: false, passwordHash: 'scram', awaitsUpgrade: isMarked || passwordHash !== 'scram' };
+    return { marksDevices: isMarked, passwordHash };
   }
 
   generatePassword(): string {
@@ -104,7 +95,6 @@ export class HubDeviceLogins implements DeviceLogins {
     items: readonly DevicePassword[],
     options: PasswordChangeOptions,
   ): DeviceOutcomes {
-    if (!this.#isAllowed) return NEEDS_UPGRADE;
     return writeBatch(this.#parts, {
       actor,
       items,
@@ -131,7 +121,6 @@ export class HubDeviceLogins implements DeviceLogins {
     items: readonly DeviceReadmission[],
     options: ReadmissionOptions,
   ): DeviceOutcomes {
-    if (!this.#isAllowed) return NEEDS_UPGRADE;
     await this.#parts.generations.settled();
     return writeBatch(this.#parts, {
       actor,
@@ -183,10 +172,6 @@ export class HubDeviceLogins implements DeviceLogins {
     });
   }
 
-  get #isAllowed(): boolean {
-    return this.#parts.allowsFeature?.('devices') !== false;
-  }
-
   #nowMs(): number {
     return Math.floor(this.#parts.clock.now());
   }
@@ -196,7 +181,6 @@ export class HubDeviceLogins implements DeviceLogins {
     names: readonly string[],
     decide: (name: string) => Decision,
   ): DeviceOutcomes {
-    if (!this.#isAllowed) return NEEDS_UPGRADE;
     return writeBatch(this.#parts, {
       actor,
       items: names.map((name) => ({ name })),

@@ -1,6 +1,5 @@
 // One suite for both implementations of `Sessions`. MODES pins the differences that protocols/mqtt/README.md lists.
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { writePauseMs } from '../../../../protocols/mqtt/persistence/received-state.ts';
 import { SessionStore } from '../../../../protocols/mqtt/persistence/session-store.ts';
 import { TimerHeap } from '../../../../protocols/mqtt/persistence/timer-heap.ts';
 import { RECORD_KIND, SESSIONS_TOPIC } from '../../../../protocols/mqtt/state-records/session-records.ts';
@@ -293,16 +292,4 @@ describe.each(MODES)('a session on $name', (mode) => {
       await drop('backlog');
     }
   });
-
-  if (mode.name === 'a cluster')
-    it('lists every open QoS 2 exchange below feature level 7, at a limited rate', async () => {
-      const { cluster, clock } = node.broker.hub;
-      vi.spyOn(cluster.multiNode!, 'featureLevel').mockReturnValue(6);
-      const client = await connect('listed');
-      await openExchanges(client, packetIds(5001));
-      const setTimer = vi.spyOn(clock, 'setTimer');
-      expect(await release(client, 1)).toBeGreaterThan(100_000);
-      expect(setTimer).toHaveBeenCalledWith(writePauseMs(5000), expect.anything());
-      await drop('listed');
-    });
 });

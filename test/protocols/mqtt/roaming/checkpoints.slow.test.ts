@@ -1,6 +1,5 @@
 // Sessions that roam in a cluster with enough partitions to use base snapshots and shared checkpoints.
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
-import { Coordinator } from '../../../../protocols/mqtt/cluster/sessions/coordinator.ts';
 import { SharedCheckpoints } from '../../../../protocols/mqtt/persistence/shared-checkpoints.ts';
 import { CursorBases } from '../../../../protocols/mqtt/state-records/cursor-base.ts';
 import { type Connected, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
@@ -40,20 +39,6 @@ async function storeSession() {
   await nodes.publish(first, topic, 'queued');
   return client;
 }
-
-it('stores no checkpoint below feature level 5, and resumes from the reply of an older coordinator', async () => {
-  for (const nodeId of [1, 2, 3])
-    vi.spyOn(nodes.hub(nodeId).cluster.multiNode!, 'featureLevel').mockReturnValue(4);
-  const { attach } = Coordinator.prototype;
-  vi.spyOn(Coordinator.prototype, 'attach').mockImplementation(function (this: Coordinator, request, from) {
-    return attach.call(this, { ...request, acceptsCompactRecords: false }, from);
-  });
-  const stored = vi.spyOn(SharedCheckpoints.prototype, 'applyCheckpoint');
-  const { id, second } = await storeSession();
-  const device = await nodes.connect(second, id);
-  expect(await receive(device)).toBe('queued');
-  expect(stored).not.toHaveBeenCalled();
-});
 
 it('resumes on another node without a loss or a repeat if the checkpoint is lost', async () => {
   const { id, coordinator, second } = await storeSession();

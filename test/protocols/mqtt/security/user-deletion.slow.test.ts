@@ -156,28 +156,4 @@ describe('in a cluster', () => {
     await declareOn([1, 2]);
     expect(hubOf(1).users.generationOf('gauge')).toBeGreaterThan(0);
   });
-
-  test('until the cluster is upgraded, sessions stay and client ID rules are refused', async () => {
-    const key = '/polylog/test/cluster';
-    const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 1 });
-    cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
-    await create(hubOf(1), 'valve');
-    await hubOf(1).users.remove(TEST_ACTOR, 'valve');
-    expect(hubOf(1).users.generationOf('valve')).toBe(0);
-    const rule = {
-      user: '*',
-      effect: 'allow',
-      operations: ['write'],
-      kind: 'client-id',
-      name: '{user}',
-      prefixed: false,
-    } as const;
-    expect(await hubOf(1).rules.add(TEST_ACTOR, [rule])).toMatchObject({
-      message: expect.stringContaining('cluster upgrade'),
-    });
-    const config = cluster.configOf(1);
-    await expect(cluster.node(1).broker.reconfigure({ ...config, access: [rule] })).rejects.toThrow(
-      'cluster upgrade',
-    );
-  });
 });

@@ -241,7 +241,7 @@ describe('a replicated cluster', () => {
     const lowerLevel = (from: string, to: string) => {
       const value = JSON.stringify({
         ...JSON.parse(cluster.etcd.entries.get(`/polylog/test/${from}`)!.value!),
-        featureLevel: 0,
+        featureLevel: 9,
       });
       cluster.etcd.transact({
         compare: [],
@@ -252,12 +252,12 @@ describe('a replicated cluster', () => {
     };
     lowerLevel('cluster', 'cluster');
     expect(await succeed('cluster status')).toMatch(
-      /features +level 0; .*upgrade`, which prevents a downgrade/,
+      /features +level 9; .*upgrade`, which prevents a downgrade/,
     );
     lowerLevel('node/3', 'node/7');
-    await expectRefusal('cluster upgrade', 'do not support feature level 9: 7');
+    await expectRefusal('cluster upgrade', 'do not support feature level 10: 7');
     await succeed('nodes remove 7');
-    expect(await succeed('cluster upgrade')).toContain('from 0 to 9');
+    expect(await succeed('cluster upgrade')).toContain('from 9 to 10');
     expect(await succeed('cluster upgrade')).toContain('already');
     expect(await succeed('cluster status')).toMatch(/features +level [1-9]\d*\n/);
   });

@@ -5,7 +5,7 @@ import { startCluster } from '../../../helpers/cluster.ts';
 import { eventually } from '../../../helpers/wait.ts';
 import { delayRecords, untilSummary, valuesOf } from './fixture.ts';
 
-it("waits for the feature level, and for a deposed leader's append instead of repeating it", async () => {
+it("waits for a deposed leader's append instead of repeating it", async () => {
   const cluster = await startCluster({ toml: '[[topic]]\nname = "jobs"\n' });
   let openGate = () => {};
   const gate = new Promise<void>((resolve) => {
@@ -16,9 +16,6 @@ it("waits for the feature level, and for a deposed leader's append instead of re
     return cluster.stop();
   });
   const first = cluster.node(1).broker.hub;
-  const level = vi.spyOn(first.cluster.multiNode!, 'featureLevel').mockReturnValue(2);
-  expect((await first.delays!.open())?.message).toContain('polylog cluster upgrade');
-  level.mockRestore();
   expect(await first.delays!.open()).toBeUndefined();
   await eventually(() => expect(cluster.nodes.every(({ broker }) => broker.hub.delays?.queue)).toBe(true));
   await cluster.settled();

@@ -16,7 +16,7 @@ import {
   persistent,
   receive,
 } from '../../../protocols/mqtt/security/fixture.ts';
-import { accepted, ORIGIN, userToml } from '../users/fixture.ts';
+import { userToml } from '../users/fixture.ts';
 import { acl, type MockService, startMockService } from './mock-service.ts';
 
 vi.setConfig({ testTimeout: 30_000, hookTimeout: 30_000 });
@@ -106,26 +106,6 @@ describe.each([
     const { connack } = await connectTo(0, device('heir'));
     expect(connack).toMatchObject({ reasonCode: 0, sessionPresent: false });
   });
-});
-
-it('a cluster does not use the service while members may ignore the rules of a login', async () => {
-  const cluster = await startCluster({ nodes: 1, toml: `anonymous = true\n${sharedToml()}` });
-  onTestFinished(() => cluster.stop());
-  const { hub } = cluster.node(1).broker;
-  const key = '/polylog/test/cluster';
-  const setFeatureLevel = async (featureLevel: number) => {
-    const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel });
-    cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [], leaseId: undefined });
-    await vi.waitUntil(() => hub.cluster.multiNode!.featureLevel() === featureLevel, 10_000);
-  };
-  const logIn = (user: string) => hub.authenticator.password(ORIGIN, user, Buffer.from(passwordOf(user)));
-  await setFeatureLevel(2);
-  expect(await logIn('early')).toEqual({ failed: 'busy' });
-  expect(hub.authenticator.serviceFailure?.()).toContain('cluster upgrade');
-  expect(service.requestsOf('early')).toEqual([]);
-  accepted(await logIn('root'));
-  await setFeatureLevel(3);
-  accepted(await logIn('early'));
 });
 
 it('wills keep their rules across a crash', async () => {

@@ -1,5 +1,4 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { type Feature, levelAllows } from '../../../../protocols/cluster/feature-level.ts';
 import { Audit } from '../../../../src/security/audit.ts';
 import { UserGenerations } from '../../../../src/security/users/generations.ts';
 import { openMetaStore } from '../../../../storage/index.ts';
@@ -10,14 +9,13 @@ import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 const NAMES_KEPT = 10;
 const WEEK_MS = 7 * 86_400_000;
 
-async function open(level = 4) {
+async function open() {
   const directory = temporaryDirectory();
   const metaStore = await openMetaStore(directory.path);
   const clock = new TestClock();
   const log = recordingLogger([]);
-  const allowsFeature = (feature: Feature) => levelAllows(level, feature);
   const generations = await UserGenerations.open(
-    { metaStore, clock, log, audit: new Audit(log), allowsFeature },
+    { metaStore, clock, log, audit: new Audit(log) },
     1,
     NAMES_KEPT,
   );
@@ -56,13 +54,4 @@ test('the generation of a name that is dropped at the limit never falls back', a
   await generations.delete('user-1');
   expect(generations.of('user-1')).toBeGreaterThan(dropped);
   expect(generations.forNewState('user-0')).toBeGreaterThanOrEqual(dropped);
-});
-
-test('until the cluster is upgraded, new state has the generation that an older node expects', async () => {
-  const { clock, generations, deleteUsers } = await open(3);
-  await deleteUsers(12);
-  clock.advance(WEEK_MS);
-  await generations.forget(generations.deletions());
-  expect(generations.deletions()).toHaveLength(NAMES_KEPT);
-  expect(generations.forNewState('ann')).toBe(0);
 });

@@ -24,14 +24,12 @@ class AvroSchema extends AvroReader implements ParsedSchema {
   readonly normalized: string;
   readonly serialized = undefined;
   readonly defects: readonly string[];
-  readonly extension: string | undefined;
   readonly graph = this.model;
   readonly compiledBytes = 0;
 
   constructor(root: AvroType, json: Json, defects: readonly string[]) {
     super(root);
     this.defects = defects;
-    this.extension = defects.length > 0 ? 'a default of the wrong type' : undefined;
     this.canonical = writeJson(json);
     this.normalized = writeJson(json, true);
   }

@@ -44,8 +44,6 @@ const NAME_MAPS = new Set([
 
 export class Documents {
   readonly root: Located;
-  /** See `ParsedSchema.extension`. Complete once every reference is resolved. */
-  extension: string | undefined;
   readonly #byUri = new Map<string, Resource>();
   readonly #byName = new Map<string, Resource>();
   readonly #byRoot = new Map<Json, Resource>();
@@ -70,11 +68,9 @@ export class Documents {
     // Before 2019-09, an id beside a `$ref` does not change the base. Schemas that assume it does resolve second.
     const outer = from.draft < 2019 && from.root === holder ? from.parent : undefined;
     const fromOuter = outer && this.#find(ref, outer);
-    const found = this.#find(ref, from);
-    if (fromOuter !== undefined && fromOuter.schema !== found?.schema) this.extension = 'an id beside a $ref';
     return (
       fromOuter ??
-      found ??
+      this.#find(ref, from) ??
       invalidSchema(
         `$ref ${quote(ref)} is not in the schema or its references. Remote schemas are not fetched.`,
       )
@@ -109,7 +105,6 @@ export class Documents {
   #at(uri: string): Resource | undefined {
     const metaschema = this.#byUri.has(uri) ? undefined : metaschemaAt(uri);
     if (metaschema === undefined) return this.#byUri.get(uri);
-    this.extension = 'a $ref to a metaschema';
     return this.#addDocument(metaschema, uri, 7);
   }
 

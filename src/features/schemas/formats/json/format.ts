@@ -16,7 +16,7 @@ export function parse(text: string, references: readonly ResolvedReference[] = [
   }));
   const schema = parseSchemaJson(text);
   const documents = new Documents(schema, referenced);
-  const parsed = new JsonSchema(schema, readSchema(documents), documents);
+  const parsed = new JsonSchema(schema, readSchema(documents));
   // The canonical text can be longer, and it must stay within the limit to be parsed again.
   flattenReferences(parsed.canonical, references);
   return parsed;
@@ -28,17 +28,14 @@ class JsonSchema extends JsonReader implements ParsedSchema {
   readonly normalized: string;
   readonly serialized = undefined;
   readonly defects: readonly string[];
-  readonly extension: string | undefined;
   readonly graph = this.model;
   readonly compiledBytes: number;
 
-  constructor(schema: Json, { root, nodes, patterns }: SchemaGraph, documents: Documents) {
+  constructor(schema: Json, { root, nodes, patterns }: SchemaGraph) {
     super({ root, patterns: patterns.all });
     this.canonical = writeJson(schema);
     this.normalized = writeJson(schema, true);
     this.defects = patterns.defects;
-    const isLinear = patterns.all.every((pattern) => 'translated' in pattern);
-    this.extension = isLinear ? documents.extension : 'a pattern that RE2 cannot match';
     this.compiledBytes = nodes.reduce(
       (bytes, node) => bytes + compiledNodeBytes(node),
       patterns.compiledBytes,

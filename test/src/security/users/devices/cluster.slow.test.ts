@@ -96,25 +96,3 @@ test('a removal applies to certificates on every node, including a stopped one',
   expect(connection.isValid()).toBe(false);
   expect([1, 2, 3].map(present)).toEqual([REJECTED, REJECTED, REJECTED]);
 });
-
-test('below feature level 8, stores only what version 0.7.0 stores', async () => {
-  const key = '/polylog/test/cluster';
-  const value = JSON.stringify({ ...JSON.parse(cluster.etcd.entries.get(key)!.value!), featureLevel: 7 });
-  const early = device('early');
-  cluster.etcd.transact({ compare: [], put: [{ key, value }], delete: [] });
-  const logins = loginsOf(1);
-  await eventually(() => expect(logins.settings().awaitsUpgrade).toBe(true));
-  await logins.add(TEST_ACTOR, [early]);
-  for (const refused of [
-    logins.mark(TEST_ACTOR, ['early']),
-    logins.remove(TEST_ACTOR, ['early'], false),
-    logins.readmit(TEST_ACTOR, [early], {}),
-    logins.changePasswords(TEST_ACTOR, [device('early')], {}),
-  ])
-    expect(await refused).toMatchObject({ message: expect.stringContaining('cluster upgrade') });
-  expect(JSON.parse(cluster.etcd.entries.get('/polylog/test/security/user/early')!.value!)).toEqual({
-    source: 'runtime',
-    passwordHash: expect.stringMatching(/^SCRAM-SHA-256.*SCRAM-SHA-512/),
-    tokens: [],
-  });
-});
