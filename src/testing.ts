@@ -67,14 +67,6 @@ function withTestDefaults(config: PolylogConfig): PolylogConfig {
   return {
     ...config,
     listener: config.listener ?? LISTENERS,
-    // As in config/polylog.toml.
-    mqtt: {
-      ...config.mqtt,
-      copied_headers: config.mqtt?.copied_headers ?? 'ignore',
-      delayed_publish: config.mqtt?.delayed_publish ?? true,
-      queues: config.mqtt?.queues ?? true,
-      last_values: config.mqtt?.last_values ?? true,
-    },
     // Timestamps and expiry follow a fake Date.
     storage: { clock_check: false, ...config.storage },
     // A new group would otherwise wait for further members.

@@ -55,13 +55,6 @@ data:
     name = "admin"
     role = "admin"
 
-    [mqtt]
-    copied_headers = "ignore"
-    delayed_publish = true
-    queues = true
-    last_values = true
-    denied_action = "drop"
-
     [log]
     format = "json"
 ---

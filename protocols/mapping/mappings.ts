@@ -57,7 +57,7 @@ export interface MappingSettings {
 const DEFAULT_SETTINGS: MappingSettings = {
   rules: [],
   history: [],
-  copiedHeaders: 'follow',
+  copiedHeaders: 'ignore',
   portableMessages: true,
   topicLevelsMax: 128,
   topicBytesMax: 65_535,

@@ -7,15 +7,15 @@ export const DEFAULT_OPTIONS = {
   ...memoryLimits({ totalBytes: 8 * 1024 ** 3, heapBytes: 4 * 1024 ** 3 }),
   bridges: [] as readonly BridgeOptions[],
   /** Whether `$queue/` filters join work queues. */
-  queues: false,
+  queues: true,
   /** Whether the newest record of each topic is indexed, and the states of devices are stored. */
-  lastValues: false,
+  lastValues: true,
   /** A stored device leaves the history when it has been offline for this long. */
   deviceRetentionMs: 90 * 86_400_000,
   /** Whether `$delayed/<seconds>/<topic>` delays a publish. */
-  delayedPublish: false,
+  delayedPublish: true,
   /** Applies to forbidden wills, and to forbidden publishes in MQTT 3, which has no negative acknowledgement. */
-  deniedAction: 'disconnect' as 'disconnect' | 'drop',
+  deniedAction: 'drop' as 'disconnect' | 'drop',
   /** Whether an added device's commands outlast its session, and wait for a subscription at QoS 0. */
   keepCommands: false,
   /** Age at which a command without an expiry is dropped when its added device connects; 0 = no limit. */

@@ -358,7 +358,7 @@ export interface FilterMapping {
   }[];
 }
 
-/** QoS 0 publishes of one client that the hub has not stored. @internal */
+/** Publishes of one client that the hub has not stored, and could not answer with an error. @internal */
 export interface InputLoss {
   readonly clientId: string;
   /** The user, on a hub with logins. */
@@ -366,8 +366,8 @@ export interface InputLoss {
   readonly count: number;
   /** A connection was reset while the hub was not reading it, so the kernel may have discarded further publishes. */
   readonly mayBeMore: boolean;
-  /** The latest cause. `throttled` and `unhandled` mean that the connection ended first. */
-  readonly cause: 'throttled' | 'unhandled' | 'refused';
+  /** The latest cause. `throttled` and `unhandled` mean that the connection ended first. Only `denied` includes QoS 1 and 2. */
+  readonly cause: 'throttled' | 'unhandled' | 'refused' | 'denied';
 }
 
 /** The time that a sender stated for one message. */

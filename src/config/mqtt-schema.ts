@@ -34,21 +34,21 @@ export const mqttSchema = z
         description:
           'Maximum packet size. A larger packet closes the connection without being read. Raising it also raises the defaults of `retained_size_max` and `max.message.bytes`.',
       }),
-    copied_headers: z.enum(['follow', 'ignore']).prefault('follow').meta({
+    copied_headers: z.enum(['follow', 'ignore']).prefault('ignore').meta({
       description:
-        'Routing of an MQTT message that was copied to another Kafka topic with its headers. "follow": to its original MQTT topic again. "ignore" (recommended): as a non-retained record of the new topic.',
+        'Routing of an MQTT message that was copied to another Kafka topic with its headers. "follow": to its original MQTT topic again. "ignore": as a non-retained record of the new topic.',
     }),
     portable_messages: z.boolean().prefault(true).meta({
       description:
         'Keeps [text that MQTT clients may reject](../reference/mapping-reference.md#headers-that-clients-reject), such as line breaks, out of the topics and properties of Kafka records.',
     }),
-    queues: z.boolean().prefault(false).meta({
+    queues: z.boolean().prefault(true).meta({
       description:
-        'Whether `$queue/<group>/<filter>` joins a work queue (recommended). Otherwise it is an ordinary topic filter.',
+        'Whether `$queue/<group>/<filter>` joins a work queue. Otherwise it is an ordinary topic filter.',
     }),
-    last_values: z.boolean().prefault(false).meta({
+    last_values: z.boolean().prefault(true).meta({
       description:
-        'Whether the hub keeps the [last value](../guides/last-values.md) of each MQTT topic and the last state of each device (recommended). Otherwise `$last/<filter>` is an ordinary topic filter.',
+        'Whether the hub keeps the [last value](../guides/last-values.md) of each MQTT topic and the last state of each device. Otherwise `$last/<filter>` is an ordinary topic filter.',
     }),
     device_retention: duration(3_600_000, 3650 * DAY_MS)
       .prefault('90d')
@@ -56,9 +56,9 @@ export const mqttSchema = z
         description:
           'Time for which an offline device keeps its [stored state](../operations/devices.md#across-restarts), with `last_values`.',
       }),
-    denied_action: z.enum(['disconnect', 'drop']).prefault('disconnect').meta({
+    denied_action: z.enum(['disconnect', 'drop']).prefault('drop').meta({
       description:
-        'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop" (recommended): accepts it, discards the message and audits the denial, as Mosquitto does.',
+        'Handling of a forbidden MQTT 3 publish, and of a forbidden will in any version. "disconnect": closes the connection or refuses the CONNECT. "drop": accepts it, discards the message and audits the denial, as Mosquitto does.',
     }),
     keep_commands: z.boolean().prefault(false).meta({
       description:
@@ -70,9 +70,9 @@ export const mqttSchema = z
         description:
           'Time for which a command [waits](../reference/command-reference.md#added-devices) for an added device. An older one is dropped as expired when the device connects, unless it is retained or has its own expiry. It must exceed the longest sleep of a device. "0s": unlimited.',
       }),
-    delayed_publish: z.boolean().prefault(false).meta({
+    delayed_publish: z.boolean().prefault(true).meta({
       description:
-        'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](../guides/delayed.md) (recommended). Otherwise that is an ordinary topic name.',
+        'Whether a publish to `$delayed/<seconds>/<topic>` is [delayed](../guides/delayed.md). Otherwise that is an ordinary topic name.',
     }),
     connect_timeout: duration(100, DAY_MS).prefault('10s').meta({
       description:

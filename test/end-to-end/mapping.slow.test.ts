@@ -7,7 +7,7 @@ import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 
 const OVERFLOW = '__mqtt_overflow';
 const RETAIN = { qos: 1, retain: true } as const;
-const IGNORE = '[mqtt]\ncopied_headers = "ignore"';
+const FOLLOW = '[mqtt]\ncopied_headers = "follow"';
 
 function newDirectory(): string {
   const directory = temporaryDirectory();
@@ -62,8 +62,8 @@ async function start(config: string, directory = newDirectory()) {
 }
 
 it.each([
-  ['follows copied headers by default, with one warning', '', 'door/1/set x retained', 'x', 1],
-  ['neither redelivers nor retains a copy under "ignore"', IGNORE, 'dead x', 'lock', 0],
+  ['follows copied headers under "follow", with one warning', FOLLOW, 'door/1/set x retained', 'x', 1],
+  ['neither redelivers nor retains a copy by default', '', 'dead x', 'lock', 0],
 ])('%s', async (_title, config, delivered, retained, warningCount) => {
   const { mqtt, kafka, next, warnings, api } = await start(config);
   await mqtt.publishAsync('door/1/set', 'x', RETAIN);
@@ -81,7 +81,7 @@ it.each([
 });
 
 it('delivers and explains redirects, replies and repeated headers alike', async () => {
-  const { mqtt, next, produce, api } = await start(IGNORE);
+  const { mqtt, next, produce, api } = await start('');
   await mqtt.subscribeAsync('#');
   const copied = ['mqtt.topic=door/1', 'mqtt.client-id=app'];
   for (const [expected, ...headers] of [

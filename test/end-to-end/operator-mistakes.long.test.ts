@@ -128,7 +128,10 @@ role = "admin"
 });
 
 it('names the key that a special MQTT prefix needs', LONG, async () => {
-  const { child, ports } = await site().start('', ['mqtt']);
+  const { child, ports } = await site().start(
+    '[mqtt]\ndelayed_publish = false\nqueues = false\nlast_values = false\n',
+    ['mqtt'],
+  );
   const client = await connect(ports.mqtt, {});
   await publish(client, '$delayed/5/a');
   await subscribe(client, '$queue/g/a', '$last/a');

@@ -121,7 +121,7 @@ test('refuses a conflicting filter, a malformed one, QoS 0, a replay and publish
 });
 
 test('without mqtt.queues the prefix is an ordinary topic, and reading about queues stores nothing', async () => {
-  const hub = await start(SMALL);
+  const hub = await start(`${SMALL}[mqtt]\nqueues = false\n`);
   const client = await hub.connect('subscriber');
   await subscribe(client, '$queue/g/jobs');
   await hub.publish('$queue/g/jobs', 'plain');

@@ -42,7 +42,6 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
   let site: CommandHubs['site'];
   beforeAll(async () => {
     running = await startCommandHubs(nodeCount);
-    await running.reload('[mqtt]\nlast_values = true');
     site = running.site;
   }, 60_000);
   afterAll(() => running.stop());

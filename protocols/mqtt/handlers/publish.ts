@@ -257,10 +257,15 @@ function hasTooManyProperties(client: ConnectedClient, publish: Publish, route: 
 }
 
 function isAuthorized(client: ConnectedClient, publish: Publish, route: Route): boolean {
-  const { hooks, counters } = client.context;
+  const { hooks, counters, options, inputLosses } = client.context;
   const reasonCode = hooks.authorizePublish?.(toHookClient(client), toHookPublish(publish, route));
   if (reasonCode === undefined) return true;
   counters.hookRefusals++;
+  const { clientId, owner, version } = client.session;
+  const isUnnoticed = publish.qos === 0 || (version < 5 && options.deniedAction === 'drop');
+  // The access rules report their own denials, but do not know the hook's.
+  if (reasonCode === REASON.NOT_AUTHORIZED && isUnnoticed)
+    inputLosses.add({ clientId, owner, count: 1, mayBeMore: false, cause: 'denied' });
   reject(client, publish, route, {
     reasonCode,
     message: `Publishing to "${route.key}" is denied by the access policy`,

@@ -1,4 +1,4 @@
-// Remembers the clients whose QoS 0 publishes the hub has recently given up. The protocol cannot tell them.
+// Remembers the clients whose publishes the hub has recently given up. The protocol cannot tell them.
 import type { Clock, InputLoss } from '../../port/index.ts';
 import { REASON } from '../reason-codes.ts';
 

@@ -166,7 +166,7 @@ function valueDecoder({ hub }: AdminTarget, request: Pick<FastifyRequest, 'raw' 
 function checkRequest({ lastValues, retained }: MessagingDirectory, filter: string): void {
   if (!lastValues.isEnabled)
     throw new AdminError('not_found', 'last values are switched off', {
-      hint: 'set last_values = true under [mqtt], and run `polylog reload`',
+      hint: 'remove last_values = false from [mqtt], and run `polylog reload`',
     });
   const problem = filter.startsWith('$last/')
     ? 'the prefix $last/ is only for subscriptions; omit it'

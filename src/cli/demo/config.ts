@@ -38,13 +38,7 @@ export async function demoConfig(
   return stringify({
     server: { data_dir: 'data' },
     listener,
-    mqtt: {
-      copied_headers: 'ignore',
-      delayed_publish: true,
-      queues: true,
-      last_values: true,
-      receipts_topic: 'receipts',
-    },
+    mqtt: { receipts_topic: 'receipts' },
     kafka: { group_initial_rebalance_delay: '0s' },
     // A demo that is left running must not fill the temporary directory.
     topics: { config: { 'retention.ms': '2d', 'retention.bytes': '32MiB', 'segment.bytes': '8MiB' } },

@@ -137,11 +137,6 @@ bind = "127.0.0.1:9640"
 auth = ["plain"]
 
 ${storageSections}[mqtt]
-copied_headers = "ignore"
-delayed_publish = true
-queues = true
-last_values = true
-denied_action = "drop"
 ${RECEIPTS_SETTING}${fleet === undefined ? '' : fleet.mqtt + FLEET_TIMEOUT_SETTING}
 [[user]]
 name = "admin"

@@ -28,8 +28,6 @@ export const BASE = `${listeners('kafka', 'http', 'mqtt')}
 partitions = 1
 state_partitions = 1
 [mqtt]
-queues = true
-last_values = true
 `;
 
 /** Returns the error code. */

@@ -75,7 +75,7 @@ const ROWS: Row[] = [
 ];
 
 const CONFIG = [
-  `${BASE}copied_headers = "ignore"\n`,
+  BASE,
   rule('device/{id}/state', { topic: 'states', key: '{id}' }),
   rule('erp/#', { preset: 'dotted' }),
   rule('audit/#', { topic: 'audits', direction: 'in' }),

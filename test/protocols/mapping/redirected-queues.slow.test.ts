@@ -42,11 +42,11 @@ it.each(['Kafka', 'HTTP'])(
 );
 
 it('delivers no copy that precedes the queue once copies are followed', async () => {
-  const running = await start(`${BASE}copied_headers = "ignore"\n`);
+  const running = await start(BASE);
   const copy = { ...JOB, headers: { ...JOB.headers, 'mqtt.client-id': 'app' } };
   await running.produce(copy, 'old');
   const worker = await join(running);
-  await running.reload(BASE);
+  await running.reload(`${BASE}copied_headers = "follow"\n`);
   await running.produce(copy, 'new');
   expect(await worker.next()).toBe('new');
 });

@@ -16,7 +16,7 @@ const DELAYED = {
   topic: DELAY_TOPIC,
   headers: { ...ENRICHED.headers, [DELAY_HEADER.TOPIC]: 'late', [DELAY_HEADER.DUE]: '1' },
 };
-const IGNORE = 'copied_headers = "ignore"\n';
+const FOLLOW = 'copied_headers = "follow"\n';
 const commandsIn = (topic: string) => rule('valve/{id}/set', { topic, key: '{id}' });
 
 async function start(toml: string, directory?: string) {
@@ -97,10 +97,10 @@ topic = "enriched"
 });
 
 it('searches copies only while they are followed', async () => {
-  const { produce, topicsFor, reload, series } = await start(BASE + IGNORE);
+  const { produce, topicsFor, reload, series } = await start(BASE);
   await produce(COPY);
   expect(topicsFor('plant/#')).toEqual([]);
-  await reload(BASE);
+  await reload(BASE + FOLLOW);
   expect(await series('plant/#')).toEqual(['plant/7/temp 1']);
 });
 
@@ -149,7 +149,7 @@ it('applies no replaced rule to a record that reuses an offset', async () => {
 
 it('validates a record against the binding of the MQTT topic that it is delivered on', async () => {
   const binding = `[[schema_binding]]\nmqtt = "plant/+/temp"\nsubject = "temp"\n${rule('plant/+/temp', { topic: 'temps' })}`;
-  const { hub, url, produce, run, reload } = await start(BASE + IGNORE + binding);
+  const { hub, url, produce, run, reload } = await start(BASE + binding);
   for (const [subject, schema] of [
     ['temp', '{"type":"number"}'],
     ['small-value', '{"maximum":9}'],
@@ -179,7 +179,7 @@ it('validates a record against the binding of the MQTT topic that it is delivere
   );
   expect(await produce({ topic: 'enriched', headers: { 'mqtt.topic': 'plant/7/status' } }, 'on')).toBe(0);
   expect(await produce(COPY, '"hot"')).toBe(0);
-  await reload(BASE + binding);
+  await reload(BASE + FOLLOW + binding);
   expect(await produce(COPY, '"hot"')).toBe(INVALID_RECORD);
 });
 

@@ -20,7 +20,7 @@ export type ServingOptions = Partial<MqttOptions & MappingSettings & { mappings:
 function configureMapping({ mapping }: FakeHub, options: ServingOptions): void {
   const {
     mappings: rules = [],
-    copiedHeaders = 'follow',
+    copiedHeaders = 'ignore',
     portableMessages = true,
     topicLevelsMax = 128,
   } = options;

@@ -27,12 +27,12 @@ async function resumeWithBacklog(broker: Serving): Promise<Connected> {
   return broker.client(5, { clientId: 'kept', ...PERSISTENT });
 }
 
-/** The topic is refused, and is an ordinary one again with the default options. */
-async function expectReserved(broker: Serving, topic: string): Promise<void> {
+/** The topic is an ordinary one, and is refused again with the default options. */
+async function expectOrdinary(broker: Serving, topic: string): Promise<void> {
   const client = await broker.client(5);
-  expect(await publish(client, topic)).toBe(0x90);
-  broker.reconfigure({});
   expect(await publish(client, topic)).toBe(0);
+  broker.reconfigure({});
+  expect(await publish(client, topic)).toBe(0x90);
 }
 
 type Key = Exclude<keyof ServingOptions, 'mappings'>;
@@ -42,17 +42,17 @@ const EFFECTS: Readonly<
   Partial<Record<Key, readonly [number | string | boolean, (broker: Serving) => Promise<void>]>>
 > = {
   deniedAction: [
-    'drop',
+    'disconnect',
     async (broker) => {
       Object.defineProperty(broker.hub.access, 'enforced', { value: true });
       Object.assign(broker.hub.access, { allowsMqtt: () => false });
       const client = await broker.client(4);
-      client.send(publishPacket('t'));
-      await client.expect('puback');
+      await expect(publish(client, 't')).rejects.toThrow();
+      expect(client.ended).toBe(true);
     },
   ],
   copiedHeaders: [
-    'ignore',
+    'follow',
     async (broker) => {
       const client = await broker.client(5);
       client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: '#', qos: 0 }] });
@@ -64,7 +64,7 @@ const EFFECTS: Readonly<
           ['mqtt.client-id', 'app'],
         ],
       });
-      expect((await client.expect('publish')).topic).toBe('dead');
+      expect((await client.expect('publish')).topic).toBe('door/1');
     },
   ],
   portableMessages: [
@@ -82,7 +82,6 @@ const EFFECTS: Readonly<
   deviceRetentionMs: [
     3_600_000,
     async (broker) => {
-      broker.reconfigure({ deviceRetentionMs: 3_600_000, lastValues: true });
       const client = await broker.client(5, { clientId: 'gone' });
       client.send({ cmd: 'disconnect' });
       await client.end();
@@ -93,15 +92,16 @@ const EFFECTS: Readonly<
       expect(await read()).toBeUndefined();
     },
   ],
-  queues: [true, (broker) => expectReserved(broker, '$queue/g/t')],
-  delayedPublish: [true, (broker) => expectReserved(broker, '$delayed/soon/t')],
+  queues: [false, (broker) => expectOrdinary(broker, '$queue/g/t')],
+  delayedPublish: [false, (broker) => expectOrdinary(broker, '$delayed/soon/t')],
   lastValues: [
-    true,
+    false,
     async (broker) => {
       await broker.hub.produce('t', { value: 'before' });
       const client = await broker.client(5);
-      await subscribe(client, '$last/t');
-      expect(String((await client.expect('publish')).payload)).toBe('before');
+      await subscribe(client, '$last/t', 'end');
+      await broker.hub.produce('end', { value: 'after' });
+      expect(String((await client.expect('publish')).payload)).toBe('after');
     },
   ],
   packetBytesMax: [

@@ -36,7 +36,8 @@ ${['mqtt', 'kafka', 'http'].map((name) => listener(name, 'auth = ["plain"]\nanon
 [topics]
 state_partitions = 1
 [mqtt]
-delayed_publish = true
+# A forbidden will then refuses the CONNECT, which its writer can await.
+denied_action = "disconnect"
 user_properties_max = 65535
 user_properties_size_max = "1MiB"
 ${mqtt}

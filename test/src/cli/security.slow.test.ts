@@ -206,7 +206,7 @@ it('imports Mosquitto passwords and rules', async () => {
   await output('users import - --overwrite', line('new'));
   expect(
     await run('access import -', 'user pump\ntopic deny plant/pump/secret\npattern write plant/%u/#\n'),
-  ).toMatchObject({ exitCode: 0, err: expect.stringContaining('denied_action') });
+  ).toMatchObject({ exitCode: 0, err: expect.stringContaining('SUBACK') });
   const pump = { POLYLOG_USER: 'pump', POLYLOG_PASSWORD: 'new' };
   await output('pub plant/pump/temp -m 1 -q 1', '', pump);
   expect((await run('pub plant/pump/secret -m 1 -q 1', '', pump)).err).toContain('Not authorized');

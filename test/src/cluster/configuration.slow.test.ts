@@ -59,9 +59,9 @@ it('refuses to mix plaintext and authenticated peers', async () => {
 });
 
 it("routes copied records by the cluster's setting", async () => {
-  cluster = await startCluster({ nodes: 1, settings: ['mqtt.copied_headers=ignore'] });
+  cluster = await startCluster({ nodes: 1, settings: ['mqtt.copied_headers=follow'] });
   const { broker, logged } = await cluster.start(2, cluster.configOf(2, { settings: [] }));
-  expect(broker.config.mqtt.copiedHeaders).toBe('ignore');
+  expect(broker.config.mqtt.copiedHeaders).toBe('follow');
   expect(logged.join()).toContain('cluster-settings-differ');
 });
 

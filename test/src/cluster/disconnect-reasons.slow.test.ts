@@ -40,7 +40,7 @@ const CHANGES = {
 it.for([
   ['stop', 'last_values = true', listedReasons],
   ['crash', 'last_values = true', listedReasons],
-  ['stop', 'client_events_topic = "presence"', eventReasons],
+  ['stop', 'last_values = false\nclient_events_topic = "presence"', eventReasons],
 ] as const)('a %s before the background writes keeps the reason, with %s', async ([change, key, reasons]) => {
   const cluster = await open([], `[mqtt]\n${key}\n`);
   const clients = await connectAll(cluster);

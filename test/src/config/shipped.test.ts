@@ -33,7 +33,7 @@ it('the default file binds loopback addresses only', async () => {
   ]);
 });
 
-it('the default file is equivalent to the built-in defaults, except for the recommended MQTT settings', async () => {
+it('the default file is equivalent to the built-in defaults', async () => {
   const { broker, log, raw } = await load('config/polylog.toml');
   const bare = validConfig(LISTENER);
   const dataDirectory = bare.broker.dataDirectory;
@@ -41,28 +41,15 @@ it('the default file is equivalent to the built-in defaults, except for the reco
   const { config: bareConfig, ...bareTopics } = bare.broker.topics;
   expect({ ...broker, dataDirectory, topics, listeners: [] }).toEqual({
     ...bare.broker,
-    mqtt: {
-      ...bare.broker.mqtt,
-      copiedHeaders: 'ignore',
-      delayedPublish: true,
-      queues: true,
-      lastValues: true,
-    },
     topics: bareTopics,
     listeners: [],
   });
   expect(effectiveLogConfig({}, config)).toEqual(effectiveLogConfig({}, bareConfig));
   expect(log).toEqual(bare.log);
-  const recommended: Record<string, unknown> = {
-    'mqtt.copied_headers': 'ignore',
-    'mqtt.delayed_publish': true,
-    'mqtt.queues': true,
-    'mqtt.last_values': true,
-  };
   for (const { path, node } of schemaValues(schemaTree(configSchema))) {
     const shown = valueAt(raw.values, path);
     if (shown !== undefined && node.default !== undefined && !path.includes('*'))
-      expect([path, shown]).toEqual([path, recommended[path.join('.')] ?? node.default]);
+      expect([path, shown]).toEqual([path, node.default]);
   }
 });
 

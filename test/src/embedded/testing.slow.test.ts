@@ -1,6 +1,5 @@
 // The test fixture, and the embedded API under an application's fake timers.
-import { existsSync, readFileSync } from 'node:fs';
-import { parse } from 'smol-toml';
+import { existsSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { OVERFLOW_TOPIC } from '../../../protocols/mapping/overflow-topic.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
@@ -54,16 +53,6 @@ it('delays a publish to $delayed/, unless the caller turns that off', async () =
   const delayed = await topicsAfterPublish({ queues: undefined, delayed_publish: undefined });
   expect(delayed).toEqual([DELAY_TOPIC]);
   expect(await topicsAfterPublish({ delayed_publish: false })).toEqual([OVERFLOW_TOPIC]);
-});
-
-it('has the [mqtt] values of the shipped configuration', async () => {
-  await using polylog = await startTestPolylog();
-  const response = await fetch(`${polylog.adminUrl}/api/v1/config`);
-  const { values } = await response.json();
-  const shipped = Object.entries(parse(readFileSync('config/polylog.toml', 'utf8')).mqtt);
-  expect(shipped).not.toEqual([]);
-  for (const [key, value] of shipped)
-    expect(values).toContainEqual(expect.objectContaining({ key: `mqtt.${key}`, value }));
 });
 
 it('names a missing listener', async () => {

@@ -1,4 +1,4 @@
-// A whole hub with `mqtt.last_values`, which a test can restart or continue from a copy of its files.
+// A whole hub that a test can restart or continue from a copy of its files.
 import { cpSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Kafka, logLevel, Partitioners } from 'kafkajs';
@@ -8,9 +8,9 @@ import { brokerConfigOf, startHub } from '../../../helpers/hub.ts';
 import { temporaryDirectory } from '../../../helpers/hub-process.ts';
 import { connect, publish } from '../../../helpers/mqtt-operations.ts';
 
-export const ON = '[mqtt]\nlast_values = true\n';
+export const OFF = '[mqtt]\nlast_values = false\n';
 
-export async function start(toml = ON) {
+export async function start(toml = '') {
   const directories = [temporaryDirectory()];
   let hub = await startHub(directories[0]!.path, toml);
   const cleanups: (() => unknown)[] = [];

@@ -4,7 +4,7 @@ import { expect, test, vi } from 'vitest';
 import { HubPartition } from '../../../../src/hub/partition.ts';
 import { RawKafka, recordBatch } from '../../../helpers/raw-kafka.ts';
 import { captureCommand } from '../../../src/cli/run-command.ts';
-import { ON, start } from './fixture.ts';
+import { OFF, start } from './fixture.ts';
 
 const keyed = (count: number, keyOf: (index: number) => string) =>
   Array.from({ length: count }, (_, index) => ({ key: keyOf(index), value: String(index) }));
@@ -69,8 +69,8 @@ test('a bad filter and a hub without the setting give clear errors', async () =>
   const hub = await start();
   for (const filter of ['a/#/b', '$last/a'])
     expect(JSON.stringify(await hub.page(filter))).toContain('invalid_request');
-  await hub.restart('');
-  expect(JSON.stringify(await hub.page())).toContain('last_values = true');
+  await hub.restart(OFF);
+  expect(JSON.stringify(await hub.page())).toContain('last_values = false');
 });
 
 test('open and aborted transactions do not count', async () => {
@@ -126,7 +126,7 @@ test('a value whose record compaction has removed is dropped', async () => {
   await send('same', 'a/new', '2');
   for (let count = 0; count < 3; count++) await send('filler', 'b', 'x'.repeat(60_000));
   expect(await hub.values('a/+')).toEqual({ 'a/new': '2', 'a/old': '1' });
-  await hub.restart(`${ON}[storage]\ncheck_interval = "100ms"\n`);
+  await hub.restart(`[storage]\ncheck_interval = "100ms"\n`);
   const partition = hub.current().broker.hub.topics.partition('a', 0)!;
   await vi.waitUntil(() => partition.compactionCount > 0, 20_000);
   expect(await hub.values('a/+')).toEqual({ 'a/new': '2' });
@@ -178,7 +178,7 @@ test('single messages cause no read until someone asks', async () => {
 });
 
 test('switching the setting on finds old values, and says so meanwhile', async () => {
-  const hub = await start('');
+  const hub = await start(OFF);
   await hub.publish({ 'a/old': '1' });
   const { promise: released, resolve: release } = withResolvers();
   const { read } = HubPartition.prototype;
@@ -190,7 +190,7 @@ test('switching the setting on finds old values, and says so meanwhile', async (
       await released;
     return read.call(this, options);
   });
-  await hub.restart(ON);
+  await hub.restart('');
   expect(await (await fetch(`${hub.current().adminUrl}/metrics`)).text()).toContain(
     'polylog_mqtt_last_values_partial{reason="indexing"} 1',
   );
@@ -222,7 +222,7 @@ test('a start continues from the checkpoint, and rebuilds a damaged one', async 
   expect([before, reads.count()].map((count) => count < 6)).toEqual([true, true]);
 
   const file = join(hub.dataDirectory(), 'last-values.cache');
-  await hub.restart(ON, () => writeFileSync(file, readFileSync(file).fill(7, 20, 30)));
+  await hub.restart('', () => writeFileSync(file, readFileSync(file).fill(7, 20, 30)));
   expect(await hub.values()).toEqual(expected);
   expect(reads.count()).toBeGreaterThan(10);
 });
@@ -231,7 +231,7 @@ test('a checkpoint is not trusted for records that the log has lost', async () =
   const hub = await start();
   await hub.publish({ 'a/x': 'kept' });
   const older = join(hub.dataDirectory(), '..', 'older');
-  await hub.restart(ON, () => cpSync(hub.dataDirectory(), older, { recursive: true }));
+  await hub.restart('', () => cpSync(hub.dataDirectory(), older, { recursive: true }));
   await hub.restart();
   await hub.publish({ 'a/x': 'lost', 'a/y': 'lost' });
   await hub.values();
@@ -242,7 +242,7 @@ test('a checkpoint is not trusted for records that the log has lost', async () =
     hub.replaceData(older);
   });
   await hub.publish({ 'a/1': '1', 'a/2': '2', 'a/3': '3' });
-  await hub.restart(ON, () => writeFileSync(file, checkpoint));
+  await hub.restart('', () => writeFileSync(file, checkpoint));
   expect(await hub.values()).toEqual({ 'a/1': '1', 'a/2': '2', 'a/3': '3', 'a/x': 'kept' });
 });
 
@@ -250,7 +250,7 @@ test('new mapping rules give records their new topics', async () => {
   const hub = await start();
   await (await hub.producer()).send({ topic: 'meters', messages: [{ key: '7', value: '1' }] });
   expect(await hub.values()).toEqual({ meters: '1' });
-  await hub.restart(`${ON}[[mapping]]\nmatch = "plant/{id}"\ntopic = "meters"\nkey = "{id}"\n`);
+  await hub.restart(`[[mapping]]\nmatch = "plant/{id}"\ntopic = "meters"\nkey = "{id}"\n`);
   expect(await hub.values()).toEqual({ 'plant/7': '1' });
 });
 
@@ -285,7 +285,7 @@ test('values survive added partitions, and a backup restores them without the ch
     expect(await captureCommand(command, '', {})).toMatchObject({ exitCode: 0 });
   await run(`backup ${archive} --admin ${hub.current().adminUrl}`);
   await hub.publish({ 'a/0': 'lost' });
-  await hub.restart(ON, async () => {
+  await hub.restart('', async () => {
     rmSync(hub.dataDirectory(), { recursive: true });
     await run(`restore ${archive} ${hub.dataDirectory()}`);
   });

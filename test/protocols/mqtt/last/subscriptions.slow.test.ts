@@ -2,7 +2,7 @@ import type { IPublishPacket } from 'mqtt-packet';
 import { expect, test } from 'vitest';
 import { publish, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
 import type { RawMqtt } from '../../../helpers/raw-mqtt.ts';
-import { ON, start } from './fixture.ts';
+import { OFF, start } from './fixture.ts';
 
 const PERSISTENT = {
   clientId: 'panel',
@@ -99,7 +99,7 @@ test.each(['reconnect', 'restart'])(
 );
 
 test('an open transaction is no gap, at either isolation level', async () => {
-  const hub = await start(`${ON}[[mapping]]\nmatch = "b/#"\ntopic = "b"\nisolation = "read_uncommitted"\n`);
+  const hub = await start(`[[mapping]]\nmatch = "b/#"\ntopic = "b"\nisolation = "read_uncommitted"\n`);
   await hub.publish({ 'a/x': 'old', 'b/x': 'old' });
   const transaction = await (await hub.producer({ transactionalId: 't' })).transaction();
   const clients = [];
@@ -119,7 +119,7 @@ test('an open transaction is no gap, at either isolation level', async () => {
 test('mapping rules and other prefixes limit $last/, and without the setting it is an ordinary filter', async () => {
   const rules =
     '[[mapping]]\nmatch = "cmd/#"\ntopic = "cmd"\nreplay = false\n[[mapping]]\nmatch = "a/in"\ntopic = "in"\ndirection = "in"\n';
-  const hub = await start(ON + rules);
+  const hub = await start(rules);
   await hub.publish({ 'a/in': '1', 'a/out': '2' });
   const client = await hub.connect();
   const filters = ['$last/cmd/#', '$last/$share/g/a', '$last/$replay/0/a', '$replay/0/$last/a', '$last/a/#'];
@@ -127,7 +127,7 @@ test('mapping rules and other prefixes limit $last/, and without the setting it 
   await hub.publish({ 'a/end': '' });
   expect(await receiveToEnd(client)).toEqual(['a/out=2*']);
 
-  await hub.restart('');
+  await hub.restart(OFF);
   const plain = await hub.connect();
   await subscribe(plain, '$last/a/#');
   await hub.publish({ 'a/out': '3', '$last/a/x': '4', '$last/a/end': '' });
@@ -141,7 +141,7 @@ test('a reload of the mapping rules does not cut the last values short', async (
   await subscribe(client, '$last/a/#');
   const first = await client.expect('publish');
   await hub.publish({ 'a/3': 'live', 'a/end': '' });
-  await hub.reload(`${ON}[[mapping]]\nmatch = "b/#"\ntopic = "b"\n`);
+  await hub.reload(`[[mapping]]\nmatch = "b/#"\ntopic = "b"\n`);
   client.send({ cmd: 'puback', messageId: first.messageId });
   expect(await receiveToEnd(client)).toEqual(['a/2=2*', 'a/4=4*', 'a/3=live']);
 });

@@ -4,7 +4,7 @@ import { DeviceHistory } from '../../../../protocols/mqtt/devices/device-history
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { RawKafka, recordBatch } from '../../../helpers/raw-kafka.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
-import { start } from './fixture.ts';
+import { OFF, start } from './fixture.ts';
 
 const SECURED = `
 listener = [
@@ -19,7 +19,6 @@ access = [
   { user = "reader", allow = ["read"], mqtt = "a/#" },
   { user = "reader", deny = ["read"], mqtt = "a/secret" },
 ]
-mqtt = { last_values = true }
 security = { password_iterations = 4096, consumer_quota_scope = "all" }
 `;
 
@@ -124,9 +123,9 @@ test('a client without an ID is kept only if it drops', async () => {
 test('without the setting, a device loses its outdated record', async () => {
   const hub = await start();
   for (const clientId of ['kept', 'changed']) await hub.connect({ clientId });
-  await hub.restart('');
+  await hub.restart(OFF);
   await hub.connect({ clientId: 'changed' });
-  await hub.restart('');
+  await hub.restart(OFF);
   expect((await hub.get('mqtt/devices')).items).toMatchObject([{ clientId: 'kept' }]);
 });
 

@@ -124,7 +124,8 @@ describe('a persistent session', () => {
   });
 
   it('inherits nothing from an expired session whose removal failed', async () => {
-    const broker = await serve();
+    // The write of a device's state would take one of the rejections.
+    const broker = await serve({ lastValues: false });
     await createOfflineSession(broker, '#');
     const { hub } = broker;
     let rejectionsLeft = 0;

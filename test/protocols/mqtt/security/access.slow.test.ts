@@ -119,12 +119,6 @@ describe('publishing', () => {
     expect(await publish(await logIn('alice', { clientId }), `plant/status/${level}`)).toBe(code);
   });
 
-  it('disconnects an MQTT 3 client instead of acknowledging a denied publish', async () => {
-    const alice = await connect(running.port('mqtt'), credentials('alice'), 4);
-    await expect(publish(alice, 'plant/bob/a')).rejects.toThrow();
-    expect(alice.ended).toBe(true);
-  });
-
   it('keeps internal topics closed, even to an administrator', async () => {
     const root = await subscriber('root', '$replay/earliest/__mqtt_sessions/#', persistent('internal'));
     expect(await publish(root, '__mqtt_sessions/a')).toBe(0x90);

@@ -1,12 +1,12 @@
-// `mqtt.denied_action = "drop"`, and dead-letter copies by a user who may not publish to their original topic.
+// Denied publishes and wills, and dead-letter copies by a user who may not publish to their original topic.
 import kafkajs from 'kafkajs';
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { connect, publish, subscribe } from '../../../helpers/mqtt-operations.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { passwordOf } from './credentials.ts';
 import { credentials, expectIdle, listener, receive, USERS_AND_RULES } from './fixture.ts';
 
-const configWith = (copiedHeaders: string) => `
+const configWith = (settings = '') => `
 ${listener('mqtt', 'auth = ["plain"]')}${listener('http', 'auth = ["plain"]', 'http')}${listener('kafka', 'auth = ["plain"]', 'kafka')}
 ${USERS_AND_RULES}
 [[access]]
@@ -16,10 +16,9 @@ topic = "plant-dlt"
 [[topic]]
 name = "plant-dlt"
 [mqtt]
-denied_action = "drop"
-copied_headers = "${copiedHeaders}"
+${settings}
 `;
-const running = await startSecureHub(configWith('ignore'));
+const running = await startSecureHub(configWith());
 afterAll(() => running.stop());
 
 const logIn = (user: string, options = {}, version: 4 | 5 = 5) =>
@@ -44,6 +43,34 @@ it.each([1, 2] as const)(
     expect(running.logged.join('\n')).toMatch(new RegExp(`audit-denied .*"alice".*debug/${qos}`));
   },
 );
+
+it('counts the dropped publishes, and lists their client as a problem', async () => {
+  const headers = { authorization: `Basic ${btoa(`root:${passwordOf('root')}`)}` };
+  const get = async (path: string) =>
+    (await fetch(`http://127.0.0.1:${running.port('http')}${path}`, { headers })).text();
+  const denials = async () =>
+    Number(/^polylog_access_denied_mqtt_total (\d+)/m.exec(await get('/metrics'))![1]);
+  const before = await denials();
+  const alice = await logIn('alice', { clientId: 'counted' }, 4);
+  for (const qos of [0, 1, 2] as const) await publish(alice, 'debug/counted', { qos });
+  expect(await denials()).toBe(before + 3);
+  expect(JSON.parse(await get('/api/v1/problems')).items).toContainEqual(
+    expect.objectContaining({
+      kind: 'mqtt-access-denied',
+      message: expect.stringMatching(/"counted".*debug\/counted/),
+    }),
+  );
+});
+
+it('leaves a forbidden message with an MQTT 3 bridge under "disconnect", and refuses a forbidden will', async () => {
+  await running.reload(configWith('denied_action = "disconnect"'));
+  onTestFinished(async () => void (await running.reload(configWith())));
+  const bridge = await logIn('alice', {}, 4);
+  await expect(publish(bridge, 'debug/kept')).rejects.toThrow();
+  expect(bridge.ended).toBe(true);
+  const will = { topic: 'tele/LWT', payload: Buffer.from('gone') };
+  expect((await logIn('alice', { will })).connack.reasonCode).toBe(0x87);
+});
 
 it('still tells an MQTT 5 client that its publish is forbidden', async () => {
   expect(await publish(await logIn('alice'), 'debug/x')).toBe(0x87);
@@ -94,7 +121,7 @@ it('stores a dead-letter copy, and does not deliver it on its original topic aft
     expect(await post(redirect)).toBe(403);
   }
 
-  await running.reload(configWith('follow'));
+  await running.reload(configWith('copied_headers = "follow"'));
   await expect(send(headers)).rejects.toMatchObject({ type: 'TOPIC_AUTHORIZATION_FAILED' });
   await producer.disconnect();
   const root = await logIn('root');

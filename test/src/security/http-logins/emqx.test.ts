@@ -25,8 +25,7 @@ let running: SecureHub;
 
 beforeAll(async () => {
   service = await startMockService();
-  running = await startSecureHub(`topics.state_partitions = 1\nmqtt.delayed_publish = true
-mqtt.queues = true
+  running = await startSecureHub(`topics.state_partitions = 1\nmqtt.denied_action = "disconnect"
 ${listener('mqtt', 'auth = ["plain"]')}${listener('open', 'auth = ["plain"]\nanonymous = true')}
 ${listener('kafka', 'auth = ["plain"]', 'kafka')}
 ${userToml('root', passwordOf('root'))}role = "admin"\n[[topic]]\nname = "t"\npartitions = 1
