@@ -7,7 +7,7 @@ import { TokenBucket } from './token-bucket.ts';
 /** A thread delays nothing while it makes fewer separate writes than this, which take about 1% of a core. */
 const SEPARATE_WRITES_PER_SECOND = 500;
 /** A series of writes ends after this time without one, and its last packet is then sent. */
-const PAUSE_MS = 100;
+const PAUSE_MS = 3;
 /** The writes of a series that are not delayed. */
 export const PROMPT_WRITES_MIN = 8;
 const PROMPT_WRITES_MAX = 4096;

@@ -217,6 +217,16 @@ describe('in a thread with many feeds', () => {
     expect(transport.slices).toEqual([packet]);
   });
 
+  test('the delayed packet waits a few milliseconds, so reports that are 50 ms apart are never delayed', async () => {
+    const transport = await openFeed();
+    expect(vi.mocked(timers.setTimeout).mock.calls[0][1]).toBeLessThanOrEqual(5);
+    for (let count = 0; count < 100; count++) {
+      pause();
+      transport.slices.length = 0;
+      expect(counts(await transport.send(Buffer.concat([packet, packet])))).toEqual([1, 1]);
+    }
+  });
+
   test('the end of the stream sends the delayed packet', async () => {
     const transport = await openFeed();
     await new Promise((resolve) => transport.end(resolve));
