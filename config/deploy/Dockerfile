@@ -15,6 +15,7 @@ COPY config config
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 
 FROM node:24-bookworm-slim
+RUN apt-get update && apt-get install -y --no-install-recommends tini && rm -rf /var/lib/apt/lists/*
 ENV NODE_ENV=production
 ENV POLYLOG_CONFIG=/etc/polylog/polylog.toml
 # A published port does not reach the container's loopback address.
@@ -44,5 +45,6 @@ EXPOSE 9093 19093 8883 8084 9643
 # The start period allows for a long crash recovery.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 CMD ["polylog-live"]
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["polylog"]
+# As process 1, Node would ignore SIGTERM while it loads.
+ENTRYPOINT ["tini", "-s", "--", "polylog"]
 CMD ["start"]

@@ -17,6 +17,7 @@ export type ProgramName =
   | 'mosquitto_pub'
   | 'mosquitto'
   | 'curl'
+  | 'tini'
   | 'nginx'
   | 'pgbouncer'
   | 'prometheus'

@@ -44,7 +44,7 @@ function asNobody(argv: readonly string[]): readonly string[] {
 
 const image: InteropCase = {
   name: 'the Dockerfile builds a hub that requires a password over TLS, passes its health check and stops cleanly',
-  needs: ['curl'],
+  needs: ['curl', 'tini'],
   timeoutMs: 2 * STEP_MS,
   async run() {
     const directory = temporaryDirectory();
@@ -105,6 +105,8 @@ async function execute(instruction: string, args: string, stage: Stage, stages: 
       return;
     }
     case 'RUN': {
+      // The machine's own packages stand in for those of the image.
+      if (args.startsWith('apt-get ')) return;
       const owner = isRoot ? `${NOBODY}` : `${process.getuid?.()}`;
       const group = isRoot ? '0' : `${process.getgid?.()}`;
       const command = args

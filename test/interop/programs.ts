@@ -38,6 +38,7 @@ const INSTALLED_BY: Readonly<Record<Exclude<ProgramName, PreparedName>, string>>
   mosquitto_pub: 'apt-get install mosquitto-clients',
   mosquitto: 'apt-get install mosquitto',
   curl: 'apt-get install curl',
+  tini: 'apt-get install tini',
   etcd: 'apt-get install etcd-server etcd-client',
   nginx: 'apt-get install nginx-light',
   pgbouncer: 'apt-get install pgbouncer',

@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { ConfigOptions } from '../server/config-option.ts';
+import { exitOnEarlySignals } from '../server/early-signals.ts';
 import { start } from '../server/start.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { demoConfig } from './config.ts';
@@ -43,9 +44,7 @@ export async function startDemo({ config, set = [] }: ConfigOptions, io: CliIo):
 
 /** Creates a directory that is removed however the process ends, except by SIGKILL. */
 function temporaryDirectory(): string {
-  // Until `start` listens for these signals, they would end the process without the exit event.
-  for (const signal of ['SIGINT', 'SIGTERM'])
-    process.on(signal, () => process.listenerCount(signal) === 1 && process.exit(EXIT.done));
+  exitOnEarlySignals();
   // Closing the terminal stops a demo.
   process.once('SIGHUP', () => process.kill(process.pid, 'SIGTERM'));
   const directory = mkdtempSync(path.join(tmpdir(), 'polylog-demo-'));

@@ -2,6 +2,8 @@
 // The process keeps its ID and standard streams.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, statSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { setImmediate } from 'node:timers/promises';
 import type { BrokerConfig } from '../../config/broker-config.ts';
 import { expandHome } from '../../config/data-directory.ts';
 import { automaticIoThreads, availableCores } from '../../config/io-threads.ts';
@@ -48,13 +50,18 @@ export function allocatorVariables(
   };
 }
 
+/** False if a launcher script has loaded the command. A restart would run that script again, with the arguments that it has set. */
+export function isEntryPoint(): boolean {
+  return createRequire(import.meta.url).main?.path === import.meta.dirname;
+}
+
 /** Call before the hub opens anything. Returns only if the process stays. An explicit variable takes precedence. */
-export function restartWith(
+export async function restartWith(
   variables: Variables,
   configFile: string | undefined,
   self: Process = process,
   cores = availableCores(),
-): void {
+): Promise<void> {
   const { env } = self;
   if (self.platform !== 'linux' || self.execve === undefined) return;
   if (RESTARTED in env || Object.keys(variables).every((name) => name in env)) return;
@@ -66,6 +73,9 @@ export function restartWith(
   if (!canReadInputsAgain(configFile, self) || !canRunNode(self.execPath)) return;
   const poolOptions = 'MALLOC_ARENA_MAX' in variables ? v8PoolOptions(self, cores) : [];
   const args = [self.execPath, ...poolOptions, ...self.execArgv, ...self.argv.slice(1)];
+  // The new process would not know of a signal that this one has caught. The event loop polls between two immediates.
+  await setImmediate();
+  await setImmediate();
   self.execve(self.execPath, args, { ...variables, ...env, [RESTARTED]: '1' });
 }
 

@@ -15,7 +15,7 @@ import { standardError } from '../../logging/standard-error.ts';
 import { logLongTurns } from '../../metrics/main-thread.ts';
 import { packageVersion } from '../../package-files.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { allocatorVariables, restartWith } from './allocator.ts';
+import { allocatorVariables, isEntryPoint, restartWith } from './allocator.ts';
 import { banner } from './banner.ts';
 import { limitBufferGarbage } from './buffer-garbage.ts';
 import { enableBufferTransfer } from './buffer-transfer.ts';
@@ -49,8 +49,8 @@ export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Prom
   const { totalBytes } = config.broker.memory ?? availableMemory();
   const isMemorySmall = totalBytes < SMALL_MEMORY_BYTES;
   // The demo has already created its directory.
-  if (demo === undefined)
-    restartWith(allocatorVariables(config.broker, totalBytes, isMemorySmall), options.file);
+  if (demo === undefined && isEntryPoint())
+    await restartWith(allocatorVariables(config.broker, totalBytes, isMemorySmall), options.file);
   const output = new LogWriter(standardError());
   process.on('exit', () => output.finish());
   const log = await createLogger({

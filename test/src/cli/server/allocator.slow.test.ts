@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -21,14 +21,14 @@ const fakeProcess = (fields = {}) => ({
   ...fields,
 });
 
-it('keeps the arguments and the environment, and restarts once even if glibc removes the variable', () => {
+it('keeps the arguments and the environment, and restarts once even if glibc removes the variable', async () => {
   const first = fakeProcess();
-  restartWith(VARIABLES, FILE, first, 4);
+  await restartWith(VARIABLES, FILE, first, 4);
   const [, args, { MALLOC_MMAP_THRESHOLD_, ...env }] = first.execve.mock.calls[0];
   expect(args).toEqual([process.execPath, '--max-old-space-size=128', '/main.cjs', 'start']);
   expect([MALLOC_MMAP_THRESHOLD_, env.HOME]).toEqual(['131072', '/home']);
   const second = fakeProcess({ env });
-  restartWith(VARIABLES, FILE, second);
+  await restartWith(VARIABLES, FILE, second);
   expect(second.execve).not.toHaveBeenCalled();
 });
 
@@ -37,18 +37,18 @@ it.each([
   ['a CPU quota of half a core', VARIABLES, 0.5, {}, ['--v8-pool-size=1']],
   ['a small hub without TLS', { MALLOC_MMAP_THRESHOLD_: '131072' }, 2, {}, []],
   ['an explicit size', VARIABLES, 2, { env: { NODE_OPTIONS: '--v8-pool-size=3' } }, []],
-])("sizes V8's thread pool for %s", (_, variables, cores, fields, options) => {
+])("sizes V8's thread pool for %s", async (_, variables, cores, fields, options) => {
   const self = fakeProcess({ execArgv: [], ...fields });
-  restartWith(variables, FILE, self, cores);
+  await restartWith(variables, FILE, self, cores);
   expect(self.execve.mock.calls[0][1]).toEqual([process.execPath, ...options, '/main.cjs', 'start']);
 });
 
-it('keeps an explicit number of arenas, and restarts only for a missing variable', () => {
+it('keeps an explicit number of arenas, and restarts only for a missing variable', async () => {
   const self = fakeProcess({ env: { MALLOC_ARENA_MAX: '8' } });
-  restartWith({}, FILE, self);
-  restartWith({ MALLOC_ARENA_MAX: '1' }, FILE, self);
+  await restartWith({}, FILE, self);
+  await restartWith({ MALLOC_ARENA_MAX: '1' }, FILE, self);
   expect(self.execve).not.toHaveBeenCalled();
-  restartWith(VARIABLES, FILE, self);
+  await restartWith(VARIABLES, FILE, self);
   expect(self.execve.mock.calls[0][2]).toMatchObject({ ...VARIABLES, MALLOC_ARENA_MAX: '8' });
 });
 
@@ -79,9 +79,9 @@ it.each([
   ['an option that names a descriptor', FILE, { execArgv: ['--env-file=/proc/self/fd/11'] }],
   ['a configuration that names a descriptor, as this file does', import.meta.filename, {}],
   ['a configuration from a device', '/dev/null', {}],
-])('leaves a process with %s alone', (_, file, fields) => {
+])('leaves a process with %s alone', async (_, file, fields) => {
   const self = fakeProcess(fields);
-  restartWith(VARIABLES, file, self);
+  await restartWith(VARIABLES, file, self);
   expect(self.execve).not.toHaveBeenCalled();
 });
 
@@ -90,11 +90,11 @@ it.each([
   ['UNUSED', 1],
 ])(
   'looks for a descriptor in the variables that the file references: %s restarts %i times',
-  (name, count) => {
+  async (name, count) => {
     const file = join(temporaryDirectory(), 'polylog.toml');
     writeFileSync(file, `[[listener]]\ntls.key = "\${KEY:hub.key}"`);
     const self = fakeProcess({ env: { [name]: '/dev/fd/7' } });
-    restartWith(VARIABLES, file, self);
+    await restartWith(VARIABLES, file, self);
     expect(self.execve).toHaveBeenCalledTimes(count);
   },
 );
@@ -105,12 +105,12 @@ it.runIf(process.platform === 'linux').each([
   ['--env-file=FILE --env-file-if-exists=PIPE', 0],
   ['--env-file FILE', 1],
   ['--env-file-if-exists=PIPE.missing', 1],
-])('does not read a named pipe twice: %s restarts %i times', (options, count) => {
+])('does not read a named pipe twice: %s restarts %i times', async (options, count) => {
   const pipe = join(temporaryDirectory(), 'secrets');
   execFileSync('mkfifo', [pipe]);
   const execArgv = options.split(' ').map((option) => option.replace('FILE', FILE).replace('PIPE', pipe));
   const self = fakeProcess({ execArgv });
-  restartWith(VARIABLES, FILE, self);
+  await restartWith(VARIABLES, FILE, self);
   expect(self.execve).toHaveBeenCalledTimes(count);
 });
 
@@ -164,3 +164,50 @@ it.runIf(process.platform === 'linux')(
     expect(hub.output).not.toMatch(/Warning|config-warning/);
   },
 );
+
+it.runIf(process.platform === 'linux').each([
+  ['appends to', 'process.argv.push(...args)'],
+  ['replaces', 'process.argv = [process.execPath, program, ...args]'],
+])('leaves a launcher script running that %s the arguments', async (_, setArguments) => {
+  const directory = temporaryDirectory();
+  const [file, launcher] = [join(directory, 'polylog.toml'), join(directory, 'launcher.cjs')];
+  writeFileSync(file, hubConfigText(join(directory, 'data'), ''));
+  const args = ['start', '--config', file, '--set', 'server.memory_limit=256MiB'];
+  writeFileSync(
+    launcher,
+    `const [program, ...args] = ${JSON.stringify([OWN_PROGRAM, ...args])};
+    ${setArguments};
+    process.on('exit', () => console.log('the launcher has ended'));
+    require(program);`,
+  );
+  const hub = new Child(process.execPath, [launcher], { timeoutMs: 60_000 });
+  onTestFinished(() => void hub.kill('SIGKILL'));
+  await hub.waitFor(/"event":"ready"/);
+  hub.kill('SIGTERM');
+  expect((await hub.finished).code).toBe(0);
+  expect(hub.output).toContain('the launcher has ended');
+});
+
+const AS_PROCESS_1 = ['--pid', '--fork', '--kill-child'];
+
+it.runIf(spawnSync('unshare', [...AS_PROCESS_1, 'true']).status === 0).each([
+  ['while it loads', 'node:tty', '1GiB'],
+  ['just before its restart', 'node:child_process', '256MiB'],
+])('stops as process 1 at a SIGTERM %s (needs a PID namespace)', async (_, module, limit) => {
+  const directory = temporaryDirectory();
+  const [file, preload] = [join(directory, 'polylog.toml'), join(directory, 'signal.cjs')];
+  writeFileSync(file, hubConfigText(join(directory, 'data'), ''));
+  writeFileSync(
+    preload,
+    `const Module = require('node:module');
+    const load = Module._load;
+    Module._load = (name, ...rest) => {
+      if (name === '${module}' && !process.env._POLYLOG_RESTARTED) process.kill(1, 'SIGTERM');
+      return load(name, ...rest);
+    };`,
+  );
+  const args = [OWN_PROGRAM, 'start', '--config', file, '--set', `server.memory_limit=${limit}`];
+  const hub = new Child('unshare', [...AS_PROCESS_1, process.execPath, '--require', preload, ...args]);
+  onTestFinished(() => void hub.kill('SIGKILL'));
+  expect((await hub.finished).code).toBe(0);
+});
