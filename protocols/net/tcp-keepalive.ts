@@ -11,7 +11,10 @@ const PROBE_INTERVAL_SECONDS_MIN = 15;
 /** Linux's limit for TCP_KEEPCNT. */
 const PROBE_COUNT_MAX = 127;
 
-/** The arguments of `setKeepAlive`. Older versions of Node, such as 20, ignore the last two. */
+/** True from Node 24.19 and 26.4. */
+export const HAS_PROBE_INTERVAL = Socket.prototype.setKeepAlive.length > 2;
+
+/** The arguments of `setKeepAlive`. The last two need {@link HAS_PROBE_INTERVAL}. */
 export type TcpKeepalive = readonly [
   isEnabled: boolean,
   idleMs?: number,

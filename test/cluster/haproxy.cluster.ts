@@ -17,6 +17,7 @@ import { temporaryDirectory } from '../helpers/hub-process.ts';
 import { connectPacket, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { addressOf, freePort } from '../helpers/ports.ts';
 import { RawMqtt } from '../helpers/raw-mqtt.ts';
+import { minutesUntilProbe } from '../helpers/tcp-probes.ts';
 import { until } from '../helpers/wait.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 
@@ -52,16 +53,20 @@ async function writeConfig(directory: string, ca: string, template: string) {
 }
 
 /** Starts HAProxy before a mock node, whose MQTT and Kafka ports answer with their number and the first bytes received. */
-async function startWithMockNode(onRequest: RequestListener, handshakeDelayMs = 0) {
+async function startWithMockNode(
+  onRequest: RequestListener,
+  { handshakeDelayMs = 0, template = SHIPPED, isSilent = false } = {},
+) {
   const directory = temporaryDirectory();
   onTestFinished(directory.remove);
   const { cert, key, ca } = await publicCertificate(directory.path);
-  const { ports, file } = await writeConfig(directory.path, ca, SHIPPED);
+  const { ports, file } = await writeConfig(directory.path, ca, template);
   const admin = createHttpsServer({ cert: readFileSync(cert), key: readFileSync(key) }, onRequest);
   for (const port of PORTS) {
     const server = createServer({ pauseOnConnect: port === 9643 }, (socket) => {
       socket.on('error', () => {});
       if (port === 9643) setTimeout(() => admin.emit('connection', socket), handshakeDelayMs);
+      else if (isSilent) socket.resume();
       else socket.once('data', (bytes) => socket.end(`${port} ${bytes.subarray(0, 12)}`));
     });
     onTestFinished(() => void server.close());
@@ -157,9 +162,23 @@ test('HAProxy keeps a busy node, whose handshakes and answers take seconds', asy
   let answers = 0;
   const { haproxy } = await startWithMockNode(
     (_, response) => setTimeout(() => response.end(() => answers++), 2500),
-    2500,
+    { handshakeDelayMs: 2500 },
   );
   // A server's first check decides alone, and there are six servers.
   await until('every check has ended', () => answers >= 6 || haproxy.output.includes('DOWN'));
   expect(haproxy.output).not.toContain('DOWN');
+});
+
+test.each([
+  ['as shipped, sends no probes', SHIPPED, 0],
+  ['with its clitcpka lines, probes an idle device', SHIPPED.replace(/#(?=(option )?clitcpka)/g, ''), 3],
+])('HAProxy, %s', async (_, template, minutes) => {
+  const { ports } = await startWithMockNode((_, response) => response.end(), { template, isSilent: true });
+  const device = await until('HAProxy listens', async () => {
+    const socket = connect(ports[8883]!, '127.0.0.1');
+    await once(socket, 'connect');
+    return socket;
+  });
+  onTestFinished(() => void device.destroy());
+  await expect.poll(() => minutesUntilProbe(ports[8883]!, device.localPort!)).toBe(minutes);
 });

@@ -1,5 +1,4 @@
 // The slowest ordinary devices against the limits of a connection. test/docs/device-limits.test.ts lists the other limits.
-import { readFileSync } from 'node:fs';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
@@ -10,6 +9,7 @@ import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { connectPacket, publishPacket } from '../../helpers/mqtt-operations.ts';
 import { RawMqtt } from '../../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../../helpers/secure-hub.ts';
+import { minutesUntilProbe } from '../../helpers/tcp-probes.ts';
 import { untilTrue } from '../../helpers/wait.ts';
 import { serve } from './front-end-fixture.ts';
 import { ping } from './persistence/sessions-fixture.ts';
@@ -47,16 +47,6 @@ it('stores a photo of 1 MB that arrives at 2 kB a second, with a keep alive of 1
   }
   await device.expect('puback');
 });
-
-/** Reads the kernel's timer of the hub's socket; see proc_net_tcp.rst in its documentation. Returns 0 if there is none. */
-function minutesUntilProbe(hubPort: number, clientPort: number): number {
-  const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0');
-  const pattern = new RegExp(`:${hex(hubPort)} \\w+:${hex(clientPort)} 01 \\S+ (\\d\\d):(\\w+)`);
-  const [, timer, hundredths] = pattern.exec(readFileSync('/proc/self/net/tcp', 'latin1')) ?? [];
-  // Any other timer hides this one.
-  if (timer !== '00' && timer !== '02') throw new Error(`the socket has the timer ${timer}`);
-  return timer === '02' ? Math.ceil(Number.parseInt(hundredths!, 16) / 6000) : 0;
-}
 
 describe.runIf(process.platform === 'linux').each([0, 1])(
   'TCP keepalive with %i I/O threads (Linux only)',
