@@ -7,7 +7,7 @@ import type { AuthorityExpiry, CaFileView, Clock, Logger, Timer, TlsOptions } fr
 import { firstAuthorityExpiry } from './authority-expiry.ts';
 import { caFileView, issuerFileOf } from './client-ca-file.ts';
 import { TlsAcceptor } from './tls-acceptor.ts';
-import { readTlsFiles } from './tls-files.ts';
+import { readTlsFiles, type TlsFiles } from './tls-files.ts';
 
 /** Polling, unlike fs.watch, follows the symbolic links that certbot and Kubernetes replace. */
 export const TLS_POLL_MS = 5000;
@@ -118,6 +118,8 @@ export class TlsReloader {
       this.#acceptor = new TlsAcceptor(options, files, this.#clock, () => this.#cacheBytesMax);
       const fields = { listener, expires: new Date(files.expiresAtMs).toISOString() };
       if (previous !== undefined) this.#log.info('tls-certificate-reloaded', fields);
+      if (previous !== undefined && hasLostKey(previous.files, files))
+        this.#log.warn('tls-key-changed', { listener });
       if (files.expiresAtMs <= systemTimeMs(this.#clock)) this.#log.warn('tls-certificate-expired', fields);
     } catch (error) {
       const reason = (error as Error).message;
@@ -125,6 +127,11 @@ export class TlsReloader {
       this.#error = error as Error;
     }
   }
+}
+
+function hasLostKey(previous: TlsFiles, next: TlsFiles): boolean {
+  const keysOf = ({ pem, alternative }: TlsFiles) => [pem.key, alternative?.key];
+  return keysOf(previous).some((key) => key !== undefined && !keysOf(next).includes(key));
 }
 
 async function fileVersion(file: string | undefined): Promise<string> {

@@ -307,6 +307,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'tls-certificate-refused':
       "A listener's certificate files are invalid. Any previous certificate stays in use.",
     'tls-certificate-reloaded': 'A listener uses changed certificate files for new connections.',
+    'tls-key-changed':
+      'A reloaded certificate has a different key. Devices that have pinned the old key, such as Tasmota, cannot connect.',
     'tls-client-certificate-invalid':
       'A connection was closed because its client certificate expired, was revoked or lost its authority.',
     'tls-client-certificate-rejected':

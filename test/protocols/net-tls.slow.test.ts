@@ -500,6 +500,14 @@ describe('validity of client certificates', async () => {
 });
 
 describe('reload', () => {
+  test('does not warn of a new certificate file that keeps the key', async () => {
+    const { server, ca } = await newCertificates();
+    const { fire, logged } = await listen(server.files);
+    await writeFile(server.files.cert, server.cert + ca);
+    await fire(TLS_POLL_MS);
+    expect(logged).toEqual(['tls-certificate-reloaded']);
+  });
+
   test('serves changed files to new connections, and keeps the old certificate while they are invalid', async () => {
     const { server, ca, renew } = await newCertificates();
     const { connect, fire, logged, listener, options } = await listen(server.files);
@@ -514,7 +522,11 @@ describe('reload', () => {
     await fire(TLS_POLL_MS);
     await expectServed(renewed);
     expect(listener.view.certificateExpiresAtMs).toBe(Date.UTC(2090, 0));
-    expect(logged).toEqual([expect.stringContaining('is not the private key'), 'tls-certificate-reloaded']);
+    expect(logged).toEqual([
+      expect.stringContaining('is not the private key'),
+      'tls-certificate-reloaded',
+      'tls-key-changed',
+    ]);
     const latest = await renew();
     listener.change(options);
     await expectServed(latest);
