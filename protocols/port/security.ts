@@ -99,7 +99,13 @@ export interface Access {
   /** Returns the check for records that Kafka or HTTP writes to a topic, or undefined if none can be denied. */
   recordGuard(principal: Principal, kafkaTopic: string): RecordGuard | undefined;
   /** Counts a refused request and writes it to the audit log. */
-  denied(principal: Principal, operation: Operation, kind: RuleKind, name: string): void;
+  denied(
+    principal: Principal,
+    operation: Operation,
+    kind: RuleKind,
+    name: string,
+    hasPayload?: boolean,
+  ): void;
   /** Calls the listener after `version` has increased. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
   /** Calls the listener when connected clients may have lost the right to their client IDs. @internal */
@@ -170,6 +176,8 @@ export interface Denial {
   readonly kind: RuleKind;
   readonly name: string;
   readonly count: number;
+  /** Whether any of the repeats was a PUBLISH with a payload. */
+  readonly hasPayload?: boolean;
   /** The time of the last repeat. */
   readonly atMs: number;
   /** Names the missing or denying rule. Undefined if the rules now allow the request. */

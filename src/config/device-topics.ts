@@ -33,7 +33,7 @@ export const deviceTopicsSchema = z
       .optional()
       .meta({
         description:
-          'Topics that a firmware tries by default and does not need. The rules still deny them, but `polylog status` does not report that for an added device.',
+          'Topics that a firmware tries by default and does not need. The rules still deny them, but `polylog status` does not report that for an added device. It always reports a command that has a payload.',
         form: 'list of templates',
       }),
   })

@@ -184,7 +184,9 @@ describe.each([...Object.keys(FIRMWARE).map((name) => [name, 1] as const), ['esp
         await fleet.polylog(`produce commands --key ${topic} --header polylog.receipt=${topic}`, 'on\n');
       const device = await fleet.logIn('one');
       for (const topic of status) await publish(device, topic, { retain: true, payload: 'online' });
-      for (const topic of [...denied, ...readings]) await publish(device, topic, { payload: 'own' });
+      for (const topic of denied)
+        await publish(device, topic, { payload: commands.includes(topic) ? '' : 'own' });
+      for (const topic of readings) await publish(device, topic, { payload: 'own' });
       for (const [index, topic] of filters.entries())
         device.send({ cmd: 'subscribe', messageId: 100 + index, subscriptions: [{ topic, qos: 1 }] });
       await expect
@@ -320,3 +322,24 @@ test('every node of a cluster follows a reloaded [device_topics]', async () => {
     results: [{ outcome: 'invalid' }],
   });
 });
+
+test.each([1, 3])(
+  "a wall switch's denied command is reported until a rule allows it, on %i node(s)",
+  async (nodeCount) => {
+    const brokers = await startBrokers(nodeCount, tomlOf(LAYOUTS.tasmota));
+    const fleet = fleetOf(brokers);
+    await fleet.add('one');
+    const device = await fleet.logIn('one', 4, true);
+    device.send({ cmd: 'subscribe', messageId: 100, subscriptions: [{ topic: 'cmnd/one/#', qos: 0 }] });
+    await device.expect('suback');
+    for (const payload of ['', 'TOGGLE', '']) await publish(device, 'cmnd/one/POWER', { payload });
+    expect((await fleet.api('problems', undefined, brokers.at(-1))).items).toContainEqual(
+      expect.objectContaining({
+        kind: 'mqtt-access-denied',
+        message: expect.stringContaining('no rule allows write on mqtt "cmnd/one/POWER"'),
+      }),
+    );
+    expect((await fleet.polylog('access allow one write --mqtt cmnd/one/POWER')).exitCode).toBe(0);
+    await expect.poll(fleet.problemKinds, POLL).not.toContain('mqtt-access-denied');
+  },
+);

@@ -92,7 +92,8 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   const { delay } = namedRoute;
   const route = delay === undefined ? namedRoute : namedRoute.target;
   if (route.rejectionCode !== 0) client.context.counters.topicsRefused++;
-  const refused = checkTopic(client.context.hub, client.session.principal, namedRoute);
+  const payloadLength = publish.payloadEnd - publish.payloadStart;
+  const refused = checkTopic(client.context.hub, client.session.principal, namedRoute, payloadLength > 0);
   if (refused !== undefined) return reject(client, publish, route, refused);
   if (!authorizeFlags(client.context.hub, client.session.principal, namedRoute, publish)) {
     const message = `Not authorized to publish to "${namedRoute.key}" with this QoS and retain flag`;
@@ -122,7 +123,6 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
     const isValid = validatePayload(client, publish, route);
     if (isValid !== true) return isValid;
   }
-  const payloadLength = publish.payloadEnd - publish.payloadStart;
   publish.retain = publish.retain && !route.ignoresRetain;
   prepareRecord(client, publish, route, partition);
   let logWrite: Promise<Published | AppendRejected>;

@@ -6,7 +6,12 @@ import { DELAY_TOPIC } from '../../records/delay-topic.ts';
 import type { Route } from '../publish/routes.ts';
 
 /** Whether the principal may publish to the route's topic. A denial is written to the audit log. */
-export function authorizePublish(hub: Hub, principal: Principal, namedRoute: Route): boolean {
+export function authorizePublish(
+  hub: Hub,
+  principal: Principal,
+  namedRoute: Route,
+  hasPayload = false,
+): boolean {
   const { access } = hub;
   if (!access.enforced) return true;
   const route = namedRoute.target;
@@ -17,7 +22,7 @@ export function authorizePublish(hub: Hub, principal: Principal, namedRoute: Rou
       authorizeAutoCreate(hub, principal, route)
     );
   }
-  access.denied(principal, 'write', 'mqtt', namedRoute.mqttTopic);
+  access.denied(principal, 'write', 'mqtt', namedRoute.mqttTopic, hasPayload);
   return false;
 }
 

@@ -74,7 +74,7 @@ export function publishDirectly(
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const route = resolveRoute(context, author, message.topic);
-  const refused = checkTopic(hub, author.principal, route, true);
+  const refused = checkTopic(hub, author.principal, route, message.payload.length > 0, true);
   if (refused !== undefined) return refused;
   if (typeof route.delay === 'object') return publishDelayed(hub, author, message, route.delay);
   const partition = route.partition(ownerOf(hub.access, author.principal));
@@ -119,7 +119,7 @@ export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPu
   const { hub } = context;
   const { topic, principal } = delayed;
   const route = resolveRoute(context, delayed, topic);
-  const refused = checkTopic(hub, principal, route, true);
+  const refused = checkTopic(hub, principal, route, false, true);
   if (refused !== undefined) return toDelayRefusal(refused);
   const partition = route.partition(ownerOf(hub.access, principal));
   if (partition === undefined)

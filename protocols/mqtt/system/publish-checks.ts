@@ -13,7 +13,13 @@ type Verdict = PublishRejection | undefined;
  * Checks the topic name and the access rules, for a `$delayed/` topic also those of its target. With `namesUser`, a
  * denial says who was denied.
  */
-export function checkTopic(hub: Hub, principal: Principal, namedRoute: Route, namesUser = false): Verdict {
+export function checkTopic(
+  hub: Hub,
+  principal: Principal,
+  namedRoute: Route,
+  hasPayload: boolean,
+  namesUser = false,
+): Verdict {
   const route = namedRoute.target;
   if (route.rejectionCode !== 0) {
     const message =
@@ -22,7 +28,7 @@ export function checkTopic(hub: Hub, principal: Principal, namedRoute: Route, na
         : `Topic "${route.key}" must have the form $delayed/<seconds>/<topic>`;
     return { reasonCode: route.rejectionCode, message };
   }
-  if (authorizePublish(hub, principal, namedRoute)) return undefined;
+  if (authorizePublish(hub, principal, namedRoute, hasPayload)) return undefined;
   const denial = namesUser ? `${principal.name} is not authorized` : 'Not authorized';
   return { reasonCode: REASON.NOT_AUTHORIZED, message: `${denial} to publish to "${namedRoute.key}"` };
 }

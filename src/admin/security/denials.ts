@@ -13,10 +13,11 @@ export function maySeeDenial({ rules }: Hub, caller: Principal, { kind, name }: 
   return rules.explain(caller, kind === 'mqtt' ? 'read' : 'describe', kind, name).rule?.effect !== 'deny';
 }
 
-function isIgnored({ settings, users }: Hub, { user, kind, name }: Denial): boolean {
-  return (
-    kind === 'mqtt' && users.devices.added.has(user) && deviceTopicsOf(settings).ignoresDenial(user, name)
-  );
+/** A command with a payload is never ignored: a wall switch sends one to its own relay. */
+function isIgnored({ settings, users }: Hub, { user, kind, name, hasPayload }: Denial): boolean {
+  if (kind !== 'mqtt' || !users.devices.added.has(user)) return false;
+  const topics = deviceTopicsOf(settings);
+  return topics.ignoresDenial(user, name) && !(hasPayload && topics.isCommand(name));
 }
 
 /** Describes the newest denial that still applies: of MQTT clients, or of other clients that may not create a topic. */

@@ -19,6 +19,7 @@ const DENIALS_PER_CLIENT_MAX = 4;
 
 interface Entry extends Pick<Denial, 'operation' | 'kind' | 'name'> {
   count: number;
+  hasPayload: boolean;
   atMs: number;
   /** The rules' version for which `reason` was computed; 0 if it has not been. */
   version: number;
@@ -47,7 +48,13 @@ export class RecentDenials {
     this.#explain = explain;
   }
 
-  add(principal: Principal, operation: Operation, kind: RuleKind, fullName: string): void {
+  add(
+    principal: Principal,
+    operation: Operation,
+    kind: RuleKind,
+    fullName: string,
+    hasPayload = false,
+  ): void {
     if (!isTracked(principal, operation, kind, fullName)) return;
     if (principal.clientId !== undefined) this.mqttCount++;
     const { entries } = this.#touch(principal);
@@ -57,9 +64,19 @@ export class RecentDenials {
     );
     const entry =
       index < 0
-        ? { operation, kind, name: copyOf(name), count: 0, atMs: 0, version: 0, reason: undefined }
+        ? {
+            operation,
+            kind,
+            name: copyOf(name),
+            count: 0,
+            hasPayload,
+            atMs: 0,
+            version: 0,
+            reason: undefined,
+          }
         : entries.splice(index, 1)[0]!;
     entry.count++;
+    entry.hasPayload ||= hasPayload;
     entry.atMs = this.#clock.now();
     if (entries.push(entry) <= DENIALS_PER_CLIENT_MAX) return;
     // A subscription is denied only once, so a stream of denied publishes must not displace it.
@@ -74,13 +91,13 @@ export class RecentDenials {
       const { name: user, clientId } = principal;
       if (wanted !== undefined && clientId !== wanted) continue;
       for (const entry of entries.toReversed()) {
-        const { operation, kind, name, count, atMs } = entry;
+        const { operation, kind, name, count, hasPayload, atMs } = entry;
         if (entry.version !== version)
           entry.reason = hasLoginRules
             ? `the rules of its login do not allow this ${describeRequest(entry)}`
             : reasonOf(entry, this.#explain(principal, operation, kind, name));
         entry.version = version;
-        yield { user, clientId, operation, kind, name, count, atMs, reason: entry.reason };
+        yield { user, clientId, operation, kind, name, count, hasPayload, atMs, reason: entry.reason };
       }
     }
   }

@@ -42,9 +42,9 @@ export async function openRules(
         mqtt.delayedPublish,
         (name) => devices.selects(name),
       ),
-    denied(principal, operation, kind, name) {
+    denied(principal, operation, kind, name, hasPayload) {
       denials[kind]++;
-      recent.add(principal, operation, kind, name);
+      recent.add(principal, operation, kind, name, hasPayload);
       context.audit.denied(principal, operation, kind, name);
     },
   });
