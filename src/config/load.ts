@@ -3,7 +3,7 @@
 
 import { readFile, stat } from 'node:fs/promises';
 import path from 'node:path';
-import { parse, TomlError } from 'smol-toml';
+import { ParseError } from 'toml-eslint-parser';
 import { accessWarnings } from './access.ts';
 import type { BrokerConfig } from './broker-config.ts';
 import { DATA_DIR_PATH, expandDataDirectory, expandHome } from './data-directory.ts';
@@ -27,7 +27,7 @@ import {
 } from './sources.ts';
 import { normalizeKeys, normalizeValues } from './spellings.ts';
 import { decodeText, LONE_CARRIAGE_RETURN, NO_BREAK_SPACE } from './text-files.ts';
-import { locateKeys, pathKey } from './toml-positions.ts';
+import { parseToml, pathKey } from './toml-document.ts';
 import { disableUnconfiguredMechanisms } from './unconfigured-mechanisms.ts';
 import { NO_JIT } from './value-kinds.ts';
 import { overlappingVolumes } from './volumes.ts';
@@ -194,31 +194,38 @@ function describeReadError(error: unknown): string {
 }
 
 function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConfig | ConfigIssue {
+  const issue = (message: string, hint: string, line?: number): ConfigIssue => ({
+    source: { kind: 'file', file, line },
+    key: '',
+    message,
+    hint,
+  });
+  // The parser would end a comment at a lone CR, which TOML forbids.
+  if (LONE_CARRIAGE_RETURN.test(text)) return issue('has CR-only line ends', 'save it with LF or CRLF');
   // An empty file is usually a failed copy, and the default retention could delete data that the real file keeps.
-  if (isEmbedded !== true && text.replace(/#.*/g, '').trim() === '') {
-    const source = { kind: 'file', file, line: undefined } as const;
-    return {
-      source,
-      key: '',
-      message: 'has no settings',
-      hint: 'to use the defaults, add a line such as [server]',
-    };
-  }
+  if (isEmbedded !== true && text.replace(/#.*/g, '').trim() === '')
+    return issue('has no settings', 'to use the defaults, add a line such as [server]');
   try {
+    const { values, lines } = parseToml(text);
     return {
       file,
-      values: parse(text, { integersAsBigInt: 'asNeeded' }),
+      values,
       // Embedded options have no line numbers.
-      lines: isEmbedded === true ? new Map() : locateKeys(text),
+      lines: isEmbedded === true ? new Map() : lines,
       overridden: new Map(),
       variables: new Set(),
       secretVariables: new Set(),
     };
   } catch (error) {
-    if (!(error instanceof TomlError)) throw error;
-    const reason = error.message.split('\n', 1)[0]!.replace(/^Invalid TOML document: /, '');
-    const source = { kind: 'file', file, line: error.line } as const;
-    return { source, key: '', message: `invalid TOML: ${reason}`, hint: syntaxHint(text, error) };
+    if (error instanceof RangeError)
+      return issue(
+        'has a value that is too long or too deeply nested',
+        'keep a string below 100,000 characters',
+      );
+    if (!(error instanceof ParseError)) throw error;
+    const { message, lineNumber, column } = error;
+    const reason = message.charAt(0).toLowerCase() + message.slice(1);
+    return issue(`invalid TOML: ${reason}`, syntaxHint(text, lineNumber, column + 1), lineNumber);
   }
 }
 
@@ -226,8 +233,7 @@ function parseDocument(text: string, { file, isEmbedded }: LoadOptions): RawConf
  * Returns the column of a syntax error, and points out a non-breaking space or typographic quote there. Both are common
  * in pasted text and hard to see in an editor.
  */
-function syntaxHint(text: string, { line, column }: TomlError): string {
-  if (LONE_CARRIAGE_RETURN.test(text)) return 'the file has CR-only line ends; save it with LF or CRLF';
+function syntaxHint(text: string, line: number, column: number): string {
   const content = text.split('\n')[line - 1] ?? '';
   if (content.startsWith('```')) return 'this line is a Markdown code fence; remove it';
   const character = content.charAt(column - 1);

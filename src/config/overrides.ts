@@ -7,7 +7,7 @@ import { nearest } from './nearest.ts';
 import type { Path, SchemaNode, ValueNode } from './schema-tree.ts';
 import { type ConfigIssue, isTable, type RawConfig, type RawTable, type Source, valueAt } from './sources.ts';
 import { decodeSecret, NO_BREAK_SPACE, secretOddity } from './text-files.ts';
-import { pathKey } from './toml-positions.ts';
+import { pathKey } from './toml-document.ts';
 
 const ENVIRONMENT_PREFIX = 'POLYLOG__';
 const FILE_SUFFIX = '_FILE';

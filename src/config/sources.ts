@@ -1,6 +1,6 @@
 // Tracks the source of each value and formats issues as `file:line: key: message (hint)`.
 import type { Path } from './schema-tree.ts';
-import { type KeyLines, pathKey } from './toml-positions.ts';
+import { type KeyLines, pathKey } from './toml-document.ts';
 
 export type Source =
   | { readonly kind: 'file'; readonly file: string; readonly line: number | undefined }

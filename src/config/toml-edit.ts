@@ -1,16 +1,16 @@
 // Changes values in a valid TOML document, and keeps its comments and layout. Keys match in any letter case.
 import type { Path } from './schema-tree.ts';
-import { locateValues, pathKey } from './toml-positions.ts';
+import { parseToml, pathKey } from './toml-document.ts';
 
 /** The value as it is written, with its quotes and variables. */
 export function literalAt(text: string, path: Path): string | undefined {
-  const span = locateValues(text).get(pathKey(path));
+  const span = parseToml(text).spans.get(pathKey(path));
   return span && text.slice(span.start, span.end);
 }
 
 /** Replaces or adds a value. Any array element in `path` must exist. */
 export function setLiteral(text: string, path: Path, literal: string): string {
-  const spans = locateValues(text);
+  const { spans } = parseToml(text);
   const existing = spans.get(pathKey(path));
   if (existing !== undefined) return text.slice(0, existing.start) + literal + text.slice(existing.end);
   for (let depth = path.length - 1; depth > 0; depth--) {
@@ -26,7 +26,7 @@ export function setLiteral(text: string, path: Path, literal: string): string {
 
 /** Adds an element to a top-level array of tables. This can change the indexes of its other elements. */
 export function addTable(text: string, section: string, pairs: readonly string[]): string {
-  const inline = locateValues(text).get(pathKey([section]));
+  const inline = parseToml(text).spans.get(pathKey([section]));
   if (inline !== undefined) return prependItem(text, inline.start, `{ ${pairs.join(', ')} }`);
   return `${text.trimEnd()}\n\n[[${section}]]\n${pairs.join('\n')}\n`;
 }

@@ -35,7 +35,7 @@ describe('the document', () => {
     [
       'a duplicate key',
       'a = 1\na = 2',
-      ['polylog.toml:2: invalid TOML: trying to redefine an already defined table or value (column 1)'],
+      ['polylog.toml:2: invalid TOML: defining a key multiple times is invalid (column 1)'],
     ],
     [
       'a table instead of a value',

@@ -1,7 +1,7 @@
-// Key line numbers for every TOML key syntax.
+// Values and line numbers for every TOML key syntax.
 import { parse } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { locateKeys, pathKey } from '../../../src/config/toml-positions.ts';
+import { parseToml, pathKey } from '../../../src/config/toml-document.ts';
 
 const DOCUMENT = String.raw`# comment with = and [brackets]
 top = 1
@@ -34,8 +34,7 @@ deep = true
 `;
 
 it('finds every key', () => {
-  parse(DOCUMENT);
-  const lines = locateKeys(DOCUMENT);
+  const { lines } = parseToml(DOCUMENT);
   const lineOf = (...path: (string | number)[]) => lines.get(pathKey(path));
   expect(lineOf('top')).toBe(2);
   expect(lineOf('dotted', 'quoted.key')).toBe(3);
@@ -54,8 +53,8 @@ it('finds every key', () => {
   expect(lineOf('list', 1, 'nested', 1)).toBe(27);
 });
 
-it('finds the same keys as the parser', () => {
-  const lines = locateKeys(DOCUMENT);
+it('finds the same keys as another parser', () => {
+  const { lines } = parseToml(DOCUMENT);
   const missing: string[] = [];
   const visit = (value: unknown, path: (string | number)[]): void => {
     if (path.length > 0 && !lines.has(pathKey(path))) missing.push(pathKey(path));
@@ -69,8 +68,19 @@ it('finds the same keys as the parser', () => {
   expect(missing).toEqual([]);
 });
 
-it('terminates on invalid TOML', () => {
-  for (let end = 0; end <= DOCUMENT.length; end++) locateKeys(DOCUMENT.slice(0, end));
-  for (const text of ['= = =', '[', '[[[', '{', '"""', "'", '\\', ']]', 'a = [,', 'a = {,='])
-    locateKeys(text);
+it('reads the same values as another parser', () => {
+  const text = `${DOCUMENT.replace(/date = .*/, '')}n = [0x1f, 1e3, -9007199254740993, { a = "\\e",\n}]`;
+  expect(parseToml(text).values).toEqual(parse(text, { integersAsBigInt: 'asNeeded' }));
+});
+
+it('treats the names of prototypes as ordinary keys', () => {
+  const { values } = parseToml('__proto__.polluted = 1\n[constructor.prototype]\npolluted = 2');
+  expect(JSON.stringify(values)).toBe(
+    '{"__proto__":{"polluted":1},"constructor":{"prototype":{"polluted":2}}}',
+  );
+  expect({}).not.toHaveProperty('polluted');
+});
+
+it('reads a string of 100,000 characters', () => {
+  expect(parseToml(`a = "${'x'.repeat(100_000)}"`).values.a).toHaveLength(100_000);
 });
