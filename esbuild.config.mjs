@@ -10,6 +10,8 @@ const EXTERNAL = [
   '@bufbuild/protobuf',
   '@grpc/grpc-js',
   '@grpc/proto-loader',
+  'csv-parse',
+  'fast-xml-parser',
   'jsonc-parser',
   'lz4-napi',
   'msgpackr-extract',

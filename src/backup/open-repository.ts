@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { normalizePem } from '../../protocols/net/pem.ts';
 import { type BackupLocation, readBackupKey } from '../config/backup.ts';
 import { Repository } from './points/repository.ts';
 import { openTarget, type TargetOptions } from './targets/index.ts';
@@ -10,6 +11,6 @@ export function openRepository(
   options: TargetOptions = {},
 ): Repository {
   const key = keyFile === undefined ? undefined : readBackupKey(keyFile);
-  const ca = caFile === undefined ? undefined : readFileSync(caFile);
+  const ca = caFile === undefined ? undefined : normalizePem(readFileSync(caFile));
   return new Repository(openTarget(url, { ...settings, ca, ...options }), key, signal);
 }

@@ -1,5 +1,7 @@
 // A backup target under a prefix of an S3 bucket.
+
 import { S3Client, type S3Response } from './s3-client.ts';
+import { errorCodeOf, parseListing } from './s3-xml.ts';
 import {
   type BackupTarget,
   type ByteRange,
@@ -27,7 +29,7 @@ const ADVICE = new Map([
 
 export class S3Target implements BackupTarget {
   readonly #client: S3Client;
-  /** Empty, or ending with `/`. It needs no escaping in XML. */
+  /** Empty, or ending with `/`. */
   readonly #prefix: string;
   #acceptsConditions = true;
   readonly #versions: Pick<TargetOptions, 'oldVersions' | 'onVersionKept'>;
@@ -77,21 +79,16 @@ export class S3Target implements BackupTarget {
     for (let path = query + start; ; ) {
       const response = await this.#client.send({ method: 'GET', path }, signal);
       if (response.status !== 200) throw this.#errorOf(response, 'listing objects');
-      const xml = response.body.toString();
-      const token = element(xml, 'NextContinuationToken');
-      const next = token && `${query}&continuation-token=${encodeURIComponent(token)}`;
-      const isTruncated = element(xml, 'IsTruncated') === 'true';
+      const page = parseListing(response.body);
+      const next = page?.nextToken && `${query}&continuation-token=${encodeURIComponent(page.nextToken)}`;
       // Pruning must never take part of a listing for the whole.
-      const invalid = new TargetError('unavailable', `${this.#location} did not send a valid S3 listing`);
-      if (!/<\/ListBucketResult>\s*$/.test(xml) || (isTruncated && (!next || next === path))) throw invalid;
-      for (const entry of xml.split('<Contents>').slice(1)) {
-        const key = element(entry, 'Key')?.slice(this.#prefix.length);
-        const size = Number(element(entry, 'Size'));
-        const modifiedMs = Date.parse(element(entry, 'LastModified') ?? '');
-        if (key === undefined || Number.isNaN(size + modifiedMs)) throw invalid;
-        if (isKey(key) && key > after) yield { key, size, modifiedMs };
+      if (page === undefined || next === path)
+        throw new TargetError('unavailable', `${this.#location} did not send a valid S3 listing`);
+      for (const object of page.objects) {
+        const key = object.key.slice(this.#prefix.length);
+        if (isKey(key) && key > after) yield { ...object, key };
       }
-      if (!isTruncated || !next) return;
+      if (next === undefined) return;
       path = next;
     }
   }
@@ -122,7 +119,7 @@ export class S3Target implements BackupTarget {
 
   async #delete(key: string, query: string, signal?: AbortSignal): Promise<void> {
     const response = await this.#client.send({ method: 'DELETE', path: this.#pathOf(key) + query }, signal);
-    if (response.status >= 300 && !['NoSuchKey', 'NoSuchVersion'].includes(codeOf(response)))
+    if (response.status >= 300 && !['NoSuchKey', 'NoSuchVersion'].includes(errorCodeOf(response.body)))
       throw this.#errorOf(response, `deleting ${key}`);
     if (response.headers['x-amz-delete-marker'] === 'true') this.#versions.onVersionKept?.();
   }
@@ -146,7 +143,7 @@ export class S3Target implements BackupTarget {
       const { status, body, isPartial } = response;
       if (status === 416) break;
       if (status !== 200 && status !== 206) {
-        if (codeOf(response) === 'NoSuchKey') return undefined;
+        if (errorCodeOf(response.body) === 'NoSuchKey') return undefined;
         throw this.#errorOf(response, `reading ${key}`);
       }
       // With status 200, rclone sends the range, and a server that ignores ranges sends the whole object.
@@ -166,7 +163,7 @@ export class S3Target implements BackupTarget {
   /** Takes only the code from the response, because the rest can repeat the access key ID and session token. */
   #errorOf(response: S3Response, action: string): TargetError {
     const { status } = response;
-    const code = codeOf(response);
+    const code = errorCodeOf(response.body);
     const advice = ADVICE.has(code) ? `; ${ADVICE.get(code)}` : '';
     const message = `${action} in ${this.#location} failed with HTTP ${`${status} ${code}`.trim()}${advice}`;
     if (status === 408 || status === 413 || code === 'RequestTimeout')
@@ -174,18 +171,4 @@ export class S3Target implements BackupTarget {
     if (status === 507 || FULL_PATTERN.test(code)) return new TargetError('full', message);
     return new TargetError(status === 401 || status === 403 ? 'denied' : 'unavailable', message);
   }
-}
-
-function codeOf({ body }: S3Response): string {
-  return /<Code>([A-Za-z]{1,64})<\/Code>/.exec(body.toString('utf8', 0, 4096))?.[1] ?? '';
-}
-
-/** The text of the first element with this name. S3's listings have no attributes or CDATA in these elements. */
-function element(xml: string, name: string): string | undefined {
-  const entities: Record<string, string> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" };
-  return new RegExp(`<${name}>([^<]*)</${name}>`)
-    .exec(xml)?.[1]
-    ?.replace(/&(?:#(x?[\da-f]+)|(\w+));/gi, (whole, number?: string, entity = '') =>
-      number === undefined ? (entities[entity] ?? whole) : String.fromCharCode(Number(`0${number}`)),
-    );
 }

@@ -1,4 +1,6 @@
 // Reads CSV (RFC 4180) whose line ends are LF.
+import { CsvError, parse } from 'csv-parse/sync';
+import { CommandError } from '../command-error.ts';
 
 export interface CsvRow {
   readonly line: number;
@@ -10,24 +12,35 @@ export const HEADER_ROWS_MAX = 10;
 const SEPARATORS = [',', ';', '\t', '|'];
 const SAMPLE_LENGTH = 4096;
 
-/** Trims the cells, and omits empty rows and comments. An unmatched quote stays in its cell. */
-export function csvRows(text: string): CsvRow[] {
-  const separator = separatorOf(text);
-  const cell = new RegExp(`(?: *"([^"]*(?:""[^"]*)*)" *|([^${separator}\n]*))([${separator}\n]|$)`, 'y');
+/**
+ * Trims the cells, and omits empty rows and comments. A quote inside an unquoted cell is an ordinary character.
+ * @throws CommandError if a cell starts with a quote but does not end with one
+ */
+export function csvRows(file: string, text: string): CsvRow[] {
   const rows: CsvRow[] = [];
-  for (let line = 1; cell.lastIndex < text.length; ) {
-    const row = { line, cells: [] as string[] };
-    for (let end = separator; end === separator; ) {
-      const [whole, quoted, plain, terminator] = cell.exec(text)!;
-      row.cells.push((quoted?.replaceAll('""', '"') ?? plain!).trim());
-      line += whole.split('\n').length - 1;
-      end = terminator!;
-    }
-    // A lone "#" is the heading of a column of row numbers.
-    const isComment = /^(?:# |sep=)/.test(row.cells[0]!);
-    if (row.cells.some(Boolean) && !isComment) rows.push(row);
+  let line = 1;
+  try {
+    parse(text, {
+      delimiter: separatorOf(text),
+      record_delimiter: '\n',
+      relax_column_count: true,
+      relax_quotes: true,
+      trim: true,
+      on_record(record, { lines }) {
+        rows.push({ line, cells: record.map((cell) => cell.trim()) });
+        line = lines + 1;
+        return null;
+      },
+    });
+  } catch (error) {
+    if (!(error instanceof CsvError)) throw error;
+    // The parser's message can quote a password.
+    throw new CommandError(
+      `${file}:${line}: a cell starts with a quote but does not end with one. Put the whole cell in quotes, and double each quote inside it.`,
+    );
   }
-  return rows;
+  // A lone "#" is the heading of a column of row numbers.
+  return rows.filter(({ cells }) => cells.some(Boolean) && !/^(?:# |sep=)/.test(cells[0]!));
 }
 
 /** The form in which headings are compared. */

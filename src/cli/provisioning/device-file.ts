@@ -103,7 +103,10 @@ export class DeviceFile {
 
   /** Whether the file stores this password unchanged. CSV escapes the start of a formula, and loses outer spaces. */
   canHold(password: string): boolean {
-    return this.#isJson || csvRows(formatCsv([{ username: 'device', password }]))[1]?.cells[1] === password;
+    return (
+      this.#isJson ||
+      csvRows(this.path, formatCsv([{ username: 'device', password }]))[1]?.cells[1] === password
+    );
   }
 
   write(rows: readonly DeviceRow[]): Promise<void> {
@@ -117,7 +120,7 @@ export class DeviceFile {
   async #read(file: string): Promise<DeviceRow[]> {
     const text = existsSync(file) ? await readImportFile(file, this.#io) : '';
     if (text.trim() === '') return [];
-    const rows = parseDeviceRows(text, this.#isJson);
+    const rows = parseDeviceRows(file, text, this.#isJson);
     if (rows !== undefined) return rows;
     throw new CommandError(
       `${file} exists, but does not list devices with a username and a password each, under one distinct heading for each column. Correct it, or name another file with --out.`,
@@ -149,14 +152,14 @@ export async function updateFile(
 }
 
 /** Returns undefined for any other kind of file. */
-export function parseDeviceRows(text: string, isJson: boolean): DeviceRow[] | undefined {
-  const rows = isJson ? parseJson(text) : parseCsv(text);
+export function parseDeviceRows(file: string, text: string, isJson: boolean): DeviceRow[] | undefined {
+  const rows = isJson ? parseJson(text) : parseCsv(file, text);
   return Array.isArray(rows) && rows.every(isDeviceRow) ? rows : undefined;
 }
 
 /** Whether the text is a CSV file of `polylog devices add`, which has each name twice. */
-export function hasDeviceHeadings(text: string): boolean {
-  const top = csvRows(text).slice(0, HEADER_ROWS_MAX);
+export function hasDeviceHeadings(file: string, text: string): boolean {
+  const top = csvRows(file, text).slice(0, HEADER_ROWS_MAX);
   return top.some(({ cells }) => hasColumns(cells, ['client_id', 'username', 'password']));
 }
 
@@ -190,8 +193,8 @@ function parseJson(text: string): unknown {
   }
 }
 
-function parseCsv(text: string): unknown {
-  const table = csvRows(text).map(({ cells }) => cells);
+function parseCsv(file: string, text: string): unknown {
+  const table = csvRows(file, text).map(({ cells }) => cells);
   const start = table
     .slice(0, HEADER_ROWS_MAX)
     .findIndex((cells) => hasColumns(cells, ['username', 'password']));

@@ -29,7 +29,7 @@ interface Entry extends ListedDevice {
 
 /** @throws CommandError if a name is invalid, or the column is ambiguous */
 export function devicesIn(file: string, text: string, column: string | undefined): ListedDevice[] {
-  const rows = csvRows(text);
+  const rows = csvRows(file, text);
   const entries = nameCells(file, rows, column);
   // A row of totals has a sum or nothing in the column of the names, unless its label is there.
   const lastName = entries.at(-1)?.name ?? '';

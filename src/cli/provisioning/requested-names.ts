@@ -64,8 +64,8 @@ export async function requestedDevices(
 function listedDevices(file: string, text: string, column: string | undefined): ListedDevice[] {
   if (column !== undefined) return devicesIn(file, text, column);
   if (!/^\s*\[\s*\{/.test(text))
-    return devicesIn(file, text, hasDeviceHeadings(text) ? 'username' : undefined);
-  const rows = parseDeviceRows(text, true);
+    return devicesIn(file, text, hasDeviceHeadings(file, text) ? 'username' : undefined);
+  const rows = parseDeviceRows(file, text, true);
   if (rows === undefined)
     throw new CommandError(
       `${file} is not a valid JSON list of devices with a username and a password each.`,

@@ -67,7 +67,8 @@ export async function openFleet(heading: string, generatedBy?: string) {
     shell,
     get,
     passwordOf: (name: string) =>
-      parseDeviceRows(read('devices.csv'), false)!.find(({ username }) => username === name)!.password,
+      parseDeviceRows('devices.csv', read('devices.csv'), false)!.find(({ username }) => username === name)!
+        .password,
     retainedTopics: async (filter: string): Promise<string[]> =>
       (await get(`mqtt/retained?filter=${encodeURIComponent(filter)}`)).items.map(({ topic }) => topic),
     /** Omits the problems of the machine, such as a slow disk. */
