@@ -1,6 +1,7 @@
 /**
  * Returns PEM text that OpenSSL accepts, however the file was saved. PEM is ASCII, so removing NUL and non-ASCII bytes
- * also decodes UTF-16 and drops byte order marks.
+ * also decodes UTF-16 and drops byte order marks. A decoder would lose certificates from a bundle of files in
+ * different encodings.
  */
 export function normalizePem(bytes: Buffer): string {
   return bytes

@@ -158,6 +158,7 @@ export function readBackupKey(file: string): Buffer {
   // Hex digits alone are a truncated key, and spaces a passphrase.
   if (/^(?![0-9a-f]+$)[\w+/-]{43}=?$/i.test(value) && !/\S\s+\S/.test(`${text}`))
     return Buffer.from(value, 'base64');
-  const message = `${file} must hold a 256-bit key in hex or Base64; create one with "openssl rand -hex 32"`;
+  const saveHint = typeof text === 'object' ? `${text.hint}, or ` : '';
+  const message = `${file} must hold a 256-bit key in hex or Base64; ${saveHint}create one with "openssl rand -hex 32"`;
   throw Object.assign(new Error(message), { code: 'invalid-key' });
 }

@@ -7,21 +7,27 @@ export interface TextProblem {
   readonly line?: number;
 }
 
-const SAVE_AS_UTF_8 = 'save the file as UTF-8';
 export const NO_BREAK_SPACE = /[\u00A0\u2007\u202F]/;
 export const LONE_CARRIAGE_RETURN = /\r(?!\r*\n)/;
 
-/** Reads UTF-8 or UTF-16, with or without a byte order mark. */
+const UTF_16_BY_MARK: Readonly<Record<string, string>> = { fffe: 'utf-16le', feff: 'utf-16be' };
+
+/** The label for `TextDecoder`: UTF-8, unless the bytes start with the byte order mark of UTF-16. */
+export function encodingOf(bytes: Buffer): string {
+  return UTF_16_BY_MARK[bytes.toString('hex', 0, 2)] ?? 'utf-8';
+}
+
+/** Reads UTF-8, or UTF-16 with a byte order mark. */
 export function decodeText(bytes: Buffer): string | TextProblem {
-  const encoding = detectEncoding(bytes);
-  if (encoding === 'UTF-32') return { message: 'is UTF-32 text', hint: SAVE_AS_UTF_8 };
+  const encoding = encodingOf(bytes);
+  const problem = { message: 'is not UTF-8 text', hint: 'save the file as UTF-8' };
   try {
-    // Joining files, or converting one twice, leaves further marks at the start of a line.
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/^\uFEFF+/gm, '');
+    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    // UTF-32 and unmarked UTF-16 decode to text with NULs. Joining files leaves further marks at the start of a line.
+    return text.includes('\0') ? problem : text.replace(/^\uFEFF+/gm, '');
   } catch {
     const lines = new TextDecoder(encoding).decode(bytes).split('\n');
-    const line = lines.findIndex((text) => text.includes('\uFFFD')) + 1;
-    return { message: `is not ${encoding} text`, hint: SAVE_AS_UTF_8, line };
+    return { ...problem, line: lines.findIndex((text) => text.includes('\uFFFD')) + 1 };
   }
 }
 
@@ -31,7 +37,6 @@ export function decodeSecret(bytes: Buffer): string | TextProblem {
   if (typeof text !== 'string') return text;
   if (LONE_CARRIAGE_RETURN.test(text))
     return { message: 'has CR-only line ends', hint: 'save it with LF or CRLF' };
-  if (text.includes('\0')) return { message: 'contains a NUL character', hint: SAVE_AS_UTF_8 };
   return text.slice(0, valueEnd(text));
 }
 
@@ -50,13 +55,4 @@ export function secretOddity(secret: string): string | undefined {
   if (/\p{Cf}|[^\P{Cc}\t]/u.test(secret))
     return 'contains an invisible character, which is part of the value';
   return undefined;
-}
-
-/** These files start with an ASCII character, so the zeros in their first bytes show an encoding without a mark. */
-function detectEncoding(bytes: Buffer): string {
-  if (/^(?:fffe0000|0000feff|..000000|000000..)$/.test(bytes.toString('hex', 0, 4))) return 'UTF-32';
-  const [first, second] = bytes;
-  if ((first === 0xff && second === 0xfe) || second === 0) return 'UTF-16LE';
-  if ((first === 0xfe && second === 0xff) || first === 0) return 'UTF-16BE';
-  return 'UTF-8';
 }

@@ -563,6 +563,17 @@ describe('PEM files', () => {
   test.each<[string, (text: string) => string | Buffer]>([
     ['a BOM and CRLF', (text) => `\ufeff${text.replaceAll('\n', '\r\n')}`],
     ['UTF-16', (text) => Buffer.from(`\ufeff${text}`, 'utf16le')],
+    [
+      'UTF-16 and UTF-8 files joined',
+      (text) => {
+        const second = text.indexOf('-----BEGIN', 1);
+        return Buffer.concat([
+          Buffer.from(`\ufeff${text.slice(0, second)}`, 'utf16le'),
+          Buffer.from(text.slice(second)),
+        ]);
+      },
+    ],
+    ['a Latin-1 comment', (text) => Buffer.from(`friendlyName: Süd\n${text}`, 'latin1')],
     ['a title and indentation', (text) => `Bag Attributes\n${text}`.replaceAll('\n', '\n\n  ')],
     ['JSON escapes', (text) => JSON.stringify(text)],
   ])('reads a root-first bundle with %s', async (_name, vary) => {

@@ -4,7 +4,7 @@ import * as z from 'zod';
 import type { ValueHeader } from '../../../protocols/port/index.ts';
 import type { PlainRecord } from '../../../protocols/writes/plain-record.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
-import { decodeBody, requireUtf8 } from '../http/body-text.ts';
+import { decodeBody } from '../http/body-text.ts';
 import { textToBytes } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
 import { JSON_VALUE_BYTES, JSON_VALUES_MAX, requireJsonWithinLimits } from '../http/json-limits.ts';
@@ -98,18 +98,17 @@ export async function parseRecordBody(
   owner?: string,
 ): Promise<RecordInput[]> {
   if (!isNdjson) return [parseRecord(decodeBody(body), '')];
-  const bytes = requireUtf8(body);
   const records: RecordInput[] = [];
   let headerCount = 0;
   let yieldedAt = 0;
-  for (let start = 0, lineNumber = 1; start < bytes.length; lineNumber++) {
+  for (let start = 0, lineNumber = 1; start < body.length; lineNumber++) {
     if (lineNumber % LINES_PER_CHECK === 0 || start - yieldedAt >= BYTES_PER_CHECK) {
       yieldedAt = start;
       await yieldIfDue('produce', owner);
     }
-    const lineEnd = bytes.indexOf(LINE_FEED, start);
-    const end = lineEnd < 0 ? bytes.length : lineEnd;
-    const line = bytes.toString('utf8', start, end);
+    const lineEnd = body.indexOf(LINE_FEED, start);
+    const end = lineEnd < 0 ? body.length : lineEnd;
+    const line = decodeBody(body.subarray(start, end));
     start = end + 1;
     if (line.trim() === '') continue;
     if (records.length === RECORDS_MAX) throw tooMany(`${RECORDS_MAX} records`);

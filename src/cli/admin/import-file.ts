@@ -1,7 +1,9 @@
 // Input handling shared by the Mosquitto imports.
+
 import { createReadStream } from 'node:fs';
 import path from 'node:path';
 import { decodeText } from '../../config/text-files.ts';
+import { readStream } from '../../read-stream.ts';
 import { CommandError } from '../command-error.ts';
 import type { CliIo } from '../terminal/cli-io.ts';
 
@@ -15,26 +17,16 @@ interface LineMessage {
 
 /** Reads UTF-8 or UTF-16, and normalizes line ends. The file `-` is standard input. */
 export async function readImportFile(file: string, io: CliIo): Promise<string> {
-  const bytes = await readBounded(file, io).catch(({ message }: Error) => {
+  const input = file === '-' ? io.input : createReadStream(path.resolve(io.workingDirectory, file));
+  const bytes = await readStream(input, FILE_MIB_MAX * 2 ** 20).catch(({ message }: Error) => {
     throw new CommandError(`Cannot read ${file}: ${message}`);
   });
+  if (bytes === undefined)
+    throw new CommandError(`Cannot read ${file}: it is larger than ${FILE_MIB_MAX} MiB`);
   const text = decodeText(bytes);
   if (typeof text !== 'string')
     throw new CommandError(`${file}${text.line ? `:${text.line}` : ''} ${text.message}; ${text.hint}.`);
-  if (text.includes('\0')) throw new CommandError(`${file} is not UTF-8 text; save the file as UTF-8.`);
   return text.replace(/\r+\n|\r/g, '\n');
-}
-
-async function readBounded(file: string, io: CliIo): Promise<Buffer> {
-  const chunks: Uint8Array[] = [];
-  let length = 0;
-  const input = file === '-' ? io.input : createReadStream(path.resolve(io.workingDirectory, file));
-  for await (const chunk of input ?? []) {
-    length += chunk.length;
-    if (length > FILE_MIB_MAX * 2 ** 20) throw new Error(`it is larger than ${FILE_MIB_MAX} MiB`);
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks);
 }
 
 /** @throws CommandError listing the errors, if there are any */

@@ -1,9 +1,11 @@
 // Sends a command or looks one up, and follows it until every device has an outcome or the wait ends.
+
 import { createReadStream } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { newCommandId } from '../../admin/commands/command-id.ts';
 import type { CommandStatus, NewCommandBody } from '../../admin/commands/schemas.ts';
+import { readStream } from '../../read-stream.ts';
 import type { AdminClient, AdminOptions } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { print, queryString } from '../subcommands.ts';
@@ -174,17 +176,11 @@ async function readPayload(io: CliIo, text: string | undefined, file: string | u
   );
   if (file === undefined && io.stdinIsTty) throw missing;
   const input = (file ?? '-') === '-' ? io.input : createReadStream(path.resolve(io.workingDirectory, file!));
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  try {
-    for await (const chunk of input ?? []) {
-      bytes += chunk.length;
-      if (bytes > PAYLOAD_BYTES_MAX) throw new Error(`it exceeds ${PAYLOAD_BYTES_MAX} bytes`);
-      chunks.push(chunk);
-    }
-  } catch (error) {
-    throw new CommandError(`The payload cannot be read: ${(error as Error).message}`);
-  }
-  if (bytes === 0) throw missing;
-  return Buffer.concat(chunks);
+  const payload = await readStream(input, PAYLOAD_BYTES_MAX).catch(({ message }: Error) => {
+    throw new CommandError(`The payload cannot be read: ${message}`);
+  });
+  if (payload === undefined)
+    throw new CommandError(`The payload cannot be read: it exceeds ${PAYLOAD_BYTES_MAX} bytes`);
+  if (payload.length === 0) throw missing;
+  return payload;
 }

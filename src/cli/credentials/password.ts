@@ -1,17 +1,15 @@
 // Reads passwords without exposing them in the process list or on the screen.
+
 import { decodeSecret, secretOddity } from '../../config/text-files.ts';
+import { readStream } from '../../read-stream.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 
 const INPUT_BYTES_MAX = 16 * 1024;
 
 export async function passwordFromStdin(io: CliIo): Promise<string> {
-  let bytes = Buffer.alloc(0);
-  for await (const chunk of io.input ?? []) {
-    bytes = Buffer.concat([bytes, chunk]);
-    if (bytes.length > INPUT_BYTES_MAX) break;
-  }
-  const password = bytes.length > INPUT_BYTES_MAX ? '' : decodeSecret(bytes);
+  const bytes = await readStream(io.input, INPUT_BYTES_MAX);
+  const password = bytes === undefined ? '' : decodeSecret(bytes);
   if (typeof password !== 'string')
     throw new CommandError(
       `The password on standard input ${password.message}; ${password.hint}.`,

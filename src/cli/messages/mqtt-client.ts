@@ -3,6 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { IClientPublishOptions, IPublishPacket, MqttClient } from 'mqtt';
 import { parseTimeSpec } from '../../../storage/base/time-spec.ts';
@@ -267,7 +268,7 @@ async function publish(
     if (message !== undefined) await send(Buffer.from(message));
     else if (file !== undefined) await send(readFileSync(path.resolve(io.workingDirectory, file)));
     else if (lines === true) await sendLines(io, bytesMax, send);
-    else await send(Buffer.concat(await readInput(io)));
+    else await send(io.input ? await buffer(io.input) : Buffer.alloc(0));
     // QoS 0 has no acknowledgement. Packets are handled in order, so an UNSUBACK proves that all earlier ones arrived.
     if (options.qos === 0) await client.unsubscribeAsync(topic);
   });
@@ -299,12 +300,6 @@ function publishMessage(
       reject(new CommandError(reason === undefined ? error.message : `${error.message}: ${reason}`));
     });
   });
-}
-
-async function readInput({ input }: CliIo): Promise<Uint8Array[]> {
-  const chunks: Uint8Array[] = [];
-  for await (const chunk of input ?? []) chunks.push(chunk);
-  return chunks;
 }
 
 function formatAsText({ topic, payload }: IPublishPacket): Buffer {

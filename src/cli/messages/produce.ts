@@ -53,7 +53,7 @@ Examples:
 Each line, without its LF or CR LF, is a record value. With --json each line is a record as
 polylog consume prints it: key, value, headers, partition. Use --json for a value that contains a line end.
 Blank lines are skipped on a topic with schema validation.
-Bytes are stored unchanged; only UTF-16 with a byte order mark is converted to UTF-8.
+Bytes are stored unchanged, except that a byte order mark is removed and marked UTF-16 is converted to UTF-8.
 A copied record keeps its partition number, modulo the partition count of the target. If the counts differ and other
 producers write the same keys, add --repartition so that each key stays in one partition.
 Lines are sent as they arrive. After Ctrl-C the command reports how many records were stored.
@@ -221,9 +221,7 @@ class Producer {
         `line ${this.#lineNumber} is not UTF-8, which JSON requires. Convert the input, for example with iconv -f WINDOWS-1252 -t UTF-8.`,
       );
     }
-    // Concatenated files can have a byte order mark on any line.
-    const text = line.toString().replace(/^\ufeff/, '');
-    return editRecord(text, this.#options);
+    return editRecord(line.toString(), this.#options);
   }
 }
 

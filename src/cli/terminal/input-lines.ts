@@ -1,4 +1,6 @@
 // Splits standard input into lines of bytes. A line ends with LF or CR LF; the last line needs no terminator.
+import { TextDecoder } from 'node:util';
+import { encodingOf } from '../../config/text-files.ts';
 import { formatSize } from '../../config/units.ts';
 import type { CliIo } from './cli-io.ts';
 
@@ -11,7 +13,7 @@ export class InputError extends Error {}
 
 /**
  * Yields the lines completed by each chunk of input, until the input ends or the command is interrupted.
- * Bytes are unchanged, except that a leading byte order mark is removed and marked UTF-16 is converted to UTF-8.
+ * Bytes are unchanged, except that marked UTF-16 is converted to UTF-8, and no line keeps a leading byte order mark.
  * @param pendingBytesMax the most bytes to buffer while waiting for the end of a line
  * @throws InputError
  */
@@ -23,14 +25,12 @@ export async function* inputLines(
   let pendingChunks: Buffer[] = [];
   let pendingBytes = 0;
   let lineCount = 0;
-  for await (const chunk of applyByteOrderMark(untilInterrupted(input, interrupted), err)) {
+  for await (const chunk of convertUtf16(withWholeMark(untilInterrupted(input, interrupted)), err)) {
     const lines: Buffer[] = [];
     let start = 0;
     for (let end = chunk.indexOf(LF); end >= 0; end = chunk.indexOf(LF, start)) {
       const finalChunk = chunk.subarray(start, end);
-      lines.push(
-        stripCarriageReturn(pendingBytes === 0 ? finalChunk : Buffer.concat([...pendingChunks, finalChunk])),
-      );
+      lines.push(trimLine(pendingBytes === 0 ? finalChunk : Buffer.concat([...pendingChunks, finalChunk])));
       pendingChunks = [];
       pendingBytes = 0;
       start = end + 1;
@@ -45,67 +45,65 @@ export async function* inputLines(
       );
   }
   if (pendingBytes === 0 || interrupted?.aborted === true) return;
-  const lastLine = stripCarriageReturn(Buffer.concat(pendingChunks));
+  const lastLine = trimLine(Buffer.concat(pendingChunks));
   if (lineCount === 0 && lastLine.includes(CR))
     err("warning: the input has CR but no LF, so it is one line. To split at CR, use tr '\\r' '\\n'.\n");
   yield [lastLine];
 }
 
-function stripCarriageReturn(line: Buffer): Buffer {
-  return line.at(-1) === CR ? line.subarray(0, -1) : line;
+/** Removes a final CR, and the byte order marks that joined files have at the start of any line. */
+function trimLine(line: Buffer): Buffer {
+  let start = 0;
+  while (line[start] === 0xef && line[start + 1] === 0xbb && line[start + 2] === 0xbf) start += 3;
+  const end = line.at(-1) === CR ? line.length - 1 : line.length;
+  return end - start === line.length ? line : line.subarray(start, end);
 }
 
-/** Converts one chunk. It is called without a chunk at the end of the input. */
-type Converter = (chunk?: Buffer) => Buffer;
+/** Joins the first chunks until they can hold a byte order mark. A short first line does not wait for more input. */
+async function* withWholeMark(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Buffer> {
+  let head: Buffer | undefined = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    const bytes: Buffer = head
+      ? Buffer.concat([head, chunk])
+      : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
+    head = head && bytes.length < BOM_BYTES_MAX && !bytes.includes(LF) ? bytes : undefined;
+    if (head === undefined) yield bytes;
+  }
+  if (head !== undefined) yield head;
+}
 
-async function* applyByteOrderMark(
-  chunks: AsyncIterable<Uint8Array>,
+async function* convertUtf16(
+  chunks: AsyncIterable<Buffer>,
   warn: (text: string) => void,
 ): AsyncGenerator<Buffer> {
-  let head = Buffer.alloc(0);
-  let convert: Converter | undefined;
-  const convertChunk: Converter = (chunk) => {
-    if (convert !== undefined) return convert(chunk);
-    if (chunk !== undefined) {
-      head = Buffer.concat([head, chunk]);
-      // A short first line must not wait for more input.
-      if (head.length < BOM_BYTES_MAX && !head.includes(LF)) return Buffer.alloc(0);
-    }
-    convert = converterFor(head, warn);
-    return convert(head.toString('hex', 0, 3) === 'efbbbf' ? head.subarray(3) : head);
-  };
-  for await (const chunk of chunks)
-    yield convertChunk(Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length));
-  // An input shorter than a byte order mark is still in `head`.
-  if (convert === undefined) yield convertChunk();
-  yield convertChunk();
-}
-
-function converterFor(head: Buffer, warn: (text: string) => void): Converter {
-  const bomHex = head.toString('hex', 0, BOM_BYTES_MAX);
-  if (bomHex === 'fffe0000' || bomHex === '0000feff')
-    throw new InputError('the input is UTF-32. Convert it with iconv -f UTF-32 -t UTF-8.');
-  if (bomHex.startsWith('fffe') || bomHex.startsWith('feff')) {
-    warn('warning: the input is UTF-16; its lines are converted to UTF-8.\n');
-    return utf16Converter(bomHex.startsWith('fffe') ? 'utf-16le' : 'utf-16be');
+  let decoder: TextDecoder | undefined;
+  let isFirst = true;
+  for await (const chunk of chunks) {
+    if (isFirst) decoder = decoderFor(chunk, warn);
+    isFirst = false;
+    yield decoder ? convert(decoder, chunk) : chunk;
   }
-  // Without a byte order mark this could be binary data, so it is not converted.
-  if (/^(?:(?:[^\0]\0){2}|(?:\0[^\0]){2})/.test(head.toString('latin1', 0, BOM_BYTES_MAX)))
-    warn(
-      'warning: the input looks like UTF-16 without a byte order mark and is read as bytes. If it is text, convert it to UTF-8.\n',
-    );
-  return (chunk) => chunk ?? Buffer.alloc(0);
+  if (decoder) yield convert(decoder);
 }
 
-function utf16Converter(encoding: 'utf-16le' | 'utf-16be'): Converter {
-  const decoder = new TextDecoder(encoding, { fatal: true });
-  return (chunk) => {
-    try {
-      return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
-    } catch {
-      throw new InputError('the input starts with a UTF-16 byte order mark but is not valid UTF-16');
-    }
-  };
+/** Returns undefined for input that is stored as it is, which may be binary. */
+function decoderFor(head: Buffer, warn: (text: string) => void): TextDecoder | undefined {
+  if (['fffe0000', '0000feff'].includes(head.toString('hex', 0, BOM_BYTES_MAX)))
+    throw new InputError('the input is UTF-32. Convert it with iconv -f UTF-32 -t UTF-8.');
+  const encoding = encodingOf(head);
+  if (encoding !== 'utf-8') return new TextDecoder(encoding, { fatal: true });
+  if (head.subarray(0, 2).includes(0))
+    warn('warning: the input is not UTF-8 text, and is read as bytes. If it is text, save it as UTF-8.\n');
+  return undefined;
+}
+
+/** @param chunk undefined at the end of the input */
+function convert(decoder: TextDecoder, chunk?: Buffer): Buffer {
+  try {
+    return Buffer.from(decoder.decode(chunk, { stream: chunk !== undefined }));
+  } catch {
+    throw new InputError('the input starts with a UTF-16 byte order mark but is not valid UTF-16');
+  }
 }
 
 /** Yields chunks until the signal aborts, abandoning the pending read. */

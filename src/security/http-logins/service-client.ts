@@ -1,9 +1,11 @@
 // Posts JSON to the login service over persistent connections. Redirects are not followed, and no proxy is used.
+
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { readClientTlsFiles } from '../../../protocols/net/tls-files.ts';
 import type { Clock } from '../../../protocols/port/index.ts';
 import type { HttpLoginConfig } from '../../config/http-logins.ts';
+import { readStream } from '../../read-stream.ts';
 import { withAuthorityHint } from '../untrusted-authority.ts';
 
 const RESPONSE_BYTES_MAX = 64 * 1024;
@@ -87,14 +89,8 @@ export class ServiceClient {
 }
 
 async function readBody(response: IncomingMessage): Promise<string> {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of response) {
-    bytes += chunk.length;
-    if (bytes > RESPONSE_BYTES_MAX)
-      throw new Error(`the response is larger than ${RESPONSE_BYTES_MAX} bytes`);
-    chunks.push(chunk);
-  }
+  const bytes = await readStream(response, RESPONSE_BYTES_MAX);
+  if (bytes === undefined) throw new Error(`the response is larger than ${RESPONSE_BYTES_MAX} bytes`);
   // Unlike Buffer, TextDecoder drops a byte order mark.
-  return new TextDecoder().decode(Buffer.concat(chunks));
+  return new TextDecoder().decode(bytes);
 }

@@ -1,4 +1,5 @@
 // Reads and validates a JSON Web Key Set (RFC 7517) from a file or URL. Errors never quote its content.
+
 import { createPublicKey } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { get as httpGet, type IncomingMessage } from 'node:http';
@@ -7,6 +8,7 @@ import type { JWK } from 'jose';
 import { readClientTlsFiles } from '../../../protocols/net/tls-files.ts';
 import { decodeText } from '../../config/text-files.ts';
 import type { JwtConfig } from '../../config/users.ts';
+import { readStream } from '../../read-stream.ts';
 import { withAuthorityHint } from '../untrusted-authority.ts';
 
 const BYTES_MAX = 1024 ** 2;
@@ -71,14 +73,9 @@ function isPublicKey(key: JWK): boolean {
 }
 
 async function readText(stream: AsyncIterable<Uint8Array>): Promise<string> {
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  for await (const chunk of stream) {
-    bytes += chunk.length;
-    if (bytes > BYTES_MAX) throw new Error(`the key set is larger than ${BYTES_MAX} bytes`);
-    chunks.push(chunk);
-  }
-  const text = decodeText(Buffer.concat(chunks));
-  if (typeof text !== 'string') throw new Error(`the key set ${text.message}`);
+  const bytes = await readStream(stream, BYTES_MAX);
+  if (bytes === undefined) throw new Error(`the key set is larger than ${BYTES_MAX} bytes`);
+  const text = decodeText(bytes);
+  if (typeof text !== 'string') throw new Error(`the key set ${text.message}; ${text.hint}`);
   return text;
 }

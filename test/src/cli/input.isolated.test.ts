@@ -45,9 +45,23 @@ it.each([
 it.each([
   ['\xff\xfea\0b', /not valid UTF-16/],
   ['\xff\xfe\0\0a\0\0\0', /UTF-32/],
+  ['\0\0\xfe\xff\0\0\0a', /UTF-32/],
   [`a\n${'b'.repeat(17)}`, /line 2 is longer than the limit of 16B/],
 ])('rejects %j and names the problem', async (text, message) => {
   await expect(linesOf({ input: chunks(text) })).rejects.toThrow(message);
+});
+
+it.each(['utf8', 'utf16le'] as const)('removes the marks of joined %s files', async (encoding) => {
+  const bytes = Buffer.from('\ufeff\ufeffa\r\n\ufeffb\r\n\ufeff\r\n', encoding);
+  expect(await linesOf({ input: chunks(bytes.toString('latin1')) })).toEqual([['a', 'b', '']]);
+});
+
+it('leaves unmarked bytes unchanged, and warns if they may be UTF-16', async () => {
+  const bytes = 'a\0\xff\xfe\xef\xbb\xbf';
+  const warnings: string[] = [];
+  const lines = inputLines({ input: chunks(bytes), err: (text) => warnings.push(text) }, 16);
+  expect((await lines.next()).value).toEqual([Buffer.from(bytes, 'latin1')]);
+  expect(warnings).toEqual([expect.stringContaining('save it as UTF-8')]);
 });
 
 it('keeps a CR within a line', async () => {

@@ -53,7 +53,7 @@ describe('input that is not UTF-8', () => {
     });
     expect(await post(Buffer.from(json, 'utf16le'))).toMatchObject({
       status: 400,
-      text: expect.stringContaining('UTF-16'),
+      text: expect.stringContaining('not UTF-8'),
     });
     expect((await post(Buffer.from(`\ufeff${json}`))).status).toBe(200);
   });

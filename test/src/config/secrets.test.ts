@@ -26,7 +26,8 @@ const rackFrom = (content: string | Buffer) => ({
 it.each([
   ['UTF-8 with a byte order mark', '\uFEFFchänge-me\r\n'],
   ['UTF-16LE', Buffer.from('\uFEFFchänge-me\r\n', 'utf16le')],
-  ['UTF-16BE without a byte order mark', Buffer.from('chänge-me', 'utf16le').swap16()],
+  ['UTF-16BE', Buffer.from('\uFEFFchänge-me', 'utf16le').swap16()],
+  ['a repeated byte order mark', '\uFEFF\uFEFFchänge-me'],
   ['trailing blank lines', 'chänge-me\r\r\n  \n\n'],
 ])('reads %s', (_, content) => {
   const { broker, warnings } = validConfig(LISTENER, rackFrom(content));
@@ -37,7 +38,9 @@ it.each([
   ['hunter2\r', 'has CR-only line ends'],
   ['hunter2\u00A0\n', 'contains a no-break space'],
   [Buffer.from('hunter2ä', 'latin1'), 'is not UTF-8 text'],
-  [Buffer.from('\xff\xfe\0\0h\0\0\0', 'latin1'), 'is UTF-32 text'],
+  [Buffer.from('\xff\xfe\0\0h\0\0\0', 'latin1'), 'save the file as UTF-8'],
+  [Buffer.from('hunter2', 'utf16le'), 'save the file as UTF-8'],
+  [Buffer.from('hunter2', 'utf16le').swap16(), 'save the file as UTF-8'],
 ])('names the cause for %j', (content, cause) => {
   const errors = configErrors(LISTENER, rackFrom(content));
   expect(errors).toEqual([expect.stringContaining(cause)]);
@@ -108,4 +111,12 @@ it('rejects an unknown key', () => {
 it('is overridden by a flag', () => {
   const environment = { POLYLOG__SERVER__RACK_FILE: secretFile('b') };
   expect(validConfig(LISTENER, { environment, settings: ['server.rack=c'] }).broker.rack).toBe('c');
+});
+
+it('reads a secret that contains the replacement character', () => {
+  expect(validConfig(LISTENER, rackFrom('a\uFFFDb')).broker.rack).toBe('a\uFFFDb');
+});
+
+it("names a value that exceeds the parser's stack", () => {
+  expect(configErrors(`a = "${'x'.repeat(1_000_000)}"`)).toEqual([expect.stringContaining('too long')]);
 });

@@ -166,11 +166,8 @@ describe('the data directory', () => {
   });
 });
 
-it.each([
-  ['with', '\uFEFF'],
-  ['without', ''],
-])('reads UTF-8, UTF-16LE and UTF-16BE %s a byte order mark', async (_, mark) => {
-  const text = `${mark}[server]\r\nrack = "Süd"\r\n`;
+it('reads UTF-8, UTF-16LE and UTF-16BE with a byte order mark', async () => {
+  const text = `\uFEFF[server]\r\nrack = "Süd"\r\n`;
   for (const bytes of [
     Buffer.from(text),
     Buffer.from(text, 'utf16le'),
