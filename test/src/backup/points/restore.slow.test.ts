@@ -187,6 +187,10 @@ describe('encryption', () => {
   ])('refuses a key file with %s', ([, content]) => {
     expect(() => readBackupKey(writeKey(content))).toThrow('openssl rand -hex 32');
   });
+
+  it('says to save a key file in unmarked UTF-16 as UTF-8', () => {
+    expect(() => readBackupKey(writeKey(Buffer.from(HEX, 'utf16le')))).toThrow('save the file as UTF-8');
+  });
 });
 
 it.for([
