@@ -7,10 +7,12 @@ import { jobs, start, subscribe, take } from './queue-fixture.ts';
 
 const RELEASE = 2;
 
-async function startQueue() {
+async function startQueue(
+  settings: Record<string, string> = { 'share.isolation.level': 'read_uncommitted' },
+) {
   const hub = await start();
   await hub.createTopic('jobs');
-  await hub.configure({ 'share.isolation.level': 'read_uncommitted', 'share.auto.offset.reset': 'earliest' });
+  await hub.configure({ ...settings, 'share.auto.offset.reset': 'earliest' });
   /** Writes a job in a transaction, and returns the function that ends it. */
   async function begin(transactionalId: string) {
     const socket = await KafkaSocket.connect(hub.current().kafkaPort);
@@ -58,6 +60,39 @@ test('an aborted job that was held during the switch does not reach an MQTT memb
   await subscribe(worker, '$queue/g/jobs/#');
   expect(await take(worker, 0)).toMatch(/^good/);
   await hub.until({ backlog: 0, counts: { accepted: 1 } });
+});
+
+test('an MQTT member gets no aborted job from a queue that a Kafka member created', async () => {
+  const hub = await startQueue({});
+  await (await hub.begin('bad'))(false);
+  const endGood = await hub.begin('good');
+  const poll = await hub.shareConsumer({ outcome: RELEASE });
+  expect(await poll()).toEqual(['bad', 'good']);
+  const worker = await hub.connect('worker');
+  await subscribe(worker, '$queue/g/jobs/#');
+  expect(await poll(0)).toEqual([]);
+  await endGood(true);
+  expect(await take(worker, 0)).toMatch(/^good/);
+
+  // Removing the setting does not bring back Kafka's default.
+  await hub.configure({ 'share.isolation.level': null });
+  await (await hub.begin('worse'))(false);
+  await hub.publish('jobs/a', 'last');
+  expect(await take(worker, 0)).toMatch(/^last/);
+});
+
+test('a Kafka member waits for an open transaction once an MQTT member has joined, unless the queue is set not to', async () => {
+  const hub = await startQueue({});
+  const poll = await hub.shareConsumer();
+  const worker = await hub.connect('worker');
+  await subscribe(worker, '$queue/g/jobs/images');
+  const end = await hub.begin('first');
+  expect(await poll(0)).toEqual([]);
+  await end(true);
+  expect(await poll()).toEqual(['first']);
+  await hub.configure({ 'share.isolation.level': 'read_uncommitted' });
+  await hub.begin('open');
+  expect(await poll()).toEqual(['open']);
 });
 
 test('a poll returns a small backlog whole, across segments and together with released jobs', async () => {

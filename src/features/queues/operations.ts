@@ -15,7 +15,7 @@ import { memberBytes } from './membership.ts';
 import type { Methods, Reply, Request, WorkerIdentity } from './messages.ts';
 import type { Queue } from './queue.ts';
 import { redrive } from './redrive.ts';
-import { changeOverrides, describeSettings, ISOLATION_SETTING } from './settings.ts';
+import { changeOverrides, describeSettings } from './settings.ts';
 import { partitionKey } from './state-records.ts';
 import { describe, listGivenUp } from './views.ts';
 import type { Worker } from './workers.ts';
@@ -220,10 +220,6 @@ async function join(call: Call, worker: Worker, { filter }: FilterMember): Promi
     if (refusal !== undefined) return refusal;
     const logs = (await queue.hub.cluster.sync()) ? dispatcher.logsMatching(filter) : undefined;
     if (logs === undefined) return UNAVAILABLE;
-    const { settings } = queue.definition;
-    // MQTT subscribers never see aborted transactions, unless they join a queue that has chosen to.
-    if (queue.state !== 'created')
-      queue.define({ settings: { [ISOLATION_SETTING]: 'read_committed', ...settings } });
     // Ignored copies get a start too, or following them later would deliver those that precede the queue.
     const mapped = new Set(logs);
     const allLogs = [...new Set([...logs, ...dispatcher.redirectStarts(filter, true).keys()])];

@@ -17,7 +17,7 @@ import type { StoredRun } from './lane.ts';
 import { startOffsetOf } from './log-reads.ts';
 import { Membership, memberBytes } from './membership.ts';
 import { type PartitionHost, QueuePartition, type Selector } from './queue-partition.ts';
-import { resolveSettings, type Settings } from './settings.ts';
+import { ISOLATION_SETTING, resolveSettings, type Settings } from './settings.ts';
 import {
   type Definition,
   definitionRecord,
@@ -110,7 +110,9 @@ export class Queue implements PartitionHost {
         : storage.write(records),
     );
     // A crash can separate the first partitions from a definition in a later batch.
-    this.#definition = stored.definition ?? { ...NO_DEFINITION, exists: stored.progress.size > 0 };
+    this.#definition = withIsolation(
+      stored.definition ?? { ...NO_DEFINITION, exists: stored.progress.size > 0 },
+    );
     this.owner = this.#definition.owner;
     this.#state = stateOf(this.#definition);
     this.#settings = resolveSettings(this.#definition.settings);
@@ -165,7 +167,7 @@ export class Queue implements PartitionHost {
   define(changes: Partial<Definition>): void {
     if (this.#state === 'unloaded') return;
     const { isReadCommitted } = this.settings;
-    this.#definition = { ...this.#definition, ...changes };
+    this.#definition = withIsolation({ ...this.#definition, ...changes });
     this.#state = stateOf(this.#definition);
     this.#settings = resolveSettings(this.#definition.settings);
     for (const partition of this.#partitions.values()) {
@@ -373,6 +375,12 @@ export class Queue implements PartitionHost {
     this.#partitionShare(partition.isRedirected).release(this.owner);
     this.chargeRecords(partition);
   }
+}
+
+/** MQTT clients cannot recognize an aborted record, so a queue that has a filter omits them unless it is set otherwise. */
+function withIsolation(definition: Definition): Definition {
+  if (definition.filter === undefined) return definition;
+  return { ...definition, settings: { [ISOLATION_SETTING]: 'read_committed', ...definition.settings } };
 }
 
 function stateOf({ exists, settings, redriven }: Definition): QueueState {
