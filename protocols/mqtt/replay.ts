@@ -1,5 +1,5 @@
 // Replay start positions, given by the SUBSCRIBE user property `polylog.from` or a `$replay/<from>/<filter>` filter.
-// The start is `earliest`, `latest`, an offset, a timestamp (epoch milliseconds or ISO 8601) or a duration before now.
+// The start is `earliest`, `latest`, an offset, a timestamp (epoch seconds or milliseconds, or ISO 8601) or a duration before now.
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import { parseTimeSpec } from '../../storage/base/time-spec.ts';
 import type { Scope } from '../mapping/scopes.ts';
@@ -10,6 +10,8 @@ const FILTER_PREFIX = '$replay/';
 
 /** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps; smaller ones are offsets. */
 const TIMESTAMP_MIN_MS = 1_000_000_000_000;
+/** A smaller number that is beyond every log is Unix seconds, if that time is at most this old. */
+const SECONDS_AGE_MAX_MS = 3653 * 86_400_000;
 const CONCURRENT_LOOKUPS_MAX = 16;
 
 export type ReplayStart =
@@ -42,9 +44,10 @@ export function splitReplayFilter(filter: string): {
 /** Resolves the start to an offset in every partition of the scope. Rejects if a log cannot be read. */
 export async function replayOffsets(
   hub: Hub,
-  start: ReplayStart,
+  requested: ReplayStart,
   scope: Scope,
 ): Promise<Map<Partition, number>> {
+  const start = asUnixSeconds(requested, scope, hub.clock.now()) ?? requested;
   if (start.timeMs !== undefined && start.isLocal) {
     hub.log.warn('mqtt-replay-zone-assumed', { readAs: new Date(start.timeMs).toISOString() });
   }
@@ -55,6 +58,15 @@ export async function replayOffsets(
       offsets.set(partition, Math.max(await resolveStartOffset(partition, start), partition.logStartOffset));
     });
   return offsets;
+}
+
+function asUnixSeconds({ offset }: ReplayStart, scope: Scope, nowMs: number): ReplayStart | undefined {
+  if (typeof offset !== 'number') return undefined;
+  const timeMs = offset * 1000;
+  const isRecent = timeMs <= nowMs && timeMs >= nowMs - SECONDS_AGE_MAX_MS;
+  return isRecent && scope.partitions.every(({ highWatermark }) => offset > highWatermark)
+    ? { timeMs }
+    : undefined;
 }
 
 async function resolveStartOffset(partition: Partition, start: ReplayStart): Promise<number> {

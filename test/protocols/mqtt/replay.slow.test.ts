@@ -1,7 +1,7 @@
 // Replay through the `polylog.from` user property or the `$replay` filter prefix.
 import type { IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it } from 'vitest';
-import { parseReplayStart, splitReplayFilter } from '../../../protocols/mqtt/replay.ts';
+import { parseReplayStart, replayOffsets, splitReplayFilter } from '../../../protocols/mqtt/replay.ts';
 import type { FakePartition } from '../../helpers/fake-mqtt-hub.ts';
 import type { Connected } from '../../helpers/mqtt-operations.ts';
 import { subscribeWith } from '../../helpers/mqtt-operations.ts';
@@ -80,6 +80,21 @@ async function expectNothingMore(client: Connected): Promise<void> {
 }
 
 describe('a replay subscription', () => {
+  it('reads ten digits as an offset if one matching log has reached it', async () => {
+    const offset = NOW_MS / 1000;
+    const log = (highWatermark: number) => ({
+      highWatermark,
+      logStartOffset: 0,
+      offsetForTime: async () => ({ offset: 5 }),
+    });
+    const starts = async (...ends: number[]) => {
+      const hub = { clock: { now: () => NOW_MS } };
+      return [...(await replayOffsets(hub, { offset }, { partitions: ends.map(log) })).values()];
+    };
+    expect(await starts(10, offset)).toEqual([offset, offset]);
+    expect(await starts(10, offset - 1)).toEqual([5, 5]);
+  });
+
   it.each([
     ['2023-11-01T10:00', ['mqtt-replay-zone-assumed']],
     ['2023-11-01T10:00Z', []],
@@ -99,6 +114,10 @@ describe('a replay subscription', () => {
     ['now', ''],
     ['-3m', '789'],
     [String(NOW_MS + 8 * 60_000), '89'],
+    [String(NOW_MS / 1000 + 8 * 60), '89'],
+    [String(NOW_MS / 1000 - 9 * 365 * 86_400), '0123456789'],
+    [String(NOW_MS / 1000 - 11 * 365 * 86_400), ''],
+    [String(NOW_MS / 1000 + 3600), ''],
     ['-1s', ''],
     ['-1h', '0123456789'],
   ])('from %s receives history, then live messages, without gaps or duplicates', async (from, expected) => {
