@@ -10,6 +10,7 @@ import { AdminError } from '../http/errors.ts';
 import { JSON_VALUE_BYTES, JSON_VALUES_MAX, requireJsonWithinLimits } from '../http/json-limits.ts';
 import { memberTexts, withoutLineBreaks } from '../http/json-text.ts';
 import { type ByteEncoding, byteEncoding } from './json.ts';
+import { mqttPropertiesSchema, withPropertyHeaders } from './mqtt-properties.ts';
 
 /** Maximum records per request. It bounds memory: a tiny record is far larger once parsed than in the body. */
 const RECORDS_MAX = 20_000;
@@ -37,7 +38,6 @@ const OUTPUT_FIELDS = {
   producerEpoch: ignoredField,
   sequence: ignoredField,
   transactional: ignoredField,
-  mqtt: ignoredField,
   mqttTopic: ignoredField,
   decodedKey: ignoredField,
   decodedValue: ignoredField,
@@ -66,6 +66,10 @@ export const recordInputSchema = z
         'Default: chosen by key hash as in Kafka clients, or at random without a key. For a copied record (one with `topic` and `offset`) it is taken modulo the partition count.',
     }),
     timestampMs: z.int().min(-1).optional().meta({ description: 'If absent or -1, the current time.' }),
+    mqtt: mqttPropertiesSchema.nullable().optional().meta({
+      description:
+        'As in a record that was read. These properties are stored as `mqtt.*` headers, unless it has those. Others are ignored.',
+    }),
     ...OUTPUT_FIELDS,
   })
   .meta({
@@ -140,12 +144,13 @@ function parseRecord(text: string, prefix: string): RecordInput {
     if (isCopy && input[name] === null && encoding === 'json') return Buffer.from('null');
     return encodeInput(input[name], encoding, sourceTexts.get(name), fieldPath(prefix, name));
   };
+  const headers = (input.headers ?? []).map((header, index) =>
+    encodeHeader(header, fieldPath(prefix, `headers.${index}`)),
+  );
   return {
     key: encodeMember('key'),
     value: encodeMember('value'),
-    headers: (input.headers ?? []).map((header, index) =>
-      encodeHeader(header, fieldPath(prefix, `headers.${index}`)),
-    ),
+    headers: input.mqtt ? withPropertyHeaders(headers, input.mqtt, fieldPath(prefix, 'mqtt')) : headers,
     partition: input.partition,
     isCopy,
     timestampMs: input.timestampMs === -1 ? undefined : input.timestampMs,

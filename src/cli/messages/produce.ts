@@ -13,7 +13,6 @@ import { addAdminCommand, adminAction, type CommandLine, print } from '../subcom
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { InputError, inputLines } from '../terminal/input-lines.ts';
 import { Progress } from '../terminal/progress.ts';
-import { addPropertyHeaders } from './mqtt-properties.ts';
 
 interface ProduceOptions extends AdminOptions {
   readonly key?: string;
@@ -69,8 +68,9 @@ export function addProduceCommand(cli: CommandLine): void {
     .addOption(
       new Option('--repartition', 'like --json, but partition the records by key').implies({ json: true }),
     )
+    .addOption(new Option('--mqtt-properties', 'same as --json').implies({ json: true }))
     .addOption(
-      new Option('--mqtt-properties', 'like --json, but keep MQTT properties such as the expiry').implies({
+      new Option('--no-mqtt-properties', 'like --json, but drop MQTT properties such as the expiry').implies({
         json: true,
       }),
     )
@@ -230,11 +230,11 @@ class Producer {
  * record is left for the hub to report.
  */
 function editRecord(record: string, { repartition, mqttProperties }: ProduceOptions): string {
-  if (!repartition && !mqttProperties) return record;
+  if (!repartition && mqttProperties !== false) return record;
   if (!record.trimStart().startsWith('{') || jsonLine(record) === undefined) return record;
   const members = memberTexts(record);
   if (repartition) members.delete('partition');
-  if (mqttProperties) addPropertyHeaders(members);
+  if (mqttProperties === false) members.delete('mqtt');
   return `{${[...members].map(([name, text]) => `${JSON.stringify(name)}:${text}`).join(',')}}`;
 }
 
