@@ -34,8 +34,10 @@ export interface ValidationConfig {
   readonly hasRecordSubjects?: boolean;
   /** Whether `write` on the topic suffices to change its schemas. */
   readonly writersMayRegister?: boolean;
-  /** If set, these select the subject, and a record that matches none is not checked. */
+  /** If set, these select the subject, and only `checksUnbound` applies to a record that matches none. */
   readonly bindings?: TopicBindings;
+  /** A topic with bindings also has `polylog.schema.validation`. Its own subjects then check the other records, if they exist. */
+  readonly checksUnbound?: boolean;
 }
 
 /** A `[[schema_binding]]`. */

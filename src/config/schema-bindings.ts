@@ -69,7 +69,7 @@ export function* schemaBindingRules(
         message: `never applies, because "${earlier.value.mqtt}" comes first`,
         hint: 'put the narrower binding first',
       };
-    // Such a binding would end the validation of every other record in every topic.
+    // Such a binding would turn validation on in every topic.
     else if (mapsTo(UNRELATED_TOPIC, filter, rules))
       yield {
         path,

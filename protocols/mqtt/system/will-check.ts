@@ -33,6 +33,9 @@ export function checkWill(
   const receivedAtMs = hub.clock.now();
   const attempt = (): Promise<void> | undefined => {
     route.partition(owner);
+    // A binding for a device's readings must not lock it out for the will on its status topic.
+    const bindings = route.validatedTopic?.config.validation?.bindings;
+    if (bindings !== undefined && bindings.select(route) === undefined) return undefined;
     const verdict = route.validatedTopic && checkSchema(hub, route, will, receivedAtMs);
     if (verdict instanceof Promise) return verdict.then(attempt);
     if (verdict?.refused !== 'invalid') return undefined;

@@ -9,7 +9,9 @@ import type { AdminTarget } from '../http/target.ts';
 const itemSchema = z
   .strictObject({
     topic: z.string(),
-    subject: z.string().meta({ description: 'Applies unless there are `bindings`.' }),
+    subject: z
+      .string()
+      .meta({ description: 'With `bindings`, it applies only if `checksUnbound` is present.' }),
     strategy: z.literal('topic-record-name').optional().meta({
       description: 'Present if the subjects `<topic>-<record name>` count too.',
     }),
@@ -17,8 +19,12 @@ const itemSchema = z
       .array(z.strictObject({ mqtt: z.string(), subject: z.string(), message: z.string().optional() }))
       .optional()
       .meta({
-        description: 'Present if MQTT topics select the subject. Records that match none count as valid.',
+        description: 'Present if MQTT topics select the subject.',
       }),
+    checksUnbound: z.literal(true).optional().meta({
+      description:
+        'Present if records that match no binding must match `subject`, once it exists. Otherwise they count as valid.',
+    }),
     rejectsTopic: z.string().nullable(),
     valid: count,
     invalid: count,
@@ -88,12 +94,13 @@ export function validatedTopics({ topics, access }: Hub, principal: Principal): 
 }
 
 function describe({ validation, access }: Hub, principal: Principal, topic: TopicView): TopicValidation {
-  const { bindings, hasRecordSubjects } = topic.config.validation ?? {};
+  const { bindings, checksUnbound, hasRecordSubjects } = topic.config.validation ?? {};
   return {
     topic: topic.name,
     subject: `${topic.name}-value`,
     ...(hasRecordSubjects && { strategy: 'topic-record-name' }),
     ...(bindings && { bindings: bindings.list.map(({ topic: _, ...binding }) => binding) }),
+    ...(checksUnbound && { checksUnbound }),
     rejectsTopic: topic.config.validation?.rejectsTopic ?? null,
     ...validation.status(topic),
     // A failure quotes the value and names its writer.

@@ -166,14 +166,15 @@ interface TopicValidation extends ValidationStatus {
   readonly subject: string;
   readonly strategy?: string;
   readonly bindings?: readonly { readonly mqtt: string; readonly subject: string }[];
+  readonly checksUnbound?: true;
 }
 
 function validationCells(row: TopicValidation): string[] {
   const { lastFailure, lastNotKept } = row;
   const counts = [row.valid, row.invalid, row.unavailable, row.kept, row.notKept].map(String);
-  const subjects =
-    row.bindings?.map(({ mqtt, subject }) => `${mqtt}=${subject}`).join(' ') ??
-    (row.strategy === undefined ? row.subject : `${row.topic}-*`);
+  const bound = row.bindings?.map(({ mqtt, subject }) => `${mqtt}=${subject}`) ?? [];
+  const own = row.strategy === undefined ? row.subject : `${row.topic}-*`;
+  const subjects = [...bound, ...(bound.length === 0 || row.checksUnbound ? [own] : [])].join(' ');
   if (lastFailure === null) return [row.topic, ...counts, subjects, '-'];
   const { atMs, clientId, user, message } = lastFailure;
   const notKept = lastNotKept !== null && lastNotKept.atMs >= atMs ? `; not kept: ${lastNotKept.reason}` : '';

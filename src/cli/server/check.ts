@@ -10,6 +10,7 @@ import { type ConfigIssue, formatIssue, formatSource, sourceOf } from '../../con
 import { reportAt } from '../../logging/journal.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { type ConfigOptions, toLoadOptions } from './config-option.ts';
+import { unboundNote, unboundWarnings } from './unbound-messages.ts';
 
 export interface CheckOptions extends ConfigOptions {
   readonly print?: boolean;
@@ -32,11 +33,12 @@ export async function check(options: CheckOptions, io: CliIo): Promise<number> {
   const warnings =
     errors.length > 0 || config === undefined
       ? []
-      : [...config.warnings, ...(await checkMachine(config, unresponsive))];
+      : [...config.warnings, ...(await checkMachine(config, unresponsive)), ...unboundWarnings(config)];
   if (options.print === true) printValues(config, errors, options, io);
   else printIssues(errors, warnings, options, io);
   if (errors.length > 0) return EXIT.failed;
-  if (options.print !== true && options.output === 'table') io.out(formatSummary(config!, warnings.length));
+  if (options.print !== true && options.output === 'table')
+    io.out(unboundNote(config!) + formatSummary(config!, warnings.length));
   return EXIT.done;
 }
 

@@ -7,6 +7,7 @@ interface Status {
   subject: string;
   strategy?: string;
   bindings?: { mqtt: string; subject: string; message?: string }[];
+  checksUnbound?: true;
   rejectsTopic: string | null;
   valid: number;
   invalid: number;
@@ -26,7 +27,7 @@ interface Status {
 export function Validation({ topic }: { topic: string }) {
   const status = useApi<{ items: Status[] }>(`validation?topic=${encodeURIComponent(topic)}`).data?.items[0];
   if (status === undefined) return null;
-  const { subject, strategy, bindings, rejectsTopic, lastFailure, lastNotKept } = status;
+  const { subject, strategy, bindings, checksUnbound, rejectsTopic, lastFailure, lastNotKept } = status;
   return (
     <Card title="Schema validation">
       {bindings?.map((binding) => (
@@ -36,12 +37,13 @@ export function Validation({ topic }: { topic: string }) {
         </p>
       ))}
       <p class="wrap">
-        {bindings ? (
+        {bindings && !checksUnbound ? (
           'Other messages are not checked, and count as valid'
         ) : (
           <>
-            Values must match the subject <b>{subject}</b>
+            {bindings ? 'Other messages' : 'Values'} must match the subject <b>{subject}</b>
             {strategy && ` or a subject ${topic}-<record name>`}
+            {bindings && ', if it exists'}
           </>
         )}
         . Since the start: {formatCount(status.valid)} valid, {formatCount(status.invalid)} invalid,{' '}

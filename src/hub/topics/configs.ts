@@ -163,7 +163,7 @@ export function effectiveTopicConfig(
             rejectsTopic: effectiveValue(REJECTS_TOPIC_CONFIG) || undefined,
             ...(effectiveValue(STRATEGY_CONFIG) === 'topic-record-name' && { hasRecordSubjects: true }),
             ...(isSet(WRITERS_REGISTER_CONFIG) && { writersMayRegister: true }),
-            ...(bindings && { bindings }),
+            ...(bindings && { bindings, checksUnbound: isSet(VALIDATION_CONFIG) }),
           }
         : undefined,
   };

@@ -120,6 +120,11 @@ export class SubjectValidator {
       .reverse();
   }
 
+  /** Whether the subjects have no version. */
+  get isEmpty(): boolean {
+    return this.#byId.size === 0;
+  }
+
   /**
    * The fast path, for a value with a numeric ID in its prefix, or a plain value of the newest version. Returns the
    * verdict that {@link check} would, or undefined.
@@ -140,7 +145,7 @@ export class SubjectValidator {
   }
 
   check(value: Buffer, headers: readonly ValueHeader[] | undefined): Result {
-    if (this.#byId.size === 0)
+    if (this.isEmpty)
       return invalid(`Subject "${this.#subject}" has no schema; register one before writing to its topic.`);
     let named: Buffer | undefined;
     for (const { name, value: header } of headers ?? NO_HEADERS) {

@@ -30,7 +30,7 @@ const UNTIMED_BYTES_MAX = 64 * 1024;
 const VALUE_COST_BYTES = 32;
 
 const NO_ORIGIN: ValueOrigin = { key: null, headers: [] };
-/** The verdict on a record that matches none of its topic's bindings. */
+/** The verdict on a record that no subject applies to. */
 const UNBOUND: ValidValue = { schemaId: undefined };
 
 type Counters = { -readonly [Name in keyof ValidationStatus]: ValidationStatus[Name] };
@@ -74,8 +74,7 @@ export class SchemaValidation implements Validation {
     end = value?.length ?? 0,
     origin: ValueOrigin = NO_ORIGIN,
   ): ValueVerdict | Promise<void> {
-    const { validation } = topic.config;
-    const own = validation?.bindings === undefined ? validation && topic : validation.bindings.select(origin);
+    const own = ownScope(topic, origin);
     const delivered = this.#deliveredBinding(topic, origin);
     if (delivered !== undefined && delivered !== own) {
       const verdict = this.#checkAgainst(delivered, topic, value, headers, receivedAtMs, start, end);
@@ -182,4 +181,11 @@ export class SchemaValidation implements Validation {
     }
     return counters;
   }
+}
+
+/** The binding or topic whose subjects apply to a record of the topic. */
+function ownScope(topic: TopicView, origin: ValueOrigin): SchemaBinding | TopicView | undefined {
+  const { validation } = topic.config;
+  if (validation?.bindings === undefined) return validation && topic;
+  return validation.bindings.select(origin) ?? (validation.checksUnbound ? topic : undefined);
 }

@@ -21,7 +21,7 @@ const UNAVAILABLE: UncheckedValue = {
 /** `registry`, or the ID of a schema. */
 type LoadKey = 'registry' | number;
 
-/** Selects the subjects: a record's binding, or its topic if that has no bindings. */
+/** Selects the subjects: a record's binding, or its topic if no binding matches. */
 type Scope = SchemaBinding | TopicView;
 
 export class ValueChecker {
@@ -68,6 +68,8 @@ export class ValueChecker {
       validator = new SubjectValidator(schemas, this.#subjectsOf(scope));
       this.#validators.set(scope, validator);
     }
+    // The bindings may be all that the topic's owner wants checked.
+    if (validator.isEmpty && 'config' in scope && scope.config.validation?.checksUnbound) return ACCEPTED;
     const result = validator.check(value, headers);
     if (result.refused === undefined) return result;
     if (result.refused === 'invalid')

@@ -60,6 +60,18 @@ it('warns about a port in use', async () => {
   });
 });
 
+it('names the topics whose own subject checks the messages that match no binding', async () => {
+  const binding = (topic: string) => `[[schema_binding]]\nmqtt = "${topic}/+/temp"\nsubject = "temp"\n`;
+  const topic = (name: string, isOn: boolean) =>
+    `[[topic]]\nname = "${name}"\nconfig = { "polylog.schema.validation" = ${isOn} }\n`;
+  const { exitCode, out, err } = await check(
+    VALID + ['plant', 'yard', 'lab'].map(binding).join('') + topic('plant', true) + topic('yard', false),
+  );
+  expect(exitCode).toBe(0);
+  expect(err).toMatch(/^polylog.toml:5: schema_binding: warning: in topic "plant", /);
+  expect(out).toMatch(/^note: .* on for topic "lab", .*\npolylog.toml: no errors, 1 warning\n$/);
+});
+
 it('--output json prints one object per problem, with file and line', async () => {
   const invalid = await check(`${VALID}[mqtt]\nrecieve_maximum = 7\n`, '--output', 'json');
   expect([invalid.exitCode, invalid.err]).toEqual([1, '']);

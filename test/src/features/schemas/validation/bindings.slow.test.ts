@@ -24,6 +24,7 @@ const CONFIG = [
   binding('plant/+/temp', 'temperature'),
   binding('+/state', 'temperature'),
   binding('fresh/+/temp', 'temperature'),
+  binding('mill/+/temp', 'temperature'),
   binding('lab/+/probe', 'probe', 'Reading'),
 ].join('');
 
@@ -81,7 +82,7 @@ beforeAll(async () => {
 });
 afterAll(() => hub.stop());
 
-it('selects the subject by the first matching binding, and does not check other MQTT topics', async () => {
+it('selects the subject by the first matching binding, and checks no other MQTT topic while the topic has no subject', async () => {
   const send = await publisher();
   expect(await send('plant/1/temp', '21.5')).toBe(0);
   expect(await send('plant/1/temp', '"hot"')).toBe(INVALID);
@@ -92,6 +93,30 @@ it('selects the subject by the first matching binding, and does not check other 
   expect(await send('$delayed/60/plant/1/status', 'offline')).toBe(0);
   const { items } = await (await fetch(`${url}/api/v1/validation?topic=plant`)).json();
   expect(items[0].bindings).toContainEqual({ mqtt: 'plant/+/temp', subject: 'temperature' });
+});
+
+it("applies a validated topic's own subject to the messages that match no binding", async () => {
+  const validation = async () => (await (await fetch(`${url}/api/v1/validation?topic=mill`)).json()).items[0];
+  await create('mill');
+  await register('mill-value', 'JSON', '{"type":"object"}');
+  const send = await publisher();
+  // The binding alone does not bring the subject into force.
+  expect(await send('mill/1/speed', 'fast')).toBe(0);
+  expect(await validation()).not.toHaveProperty('checksUnbound');
+
+  await hub.reload(`${CONFIG}[[topic]]\nname = "mill"\nconfig = { "polylog.schema.validation" = true }\n`);
+  onTestFinished(async () => void (await hub.reload(CONFIG)));
+  expect([await send('mill/1/speed', 'fast'), await send('mill/1/speed', '{}')]).toEqual([INVALID, 0]);
+  expect([await send('mill/1/temp', '{}'), await send('mill/1/temp', '21')]).toEqual([INVALID, 0]);
+  expect([await produce('mill', 'fast'), await produce('mill', '{}')]).toEqual([INVALID_RECORD, 0]);
+  expect(await send('$delayed/60/mill/1/speed', 'fast')).toBe(INVALID);
+  expect(await validation()).toMatchObject({ checksUnbound: true });
+
+  expect(await connackOf(4, 'mill/1/status', 'offline')).toMatchObject({ returnCode: 0 });
+  const device = await connect(hub.port('mqtt'), { will: { topic: 'mill/1/status', payload: 'offline' } });
+  expect(device.connack.reasonCode).toBe(0);
+  device.socket.destroy();
+  await expect.poll(() => hub.logged.join()).toContain('mqtt-will-refused');
 });
 
 it('validates a mapped topic that has no validation config, in either protocol', async () => {
