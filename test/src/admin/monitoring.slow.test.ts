@@ -40,7 +40,7 @@ beforeAll(async () => {
     headers: [{ name: 'h', value: 'a=b' }],
   });
   await post('topics/other/records', {
-    value: null,
+    value: '',
     headers: [{ name: 'mqtt.topic', value: 'site/routed' }],
   });
   await admin.commit('billing', 'site', 0, 1);

@@ -3,7 +3,7 @@ import { RE2JS } from 're2js';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
 import { Selector } from '../../../src/admin/prometheus/selector.ts';
-import { appendReadings, HOUR, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
+import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
 
 let hub: SeriesHub;
 /** Irregular, with a gap of 20 minutes, and with many readings exactly on the edge of a window. */
@@ -13,7 +13,7 @@ const readings = Array.from({ length: 400 }, (_, at) => ({
 }));
 
 beforeAll(async () => {
-  hub = await openSeriesHub();
+  hub = await openSeriesHub(hubToml('[mqtt]\nlast_values = false\n'));
   const [partition] = await hub.createTopic('plant');
   await appendReadings(partition, [
     ...readings.map(({ timeMs, number }) => ({

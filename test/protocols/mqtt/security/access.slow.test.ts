@@ -24,6 +24,7 @@ allow = ["write"]
 mqtt = "plant/status/{client_id}"
 [mqtt]
 sys_interval = "1s"
+denied_action = "disconnect"
 `;
 const directory = temporaryDirectory();
 let running = await startSecureHub(CONFIG, { directory: directory.path });
