@@ -3,6 +3,7 @@
 import { basename, dirname } from 'node:path';
 import { Semaphore } from './base/semaphore.ts';
 import { withDeadline } from './base/timeout.ts';
+import { STAMPS_PER_MS } from './clock/arrival-clock.ts';
 import { ClockKeeper } from './clock/clock-keeper.ts';
 import { GuardedClock } from './clock/guarded-clock.ts';
 import type { CompactionFailure } from './compaction/compaction.ts';
@@ -117,8 +118,13 @@ export class LogStore {
       Array.from(this.#partitions.opened(), (log) => reads.run(() => readLastRecord(log))),
     );
     for (const { stamp } of records) arrivals.observe(stamp);
-    if (!previousStopWasClean && !isClusterMember && guarded?.isCertain === false)
+    if (previousStopWasClean || guarded === undefined) return;
+    if (!isClusterMember && !guarded.isCertain)
       guarded.resumeAfter(records.map(({ timestampMs }) => timestampMs));
+    const arrivalTimesMs = records.map(
+      ({ stamp, timestampMs }) => Math.floor(stamp / STAMPS_PER_MS) || timestampMs,
+    );
+    guarded.excludeFromBootStep(arrivalTimesMs, !isClusterMember);
   }
 
   get directory(): string {

@@ -1,5 +1,6 @@
 // The system clock and random source. Other modules take them as arguments, so tests can replace them.
 import { randomInt, randomUUID } from 'node:crypto';
+import { uptime } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import type { Clock, Random, Timer } from '../../protocols/port/index.ts';
 import { timers } from '../../storage/base/timers.ts';
@@ -10,6 +11,7 @@ const TIMER_DELAY_MAX_MS = 2 ** 31 - 1;
 export const SYSTEM_CLOCK: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now(),
+  uptimeMs: () => uptime() * 1000,
   setTimer: (delayMs, callback) => new SystemTimer(delayMs, callback),
 };
 

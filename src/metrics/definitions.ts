@@ -29,6 +29,7 @@ export const METRICS = {
   clock_offset_seconds: gauge(
     'System time minus the last trusted time; negative if the system clock is behind',
   ),
+  clock_skipped_seconds: gauge('Time that the clock has skipped, and that does not count towards deletion'),
 
   connections: gauge('Open connections', 'protocol', 'listener'),
   connections_total: counter('Connections accepted or refused', 'protocol', 'result'),

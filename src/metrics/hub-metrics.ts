@@ -43,6 +43,7 @@ export async function collectHub(target: MetricsTarget, version: string, sink: M
   const { state, systemTimeMs, timeMs, unconfirmedMs } = clockStatus(hub.clock);
   sink.add('clock_trusted', state === 'trusted' ? 1 : 0);
   sink.add('clock_offset_seconds', (systemTimeMs - timeMs + unconfirmedMs) / 1000);
+  sink.add('clock_skipped_seconds', (hub.clock.guard?.skippedMs ?? 0) / 1000);
   for (const { protocol, name, connections, certificateRejections } of target.listeners()) {
     sink.add('connections', connections, { protocol, listener: name });
     if (certificateRejections !== undefined)

@@ -6,6 +6,8 @@ export interface Clock {
   /** Milliseconds from an arbitrary origin. Never decreases. */
   monotonic(): number;
   setTimer(delayMs: number, callback: () => void): Timer;
+  /** @internal The time since the machine booted, including any sleep. */
+  readonly uptimeMs?: (() => number) | undefined;
   /** Present on a clock that skips time while the disk is real. Timeouts of disk operations use it instead. */
   readonly realTime?: Clock | undefined;
   /** Present on a clock that is checked against the stored data. Use it through the functions in wall-time.ts. */
@@ -25,9 +27,9 @@ export interface ClockStatus {
   /** The time that the hub stamps. */
   readonly timeMs: number;
   readonly systemTimeMs: number;
-  /** The part of `timeMs` that does not count for deletion yet. */
+  /** The jumps forward that keep the clock `ahead`. */
   readonly unconfirmedMs: number;
-  /** Time until the hub accepts the system clock by itself. Undefined if it is trusted, or if the hub never will. */
+  /** Time until the hub trusts the system clock by itself. Undefined if it is trusted, or if the hub never will. */
   readonly acceptsInMs: number | undefined;
 }
 
@@ -37,11 +39,15 @@ export interface ClockReport {
   readonly isTrusted: boolean;
   /** The node's stamps from this time on may be too early. */
   readonly provisionalFromMs?: number | undefined;
+  /** @internal The end of the node's last jump that is not accepted. The node cannot confirm any time before it. */
+  readonly skippedUntilMs?: number | undefined;
 }
 
 export interface ClockGuard {
   /** Whether the last reading was neither behind nor after an unconfirmed jump. Cheaper than {@link status}. */
   readonly isCertain: boolean;
+  /** @internal The time that the clock has skipped, and that does not count for deletion until it is accepted. */
+  readonly skippedMs: number;
   status(): ClockStatus;
   systemNow(): number;
   /** Translates a past result of `now()` across the jumps since then. In doubt, the result is too late. */
@@ -57,7 +63,7 @@ export interface ClockGuard {
   readonly futureFromMs: number;
   /** Calls `listener` whenever `corrected` has changed. Returns a function that stops the calls. */
   onChange(listener: () => void): () => void;
-  /** Trusts the system clock as it is now, unless it has never been set or most other nodes contradict it. */
+  /** Trusts the system clock and counts all skipped time, unless it has never been set or most other nodes contradict it. */
   accept(): void;
   report(): ClockReport;
   /** @param nodeCount the size of the cluster, including this node and those that are down */

@@ -37,7 +37,8 @@ export function fileStampMs(clock: Clock, mtimeMs: number): number {
 export function recordAgeMs(guard: ClockGuard, timestampMs: number): number {
   const { state, timeMs } = guard.status();
   if (state !== 'trusted') return Number.NEGATIVE_INFINITY;
-  return Math.min(timeMs - timestampMs, guard.ageMs(guard.toStamp(timestampMs)));
+  // The client's clock may not have skipped with the hub's.
+  return Math.min(timeMs - guard.skippedMs - timestampMs, guard.ageMs(guard.toStamp(timestampMs)));
 }
 
 /** The timestamp below which every record's {@link messageAgeMs} exceeds `ageMaxMs`. */

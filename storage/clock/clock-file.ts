@@ -125,6 +125,6 @@ function areCorrections(value: unknown): value is Correction[] {
 }
 
 function isCorrection(value: unknown): value is Correction {
-  const { fromMs, toMs, shiftMs, atMs, isPending } = asFields(value) ?? {};
-  return [fromMs, toMs, shiftMs, atMs].every(isTime) && typeof isPending === 'boolean';
+  const { fromMs, toMs, shiftMs, atMs, isPending, acceptedFromMs = 0 } = asFields(value) ?? {};
+  return [fromMs, toMs, shiftMs, atMs, acceptedFromMs].every(isTime) && typeof isPending === 'boolean';
 }

@@ -15,8 +15,23 @@ export interface Correction {
   readonly shiftMs: number;
   /** The time just after the jump. At least `toMs` for a jump forward, and lower for a jump back. */
   readonly atMs: number;
-  /** A jump forward that may be wrong. Until it is accepted, it also moves the stamps below `fromMs`. */
+  /** A jump forward that may yet be undone. It also moves the stamps below `fromMs`. */
   readonly isPending: boolean;
+  /** Set on a jump forward that has settled without being accepted. Its `fromMs` is 0, and this replaces it on acceptance. */
+  readonly acceptedFromMs?: number | undefined;
+}
+
+/** Ends the wait for a pending jump. Its time still does not count. */
+export function settled(jump: Correction): Correction {
+  return { ...jump, isPending: false, fromMs: 0, acceptedFromMs: jump.fromMs };
+}
+
+export function accepted({ acceptedFromMs, ...jump }: Correction): Correction {
+  return { ...jump, isPending: false, fromMs: acceptedFromMs ?? jump.fromMs };
+}
+
+export function isUnaccepted({ isPending, acceptedFromMs }: Correction): boolean {
+  return isPending || acceptedFromMs !== undefined;
 }
 
 export function isBackward({ toMs, atMs }: Correction): boolean {
@@ -37,6 +52,20 @@ export function applyCorrections(corrections: readonly Correction[], stampMs: nu
 
 export function pendingMs(corrections: readonly Correction[]): number {
   return corrections.reduce((sum, { isPending, shiftMs }) => (isPending ? sum + shiftMs : sum), 0);
+}
+
+/** Shortens the settled jumps, newest first, by a step back that has returned their time. */
+export function withReturnedTime(corrections: readonly Correction[], returnedMs: number): Correction[] {
+  let leftMs = returnedMs;
+  const shortenedJumps = corrections.toReversed().flatMap((jump) => {
+    if (jump.acceptedFromMs === undefined) return jump;
+    const shiftMs = jump.shiftMs - leftMs;
+    leftMs = Math.max(0, -shiftMs);
+    return shiftMs > TOLERANCE_MS
+      ? { ...jump, shiftMs }
+      : accepted({ ...jump, shiftMs: Math.max(0, shiftMs) });
+  });
+  return shortenedJumps.reverse();
 }
 
 /** Ends the forward corrections at `nowMs`, after a jump back, so that they do not move the stamps from then on. */
@@ -77,7 +106,10 @@ function shortened(all: readonly Correction[]): Correction[] {
     const shiftMs = first.shiftMs + second.shiftMs;
     const error = shiftMs / Math.max(nowMs - atMs, 1);
     if (best !== undefined && error >= best.error) continue;
-    best = { index, merged: { ...first, fromMs, toMs, atMs, shiftMs }, error };
+    const acceptance = (first.acceptedFromMs ?? second.acceptedFromMs) !== undefined && {
+      acceptedFromMs: Math.min(accepted(first).fromMs, accepted(second).fromMs),
+    };
+    best = { index, merged: { ...first, fromMs, toMs, atMs, shiftMs, ...acceptance }, error };
   }
   return best ? all.toSpliced(best.index, 2, best.merged) : all.toSpliced(all.findIndex(isBackward), 1);
 }

@@ -4,14 +4,18 @@ import type { Clock, ClockGuard, ClockReport, ClockState, ClockStatus, Timer } f
 import { EARLIEST_MS } from '../base/wall-time.ts';
 import type { LaggingStamps } from './arrival-clock.ts';
 import {
+  accepted,
   applyCorrections,
   type Correction,
   endCorrectionsAt,
   isBackward,
+  isUnaccepted,
   pendingMs,
+  settled,
   TOLERANCE_MS,
   UNSAVED_MS,
   withCorrection,
+  withReturnedTime,
 } from './corrections.ts';
 import { MessageTimeline, type TimelineRecord } from './message-timeline.ts';
 import { PeerClocks } from './peer-clocks.ts';
@@ -23,11 +27,13 @@ const DAY_MS = 24 * HOUR_MS;
 export const LATEST_FIRST_MS = Date.UTC(2050, 0, 1);
 /** A longer downtime is treated as a jump. */
 const DOWNTIME_MAX_MS = DAY_MS;
-/** A clock in doubt is accepted after it has run for this long. */
+/** A clock in doubt is trusted after it has run for this long. */
 export const SETTLE_MS = HOUR_MS;
 /** A longer jump forward may be a wrong year, so it waits a day for each year that it skips. */
 const SHORT_JUMP_MAX_MS = 300 * DAY_MS;
 const DAYS_PER_YEAR = 365;
+/** The first step forward within this time after the machine's boot sets a clock that was behind. A later one may be a pause. */
+const BOOT_STEP_WINDOW_MS = 15 * 60_000;
 /** Smaller changes of the majority's time are network delay. */
 const PEER_JITTER_MS = 1000;
 
@@ -68,6 +74,8 @@ export class GuardedClock implements Clock, ClockGuard {
   /** The lowest stamp of this process. A jump forward may mean that all of them were too early. */
   #runFromMs = Number.POSITIVE_INFINITY;
   #isDowntimeKnown = false;
+  /** The lowest stamp that no earlier process has issued. Undefined once the clock has stepped forward. */
+  #bootStepFromMs: number | undefined;
   /** The latest readings: `#timeMs = #systemMs + #peerOffsetMs + #leadMs`. */
   #systemMs: number;
   #monotonicMs: number;
@@ -97,6 +105,7 @@ export class GuardedClock implements Clock, ClockGuard {
     this.#systemMs = system.now();
     this.#monotonicMs = system.monotonic();
     this.#onJump(stored.timeMs, this.#systemMs);
+    this.#bootStepFromMs = stored.timeMs;
     this.check();
   }
 
@@ -147,9 +156,7 @@ export class GuardedClock implements Clock, ClockGuard {
   resumeAfter(timestampsMs: readonly number[]): void {
     const nowMs = this.now();
     const storedMs = this.#storedTimeMs;
-    const resumeMs = timestampsMs
-      .filter((timestampMs) => timestampMs < storedMs + UNSAVED_MS)
-      .reduce((latestMs, timestampMs) => Math.max(latestMs, timestampMs + 1), storedMs);
+    const resumeMs = this.#endOfEarlierRun(timestampsMs);
     const jump = this.#corrections.at(-1);
     if (this.#leadMs > 0 && this.#messages.record.behindFromMs === storedMs) {
       this.#timeMs = Math.max(resumeMs, nowMs);
@@ -160,6 +167,20 @@ export class GuardedClock implements Clock, ClockGuard {
       this.#corrections = this.#corrections.with(-1, { ...jump, shiftMs: Math.max(0, jump.atMs - resumeMs) });
     }
     this.#notify();
+  }
+
+  /**
+   * Keeps the messages from before a crash out of the first step after the boot. Call it before any message is accepted.
+   * @param mayCountOn whether a clock that booted below them counts as behind
+   * @internal
+   */
+  excludeFromBootStep(arrivalTimesMs: readonly number[], mayCountOn: boolean): void {
+    const nowMs = this.now();
+    if (this.#bootStepFromMs === undefined || this.#uptimeMs > BOOT_STEP_WINDOW_MS) return;
+    this.#bootStepFromMs = this.#endOfEarlierRun(arrivalTimesMs);
+    if (!mayCountOn || !this.isCertain || this.#bootStepFromMs <= nowMs + TOLERANCE_MS) return;
+    this.#isDowntimeKnown = false;
+    this.#onJump(this.#bootStepFromMs, nowMs);
   }
 
   toStamp(timeMs: number): number {
@@ -180,6 +201,11 @@ export class GuardedClock implements Clock, ClockGuard {
 
   get isCertain(): boolean {
     return !this.#isBehind() && this.#oldestPending === undefined;
+  }
+
+  /** @internal */
+  get skippedMs(): number {
+    return this.#corrections.reduce((sum, jump) => (isUnaccepted(jump) ? sum + jump.shiftMs : sum), 0);
   }
 
   status(): ClockStatus {
@@ -206,10 +232,10 @@ export class GuardedClock implements Clock, ClockGuard {
 
   accept(): void {
     this.now();
-    this.#acceptAll();
+    this.#trust(accepted);
   }
 
-  /** Accepts a clock that has settled, and drops what is outdated. Call it every few seconds. */
+  /** Trusts a clock that has settled, and drops what is outdated. Call it every few seconds. */
   check(): void {
     this.#peers.update(this.monotonic());
     this.#observe(this.#system.now());
@@ -223,10 +249,7 @@ export class GuardedClock implements Clock, ClockGuard {
       oldest && this.#settlesInMs(oldest) === 0;
       oldest = this.#oldestPending
     ) {
-      this.#corrections = this.#corrections.with(this.#corrections.indexOf(oldest), {
-        ...oldest,
-        isPending: false,
-      });
+      this.#corrections = this.#corrections.with(this.#corrections.indexOf(oldest), settled(oldest));
       this.#notify();
     }
     const trustedMs = this.#timeMs - pendingMs(this.#corrections);
@@ -242,7 +265,13 @@ export class GuardedClock implements Clock, ClockGuard {
     const timeMs = this.now();
     const isTrusted = this.#peerOffsetMs === 0 && this.isCertain;
     const provisionalFromMs = this.#isBehind() ? this.#provisionalFromMs : undefined;
-    return { timeMs, isTrusted, ...(provisionalFromMs !== undefined && { provisionalFromMs }) };
+    const skippedUntilMs = this.#corrections.findLast(isUnaccepted)?.atMs;
+    return {
+      timeMs,
+      isTrusted,
+      ...(provisionalFromMs !== undefined && { provisionalFromMs }),
+      ...(skippedUntilMs !== undefined && { skippedUntilMs }),
+    };
   }
 
   onPeerReport(nodeId: number, report: ClockReport, nodeCount: number): void {
@@ -259,6 +288,16 @@ export class GuardedClock implements Clock, ClockGuard {
 
   #isBehind(): boolean {
     return this.#leadMs > 0 || this.#timeMs < EARLIEST_MS;
+  }
+
+  #endOfEarlierRun(stampsMs: readonly number[]): number {
+    return stampsMs
+      .filter((stampMs) => stampMs < this.#storedTimeMs + UNSAVED_MS)
+      .reduce((latestMs, stampMs) => Math.max(latestMs, stampMs + 1), this.#storedTimeMs);
+  }
+
+  get #uptimeMs(): number {
+    return this.#system.uptimeMs?.() ?? Number.POSITIVE_INFINITY;
   }
 
   get #oldestPending(): Correction | undefined {
@@ -300,11 +339,19 @@ export class GuardedClock implements Clock, ClockGuard {
     const sourceMs = systemMs + this.#peerOffsetMs;
     if (Math.abs(sourceMs + this.#leadMs - expectedMs) > TOLERANCE_MS) this.#onJump(expectedMs, sourceMs);
     else this.#timeMs = sourceMs + this.#leadMs;
-    if (majorityOffsetMs !== undefined) this.#acceptAll();
+    if (majorityOffsetMs !== undefined && !this.isCertain) this.#trust((jump) => this.#byMajority(jump));
     if (this.#isBehind() || this.#peerOffsetMs > 0) {
       const highestMs = Math.max(systemMs + UNSAVED_MS, this.#lastBehind?.systemMs ?? 0);
       this.#lastBehind = { systemMs: highestMs, stampMs: this.#timeMs };
     }
+  }
+
+  /** The other nodes may have made the same jump, or one that settled just before this node followed them. */
+  #byMajority(jump: Correction): Correction {
+    if (!jump.isPending) return jump;
+    return this.#peers.confirmTimeSince(jump.atMs - jump.shiftMs - SETTLE_MS)
+      ? accepted(jump)
+      : settled(jump);
   }
 
   #followPeers(skewMs: number): void {
@@ -337,6 +384,7 @@ export class GuardedClock implements Clock, ClockGuard {
   }
 
   #onJumpForward(baseMs: number, atMs: number): void {
+    this.#markBootStep(baseMs, atMs);
     this.#messages.onJumpForward(baseMs, atMs, this.#peers.majorityOffsetMs !== undefined);
     const shiftMs = atMs - baseMs;
     const isPending =
@@ -347,7 +395,17 @@ export class GuardedClock implements Clock, ClockGuard {
       this.#corrections = withCorrection(this.#corrections, { fromMs, toMs: atMs, shiftMs, atMs, isPending });
   }
 
-  /** Takes back the unaccepted jumps that the clock has returned from. Returns the time without them. */
+  /** A machine without a battery boots with its saved time, which contradicts nothing until the clock is set. */
+  #markBootStep(baseMs: number, atMs: number): void {
+    // If another node already has the new time, the stamps before the step may be its old ones.
+    if (this.#bootStepFromMs === undefined || this.#peers.includes(atMs, this.#monotonicMs)) return;
+    const uptimeMs = this.#uptimeMs;
+    if (uptimeMs <= BOOT_STEP_WINDOW_MS && this.#messages.record.behindFromMs === undefined)
+      this.#messages.markBehind(Math.max(this.#bootStepFromMs, Math.floor(baseMs - uptimeMs)));
+    this.#bootStepFromMs = undefined;
+  }
+
+  /** Takes back the pending jumps that the clock has returned from. Returns the time without them. */
   #undoPendingJumps(expectedMs: number, sourceMs: number): number {
     let timeMs = expectedMs;
     while (sourceMs < timeMs - TOLERANCE_MS) {
@@ -364,14 +422,14 @@ export class GuardedClock implements Clock, ClockGuard {
     return timeMs;
   }
 
-  #acceptAll(): void {
+  #trust(resolve: (jump: Correction) => Correction): void {
     if (this.#timeMs - this.#leadMs < EARLIEST_MS) return;
     if (this.#leadMs > 0) {
       this.#dropLead();
       this.#provisionalFromMs = undefined;
     }
-    if (this.#oldestPending === undefined) return;
-    this.#corrections = this.#corrections.map((correction) => ({ ...correction, isPending: false }));
+    if (!this.#corrections.some(isUnaccepted)) return;
+    this.#corrections = this.#corrections.map(resolve);
     this.#notify();
   }
 
@@ -380,7 +438,8 @@ export class GuardedClock implements Clock, ClockGuard {
     const toMs = this.#timeMs + UNSAVED_MS;
     const atMs = this.#timeMs - this.#leadMs;
     const back = { fromMs: atMs, toMs, shiftMs: 0, atMs, isPending: false };
-    this.#corrections = withCorrection(endCorrectionsAt(this.#corrections, atMs), back);
+    const remaining = withReturnedTime(this.#corrections, this.#leadMs);
+    this.#corrections = withCorrection(endCorrectionsAt(remaining, atMs), back);
     this.#messages.onSetBack({ ...back, shiftMs: -this.#leadMs });
     if (this.#lastBehind !== undefined) this.#lastBehind = { ...this.#lastBehind, stampMs: atMs };
     this.#timeMs = atMs;

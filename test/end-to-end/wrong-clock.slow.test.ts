@@ -188,7 +188,7 @@ it('keeps what a first boot in 1970 wrote, through the correction, a restart and
     onCorruptLog: expect.unreachable,
   });
   await gateway.boot(0, 3 * DAY);
-  expect(await gateway.problems()).toEqual([expect.stringContaining('wait 60 min')]);
+  expect(await gateway.problems()).toEqual([expect.stringContaining('ends in 60 min')]);
   await gateway.run(3 * DAY);
   expect(await gateway.problems()).toEqual([]);
   expect(await gateway.remaining('first')).toEqual(ALL);
@@ -279,4 +279,65 @@ it('delivers a record whose due time fell in a weekend off at once', async () =>
   await delayRecords(hub, 'jobs', gateway.trueMs - 2 * DAY, ['missed']);
   await delayRecords(hub, 'jobs', gateway.trueMs, ['now']);
   await eventually(async () => expect(await valuesOf(hub, 'jobs')).toEqual(['missed', 'now']));
+});
+
+it('deletes nothing for a clock that stays 30 days ahead, until an operator accepts it', async () => {
+  const gateway = await new Gateway().boot(0);
+  await gateway.write('before');
+  await gateway.boot(0, HOUR);
+  gateway.setError(30 * DAY);
+  await gateway.run(20 * MINUTE);
+  await gateway.run(2 * HOUR);
+  await gateway.boot(30 * DAY);
+  await gateway.run(DAY);
+  expect(await gateway.problems()).toEqual([]);
+  // Messages follow the clock, so the retained one is hidden.
+  expect(await gateway.remaining('before')).toEqual(without('retained', 'delay'));
+  expect(await gateway.command('clock show')).toMatchObject({
+    exitCode: 0,
+    out: expect.stringMatching(/Node 1 has skipped 3[01] days/),
+  });
+  const metrics = await (await fetch(`${gateway.hub.adminUrl}/metrics`)).text();
+  expect(Number(/^polylog_clock_skipped_seconds (.*)$/m.exec(metrics)![1]) / 86_400).toBeCloseTo(30);
+  expect((await gateway.command('clock accept')).out).not.toContain('skipped');
+  await gateway.expectGone('before');
+});
+
+it('goes on deleting without an operator after a month off', async () => {
+  const gateway = await new Gateway().boot(0);
+  await gateway.write('before');
+  await gateway.boot(0, 30 * DAY);
+  await gateway.run(7 * DAY);
+  await gateway.expectGone('before');
+  expect(await gateway.problems()).toEqual([]);
+});
+
+it.each([
+  ['keeps a delay and a fresh command across a step soon after the boot', 5 * MINUTE, true],
+  ['ends a delay and a command at a later step, as after a pause', 20 * MINUTE, false],
+])('%s', async (_, waitMs, isKept) => {
+  const gateway = await new Gateway().boot(0);
+  const { clock } = gateway;
+  clock.bootedAtMs = clock.monotonic() + 14 * HOUR;
+  const { mqttPort } = (await gateway.boot(-14 * HOUR, 14 * HOUR)).hub;
+  const session = { clientId: 'valve', clean: false, properties: { sessionExpiryInterval: WEEK_SECONDS } };
+  const device = await connect(mqttPort, session);
+  await subscribe(device, 'valve');
+  device.send({ cmd: 'disconnect' });
+  await device.end();
+  const sender = await connect(mqttPort);
+  await publish(sender, 'valve', { payload: 'open', properties: { messageExpiryInterval: 3600 } });
+  await publish(sender, 'valve', { payload: 'lasting' });
+  await publish(sender, '$delayed/7200/due/later');
+  sender.socket.destroy();
+  clock.skip(waitMs);
+  gateway.setError(0);
+  await gateway.run(20 * MINUTE);
+  const resumed = await connect(mqttPort, session);
+  expect(String((await resumed.expect('publish')).payload)).toBe(isKept ? 'open' : 'lasting');
+  resumed.socket.destroy();
+  const delayed = async () => (await gateway.api('delayed/messages')).items.length;
+  await expect.poll(delayed).toBe(isKept ? 1 : 0);
+  clock.skip(100 * MINUTE);
+  await expect.poll(delayed).toBe(0);
 });

@@ -15,6 +15,9 @@ interface PendingTimer {
 export class TestClock implements Clock {
   /** Offset of the wall clock from the monotonic clock. */
   skewMs = 0;
+  /** The monotonic time at which the machine booted. */
+  bootedAtMs = Number.NEGATIVE_INFINITY;
+  readonly uptimeMs = (): number => this.monotonic() - this.bootedAtMs;
   readonly #timers = new Set<PendingTimer>();
   #nowMs: number;
 
@@ -143,6 +146,9 @@ export class SkippingClock implements Clock {
   readonly realTime = SYSTEM_CLOCK;
   /** The error of the wall clock. */
   skewMs = 0;
+  /** The monotonic time at which the machine booted. */
+  bootedAtMs = Number.NEGATIVE_INFINITY;
+  readonly uptimeMs = (): number => this.monotonic() - this.bootedAtMs;
   #skippedMs = 0;
   readonly #timers = new Set<{ readonly dueMs: number; fire(): void }>();
 

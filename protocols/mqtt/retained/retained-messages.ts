@@ -3,7 +3,7 @@
 
 import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { ShortageReserve } from '../../../storage/base/shortage-reserve.ts';
-import { correctedMs } from '../../../storage/base/wall-time.ts';
+import { ageMs, correctedMs } from '../../../storage/base/wall-time.ts';
 import { ownerOf } from '../../access/owners.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { Scope } from '../../mapping/scopes.ts';
@@ -380,7 +380,8 @@ export class RetainedMessages {
     if (this.#isAlreadyApplied(topic, cursor, timestampMs, tailer)) return undefined;
     this.#noteReplayed(topic, stamp, timestampMs, tailer);
     const defersFlush = message.qos === 0 || tailer.partition.isFlushRelaxed === true;
-    const isExpired = message.remainingMs <= 0 && this.#hub.clock.guard?.isCertain !== false;
+    const isExpired =
+      message.remainingMs <= 0 && ageMs(this.#hub.clock, timestampMs) >= message.expirySeconds * 1000;
     // An empty payload clears the topic [MQTT-3.3.1-6], and so does an expired message.
     if (message.payloadStart === message.payloadEnd || isExpired)
       return { topic, value: null, stamp, defersFlush };

@@ -1,7 +1,7 @@
 // Describes a log directory that is running out of space, or that stays above its size limit.
 import type { DiskSpace, LogDirView } from '../../../protocols/port/index.ts';
 import type { LocatedWriter } from '../../security/quotas/heaviest-writers.ts';
-import { formatWait } from '../node/clock.ts';
+import { formatWait } from '../format-wait.ts';
 
 const LOW_SPACE_RATIO = 0.1;
 const FORECAST_WARNING_MS = 24 * 3_600_000;

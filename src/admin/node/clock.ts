@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import type { Clock } from '../../../protocols/port/index.ts';
 import { clockStatus } from '../../../storage/base/wall-time.ts';
+import { formatWait } from '../format-wait.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageSchema } from '../http/paging.ts';
@@ -14,10 +15,12 @@ const nodeClockSchema = z
     state: z.enum(['trusted', 'behind', 'ahead', 'skewed']),
     timeMs: z.number().meta({ description: 'The time with which the node stamps records.' }),
     systemTimeMs: z.number(),
-    unconfirmedMs: z.number().meta({ description: 'Skipped time that does not count for deletion yet.' }),
+    unconfirmedMs: z
+      .number()
+      .meta({ description: 'Skipped time that does not count for deletion until the clock is accepted.' }),
     acceptsInMs: z.number().nullable().meta({
       description:
-        'Time until the node accepts the system clock by itself. Null if it is trusted, or never will.',
+        'Time until the node trusts the system clock by itself. Null if it is trusted, or never will.',
     }),
     problem: z.string().nullable(),
   })
@@ -36,7 +39,11 @@ export function clockRoutes(server: HttpServer, { hub }: AdminTarget): void {
   const page = () => {
     const { acceptsInMs = null, ...status } = clockStatus(clock);
     const problem = clockProblem(clock) ?? null;
-    return { items: [{ nodeId: cluster.nodeId, ...status, acceptsInMs, problem }], next: null };
+    const unconfirmedMs = clock.guard?.skippedMs ?? 0;
+    return {
+      items: [{ nodeId: cluster.nodeId, ...status, unconfirmedMs, acceptsInMs, problem }],
+      next: null,
+    };
   };
 
   server.get('/api/v1/clock', {
@@ -83,18 +90,10 @@ export function clockProblem(clock: Clock): string | undefined {
   const wait = acceptsInMs === undefined ? '' : ` or wait ${formatWait(acceptsInMs)}`;
   const remedy = `Set the clock; if it is right, run \`polylog clock accept\`${wait}`;
   if (state === 'ahead')
-    return `${shows}, but the last trusted time is ${formatTime(timeMs - unconfirmedMs)}; data that has expired since is not deleted yet. ${remedy}`;
+    return `${shows}, but the last trusted time is ${formatTime(timeMs - unconfirmedMs)}; data that has expired since is not deleted. Set the clock; if it is right, run \`polylog clock accept\`. Otherwise this warning ends in ${formatWait(acceptsInMs ?? 0)}, and the skipped time does not count`;
   return acceptsInMs === undefined
     ? `${shows}, so it has not been set; expiry counts only the time that the hub runs. Set the clock`
     : `${shows}, but the hub has already reached ${formatTime(timeMs)}; expiry counts only the time that the hub runs. ${remedy}`;
-}
-
-/** Rounds up to whole minutes, hours or days. */
-export function formatWait(durationMs: number): string {
-  const minutes = Math.ceil(durationMs / 60_000);
-  if (minutes <= 120) return `${minutes} min`;
-  const hours = Math.ceil(minutes / 60);
-  return hours <= 48 ? `${hours} hours` : `${Math.ceil(hours / 24)} days`;
 }
 
 function formatTime(timeMs: number): string {

@@ -1,3 +1,4 @@
+import { formatWait } from '../../admin/format-wait.ts';
 import type { NodeClock } from '../../admin/node/clock.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { parseInteger } from '../arguments.ts';
@@ -72,5 +73,11 @@ function format({ items, unavailableNodes = [] }: ClockPage): string {
     new Date(systemTimeMs).toISOString(),
   ]);
   const unavailable = unavailableNodes.map((nodeId) => [nodeId, 'unavailable', null, null]);
-  return table(['NODE', 'STATE', 'HUB TIME', 'SYSTEM TIME'], [...nodes, ...unavailable]);
+  const notes = items
+    .filter(({ state, unconfirmedMs }) => state === 'trusted' && unconfirmedMs > 0)
+    .map(
+      ({ nodeId, unconfirmedMs }) =>
+        `Node ${nodeId} has skipped ${formatWait(unconfirmedMs)}. That time counts towards deletion only after \`polylog clock accept\`.\n`,
+    );
+  return table(['NODE', 'STATE', 'HUB TIME', 'SYSTEM TIME'], [...nodes, ...unavailable]) + notes.join('');
 }

@@ -1,6 +1,7 @@
 import { send } from '../api/client.ts';
 import { useApi, useRole } from '../api/hooks.ts';
 import type { Page } from '../api/types.ts';
+import { formatSpan } from '../devices/device.ts';
 import { Confirm } from '../ui/dialog.tsx';
 import { Badge, Card } from '../ui/layout.tsx';
 import { Empty } from '../ui/states.tsx';
@@ -11,13 +12,16 @@ interface NodeClock {
   state: string;
   timeMs: number;
   systemTimeMs: number;
+  unconfirmedMs: number;
 }
 
-/** Shown only while a node does not trust its system clock. */
+const DAY_MS = 86_400_000;
+
+/** Shown only while a node does not trust its system clock, or has skipped more than a day. */
 export function Clocks() {
   const nodes = useApi<Page<NodeClock>>('clock').data?.items ?? [];
   const isAdmin = useRole('admin');
-  if (nodes.every(({ state }) => state === 'trusted')) return null;
+  if (nodes.every(({ state, unconfirmedMs }) => state === 'trusted' && unconfirmedMs <= DAY_MS)) return null;
   return (
     <Card title="Clocks">
       <Table
@@ -29,16 +33,24 @@ export function Clocks() {
             title: 'State',
             cell: ({ state }) => <Badge tone={state === 'trusted' ? 'good' : 'bad'}>{state}</Badge>,
           },
+          {
+            title: 'Skipped',
+            cell: ({ unconfirmedMs }) => (unconfirmedMs > 0 ? formatSpan(unconfirmedMs) : ''),
+          },
           { title: 'Hub time', cell: ({ timeMs }) => formatUtc(timeMs) },
           { title: 'System time', class: 'fill', cell: ({ systemTimeMs }) => formatUtc(systemTimeMs) },
           {
             title: 'Action',
-            cell: (node) => isAdmin && ['behind', 'ahead'].includes(node.state) && <Accept {...node} />,
+            cell: (node) => isAdmin && isAcceptable(node) && <Accept {...node} />,
           },
         ]}
       />
     </Card>
   );
+}
+
+function isAcceptable({ state, unconfirmedMs }: NodeClock): boolean {
+  return state === 'behind' || (state !== 'skewed' && unconfirmedMs > 0);
 }
 
 function Accept({ nodeId, systemTimeMs }: NodeClock) {

@@ -39,6 +39,12 @@ class Machine {
     this.system.skewMs = errorMs === 'unset' ? 5000 - this.trueMs : errorMs;
   }
 
+  /** Boots without a battery: the clock continues from the time of the shutdown. */
+  bootWithSavedTime(downtimeMs: number, record = this.clock.record): void {
+    this.system.bootedAtMs = this.trueMs + downtimeMs;
+    this.restart(downtimeMs + 20_000, this.system.skewMs - downtimeMs, record);
+  }
+
   restart(downtimeMs: number, errorMs: number | 'unset', record: ClockRecord = this.clock.record): void {
     this.system.jump(downtimeMs);
     this.setError(errorMs);
@@ -121,7 +127,7 @@ describe('a clock that is ahead', () => {
     expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', DAY]);
   });
 
-  it('counts a downtime of months after an hour of running, even in short runs', () => {
+  it('trusts the clock after a downtime of months and an hour of running, even in short runs', () => {
     const machine = new Machine();
     const stamp = machine.clock.now();
     machine.restart(200 * DAY, 0);
@@ -135,12 +141,43 @@ describe('a clock that is ahead', () => {
     machine.run(0);
     expect(machine.clock.ageMs(stamp)).toBe(40 * MINUTE);
     machine.run(20 * MINUTE);
-    expect(machine.clock.ageMs(stamp)).toBe(200 * DAY + HOUR);
+    expect(machine.clock.status()).toMatchObject({ state: 'ahead', unconfirmedMs: 7 * DAY });
     machine.run(40 * MINUTE);
-    expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', machine.trueMs - stamp]);
+    expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', 100 * MINUTE]);
   });
 
-  it.each([1, 73])('counts %i years after as many days, while measured time counts at once', (years) => {
+  it('counts skipped time only once it is accepted, even days and restarts later', () => {
+    const machine = new Machine();
+    const stamp = machine.clock.now();
+    machine.restart(30 * DAY, 0);
+    machine.run(2 * DAY);
+    machine.restart(HOUR, 0);
+    const { clock } = machine;
+    expect([machine.state, clock.skippedMs, clock.ageMs(stamp)]).toEqual([
+      'trusted',
+      30 * DAY,
+      2 * DAY + HOUR,
+    ]);
+    clock.accept();
+    expect([clock.skippedMs, clock.ageMs(stamp)]).toEqual([0, 32 * DAY + HOUR]);
+  });
+
+  it('gives old stamps their true ages when the clock returns after the hub has trusted it', () => {
+    const machine = new Machine();
+    const stamp = machine.clock.now();
+    machine.restart(HOUR, 0);
+    machine.setError(30 * DAY);
+    machine.run(0);
+    machine.run(2 * HOUR);
+    expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', 3 * HOUR]);
+    machine.setError(0);
+    machine.run(0);
+    machine.run(HOUR);
+    expect(machine.clock.status()).toMatchObject({ state: 'trusted', timeMs: machine.trueMs });
+    expect([machine.clock.skippedMs, machine.clock.ageMs(stamp)]).toEqual([0, 4 * HOUR]);
+  });
+
+  it.each([1, 73])('trusts %i years after as many days, and counts only measured time', (years) => {
     const machine = new Machine();
     const stamp = machine.clock.now();
     machine.restart(years * YEAR, 0);
@@ -152,7 +189,7 @@ describe('a clock that is ahead', () => {
     });
     expect(machine.clock.ageMs(stamp)).toBe(years * DAY - HOUR);
     machine.run(HOUR);
-    expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', machine.trueMs - stamp]);
+    expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', years * DAY]);
   });
 
   it('moves its stamps back when it returns', () => {
@@ -326,6 +363,55 @@ describe('the age of a message', () => {
   });
 });
 
+describe('the first step after a boot with the saved time', () => {
+  it('keeps the ages of the messages since the boot, but not of earlier ones', () => {
+    const machine = new Machine();
+    const before = machine.clock.now();
+    machine.run(1000);
+    machine.bootWithSavedTime(14 * HOUR);
+    const fresh = machine.clock.now();
+    machine.run(14 * MINUTE);
+    machine.setError(0);
+    const ages = () => [before, fresh].map((stamp) => messageAgeMs(machine.clock, stamp));
+    expect(ages()).toEqual([machine.trueMs - before, 14 * MINUTE]);
+    machine.restart(MINUTE, 0);
+    expect(ages()).toEqual([machine.trueMs - before, 15 * MINUTE]);
+  });
+
+  it.each([
+    ['comes after 15 minutes', 15 * MINUTE, []],
+    ['is the second', MINUTE, [2 * HOUR]],
+  ])('ages messages by a step that %s, like the pause of a virtual machine', (_, waitMs, earlierSteps) => {
+    const machine = new Machine();
+    machine.bootWithSavedTime(0);
+    const stamp = machine.clock.now();
+    machine.run(waitMs);
+    for (const stepMs of [...earlierSteps, 14 * HOUR]) {
+      machine.system.skewMs += stepMs;
+      machine.run(0);
+    }
+    expect(messageAgeMs(machine.clock, stamp)).toBe(14 * HOUR + waitMs);
+  });
+
+  it.each([30_000, 5 * MINUTE])(
+    'does not revive a message that a crash left %i ms beyond the saved time',
+    (aheadMs) => {
+      const machine = new Machine();
+      const saved = machine.clock.record;
+      machine.run(aheadMs);
+      const unsaved = machine.clock.now();
+      machine.system.skewMs = -aheadMs;
+      machine.bootWithSavedTime(14 * HOUR, saved);
+      machine.clock.excludeFromBootStep([unsaved], true);
+      machine.run(MINUTE);
+      const fresh = machine.clock.now();
+      machine.setError(0);
+      expect(messageAgeMs(machine.clock, unsaved)).toBe(machine.trueMs - unsaved);
+      expect(messageAgeMs(machine.clock, fresh)).toBe(0);
+    },
+  );
+});
+
 describe('in a cluster', () => {
   const hear = (machine: Machine, nodeIds: number[], isTrusted = true) => {
     for (const nodeId of nodeIds)
@@ -379,6 +465,40 @@ describe('in a cluster', () => {
     hear(machine, [3]);
     expect(machine.state).toBe('trusted');
   });
+
+  it('does not take the word of nodes that have skipped the same time', () => {
+    const [machine, peer] = [new Machine(), new Machine()];
+    const stamp = machine.clock.now();
+    machine.restart(MINUTE, 0);
+    peer.run(MINUTE);
+    peer.setError(30 * DAY);
+    peer.run(0);
+    for (const node of [machine, peer]) node.run(HOUR);
+    for (const nodeId of [2, 3]) machine.clock.onPeerReport(nodeId, peer.clock.report(), 3);
+    expect(machine.clock.now()).toBe(peer.clock.now());
+    expect(machine.clock.ageMs(stamp)).toBe(HOUR + MINUTE);
+  });
+
+  it('counts a downtime that the majority has measured', () => {
+    const machine = new Machine();
+    const stamp = machine.clock.now();
+    machine.restart(30 * DAY, 0);
+    const report = { timeMs: machine.trueMs, isTrusted: true, skippedUntilMs: stamp - DAY };
+    for (const nodeId of [2, 3]) machine.clock.onPeerReport(nodeId, report, 3);
+    expect([machine.state, machine.clock.ageMs(stamp)]).toEqual(['trusted', 30 * DAY]);
+  });
+
+  it.each([[[2]], [[2, 3]]])(
+    'does not revive the messages of the nodes %j after a boot with the saved time',
+    (nodeIds) => {
+      const machine = new Machine();
+      const peerStamp = machine.trueMs + 10_000;
+      machine.bootWithSavedTime(14 * HOUR);
+      hear(machine, nodeIds);
+      machine.setError(0);
+      expect(messageAgeMs(machine.clock, peerStamp)).toBe(machine.trueMs - peerStamp);
+    },
+  );
 
   it('reports a disagreement that no majority decides, and is not affected by an outvoted node', () => {
     const machine = new Machine();

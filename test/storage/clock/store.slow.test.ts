@@ -109,25 +109,34 @@ describe.each(['stop', 'power cut'])('retention across a %s', (ending) => {
     },
   );
 
-  it('resumes by itself an hour after a downtime of months', async () => {
+  it('goes on deleting by itself after a downtime of months', async () => {
     const machine = await new Machine().boot(0);
     await machine.write('old');
+    await machine.valuesAfter(2 * DAY);
+    await machine.write('recent');
+    await machine.store.close();
+    await machine.boot(0);
     await end(machine);
     await machine.boot(0, 120 * DAY);
     await machine.write('new');
-    expect(await machine.valuesAfter(HOUR - 60_000)).toEqual(['old', 'new']);
-    expect(await machine.valuesAfter(60_000)).toEqual(['new']);
+    expect(await machine.valuesAfter(5 * DAY - HOUR)).toEqual(['old', 'recent', 'new']);
+    expect(await machine.valuesAfter(2 * HOUR)).toEqual(['recent', 'new']);
+    expect(await machine.valuesAfter(2 * DAY)).toEqual([]);
   });
 });
 
-it('keeps the records of a client with the right time while the hub is in 2099, but not for ever', async () => {
-  const machine = await new Machine().boot(0);
-  machine.system.skewMs = IN_2099;
-  await machine.valuesAfter(30 * DAY);
-  await machine.write('right', machine.system.monotonic());
-  expect(await machine.valuesAfter(6 * DAY)).toEqual(['right']);
-  expect(await machine.valuesAfter(2 * DAY)).toEqual([]);
-});
+it.each([30 * DAY, IN_2099])(
+  'keeps the records of a client with the right time while the hub is %i ms ahead, but not for ever',
+  async (errorMs) => {
+    const machine = await new Machine().boot(0);
+    machine.system.skewMs = errorMs;
+    await machine.valuesAfter(0);
+    await machine.valuesAfter(40 * DAY);
+    await machine.write('right', machine.system.monotonic());
+    expect(await machine.valuesAfter(6 * DAY)).toEqual(['right']);
+    expect(await machine.valuesAfter(2 * DAY)).toEqual([]);
+  },
+);
 
 it('keeps tombstones for delete.retention.ms through a jump and its return', async () => {
   const config = { compacts: true, deletes: false, deleteRetentionMs: DAY, minCleanableDirtyRatio: 0 };
