@@ -26,14 +26,21 @@ export class Ledger<Entry extends Owned> {
     return this.#share.total;
   }
 
+  get limit(): number {
+    return this.#limit();
+  }
+
   heldBy(owner: string | undefined): number {
     return this.#share.heldBy(owner);
   }
 
+  isWithinOwnerMax(owner: string | undefined, amount: number): boolean {
+    return owner === undefined || this.#share.heldBy(owner) + amount <= this.#ownerMax();
+  }
+
   fits(owner: string | undefined, amount: number): boolean {
     this.#share.limit = this.#limit();
-    const isWithinOwnerMax = owner === undefined || this.#share.heldBy(owner) + amount <= this.#ownerMax();
-    return isWithinOwnerMax && this.#share.refusal(owner, amount) === undefined;
+    return this.isWithinOwnerMax(owner, amount) && this.#share.refusal(owner, amount) === undefined;
   }
 
   /** Sets an entry's charge, even above the limit, and moves it to the entry's current owner. 0 forgets the entry. */

@@ -48,7 +48,7 @@ export interface KafkaOptions {
   readonly groupMembersMax?: number;
   readonly offsetMetadataBytesMax?: number;
   /** How long offsets are retained after their group becomes empty. */
-  readonly offsetsRetentionMs?: number;
+  readonly offsetsRetentionMs?: number | undefined;
   readonly transactionTimeoutMaxMs?: number;
   readonly transactionalIdExpirationMs?: number;
   /** Interval between checks for timed-out transactions. */
@@ -145,6 +145,7 @@ export function kafkaSettings(options: KafkaOptions, isSecured = false): KafkaSe
     offsets: {
       metadataBytesMax: options.offsetMetadataBytesMax ?? 4_096,
       retentionMs: options.offsetsRetentionMs ?? 7 * DAY_MS,
+      sparesOffsetsInLog: options.offsetsRetentionMs === undefined,
       retentionCheckMs: 10 * MINUTE_MS,
     },
     pendingOffsets: {

@@ -52,7 +52,8 @@ export const kafkaSchema = z
           'Closes a connection that has had no traffic and no pending request for this long. "0s": never.',
       }),
     groups_max: z.int().min(1).max(1_000_000).prefault(10_000).meta({
-      description: 'Maximum consumer groups.',
+      description:
+        'Maximum consumer groups. At the limit, groups that have been unused for longer than `offsets_retention` make room.',
     }),
     group_members_max: z.int().min(1).max(100_000).prefault(1_000).meta({
       description: 'Maximum members per group.',
@@ -76,9 +77,10 @@ export const kafkaSchema = z
       description: 'Maximum size of the metadata of a committed offset.',
     }),
     offsets_retention: duration(60_000, 3650 * DAY_MS)
-      .prefault('7d')
+      .optional()
       .meta({
-        description: 'How long the committed offsets of an empty group are retained.',
+        description:
+          'How long the committed offsets of an empty group are retained. Unset: seven days, and then for as long as the offset is in the log.',
       }),
     transaction_max_timeout: duration(1, 24 * DAY_MS)
       .prefault('15m')

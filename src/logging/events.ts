@@ -9,6 +9,7 @@ export type LoggerName = (typeof LOGGERS)[number];
 export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>>>> = {
   kafka: {
     'group-member-left': 'A member left its group.',
+    'group-evicted': 'A group that was unused for over seven days lost its offsets, to make room for others.',
     'group-member-removed': 'A member timed out and was removed from its group.',
     'group-not-created': 'A group was not created because the total or per-address limit was reached.',
     'group-state-not-written': 'Group state could not be stored. Members receive a retriable error.',

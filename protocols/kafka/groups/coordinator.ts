@@ -69,6 +69,10 @@ const MEMBERSHIP_ERRORS: ReadonlySet<ErrorCode> = new Set([
 ]);
 
 export class GroupCoordinator {
+  /** Starts to delete a group whose offsets are past their retention: one of `owner`, or of anyone if that is undefined. */
+  evictGroup:
+    | ((owner: string | undefined) => { entry: GroupEntry; done: Promise<void> } | undefined)
+    | undefined;
   readonly #hub: Hub;
   readonly #settings: CoordinatorSettings;
   readonly #store: GroupStore;
@@ -246,10 +250,7 @@ export class GroupCoordinator {
   claim(groupId: string, owner: string | undefined): GroupEntry | ErrorCode {
     const existingEntry = this.#store.get(groupId);
     if (existingEntry?.owner !== undefined) return existingEntry;
-    if (
-      existingEntry === undefined &&
-      !(this.#groups.fits(owner, 1) && this.#heldBytes.fits(owner, idBytes(groupId)))
-    ) {
+    if (existingEntry === undefined && !this.#makeRoom(groupId, owner)) {
       this.#hub.log.warn('group-not-created', {
         group: groupId,
         client: owner,
@@ -261,6 +262,22 @@ export class GroupCoordinator {
     entry.owner = owner;
     this.#updateHeldBytes(entry);
     return entry;
+  }
+
+  /** Whether a new group fits, after evicting others if necessary. */
+  #makeRoom(groupId: string, owner: string | undefined): boolean {
+    while (!(this.#groups.fits(owner, 1) && this.#heldBytes.fits(owner, idBytes(groupId)))) {
+      // A memory shortage passes, and the client retries.
+      if (this.#groups.refusalCode(owner) !== ERROR_CODES.POLICY_VIOLATION) return false;
+      const eviction = this.evictGroup?.(this.#groups.isWithinOwnerMax(owner, 1) ? undefined : owner);
+      if (eviction === undefined) return false;
+      const { entry, done } = eviction;
+      this.#groups.set(entry, 0);
+      this.#heldBytes.set(entry, 0);
+      // The group counts again if it has survived.
+      void done.then(() => this.#updateHeldBytes(entry));
+    }
+    return true;
   }
 
   /** Runs a state transition and its effects. */

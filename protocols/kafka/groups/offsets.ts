@@ -1,23 +1,20 @@
-// Commits, reads and expires offsets. A commit is durable and applied before it is acknowledged. Offsets are tied to
+// Commits and reads offsets. A commit is durable and applied before it is acknowledged. Offsets are tied to
 // the topic id, so a recreated topic starts with none.
 
 import { nextSlice } from '../../../storage/base/scheduler.ts';
-import { ageMs } from '../../../storage/base/wall-time.ts';
-import type { Hub, Timer, TopicView } from '../../port/index.ts';
+import type { Hub, TopicView } from '../../port/index.ts';
 import { ERROR_CODES, type ErrorCode } from '../error-codes.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 import { checkCommit, type MemberIdentity } from './classic/membership.ts';
 import { checkMemberCommit, checkOffsetFetch, EPOCH_VERSION_MIN } from './consumer/members.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import { estimateOffsetBytes, type GroupEntry } from './group-store.ts';
-import { type CommittedOffset, encodeGroup, encodeOffset, type UnwrittenOffset } from './state-records.ts';
+import { deleteOffsets, type ExpirySettings, OffsetExpiry } from './offset-expiry.ts';
+import { type CommittedOffset, encodeOffset, type UnwrittenOffset } from './state-records.ts';
 
-export interface OffsetSettings {
+export interface OffsetSettings extends ExpirySettings {
   /** offset.metadata.max.bytes */
   readonly metadataBytesMax: number;
-  /** How long offsets are retained after their group becomes empty. */
-  readonly retentionMs: number;
-  readonly retentionCheckMs: number;
 }
 
 export interface Committer extends MemberIdentity {
@@ -44,7 +41,7 @@ export class GroupOffsets {
   readonly #hub: Hub;
   readonly #coordinator: GroupCoordinator;
   readonly #settings: OffsetSettings;
-  #expiryTimer: Timer | undefined;
+  readonly #expiry: OffsetExpiry;
   readonly #stopWatchingTopics: () => void;
 
   constructor(hub: Hub, coordinator: GroupCoordinator, settings: OffsetSettings) {
@@ -54,11 +51,11 @@ export class GroupOffsets {
     this.#stopWatchingTopics = hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') void this.#dropTopic(topic);
     });
-    this.#scheduleExpiry();
+    this.#expiry = new OffsetExpiry(hub, coordinator, settings);
   }
 
   close(): void {
-    this.#expiryTimer?.cancel();
+    this.#expiry.close();
     this.#stopWatchingTopics();
   }
 
@@ -226,63 +223,11 @@ export class GroupOffsets {
       const partitions = [...(entry.offsets.get(topic.name) ?? [])]
         .filter(([, { topicId }]) => topicId === topic.topicId || topicId === ZERO_UUID)
         .map(([partition]) => partition);
-      await this.#deleteOffsets(entry, topic.name, partitions);
+      await deleteOffsets(this.#coordinator, entry, topic.name, partitions);
     }
-  }
-
-  async #deleteOffsets(entry: GroupEntry, topic: string, partitions: readonly number[]): Promise<void> {
-    if (partitions.length === 0) return;
-    const { groupId } = entry;
-    const records = partitions.map((partition) => encodeOffset({ groupId, topic, partition }, null));
-    // If the write fails, the offsets of a deleted topic stay hidden and expire later.
-    await this.#coordinator.store.write(entry, records);
-    this.#coordinator.removeIfUnused(entry);
-  }
-
-  #scheduleExpiry(): void {
-    this.#expiryTimer = this.#hub.clock.setTimer(this.#settings.retentionCheckMs, () => {
-      void this.#expire().then(() => this.#scheduleExpiry());
-    });
-  }
-
-  /** Offsets expire only in an empty group, counted from the later of the commit and the last leave (KIP-211). */
-  async #expire(): Promise<void> {
-    const isOld = (stampMs: number): boolean => ageMs(this.#hub.clock, stampMs) > this.#settings.retentionMs;
-    for (const entry of this.#coordinator.store.entries()) {
-      for (const [topic, partitions] of [...entry.offsets]) {
-        // Check for each topic, because a member may join during the previous write.
-        if (hasMembers(entry)) break;
-        const emptySinceMs = becameEmptyAtMs(entry);
-        const expired = [...partitions]
-          .filter(([, { committedAtMs }]) => isOld(committedAtMs) && isOld(emptySinceMs ?? committedAtMs))
-          .map(([partition]) => partition);
-        await this.#deleteOffsets(entry, topic, expired);
-      }
-      await this.#dropGroup(entry);
-    }
-  }
-
-  /** Deletes a group that has no members and no offsets. */
-  async #dropGroup(entry: GroupEntry): Promise<void> {
-    const { groupId, group, consumer, offsets } = entry;
-    if (this.#coordinator.store.get(groupId) !== entry || hasMembers(entry) || offsets.size > 0) return;
-    if (consumer !== undefined) await this.#coordinator.consumers.erase(entry);
-    else if (group.isRecorded) await this.#coordinator.store.write(entry, [encodeGroup(groupId, null)]);
-    this.#coordinator.removeIfUnused(entry);
   }
 }
 
 function isSuccess(code: ErrorCode | undefined): boolean {
   return code === ERROR_CODES.NONE;
-}
-
-/** Includes pending members. */
-function hasMembers({ group, consumer }: GroupEntry): boolean {
-  if (consumer !== undefined && consumer.members.size > 0) return true;
-  return group.state !== 'empty' || group.pendingMembers.size > 0;
-}
-
-function becameEmptyAtMs({ group, consumer }: GroupEntry): number | undefined {
-  if (consumer !== undefined) return consumer.emptySinceMs;
-  return group.isRecorded ? group.stateSinceMs : undefined;
 }

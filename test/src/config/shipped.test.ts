@@ -110,7 +110,7 @@ it('the front ends and the schema have the same defaults', () => {
   });
   expect(offsets).toMatchObject({
     metadataBytesMax: kafka.offsetMetadataBytesMax,
-    retentionMs: kafka.offsetsRetentionMs,
+    sparesOffsetsInLog: kafka.offsetsRetentionMs === undefined,
   });
   expect(transactions).toMatchObject({
     timeoutMaxMs: kafka.transactionTimeoutMaxMs,

@@ -1,9 +1,9 @@
-// Races between offset expiry and joins, using a state table whose writes the test completes.
+// Offset expiry and eviction, using a state table whose writes the test completes.
 
 import { expect, test } from 'vitest';
 import { GroupCoordinator } from '../../../../protocols/kafka/groups/coordinator.ts';
 import { GroupOffsets } from '../../../../protocols/kafka/groups/offsets.ts';
-import { kafkaSettings } from '../../../../protocols/kafka/settings.ts';
+import { type KafkaOptions, kafkaSettings } from '../../../../protocols/kafka/settings.ts';
 import type { Hub, StateRecord, StateTable, StateTableOptions } from '../../../../protocols/port/index.ts';
 import { createMemoryBudget } from '../../../../storage/base/memory-budget.ts';
 import { SkippingClock } from '../../../helpers/clocks.ts';
@@ -66,7 +66,7 @@ class HeldTable implements StateTable {
   }
 }
 
-async function openOffsets() {
+async function openOffsets(options: KafkaOptions = { offsetsRetentionMs: DAY_MS }) {
   const clock = new SkippingClock();
   let table: HeldTable | undefined;
   const hub = {
@@ -87,7 +87,7 @@ async function openOffsets() {
     },
     memory: createMemoryBudget(clock),
   } as unknown as Hub;
-  const settings = kafkaSettings({ offsetsRetentionMs: DAY_MS });
+  const settings = kafkaSettings(options);
   const groups = await GroupCoordinator.open(hub, settings.groups);
   const offsets = new GroupOffsets(hub, groups, settings.offsets);
   return { clock, groups, offsets, table: table! };
@@ -107,6 +107,25 @@ test('offset expiry stops when a member joins', async () => {
   await offsets.commit('other', NO_MEMBER, items);
   const kept = [...(groups.store.get('g')?.offsets.keys() ?? [])];
   expect(kept).toEqual(['b']);
+  groups.close();
+  offsets.close();
+});
+
+test('the owner with the most old groups loses one, but never to an owner at its own limit', async () => {
+  const { clock, groups, offsets } = await openOffsets({ groupsMax: 6, groupsPerClientMax: 3 });
+  const items = [{ topic: 'a', partition: 0, offset: 1, leaderEpoch: 0, metadata: '' }];
+  const commit = async (group: string) =>
+    (await offsets.commit(group, { ...NO_MEMBER, owner: group[0] }, items))[0];
+  for (const group of ['a1', 'b1', 'b2']) {
+    await commit(group);
+    clock.skewMs += 1000;
+  }
+  clock.skewMs = 8 * DAY_MS;
+  for (const group of ['c1', 'c2', 'c3']) expect(await commit(group)).toBe(0);
+  expect(await commit('c4')).not.toBe(0);
+  expect(await commit('d1')).toBe(0);
+  const names = () => groups.store.entries().map(({ groupId }) => groupId);
+  await expect.poll(names).toEqual(['a1', 'b2', 'c1', 'c2', 'c3', 'd1']);
   groups.close();
   offsets.close();
 });
