@@ -10,7 +10,10 @@ export const FEATURE_LEVEL = 10;
 export const FEATURE_LEVEL_MIN = 9;
 
 /** The level that each later feature needs. A released row never changes. */
-export const FEATURE_LEVELS = {} as const satisfies Record<string, typeof FEATURE_LEVEL>;
+export const FEATURE_LEVELS = {
+  /** The fields `lost` of a queue and `givenUp` of a sink. An older node refuses a view that has them. */
+  'lasting-losses': 10,
+} as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;
 

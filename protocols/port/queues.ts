@@ -185,6 +185,8 @@ export interface QueueSummary {
   readonly waiting: number;
   /** Records that were given up without a dead-letter topic, and can be redriven. */
   readonly givenUp: number;
+  /** Records lost to retention or a limit since the last dismissal. Absent until the cluster is upgraded. */
+  readonly lost?: number;
   readonly oldestTimestampMs: number | null;
   readonly kafkaMembers: number;
   readonly mqttMembers: number;
@@ -265,7 +267,7 @@ export interface QueueOperations {
   delete: [{ readonly keepsSettings: boolean }, Done];
   /** Makes given-up records and those of dead letters pending again, in this queue only, and each of them once. */
   redrive: [{ readonly countMax: number }, Redriven];
-  /** Forgets the given-up records. */
+  /** Forgets the given-up and lost records. */
   dismiss: [Done, { readonly count: number }];
 }
 

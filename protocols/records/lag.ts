@@ -2,7 +2,11 @@ import type { Partition } from '../port/index.ts';
 
 /** Counts the offsets from `offset` to `endOffset`, without those that were deleted or are recorded as lost. */
 export function lagFrom(partition: Partition, offset: number, endOffset = partition.highWatermark): number {
-  const start = Math.max(offset, partition.logStartOffset);
+  return countOffsets(partition, Math.max(offset, partition.logStartOffset), endOffset);
+}
+
+/** Counts the offsets from `start` to `endOffset`, without those that are recorded as lost or skipped. */
+export function countOffsets(partition: Partition, start: number, endOffset: number): number {
   let lag = Math.max(0, endOffset - start);
   for (const lost of partition.lostRanges ?? [])
     lag -= Math.max(0, Math.min(lost.endOffset, endOffset) - Math.max(lost.offset, start));

@@ -382,6 +382,10 @@ export const METRICS = {
     'Records that a queue gave up without a dead-letter topic, and can send back',
     'queue',
   ),
+  queue_lost_records: gauge(
+    'Records that a queue lost to retention or a limit, until they are dismissed',
+    'queue',
+  ),
   queue_oldest_record_seconds: gauge("Age of a queue's oldest unfinished record", 'queue'),
   queue_members: gauge('Members of a queue', 'queue', 'protocol'),
   queue_failing: gauge(

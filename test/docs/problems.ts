@@ -107,6 +107,8 @@ const CONDITIONS: Record<string, string> = {
     'A queue cannot read its records, store its state or write dead letters, fills with records that fail or that no member can receive, or has a stalled MQTT member',
   'queue-records-given-up':
     'A queue remembers [given-up records](../guides/queues.md#given-up-records). Send them back or dismiss them',
+  'queue-records-lost':
+    'A queue has [lost records](../guides/queues.md#how-a-queue-works) that no worker had finished. Dismiss them',
   'records-unreadable':
     'Readers [skip damaged offsets](../operations/repair.md#damaged-records) of a partition that has no other replica',
   'schema-mismatch':

@@ -691,17 +691,22 @@ function* oversizedCommands({ target: { messaging } }: CheckContext): Generator<
 
 async function* queues({ target: { hub }, principal }: CheckContext): AsyncGenerator<Problem> {
   const listed = await hub.queues.list('node');
-  for (const { name, problem, givenUp, counts } of 'error' in listed ? [] : listed.queues) {
+  for (const { name, problem, givenUp, lost = 0 } of 'error' in listed ? [] : listed.queues) {
     if (!hub.access.allows(principal, 'describe', 'group', name)) continue;
     const link = pageLink('queues', { queue: name });
     if (problem !== null) yield error('queue-failing', `queue ${name}: ${problem}`, link);
-    if (givenUp === 0) continue;
-    const forgotten = counts.forgotten > 0 ? `; lost to a limit or retention: ${counts.forgotten}` : '';
-    yield warning(
-      'queue-records-given-up',
-      `queue ${name}: given-up records that can be sent back: ${givenUp}${forgotten}`,
-      link,
-    );
+    if (givenUp > 0)
+      yield warning(
+        'queue-records-given-up',
+        `queue ${name}: given-up records that can be sent back: ${givenUp}`,
+        link,
+      );
+    if (lost > 0)
+      yield warning(
+        'queue-records-lost',
+        `queue ${name}: unfinished records lost to retention or a limit: ${lost}. To clear this, run: polylog queues dismiss ${name}`,
+        link,
+      );
   }
 }
 

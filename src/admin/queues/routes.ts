@@ -198,7 +198,7 @@ export function queueRoutes(server: HttpServer, { hub }: AdminTarget): void {
     config: { role: 'operator', errorCodes: ['conflict', 'not_found', 'not_ready'] },
     schema: {
       operationId: 'dismissQueueGivenUp',
-      summary: 'Forget the records that a queue gave up. They stay in their topics, but cannot be sent back.',
+      summary: 'Forget the records that a queue gave up or lost. They cannot be sent back afterwards.',
       tags,
       params,
       response: { 200: dismissedSchema, ...errorResponses },

@@ -25,6 +25,10 @@ const summary = z
     givenUp: count.meta({
       description: 'Records that were given up without a dead-letter topic, and can be sent back.',
     }),
+    lost: count.optional().meta({
+      description:
+        'Unfinished or given-up records that were lost to retention or a limit, until they are dismissed. Offsets that were not examined count as records. Absent until the cluster is upgraded.',
+    }),
     kafkaMembers: count,
     mqttMembers: count,
     deadLetterTopic: z.string().nullable(),

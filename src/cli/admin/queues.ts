@@ -73,12 +73,9 @@ export function addQueueCommands(cli: CommandLine): void {
       ),
     );
 
-  addAdminCommand(
-    queues,
-    'dismiss',
-    'forget the given-up records of a queue, so that they cannot be sent back',
-    ['queues dismiss resize'],
-  )
+  addAdminCommand(queues, 'dismiss', 'forget the given-up and lost records of a queue', [
+    'queues dismiss resize',
+  ])
     .argument('<queue>', 'queue name')
     .action(
       adminAction(cli, async (admin, options: AdminOptions, name: string) => {
@@ -165,6 +162,7 @@ const HEADINGS = [
   'KAFKA',
   'MQTT',
   'GIVEN UP',
+  'LOST',
   'PROBLEM',
 ];
 const GIVEN_UP_HEADINGS = ['TOPIC', 'PARTITION', 'OFFSET', 'DELIVERIES', 'CAUSE'];
@@ -188,6 +186,7 @@ function queueCells(queue: QueueSummary) {
     kafkaMembers,
     mqttMembers,
     queue.givenUp,
+    queue.lost ?? null,
     problem,
   ];
 }

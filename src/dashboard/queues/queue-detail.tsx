@@ -20,6 +20,7 @@ export interface QueueSummary extends Progress {
   filter: string | null;
   waiting: number;
   givenUp: number;
+  lost?: number;
   kafkaMembers: number;
   mqttMembers: number;
   deadLetterTopic: string | null;
@@ -89,7 +90,7 @@ export function QueueDetail({ name }: { name: string }) {
   const url = path`queues/${name}`;
   const resource = useApi<Queue>(url);
   const [redriven, setRedriven] = useState<Redriven>();
-  const { deadLetterTopic, givenUp = 0 } = resource.data ?? {};
+  const { deadLetterTopic, givenUp = 0, lost = 0 } = resource.data ?? {};
   return (
     <>
       <PageHeader title={name} note={<a href={link('queues')}>← All queues</a>}>
@@ -102,6 +103,11 @@ export function QueueDetail({ name }: { name: string }) {
         {givenUp > 0 && (
           <Confirm label="Dismiss given-up records" onConfirm={() => send('DELETE', `${url}/given-up`)}>
             Forget {plural(givenUp, 'given-up record')}? They stay in their topics, but cannot be sent back.
+          </Confirm>
+        )}
+        {givenUp === 0 && lost > 0 && (
+          <Confirm label="Dismiss lost records" onConfirm={() => send('DELETE', `${url}/given-up`)}>
+            Stop reporting the loss of {plural(lost, 'record')}?
           </Confirm>
         )}
         {(deadLetterTopic || givenUp > 0) && (
@@ -128,6 +134,7 @@ export function QueueDetail({ name }: { name: string }) {
           {!redriven.isComplete && ' More records remain.'}
         </p>
       )}
+      {lost > 0 && <p>Lost to retention or a limit: {plural(lost, 'unfinished record')}.</p>}
       <Loaded resource={resource}>{(queue) => <QueueState {...queue} />}</Loaded>
     </>
   );

@@ -273,7 +273,8 @@ export class Coordinator {
     for await (const entry of this.#dueForRefresh(IDLE_REFRESHES_PER_ROUND)) {
       this.#reportLosses(entry);
       await this.#removeOrphans(entry);
-      await this.#refresh(entry);
+      // Without workers, nothing else tells a node without a replica that retention has deleted jobs.
+      await this.#refresh(entry, !entry.dispatcher.queue.hasMembers);
     }
     this.#isRefreshing = false;
   }
@@ -285,10 +286,10 @@ export class Coordinator {
     for (const orphan of orphans) if (orphan.log === undefined && queue.serves(orphan)) queue.remove(orphan);
   }
 
-  async #refresh(entry: Entry): Promise<void> {
+  async #refresh(entry: Entry, needsLatestOffsets = false): Promise<void> {
     const { queue } = entry.dispatcher;
     try {
-      if (queue.state === 'created') await refresh(entry.dispatcher, false);
+      if (queue.state === 'created') await refresh(entry.dispatcher, needsLatestOffsets);
     } catch (error) {
       this.#hub.log.error('queue-failed', { queue: queue.name, error });
     }

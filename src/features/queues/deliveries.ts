@@ -317,12 +317,15 @@ export class Deliveries {
     return this.#heldCount < heldCount;
   }
 
-  /** Gives up the records that the log no longer has, unless they are held. Returns whether anything changed. */
-  dropBelow(logStartOffset: number): boolean {
+  /**
+   * Gives up the records that the log no longer has, unless they are held. Returns whether anything changed.
+   * @param unsentCount how many of those records no worker has received
+   */
+  dropBelow(logStartOffset: number, unsentCount: number): boolean {
+    this.#counts.removed += unsentCount;
     let hasChanged = this.givenUp.forgetOutside(logStartOffset, NEVER);
     for (const lane of this.#lanes) {
       if (lane.nextOffset < logStartOffset) {
-        if (lane === this.#lanes[0]) this.#counts.removed += logStartOffset - lane.nextOffset;
         lane.rescan(logStartOffset);
         hasChanged = true;
       }

@@ -85,6 +85,13 @@ export class Lane {
     return start;
   }
 
+  countUpcomingBelow(offset: number): number {
+    return this.#upcoming.reduce(
+      (sum, [first, last]) => sum + Math.max(0, Math.min(last + 1, offset) - first),
+      0,
+    );
+  }
+
   /** Records that `runs` are the deliverable offsets from `scannedOffset` up to, but excluding, `endOffset`. */
   extend(runs: readonly Run[], endOffset: number): void {
     assert(endOffset >= this.#scannedOffset, 'a scan moves forward');

@@ -156,8 +156,9 @@ export const OPERATIONS: Operations = {
       let count = 0;
       for (const partition of queue.partitions.values()) {
         const { givenUp } = partition.deliveries;
-        if (givenUp.size === 0) continue;
-        count += givenUp.size;
+        if (givenUp.size + partition.lostCount === 0) continue;
+        count += givenUp.size + partition.lostCount;
+        partition.lostCount = 0;
         givenUp.clear();
         queue.markChanged(partition);
       }

@@ -10,6 +10,7 @@ import type {
   RecordTest,
   Timer,
 } from '../../../protocols/port/index.ts';
+import { countOffsets } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { messageAgeMs } from '../../../storage/base/wall-time.ts';
 import { Deliveries } from './deliveries.ts';
@@ -51,6 +52,8 @@ export class QueuePartition {
   readonly partitionCount: StoredProgress['partitionCount'];
   readonly startedAtMs: StoredProgress['startedAtMs'];
   readonly isRedirected: StoredProgress['isRedirected'];
+  /** See {@link StoredProgress.lostCount}. */
+  lostCount: number;
   readonly #host: PartitionHost;
   #isWhole: boolean;
   #readFailure: string | undefined;
@@ -71,6 +74,7 @@ export class QueuePartition {
     this.#host = host;
     this.key = key;
     this.id = parsePartitionKey(key);
+    this.lostCount = stored.lostCount ?? 0;
     this.#isWhole = stored.isWhole;
     this.partitionCount = stored.partitionCount;
     this.startedAtMs = stored.startedAtMs;
@@ -84,7 +88,10 @@ export class QueuePartition {
       stored.storedAtMs === undefined ? 0 : messageAgeMs(clock, stored.storedAtMs),
     );
     this.deliveries = new Deliveries(stored.lanes, host.counts, {
-      givenUp: new GivenUp(givenUp, () => host.counts.forgotten++),
+      givenUp: new GivenUp(givenUp, () => {
+        host.counts.forgotten++;
+        this.lostCount++;
+      }),
       storedAtMs: clock.monotonic() - elapsedMs,
       random: () => random.below(JITTER_STEPS) / JITTER_STEPS,
     });
@@ -162,6 +169,7 @@ export class QueuePartition {
       isRedirected: this.isRedirected,
       fingerprint: this.#fingerprint,
       unfilteredBelow: this.#unfilteredBelow,
+      lostCount: this.lostCount || undefined,
     };
   }
 
@@ -268,7 +276,23 @@ export class QueuePartition {
     const logStartOffset = this.log?.logStartOffset ?? 0;
     if (logStartOffset <= this.#logStartOffset) return;
     this.#logStartOffset = logStartOffset;
-    if (this.deliveries.dropBelow(logStartOffset)) this.#host.markChanged(this);
+    const { counts } = this.#host;
+    const { removed } = counts;
+    if (!this.deliveries.dropBelow(logStartOffset, this.#unsentCountBelow(logStartOffset))) return;
+    this.lostCount += counts.removed - removed;
+    this.#host.markChanged(this);
+  }
+
+  /** Offsets that have not been examined count as records. */
+  #unsentCountBelow(endOffset: number): number {
+    const lanes = this.#activeLanes();
+    const countFrom = (offsets: number[]): number => countOffsets(this.log!, Math.min(...offsets), endOffset);
+    const unscanned = countFrom(lanes.map((lane) => lane.scannedOffset));
+    // One lane can have examined offsets that the other has not.
+    return Math.min(
+      lanes.reduce((sum, lane) => sum + lane.countUpcomingBelow(endOffset), unscanned),
+      countFrom(lanes.map((lane) => lane.nextOffset)),
+    );
   }
 
   #endOffset(log: Partition): number {

@@ -278,7 +278,9 @@ export class Queue implements PartitionHost {
       if (previous !== undefined) this.remove(previous);
       const topic = known.get(log.topicId);
       const partition = this.#add(key, {
-        lanes: [{ next, pending: [] }],
+        // Records that were deleted before the start are no loss.
+        lanes: [{ next: Math.max(next, log.logStartOffset), pending: [] }],
+        lostCount: previous?.lostCount,
         isWhole: previous?.isWhole ?? (topic?.isWhole === true && log.partition >= topic.partitionCount),
         isRedirected: previous === undefined ? isRedirected : previous.isRedirected,
         startedAtMs: previous === undefined ? this.hub.clock.now() : previous.startedAtMs,

@@ -34,6 +34,8 @@ export interface StoredProgress {
   readonly fingerprint?: string | undefined;
   /** Below this offset, the leading lane used an earlier mapping, so the lagging lane delivers every record. */
   readonly unfilteredBelow?: number | undefined;
+  /** The unfinished and given-up records that were lost since the last dismissal. */
+  readonly lostCount?: number | undefined;
 }
 
 export interface StoredQueue {

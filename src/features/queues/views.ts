@@ -1,4 +1,5 @@
 // A queue as the admin interfaces and the metrics show it.
+import { allowsFeature } from '../../../protocols/cluster/feature-level.ts';
 import type {
   GivenUpQuery,
   GivenUpView,
@@ -18,6 +19,7 @@ export function summarize(dispatcher: Dispatcher): QueueSummary {
   let inFlight = 0;
   let waiting = 0;
   let givenUp = 0;
+  let lost = 0;
   let oldestTimestampMs: number | null = null;
   for (const partition of queue.partitions.values()) {
     const view = partition.view();
@@ -26,6 +28,7 @@ export function summarize(dispatcher: Dispatcher): QueueSummary {
     if (view !== undefined) {
       waiting += partition.deliveries.waitingCount;
       givenUp += partition.deliveries.givenUp.size;
+      lost += partition.lostCount;
     }
     const timestampMs = view?.oldestTimestampMs ?? null;
     if (timestampMs !== null) oldestTimestampMs = Math.min(timestampMs, oldestTimestampMs ?? timestampMs);
@@ -37,6 +40,7 @@ export function summarize(dispatcher: Dispatcher): QueueSummary {
     inFlight,
     waiting,
     givenUp,
+    ...(allowsFeature(queue.hub.cluster, 'lasting-losses') && { lost }),
     oldestTimestampMs,
     kafkaMembers: queue.membership.members.size,
     mqttMembers: queue.workers.filterMembers().length,
@@ -145,6 +149,7 @@ export function collectQueue(summary: QueueSummary, nowMs: number, sink: MetricS
   sink.add('queue_in_flight_records', summary.inFlight, labels);
   sink.add('queue_waiting_records', summary.waiting, labels);
   sink.add('queue_given_up_records', summary.givenUp, labels);
+  sink.add('queue_lost_records', summary.lost ?? 0, labels);
   sink.add(
     'queue_oldest_record_seconds',
     Math.max(0, nowMs - (summary.oldestTimestampMs ?? nowMs)) / 1000,
