@@ -223,6 +223,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       }),
       scheduler,
       linger: new FlushLinger(options.clock, options.flushLingerMs ?? STORE_DEFAULTS.flushLingerMs),
+      unacknowledgedFlushMs: options.unacknowledgedFlushMs ?? 0,
       journal,
       journalWriter: new JournalWriter({
         journal,

@@ -54,6 +54,7 @@ export interface StoreContext {
   readonly gatheredWrites: GatheredWrites;
   readonly scheduler: FlushScheduler;
   readonly linger: FlushLinger;
+  readonly unacknowledgedFlushMs: number;
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;
   readonly index: IndexDatabase;

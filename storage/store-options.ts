@@ -42,6 +42,8 @@ export interface LogStoreOptions {
   readonly flushTimeoutMs?: number;
   /** Time for which a flush waits for more records of sporadic publishers. 0 disables the wait. */
   readonly flushLingerMs?: number;
+  /** If above 0, a record that gets no acknowledgement is committed once written, and flushed within this time. */
+  readonly unacknowledgedFlushMs?: number;
   /** Minimum pending bytes to start a second concurrent flush. */
   readonly concurrentFlushBytes?: number;
   /** Size limit of the journal. 0 disables it, but an existing journal is still replayed. */

@@ -167,6 +167,10 @@ export interface Partition {
   readonly markedEnd: number;
   /** Whether records are acknowledged before they are flushed (`flush.messages` above 1). */
   readonly isFlushRelaxed?: boolean;
+  /** Whether QoS 0 messages are read before they are flushed (`storage.qos0_flush_interval`). */
+  readonly defersQos0Flush?: boolean;
+  /** Starts the flushes that wait for more messages (`storage.flush_linger`), in all partitions. */
+  endLinger?(): void;
   /** True in a cluster. */
   readonly isReplicated?: boolean;
   /** Increases whenever compaction rewrites the log. Cached records are stale once this or `leaderEpoch` changes. */

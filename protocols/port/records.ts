@@ -67,6 +67,11 @@ export interface RecordWriter {
    * for others (`storage.flush_linger`). Default: 0.
    */
   clientPauseMs: number;
+  /**
+   * With {@link Hub.publish}, whether the client gets no acknowledgement. Such a record may be read before its flush
+   * (`storage.qos0_flush_interval`). Default: false.
+   */
+  isUnacknowledged?: boolean;
   /** Offset of the next record. */
   readonly nextOffset: number;
 }

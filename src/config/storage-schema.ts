@@ -24,6 +24,11 @@ export const storageSchema = z
       description:
         'Time, up to "250ms", for which a flush waits for the messages of other MQTT devices. It saves CPU time and flash wear, and adds latency. Busy clients never wait. Messages are still acknowledged after their flush. "0ms": never wait. Ignored for topics with flush.messages above 1. A cluster uses `cluster.linger` instead.',
     }),
+    qos0_flush_interval: duration(0, 60_000).prefault('0s').meta({
+      restart: true,
+      description:
+        'Time, up to "1m", for which the QoS 0 messages of MQTT clients and bridges may remain unflushed. They are then delivered before their flush, and a power failure can lose them. "0s": flush them first, like other messages. Ignored in a cluster.',
+    }),
     flush_timeout: duration(100, DAY_MS).prefault('30s').meta({
       restart: true,
       description:
@@ -114,6 +119,7 @@ export function resolveStorage(storage: z.output<typeof storageSchema>, memory: 
   const tailCacheBytes = storage.tail_cache_size ?? defaultTailCacheBytes(memory);
   return {
     flushLingerMs: storage.flush_linger,
+    unacknowledgedFlushMs: storage.qos0_flush_interval,
     flushTimeoutMs: storage.flush_timeout,
     journalBytes: storage.journal_size,
     ...(storage.retention_size && { retentionBytes: storage.retention_size }),

@@ -327,6 +327,14 @@ export class HubPartition implements Partition {
     return (this.#log?.config.flushMessages ?? 1) > 1;
   }
 
+  get defersQos0Flush(): boolean {
+    return this.#log?.defersUnacknowledged === true;
+  }
+
+  endLinger(): void {
+    this.#log?.endLinger();
+  }
+
   get markedEnd(): number {
     return this.#log?.markedEnd ?? 0;
   }

@@ -284,6 +284,7 @@ export class LogAppender {
     const writer = this.#hasSharedBatch && this.#writer ? this.#writer : this.#beginBatch(0, NO_OPTIONS, 0);
     const { recordCount, byteLength, maxTimestampMs } = writer;
     writer.clientPauseMs = 0;
+    writer.isUnacknowledged = false;
     writer.stamp = stamp;
     this.#isInFillCallback = true;
     try {
@@ -298,7 +299,11 @@ export class LogAppender {
       this.#isInFillCallback = false;
     }
     this.#hasSharedBatch = true;
-    const group = this.#flusher.join(false, this.#store.linger.admits(writer.clientPauseMs));
+    const { linger, unacknowledgedFlushMs } = this.#store;
+    const group =
+      writer.isUnacknowledged && unacknowledgedFlushMs > 0
+        ? this.#flusher.joinUnflushed(unacknowledgedFlushMs)
+        : this.#flusher.join(false, linger.admits(writer.clientPauseMs));
     this.#logEndOffset++;
     if (writer.needsFlush) group.requireFlush();
     if (writer.byteLength >= SHARED_BATCH_BYTES_MAX || writer.recordCount >= SHARED_BATCH_RECORDS_MAX) {
@@ -316,7 +321,8 @@ export class LogAppender {
     writer.finish();
     // A record that is sent after the acknowledgement of this batch must get a higher stamp.
     this.#store.arrivals.advance();
-    this.#addFinishedBatch(writer);
+    // Its records have already decided whether the group needs a flush.
+    this.#addFinishedBatch(writer, true);
   }
 
   onFlushed(ranges: readonly DirtyRange[]): void {

@@ -364,6 +364,11 @@ export class PartitionLog implements FlusherHost {
     this.#store.linger.end();
   }
 
+  /** Whether a record that gets no acknowledgement is committed before its flush. A replica commits only whole batches. */
+  get defersUnacknowledged(): boolean {
+    return this.#store.unacknowledgedFlushMs > 0 && this.replica === undefined;
+  }
+
   #prepareAppend(leaderEpoch: number | undefined): void {
     this.#state.checkAppend(leaderEpoch);
     if (this.usedEndOffset > this.#appender.logEndOffset) this.skipUsedOffsets();

@@ -66,6 +66,8 @@ export class BatchWriter {
   needsFlush = false;
   /** For a single record, the time since its client's previous input. */
   clientPauseMs = 0;
+  /** For a single record, whether its client gets no acknowledgement. */
+  isUnacknowledged = false;
   /** @internal The arrival stamp of the next records, or 0 for none. A record stores it only if it has changed. */
   stamp = 0;
   #storedStamp = 0;

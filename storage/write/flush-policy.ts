@@ -30,6 +30,8 @@ interface FlushTotals {
 }
 
 export class FlushTrigger {
+  /** Under a strict policy, the longest time that a batch which defers its flush stays unflushed. */
+  deferredFlushMs = DEFERRED_FLUSH_MS;
   readonly #options: FlushTriggerOptions;
   #policy: FlushPolicy;
   /** Result of the next flush. Created late, or it would outlive the young generation in a log that is seldom written. */
@@ -144,7 +146,7 @@ export class FlushTrigger {
   /** Arms the `flushMs` timer, unless it is already running. */
   startTimer(): void {
     const { clock } = this.#options;
-    const flushMs = this.isStrict ? DEFERRED_FLUSH_MS : this.#policy.flushMs;
+    const flushMs = this.isStrict ? this.deferredFlushMs : this.#policy.flushMs;
     if (this.#timer !== undefined || flushMs === Number.POSITIVE_INFINITY) return;
     this.#timer = clock.setTimer(Math.max(0, this.#oldestWriteAtMs + flushMs - clock.monotonic()), () => {
       this.#timer = undefined;

@@ -135,17 +135,25 @@ export class Flusher implements JournalClient {
   /** Returns the open group and schedules its write. @param mayLinger see {@link FlushLinger.admits} */
   join(defersFlush = false, mayLinger = false): WriteGroup {
     const isNew = this.#openGroup === undefined;
-    if (this.#openGroup === undefined) {
-      this.#openGroup = this.#trigger.newGroup(defersFlush);
-      if (this.#store.volume !== undefined) this.#openGroup.durable = true;
-      this.#setCommitting(this.#openGroup.durable);
-      this.#isLingering = mayLinger && this.#openGroup.durable;
+    this.#openGroup ??= this.#trigger.newGroup(defersFlush);
+    const group = this.#openGroup;
+    if (isNew && this.#store.volume !== undefined) group.durable = true;
+    const promotes = !group.durable && !defersFlush && this.#trigger.isStrict;
+    if (promotes) group.requireFlush();
+    if (isNew || promotes) {
+      this.#setCommitting(group.durable);
+      this.#isLingering = mayLinger && group.durable;
       if (this.#isLingering) this.#startLingering();
     }
     if (this.#isLingering !== mayLinger) this.#store.linger.end();
     if (!this.#isLingering && (isNew || this.#firstWrite?.isJournaled === false)) this.#schedule();
-    if (!this.#openGroup.durable && !defersFlush) this.#openGroup.durable = this.#trigger.isStrict;
-    return this.#openGroup;
+    return group;
+  }
+
+  /** Like {@link join}, for a record that needs no flush before `flushMs` has passed. It neither starts nor ends a linger. */
+  joinUnflushed(flushMs: number): WriteGroup {
+    this.#trigger.deferredFlushMs = flushMs;
+    return this.join(true, this.#isLingering);
   }
 
   /** Returns the group that covers `endOffset`, or undefined if that offset is already acknowledged. */

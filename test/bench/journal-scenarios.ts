@@ -4,6 +4,7 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connectAsync } from 'mqtt';
+import { edgeSections } from '../../src/cli/init/profiles.ts';
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
 import type { LogStore } from '../../storage/index.ts';
 import { STORE_DEFAULTS } from '../../storage/store-options.ts';
@@ -24,6 +25,13 @@ const WEAR_MESSAGES = 1200;
 const PREALLOCATION_WARM_UP_MESSAGES = 2000;
 const SECTOR_BYTES = 512;
 const RELAXED = '[storage]\nflush_messages = 100000\n';
+/** Each publishes one reading per second. */
+const EDGE_DEVICES = 100;
+const EDGE_WARM_UP_MS = 20_000;
+const EDGE_MEASURED_MS = 60_000;
+
+const kibPerReading = (gigabytesPerDay: number): number =>
+  Number(((gigabytesPerDay * 1e9) / 86_400 / EDGE_DEVICES / 1024).toFixed(2));
 
 export const journalScenarios: readonly Probe[] = [
   probe('recovery from a full journal, 1,000 partitions', 'ms', 3000, recoverFullJournal),
@@ -38,6 +46,12 @@ export const journalScenarios: readonly Probe[] = [
   ),
   probe('flash wear at the device in steady state, relaxed', 'writtenKiB', undefined, (directory) =>
     measureWear(directory, RELAXED, 'device'),
+  ),
+  probe('flash wear of the edge profile, QoS 1', 'writtenKiB', kibPerReading(25), (directory) =>
+    measureEdgeWear(directory, 1),
+  ),
+  probe('flash wear of the edge profile, QoS 0', 'writtenKiB', kibPerReading(6), (directory) =>
+    measureEdgeWear(directory, 0),
   ),
 ];
 
@@ -129,6 +143,31 @@ async function measureWear(
     await publish(WEAR_MESSAGES, WEAR_INTERVAL_MS);
     return { writtenKiB: (writtenBytes() - warmUpBytes) / WEAR_MESSAGES / 1024 };
   } finally {
+    await hub.stop();
+  }
+}
+
+/** Publishes 100-byte readings, evenly spread, and counts every write to the disk. Nothing else may be using it. */
+async function measureEdgeWear(directory: string, qos: 0 | 1): Promise<Result> {
+  const hub = await startHubProcess(directory, await edgeSections(), ['mqtt']);
+  const timers: NodeJS.Timeout[] = [];
+  try {
+    let readings = 0;
+    for (let device = 0; device < EDGE_DEVICES; device++) {
+      const client = await connectAsync(`mqtt://127.0.0.1:${hub.mqttPort}`, { reconnectPeriod: 0 });
+      const publish = () => client.publish(`site/${device}`, 'x'.repeat(100), { qos }, () => readings++);
+      const phaseMs = (device * 1000) / EDGE_DEVICES;
+      const start = () => timers.push(setInterval(publish, 1000));
+      timers.push(setTimeout(start, 1000 - (Date.now() % 1000) + phaseMs));
+    }
+    await delay(EDGE_WARM_UP_MS);
+    const warmUp = { bytes: deviceWrittenBytes(directory), readings };
+    await delay(EDGE_MEASURED_MS);
+    return {
+      writtenKiB: (deviceWrittenBytes(directory) - warmUp.bytes) / (readings - warmUp.readings) / 1024,
+    };
+  } finally {
+    for (const timer of timers) clearTimeout(timer);
     await hub.stop();
   }
 }

@@ -147,15 +147,15 @@ describe('polylog init', () => {
       return { storage, topics };
     };
     const profile = storageOf(readFileSync(packageFile('config', 'examples', 'edge.toml'), 'utf8'));
-    expect(profile.storage).toMatchObject({ flush_interval: '10s', retention_size: '2GiB' });
+    expect(profile.storage).toMatchObject({ flush_linger: '250ms', retention_size: '2GiB' });
     for (const flags of [[], ['--secure']]) {
       const name = `edge${flags.length}`;
       expect((await polylog('init', '--edge', ...flags, name)).output).toContain(
-        'a power loss or a failed flush can lose',
+        'wait up to 250 ms for a shared flush',
       );
       const toml = read(`${name}/polylog.toml`);
       expect(storageOf(toml)).toEqual(profile);
-      expect(toml).toContain('# - A power loss or a failed flush can lose');
+      expect(toml).toContain('wait up to 250 ms for a shared flush');
       expect(parse(toml).config?.broker.listeners.some(({ tls }) => tls !== undefined)).toBe(
         flags.length > 0,
       );

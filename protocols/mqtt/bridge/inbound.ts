@@ -38,7 +38,7 @@ export class Inbound {
   #isStopped = false;
 
   constructor(options: InboundOptions) {
-    this.#options = { ...options, author: { ...options.author } };
+    this.#options = { ...options, author: { ...options.author, isBridge: true } };
   }
 
   /** Stops appending. Resolves when the appended messages are acknowledged or have failed. */

@@ -152,6 +152,8 @@ function store(client: ConnectedClient, publish: Publish, namedRoute: Route): Ha
   if (publish.qos === 2) client.session.durable?.recordQos2Append(publish.packetId, partition, record.offset);
   const heldBytes = client.context.unstored.sizeOf(end - start, record.attributes.length);
   client.publishes.add(logWrite, inbound, heldBytes);
+  // The client cannot send more until these are stored.
+  if (client.publishes.isFull) partition.endLinger?.();
   if (publish.retain) client.publishes.markRetained();
   if (client.context.hooks.published !== undefined) callPublishedHook(client, publish, route, logWrite);
   return undefined;
@@ -395,6 +397,7 @@ function prepareRecord(client: ConnectedClient, publish: Publish, route: Route, 
   record.key = route.recordKey;
   record.timestampMs = chosenMs ?? receivedAtMs;
   record.clientPauseMs = client.pauseMs;
+  record.isUnacknowledged = publish.qos === 0;
   record.payload = bytes;
   record.payloadStart = publish.payloadStart;
   record.payloadEnd = publish.payloadEnd;

@@ -7,6 +7,7 @@ export class PublishRecordWriter {
   key: Buffer = EMPTY;
   timestampMs = 0;
   clientPauseMs = 0;
+  isUnacknowledged = false;
   attributes: Uint8Array = EMPTY;
   /** The payload buffer stays unchanged until the record is stored. */
   isPayloadStable = false;
@@ -26,6 +27,7 @@ export class PublishRecordWriter {
   readonly fill = (writer: RecordWriter): void => {
     this.offset = writer.nextOffset;
     writer.clientPauseMs = this.clientPauseMs;
+    writer.isUnacknowledged = this.isUnacknowledged;
     const { properties, key, timestampMs, payload, payloadStart, payloadEnd, attributes } = this;
     const headerCount = properties === undefined ? 0 : this.#countHeaders(properties);
     if (this.isPayloadStable) writer.lastingSource = payload;

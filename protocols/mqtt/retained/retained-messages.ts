@@ -415,7 +415,8 @@ export class RetainedMessages {
       payload,
     });
     // An update may stay in memory with its record as the durable copy, which a log with a relaxed flush can lose.
-    if (tailer.partition.isFlushRelaxed) return { topic, value, owner, stamp, defersFlush };
+    if (tailer.partition.isFlushRelaxed || (message.qos === 0 && tailer.partition.defersQos0Flush))
+      return { topic, value, owner, stamp, defersFlush };
     const expiresAtMs =
       message.expiryAt < 0 ? Number.POSITIVE_INFINITY : timestampMs + message.expirySeconds * 1000;
     return { topic, value, owner, stamp, defersFlush, source, sourceOffset, timestampMs, expiresAtMs };

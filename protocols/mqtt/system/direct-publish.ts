@@ -41,6 +41,8 @@ export interface Author {
   readonly clientId: string;
   readonly principal: Principal;
   readonly isWill?: boolean;
+  /** Set if nobody awaits the result of the author's QoS 0 messages. */
+  readonly isBridge?: boolean;
   /** The partition of the author's previous message, if that may be uncommitted. */
   lastPublishedTo?: Partition | undefined;
   readonly asLeader?: LeaderAppend | undefined;
@@ -251,6 +253,7 @@ function buildRecord(
   const record = new PublishRecordWriter();
   record.key = route.recordKey;
   record.timestampMs = chosenMs ?? hub.clock.now();
+  record.isUnacknowledged = author.isBridge === true && message.qos === 0;
   record.payload = message.payload;
   record.payloadStart = 0;
   record.payloadEnd = message.payload.length;

@@ -36,7 +36,7 @@ export function addInitCommand({ program, io, finish }: CommandLine): void {
     .argument('[directory]', 'directory to write to, created if missing', '.')
     .option(
       '--edge',
-      'for an SD card or eMMC: flush every 10 seconds and keep up to 2 GiB; a power loss or a failed flush can lose acknowledged messages',
+      'for an SD card or eMMC: let occasional messages wait up to 250 ms for a shared flush, and keep up to 2 GiB',
     )
     .option('--secure', 'also write a local CA, a certificate and a random admin password')
     .addOption(

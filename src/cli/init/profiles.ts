@@ -7,11 +7,11 @@ const FILES = { default: ['polylog.toml'], edge: ['examples', 'edge.toml'] } as 
 type Profile = keyof typeof FILES;
 
 export const EDGE_OFFER = `The hub flushes before every acknowledgement, which writes about 8 KiB per message at low rates.
-For an SD card or eMMC, raise storage.flush_linger, or consider polylog init --edge.
+For an SD card or eMMC, consider polylog init --edge.
 `;
 
-export const EDGE_NOTICE = `To reduce flash wear, the hub flushes every 10 seconds: a power loss or a failed flush can lose the messages acknowledged since then.
-Above 2 GiB, it deletes the oldest records, even unread ones. Both settings are under [storage].
+export const EDGE_NOTICE = `To reduce flash wear, occasional messages wait up to 250 ms for a shared flush, and QoS 0 messages are flushed every 5 seconds.
+Above 2 GiB, it deletes the oldest records, even unread ones. These settings are under [storage].
 `;
 
 /** Not in the packaged files: existing hubs run from those, and their clients may write to a topic of this name. */

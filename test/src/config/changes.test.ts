@@ -90,6 +90,7 @@ describe('keys', () => {
       'listener.*.protocol',
       'listener.*.bind',
       'storage.flush_linger',
+      'storage.qos0_flush_interval',
       'storage.flush_timeout',
       'storage.journal_size',
       'storage.checkpoint_size',

@@ -39,6 +39,7 @@ export interface TestHubOptions {
   readonly fileSystem?: FileSystem;
   readonly clock?: Clock;
   readonly diskReserveBytes?: number;
+  readonly storage?: Partial<Parameters<typeof openLogStore>[0]>;
   /** Injects faults into the MetaStore. */
   readonly wrapMetaStore?: (metaStore: MetaStore) => MetaStore;
 }
@@ -75,6 +76,7 @@ export async function openTestHub(directory: string, options: TestHubOptions = {
     nodeId: 7,
     diskReserveBytes,
     logDirs: options.logDirs ?? [],
+    ...options.storage,
     ...environment,
     ...(fileSystem === undefined ? {} : { fileSystem }),
   });

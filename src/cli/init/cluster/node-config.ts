@@ -20,13 +20,16 @@ export interface ClusterPlan {
   readonly hubCertificates: readonly X509Certificate[];
 }
 
+/** Half of this exceeds the default of `cluster.linger`. */
+const LONG_LINGER_MS = 10;
+
 /** @throws CommandError if a listener cannot run on several machines */
 export function nodeConfig(
   fleet: SourceFleet,
   { machines, publicHost, secret, issued }: ClusterPlan,
   machine: string,
 ): string {
-  const { server, listener: listeners } = fleet.config.validated;
+  const { server, storage, listener: listeners } = fleet.config.validated;
   let { text } = fleet;
   const set = (key: Path, value: unknown): void => {
     text = setLiteral(text, key, JSON.stringify(value));
@@ -65,6 +68,9 @@ export function nodeConfig(
 
   const address = (host: string, port: number): string => `"${formatAddress({ host, port })}"`;
   const { ca, cert, key } = ETCD_FILES;
+  // A cluster ignores `flush_linger`, and a message there can wait for two lingers.
+  const linger =
+    storage.flush_linger >= LONG_LINGER_MS ? `linger = "${Math.floor(storage.flush_linger / 2)}ms"\n` : '';
   const withCluster = `${text.trimEnd()}
 
 # The machines' files differ in node_id and in their own names. Make every other change in all of them.
@@ -72,7 +78,7 @@ export function nodeConfig(
 name = "fleet"
 # Authenticates and encrypts the connections of the peer listener.
 secret = "${secret}"
-
+${linger}
 [cluster.etcd]
 endpoints = [${[...new Set([machine, ...machines])].map((host) => address(host, CLUSTER_PORTS.etcdClient)).join(', ')}]
 tls = { ca = ${besideConfig(ca)}, cert = ${besideConfig(cert)}, key = ${besideConfig(key)} }
