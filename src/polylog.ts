@@ -2,12 +2,12 @@
 import { stringify } from 'smol-toml';
 import type * as z from 'zod';
 import type { Hooks } from '../protocols/mqtt/hooks.ts';
-import type { ListenerView, Logger, MessagingDirectory } from '../protocols/port/index.ts';
+import type { ListenerView, Logger } from '../protocols/port/index.ts';
 // Loaded now, before an application's test installs fake timers.
 import '../storage/base/timers.ts';
 import type { configSchema } from './config/schema.ts';
 import { type ConfigIssue, formatIssue } from './config/sources.ts';
-import type { Hub } from './embedded/public-hub.ts';
+import { withPort } from './embedded/port.ts';
 import type { PolylogClient } from './embedded/types.ts';
 import type { Broker } from './lifecycle/running-broker.ts';
 import { packageVersion } from './package-files.ts';
@@ -22,12 +22,10 @@ export type {
 export type {
   ListenerView,
   Logger,
-  MessagingDirectory,
   ReceivedMessage,
 } from '../protocols/port/index.ts';
 export type { ConfigIssue } from './config/sources.ts';
 export { PolylogError, type PolylogErrorCode, type RecordPosition } from './embedded/errors.ts';
-export type { Hub } from './embedded/public-hub.ts';
 export type {
   Bytes,
   ConsumedRecord,
@@ -56,9 +54,6 @@ export interface PolylogOptions {
 }
 
 export interface Polylog extends PolylogClient {
-  readonly hub: Hub;
-  /** MQTT clients, sessions, retained messages and publishing. Available even without an MQTT listener. */
-  readonly messaging: MessagingDirectory;
   /** Listeners in configuration order, with their bound ports. */
   listeners(): readonly ListenerView[];
   /** The `host:port` of a listener. Throws RangeError if it does not exist. */
@@ -174,10 +169,8 @@ async function createPolylog(broker: Broker): Promise<Polylog> {
     client.close();
     return broker.stop();
   };
-  return {
+  const polylog: Polylog = {
     ...client,
-    hub: broker.hub,
-    messaging,
     listeners: () => broker.listeners(),
     address: (listener) => {
       const view = broker.listeners().find(({ name }) => name === listener);
@@ -188,6 +181,7 @@ async function createPolylog(broker: Broker): Promise<Polylog> {
     close,
     [Symbol.asyncDispose]: close,
   };
+  return withPort(polylog, { hub: broker.hub, messaging });
 }
 
 /** TOML cannot represent `undefined`. */

@@ -5,10 +5,6 @@ import type { RecordCursor, RecordWriter } from './records.ts';
 
 /** Whether a reader needs the cursor's current record. */
 export type RecordTest = (record: RecordCursor) => boolean;
-/** @deprecated Reads are no longer filtered. */
-export type FilterCompiler = (
-  definition: string,
-) => ((topic: string, partition?: Partition) => RecordTest) | undefined;
 
 export interface DataPlane {
   /** Undefined while this node is not registered. When it changes, all pending writes fail as uncertain. */
@@ -52,9 +48,6 @@ export interface DataPlane {
   orderNext(connection: object, target: Partition, previous: Partition | undefined): void;
   /** @internal */
   createArrivalSync(listener: ArrivalListener): ArrivalSync;
-
-  /** @deprecated Has no effect: a leader sends every record. */
-  serveReadFilters(compile: FilterCompiler): void;
 
   /**
    * Calls a method of {@link Peers} on the partition's leader. The call is repeated after a failure, a change of leader

@@ -1,5 +1,4 @@
 // Decodes the keys and values of registered schemas (Avro, Protobuf, JSON Schema) and of Sparkplug B.
-import type { RecordCursor } from './records.ts';
 import type { Principal } from './security.ts';
 
 export type ValueFormat = 'avro' | 'json-schema' | 'protobuf' | 'sparkplug-b';
@@ -17,8 +16,6 @@ export interface DecoderOptions {
    * checks are rate-limited, and a failed lookup gives a `warning`.
    */
   readonly isExact: boolean;
-  /** @deprecated Ignored. The hub's mapping finds the birth messages. */
-  topicOf?(cursor: RecordCursor): string;
   /** Called with the memory that the decoder keeps between records. */
   onHeld?(bytes: number): void;
 }

@@ -15,14 +15,13 @@ import type {
   Partition,
   Published,
   ReadOptions,
-  ReadRange,
   ReadRejection,
   ReadResult,
   TailerHandle,
 } from './partition.ts';
 import type { Queues } from './queues.ts';
 import type { Quotas } from './quotas.ts';
-import type { RecordCursor, RecordDraft, RecordWriter } from './records.ts';
+import type { RecordRange, RecordCursor, RecordDraft, RecordWriter } from './records.ts';
 import type { Schemas } from './schemas.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';
@@ -181,8 +180,6 @@ export interface Hub extends Security {
       readonly maxBytes?: number;
       /** Upper bound of reads; 'lastStable' by default. Either way, cursors skip control and aborted batches. */
       readonly visibility?: 'lastStable' | 'highWatermark';
-      /** @deprecated Ignored. */
-      readonly filter?: ReadOptions['filter'];
       /** Replaces `partition.read`. Cached records within `maxBytes` are delivered without it. */
       read?(options: ReadOptions): Promise<ReadResult>;
       /**
@@ -190,7 +187,7 @@ export interface Hub extends Security {
        * caller has handled all of them from its own copy, and skips the read.
        */
       onReadable?(endOffset: number): boolean;
-      onRange(range: ReadRange): void | Promise<void>;
+      onRange(range: RecordRange): void | Promise<void>;
       onSkip?(fromOffset: number, toOffset: number): void;
       /**
        * A reopened log has lost its unflushed tail, so it now ends at `toOffset`. The caller must

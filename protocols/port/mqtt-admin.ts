@@ -245,13 +245,8 @@ export interface MessagePublisher {
   /**
    * Resolves once the message is on disk and, if requested, retained. Messages to one topic keep the call order. Never
    * rejects.
-   * @param onAppended receives the record's position before any reader can see the record
    */
-  publish(
-    principal: Principal,
-    message: MessageToPublish,
-    onAppended?: (position: MessagePublished) => void,
-  ): Promise<MessagePublished | MessageNotPublished>;
+  publish(principal: Principal, message: MessageToPublish): Promise<MessagePublished | MessageNotPublished>;
 }
 
 export interface MessageToPublish {
@@ -269,6 +264,8 @@ export interface MessageToPublish {
   readonly isText?: boolean | undefined;
   /** The publishing client; absent for an operator's message. */
   readonly clientId?: string | undefined;
+  /** Stored in the record, so that the publisher can recognise it when it reads the log. */
+  readonly origin?: Buffer | undefined;
   /** Not for a retained or delayed message. @internal */
   readonly asLeader?: LeaderAppend | undefined;
 }

@@ -100,27 +100,11 @@ export interface ReadOptions {
    */
   readonly batchBytesMax?: number | undefined;
   readonly upTo: Visibility;
-  /** @deprecated Ignored: a read returns every record. */
-  readonly filter?: (() => ReadFilter | undefined) | undefined;
-}
-
-/** @deprecated Reads are no longer filtered. */
-export interface ReadFilter {
-  /** Equal IDs imply equal definitions. */
-  readonly id: string;
-  readonly definition: string;
-  /** Whether the reader may now need records that the definition excludes. */
-  isOutdated(): boolean;
-}
-
-export interface ReadRange extends RecordRange {
-  /** @deprecated Never set. */
-  readonly filteredBy?: ReadFilter | undefined;
 }
 
 export type ReadRejection = 'offset-out-of-range' | 'storage' | 'unknown-topic' | 'not-leader';
 
-export type ReadResult = (ReadRange & { readonly refused?: undefined }) | ReadRejected;
+export type ReadResult = (RecordRange & { readonly refused?: undefined }) | ReadRejected;
 
 export interface RecordsDeleted {
   readonly refused?: undefined;

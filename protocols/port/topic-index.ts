@@ -1,6 +1,7 @@
 // The index of the log by MQTT topic. It may report too many offsets, but never too few.
 import type { MetricSink } from './metrics.ts';
-import type { Partition, ReadRange } from './partition.ts';
+import type { Partition } from './partition.ts';
+import type { RecordRange } from './records.ts';
 
 /** `queued` omits the records whose own QoS is 0. */
 export type CandidateSelection = 'all' | 'queued';
@@ -54,7 +55,7 @@ export interface TopicIndex {
    * Reads a few committed records around an isolated candidate, if it lies in a large batch. The range is for a cursor only.
    * Without a result, use {@link Partition.read}. Never rejects.
    */
-  readExcerpt(partition: Partition, offset: number): Promise<ReadRange | undefined> | undefined;
+  readExcerpt(partition: Partition, offset: number): Promise<RecordRange | undefined> | undefined;
   /** Resolves when background indexing next pauses, for example after it has made up for a crash. */
   caughtUp(): Promise<void>;
   /** The first level that the MQTT topics of `[from, to)` share, or `+` if they may differ. Undefined if it is not indexed. */

@@ -1,8 +1,13 @@
 // Implements the asynchronous aedes-persistence interface on the hub's store.
 import { Readable } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
-import type { Hub, StateRecord } from '../../protocols/port/index.ts';
-import { AedesState, AedesStoreError, type PacketPosition, type QueuedSubscription } from './aedes-state.ts';
+import type { StateRecord } from '../../protocols/port/index.ts';
+import {
+  type AedesState,
+  AedesStoreError,
+  type PacketPosition,
+  type QueuedSubscription,
+} from './aedes-state.ts';
 import { type Connection, getConnectionState } from './connections.ts';
 import { Deliveries, type Origin } from './deliveries.ts';
 import { FilterTree } from './filter-tree.ts';
@@ -33,14 +38,14 @@ export interface PersistenceOptions {
   /** Shared with the broker's emitter. */
   readonly deliveries?: Deliveries;
   readonly pipeline?: PublishPipeline;
-  readonly onSetup?: (broker: AedesBroker) => void;
+  readonly onSetup?: (broker: AedesBroker) => Promise<void>;
 }
 
 type SubscriptionChange = AedesSubscription | null;
 
 export class LogPersistence {
   readonly #state: AedesState;
-  readonly #onSetup: (broker: AedesBroker) => void;
+  readonly #onSetup: PersistenceOptions['onSetup'];
   readonly #deliveries: Deliveries;
   readonly #pipeline: PublishPipeline;
   /** QoS 2 publishes that are being stored, by client and packet identifier. */
@@ -52,16 +57,11 @@ export class LogPersistence {
   readonly #pendingChanges = new Map<string, Map<string, SubscriptionChange>>();
   #isDestroyed = false;
 
-  private constructor(state: AedesState, { deliveries, pipeline, onSetup }: PersistenceOptions) {
+  constructor(state: AedesState, { deliveries, pipeline, onSetup }: PersistenceOptions = {}) {
     this.#state = state;
     this.#deliveries = deliveries ?? new Deliveries();
     this.#pipeline = pipeline ?? new PublishPipeline();
-    this.#onSetup = onSetup ?? (() => undefined);
-  }
-
-  /** @param topic the internal topic that stores the state */
-  static async open(hub: Hub, topic: string, options: PersistenceOptions = {}): Promise<LogPersistence> {
-    return new LogPersistence(await AedesState.open(hub, topic), options);
+    this.#onSetup = onSetup;
   }
 
   get broker(): AedesBroker | undefined {
@@ -70,7 +70,7 @@ export class LogPersistence {
 
   async setup(broker: AedesBroker): Promise<void> {
     this.#broker = broker;
-    this.#onSetup(broker);
+    await this.#onSetup?.(broker);
   }
 
   /** Marks this instance as destroyed. The stored state is left intact. */

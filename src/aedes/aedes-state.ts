@@ -8,10 +8,11 @@ import { type AedesPacket, decodePacket } from './packets.ts';
 import {
   type AedesSubscription,
   type ClientKey,
+  decodeOffset,
   KIND,
   readClientKey,
   readKeyNumber,
-  readRetainedKey,
+  readKeyText,
 } from './state-records.ts';
 
 /** The position of a message in the state table. */
@@ -25,6 +26,8 @@ export interface QueuedSubscription extends Omit<AedesSubscription, 'subscriptio
   readonly clientId: string;
 }
 
+const FINAL_CODES: ReadonlySet<string> = new Set(['invalid', 'forbidden', 'too-large', 'schema']);
+
 /** A failure of the aedes persistence or emitter. */
 export class AedesStoreError extends Error {
   readonly code: string;
@@ -33,6 +36,11 @@ export class AedesStoreError extends Error {
     super(message);
     this.name = 'AedesStoreError';
     this.code = code;
+  }
+
+  /** Whether the same write can succeed later, without a change to the message. */
+  get isTemporary(): boolean {
+    return !FINAL_CODES.has(this.code);
   }
 }
 
@@ -47,6 +55,8 @@ export class AedesState {
   /** Received QoS 2 messages that await PUBREL, by client ID and then by packet identifier. */
   readonly incoming = new Map<string, Map<number, PacketPosition>>();
   readonly wills = new Map<string, AedesPacket>();
+  /** See log-offsets.ts. */
+  readonly offsets = new Map<string, number>();
   readonly #legacySubscriptions = new LegacySubscriptions();
   #table: StateTable | undefined;
 
@@ -94,8 +104,8 @@ export class AedesState {
 
   #apply(partition: number, key: Buffer, value: Buffer | null, offset: number): void {
     if (key[0] === KIND.RETAINED) {
-      if (value === null) this.retained.delete(readRetainedKey(key));
-      else this.retained.set(readRetainedKey(key), { partition, offset });
+      if (value === null) this.retained.delete(readKeyText(key));
+      else this.retained.set(readKeyText(key), { partition, offset });
       return;
     }
     switch (key[0]) {
@@ -104,6 +114,10 @@ export class AedesState {
         return;
       case KIND.LEGACY_SUBSCRIPTIONS:
         this.#legacySubscriptions.apply(key, value);
+        return;
+      case KIND.OFFSET:
+        if (value === null) this.offsets.delete(readKeyText(key));
+        else this.offsets.set(readKeyText(key), decodeOffset(value));
         return;
       case KIND.WILL: {
         const { clientId } = readClientKey(key);

@@ -28,9 +28,10 @@ export interface EmitterTarget {
   readonly pipeline: PublishPipeline | undefined;
   /** Whether the message is local to this broker or already in the log. */
   skipsLog(message: EmittedMessage): boolean;
-  /** Marks an offset as written by this emitter, so that the record is not delivered twice. */
-  markOwnOffset(topic: string, partition: number, offset: number): void;
-  close(): void;
+  /** Marks this emitter's records, so that they are not delivered twice. */
+  readonly origin: Buffer;
+  /** Stops reading the log. Resolves when the publishes that have begun are stored or have failed. */
+  close(): Promise<void>;
 }
 
 const PRINCIPAL = inProcessPrincipal('aedes');
@@ -102,10 +103,7 @@ export class LogEmitter {
   /** Calls `done` when all emitted messages are stored. */
   close(done: () => void = () => undefined): this {
     this.closed = true;
-    this.#target.close();
-    void Promise.all([...this.#pendingAppends, this.#target.pipeline?.close()]).then(() =>
-      setImmediate(done),
-    );
+    void Promise.all([...this.#pendingAppends, this.#target.close()]).then(() => setImmediate(done));
     return this;
   }
 
@@ -122,11 +120,9 @@ export class LogEmitter {
 
   /** Resolves when the message is stored, or with the error. Never rejects. */
   async #append(message: EmittedMessage): Promise<Error | undefined> {
-    const { messaging } = this.#target;
+    const { messaging, origin } = this.#target;
     try {
-      const published = await messaging.publisher.publish(PRINCIPAL, toHubMessage(message), (position) =>
-        this.#target.markOwnOffset(position.topic, position.partition, position.offset),
-      );
+      const published = await messaging.publisher.publish(PRINCIPAL, { ...toHubMessage(message), origin });
       if (published.refused === undefined) return undefined;
       return new AedesStoreError(published.refused, published.message);
     } catch (error) {

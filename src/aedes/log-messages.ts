@@ -1,47 +1,61 @@
-// Tails all partitions from their current end and converts other producers' records to aedes packets.
+// Tails all partitions, and passes the records of other writers to a broker.
 
-import { seekPublishedTopic } from '../../protocols/mapping/routing-headers.ts';
 import type {
-  Hub,
-  MessagingDirectory,
   Partition,
   RecordCursor,
   RecordRange,
   TailerHandle,
   TopicView,
 } from '../../protocols/port/index.ts';
-import { DECODED_HEADERS_MAX } from '../../protocols/records/decoded-headers.ts';
-import { RECEIVED_ATTRIBUTE, RECEIVED_BYTES } from '../../storage/base/received-attribute.ts';
-import { messageTimeMs } from '../../storage/base/wall-time.ts';
-import { OwnOffsets } from './own-offsets.ts';
-import type { AedesPacket, PacketProperties } from './packets.ts';
+import type { Port } from '../embedded/port.ts';
+import { AedesStoreError } from './aedes-state.ts';
+import type { LogOffsets } from './log-offsets.ts';
+import type { AedesPacket } from './packets.ts';
+import { hasOrigin, recordToPacket } from './record-packets.ts';
+
+const RETRY_MS = 1000;
 
 export interface LogMessagesOptions {
-  readonly hub: Hub;
-  readonly messaging: MessagingDirectory;
+  readonly port: Port;
   /** aedes deduplicates packets by this ID and their counter. */
   readonly brokerId: string;
-  /** The partition's next message waits until this resolves. */
-  onMessage(packet: AedesPacket): Promise<void>;
+  /** Marks the broker's own records, which are skipped. */
+  readonly origin: Buffer;
+  /** The partition's next message waits until this resolves. `onStored` may be called before the listeners are. */
+  publish(packet: AedesPacket, onStored: () => void): Promise<void>;
+  /** Without this, reading starts at the end of each log. */
+  readonly resume?: {
+    readonly offsets: LogOffsets;
+    /** Retains and queues a message that arrived while the broker was not running. */
+    store(packet: AedesPacket): Promise<void>;
+  };
 }
 
 export class LogMessages {
-  readonly ownOffsets = new OwnOffsets();
+  /** Resolves when the backlog is stored, or a fault delays that. Newer records wait for it. */
+  readonly caughtUp: Promise<void>;
   readonly #options: LogMessagesOptions;
   readonly #cursor: RecordCursor;
   readonly #tailers = new Map<Partition, TailerHandle>();
+  /** The end of the backlog, for each partition that has not reached it. */
+  readonly #backlogEnds = new Map<Partition, number>();
   readonly #stopListening: () => void;
+  #onCaughtUp: (() => void) | undefined;
   #counter = 0;
   #isClosed = false;
 
   constructor(options: LogMessagesOptions) {
-    const { hub } = options;
+    const { hub } = options.port;
     this.#options = options;
     this.#cursor = hub.cursor();
-    for (const topic of hub.topics.list()) this.#tailTopic(topic, undefined);
+    this.caughtUp = new Promise((resolve) => {
+      this.#onCaughtUp = resolve;
+    });
+    for (const topic of hub.topics.list()) this.#tailTopic(topic, false);
+    if (this.#backlogEnds.size === 0) this.#onCaughtUp?.();
     this.#stopListening = hub.topics.onChange(({ kind, topic }) => {
       if (kind === 'deleted') this.#removeTopic(topic);
-      else this.#tailTopic(topic, 0);
+      else this.#tailTopic(topic, true);
     });
   }
 
@@ -50,143 +64,92 @@ export class LogMessages {
     this.#stopListening();
     for (const tailer of this.#tailers.values()) tailer.close();
     this.#tailers.clear();
+    this.#onCaughtUp?.();
   }
 
-  #tailTopic(topic: TopicView, fromOffset: number | undefined): void {
+  #tailTopic(topic: TopicView, isNew: boolean): void {
     if (topic.internal) return;
-    const { hub } = this.#options;
+    const { port, resume } = this.#options;
     for (const partition of topic.partitions) {
       if (this.#tailers.has(partition)) continue;
-      const tailer = hub.follow(partition, {
-        ...(fromOffset === undefined ? {} : { fromOffset }),
-        onRange: (range) => this.#read(partition, range),
-        onError: (refusal, message) =>
-          hub.log.error('aedes-log-unreadable', {
-            topic: topic.name,
-            partition: partition.partition,
-            refusal,
-            message,
-          }),
+      const end = partition.lastStableOffset;
+      const fromOffset = isNew ? 0 : (resume?.offsets.get(topic, partition) ?? end);
+      if (!isNew && fromOffset < end) this.#backlogEnds.set(partition, end);
+      const tailer = port.hub.follow(partition, {
+        fromOffset,
+        onRange: (range) => this.#read(topic, partition, range),
+        onSkip: (_, toOffset) => this.#advance(topic, partition, toOffset, false),
+        onError: (refusal, message) => {
+          const fields = { topic: topic.name, partition: partition.partition, refusal, message };
+          port.hub.log.error('aedes-log-unreadable', fields);
+          this.#endBacklog(partition);
+        },
       });
       this.#tailers.set(partition, tailer);
     }
   }
 
   #removeTopic(topic: TopicView): void {
-    this.ownOffsets.removeTopic(topic.name);
     for (const partition of topic.partitions) {
       this.#tailers.get(partition)?.close();
       this.#tailers.delete(partition);
+      this.#endBacklog(partition);
     }
   }
 
   /** All partitions share the cursor, so the whole range is decoded before the first await. */
-  async #read(partition: Partition, range: RecordRange): Promise<void> {
-    const packets: AedesPacket[] = [];
-    this.#cursor.reset(range);
-    while (this.#cursor.nextBatch()) {
-      while (this.#cursor.nextRecord()) {
-        if (this.ownOffsets.take(partition.topic, partition.partition, this.#cursor.offset)) continue;
-        const packet = this.#recordToPacket(partition);
-        if (packet !== undefined) packets.push(packet);
-      }
-    }
-    for (const packet of packets) {
-      if (this.#isClosed) return;
-      try {
-        await this.#options.onMessage(packet);
-      } catch (error) {
-        this.#options.hub.log.error('aedes-message-failed', { topic: packet.topic, error });
-      }
-    }
-  }
-
-  /** Converts the current record. Returns undefined if it has expired or its mapping rule disables delivery. */
-  #recordToPacket({ topic, partition }: Partition): AedesPacket | undefined {
-    const { hub, messaging, brokerId } = this.#options;
+  async #read(topic: TopicView, partition: Partition, range: RecordRange): Promise<void> {
+    const { port, origin } = this.#options;
+    const { nextOffset } = range;
     const cursor = this.#cursor;
-    const { bytes, valueStart, valueEnd } = cursor;
-    const fields = readRecordFields(cursor);
-    const mapping = messaging.records.mappingOf(cursor, topic, partition);
-    if (!mapping.delivers) return undefined;
-    const mqttField = (name: string): string | undefined =>
-      fields.mqttFields.get(`mqtt.${name}`)?.toString('utf8');
-    const expirySeconds = Number(mqttField('expiry') ?? Number.NaN);
-    const received = fields.mqttFields.get(RECEIVED_ATTRIBUTE);
-    const receivedAtMs =
-      received?.length === RECEIVED_BYTES ? received.readUIntBE(0, RECEIVED_BYTES) : cursor.timestampMs;
-    const expiresAtMs = messageTimeMs(hub.clock, receivedAtMs) + expirySeconds * 1000;
-    if (expiresAtMs <= hub.clock.now()) return undefined;
-    const qos = fields.isFromMqtt ? Number(mqttField('qos') ?? 0) : mapping.qos;
-    const properties = toPacketProperties(fields, mqttField, expirySeconds);
-    return {
-      cmd: 'publish',
-      brokerId,
-      brokerCounter: ++this.#counter,
-      topic: mapping.messageTopic,
-      // MQTT has no null payload.
-      payload: valueEnd < 0 ? Buffer.alloc(0) : Buffer.from(bytes.subarray(valueStart, valueEnd)),
-      qos: qos === 1 || qos === 2 ? qos : 0,
-      retain: mqttField('retain') === '1' && !mapping.ignoresRetain,
-      dup: false,
-      ...(properties === undefined ? {} : { properties }),
-      ...(Number.isNaN(expirySeconds) ? {} : { messageExpiry: expiresAtMs }),
+    const messages: { readonly packet: AedesPacket; readonly offset: number }[] = [];
+    cursor.reset(range);
+    while (cursor.nextBatch()) {
+      while (cursor.nextRecord()) {
+        const packet = hasOrigin(cursor, origin) ? undefined : recordToPacket(port, cursor, partition);
+        if (packet !== undefined) messages.push({ packet, offset: cursor.offset });
+      }
+    }
+    for (const { packet, offset } of messages) {
+      // The records before this one need nothing more.
+      this.#advance(topic, partition, offset, false);
+      const onStored = (): void => this.#advance(topic, partition, offset + 1, true);
+      if (!this.#backlogEnds.has(partition)) await this.caughtUp;
+      while (!this.#isClosed && !(await this.#pass(partition, packet, onStored)))
+        await new Promise<void>((resolve) => port.hub.clock.setTimer(RETRY_MS, resolve));
+      if (this.#isClosed) return;
+    }
+    this.#advance(topic, partition, nextOffset, false);
+  }
+
+  /** Returns false if the message could not be stored, and must be passed again. */
+  async #pass(partition: Partition, message: AedesPacket, onStored: () => void): Promise<boolean> {
+    const { port, brokerId, publish, resume } = this.#options;
+    const packet = { ...message, brokerId, brokerCounter: ++this.#counter };
+    let isStored = false;
+    const noteStored = (): void => {
+      isStored = true;
+      onStored();
     };
+    try {
+      await (this.#backlogEnds.has(partition) ? resume?.store(packet) : publish(packet, noteStored));
+    } catch (error) {
+      port.hub.log.error('aedes-message-failed', { topic: packet.topic, error });
+      if (!isStored && error instanceof AedesStoreError && error.isTemporary) {
+        this.#endBacklog(partition);
+        return false;
+      }
+    }
+    onStored();
+    return true;
   }
-}
 
-interface RecordFields {
-  readonly isFromMqtt: boolean;
-  /** The attributes, or for a Kafka record the headers, whose names start with `mqtt.`. */
-  readonly mqttFields: ReadonlyMap<string, Buffer>;
-  readonly headers: readonly (readonly [name: string, value: string])[];
-}
-
-function readRecordFields(cursor: RecordCursor): RecordFields {
-  const mqttFields = new Map<string, Buffer>();
-  const headers: (readonly [string, string])[] = [];
-  const { bytes } = cursor;
-  const copyValue = (): Buffer =>
-    Buffer.from(bytes.subarray(cursor.itemStart, Math.max(cursor.itemStart, cursor.itemEnd)));
-  const name = (): string => bytes.toString('utf8', cursor.nameStart, cursor.nameEnd);
-  cursor.rewindAttributes();
-  while (cursor.nextAttribute()) if (cursor.itemEnd >= 0) mqttFields.set(name(), copyValue());
-  const isFromMqtt = seekPublishedTopic(cursor);
-  cursor.rewindHeaders();
-  for (let count = 0; count < DECODED_HEADERS_MAX && cursor.nextHeader(); count++) {
-    const headerName = name();
-    if (!headerName.startsWith('mqtt.'))
-      headers.push([headerName, cursor.itemEnd < 0 ? '' : copyValue().toString('utf8')]);
-    else if (!isFromMqtt && cursor.itemEnd >= 0) mqttFields.set(headerName, copyValue());
+  #advance(topic: TopicView, partition: Partition, offset: number, followsMessage: boolean): void {
+    this.#options.resume?.offsets.advance(topic, partition, offset, followsMessage);
+    if (offset >= (this.#backlogEnds.get(partition) ?? Infinity)) this.#endBacklog(partition);
   }
-  return { isFromMqtt, mqttFields, headers };
-}
 
-function toPacketProperties(
-  { mqttFields, headers }: RecordFields,
-  mqttField: (name: string) => string | undefined,
-  expirySeconds: number,
-): PacketProperties | undefined {
-  const properties: PacketProperties = {};
-  const contentType = mqttField('content-type');
-  const responseTopic = mqttField('response-topic');
-  const correlationData = mqttFields.get('mqtt.correlation-data');
-  const format = mqttField('payload-format');
-  if (contentType !== undefined) properties.contentType = contentType;
-  if (responseTopic !== undefined) properties.responseTopic = responseTopic;
-  if (correlationData !== undefined) properties.correlationData = correlationData;
-  if (format !== undefined) properties.payloadFormatIndicator = format === '1';
-  if (!Number.isNaN(expirySeconds)) properties.messageExpiryInterval = expirySeconds;
-  if (headers.length > 0) properties.userProperties = toUserProperties(headers);
-  return Object.keys(properties).length > 0 ? properties : undefined;
-}
-
-/** Uses mqtt-packet's representation, in which a repeated name maps to an array. */
-function toUserProperties(headers: RecordFields['headers']): Record<string, string | string[]> {
-  const byName = new Map<string, string | string[]>();
-  for (const [name, value] of headers) {
-    const existing = byName.get(name);
-    byName.set(name, existing === undefined ? value : [existing, value].flat());
+  #endBacklog(partition: Partition): void {
+    if (this.#backlogEnds.delete(partition) && this.#backlogEnds.size === 0) this.#onCaughtUp?.();
   }
-  return Object.fromEntries(byName);
 }

@@ -6,7 +6,7 @@
 //
 //   1. Append to the log. A rejected message leaves no state behind.
 //   2. Write the retained message and the session queues, then the QoS 2 packet identifier.
-//   3. Deliver to listeners.
+//   3. Report that the message is stored, and deliver it to listeners.
 //
 // The persistence and emitter interfaces do not say which calls belong to one publish, so `attach` wraps `publish`.
 import { randomUUID } from 'node:crypto';
@@ -15,7 +15,7 @@ import type { Origin } from './deliveries.ts';
 import type { AedesPacket } from './packets.ts';
 import { Sequencer } from './sequencer.ts';
 
-type Done = (error?: Error | null) => void;
+export type Done = (error?: Error | null) => void;
 type Write = (origin: Origin) => Promise<void>;
 
 /** The members of an aedes broker that the pipeline uses. */
@@ -70,10 +70,10 @@ export class PublishPipeline {
   /** The write results of publishes that have not reached the listeners yet, keyed by their `#counter` value. */
   readonly #undelivered = new Map<number, Promise<unknown>>();
   readonly #receipts = new WeakMap<AedesPacket, () => Receipt>();
+  readonly #storedCallbacks = new WeakMap<AedesPacket, () => void>();
 
   /** @param skipsLog selects messages that are not appended, and so need not wait for those that are. */
   attach(broker: PublishingBroker, skipsLog: (packet: AedesPacket) => boolean): void {
-    if (this.#broker === broker) return;
     this.#broker = broker;
     const publish = broker.publish.bind(broker);
     const loggedStages = createStages();
@@ -89,7 +89,10 @@ export class PublishPipeline {
       });
       const receipt = this.#receipts.get(packet)?.();
       this.#receipts.delete(packet);
-      const pendingPublish = this.#begin(key, skipsLog(packet) ? unloggedStages : loggedStages, receipt);
+      const onStored = this.#storedCallbacks.get(packet);
+      this.#storedCallbacks.delete(packet);
+      const stages = skipsLog(packet) ? unloggedStages : loggedStages;
+      const pendingPublish = this.#begin(key, stages, receipt, onStored);
       try {
         publish(packet, sender, function (this: unknown, error) {
           pendingPublish.finish();
@@ -109,6 +112,11 @@ export class PublishPipeline {
   /** Calls `begin` when aedes publishes this QoS 2 packet. */
   deferReceipt(packet: AedesPacket, begin: () => Receipt): void {
     this.#receipts.set(packet, begin);
+  }
+
+  /** Calls `onStored` when the next publish of this packet is on disk, before any listener receives it. */
+  whenStored(packet: AedesPacket, onStored: () => void): void {
+    this.#storedCallbacks.set(packet, onStored);
   }
 
   /** Postpones a write until the packet is in the log. Returns false if the packet is not being published. */
@@ -146,7 +154,12 @@ export class PublishPipeline {
     return match;
   }
 
-  #begin(key: string, stages: ReturnType<typeof createStages>, receipt: Receipt | undefined): PendingPublish {
+  #begin(
+    key: string,
+    stages: ReturnType<typeof createStages>,
+    receipt: Receipt | undefined,
+    onStored: (() => void) | undefined,
+  ): PendingPublish {
     const origin = { brokerId: this.#brokerId, brokerCounter: ++this.#counter };
     const sameKeyPublishes = this.#pendingPublishes.get(key) ?? [];
     let emission: Emission | undefined;
@@ -185,7 +198,10 @@ export class PublishPipeline {
     // Rejects only if the application's own callback throws.
     void stages.deliver.run(outcome, (failure) => {
       receipt?.settle();
-      if (emission !== undefined && failure === undefined) return emission.deliver(origin, untrack);
+      if (emission !== undefined && failure === undefined) {
+        onStored?.();
+        return emission.deliver(origin, untrack);
+      }
       untrack();
       emission?.fail(failure?.error);
     });

@@ -7,6 +7,8 @@
 //   o  queued or in-flight outgoing message; suffix: the sequence number (6 bytes)
 //   s  legacy subscription list, or one subscription with its filter as suffix; migrated to `f` on open
 //   r  retained message; the topic directly follows the kind byte
+//   p  the next offset to read (6 bytes); `topicId/partition` directly follows the kind byte. The kind byte alone
+//      marks that the broker has run. All are in the partition of the empty ID
 export const KIND = {
   SUBSCRIPTION: 0x66,
   LEGACY_SUBSCRIPTIONS: 0x73,
@@ -14,15 +16,31 @@ export const KIND = {
   INCOMING: 0x69,
   OUTGOING: 0x6f,
   RETAINED: 0x72,
+  OFFSET: 0x70,
 } as const;
 export type Kind = (typeof KIND)[keyof typeof KIND];
 
 const CLIENT_ID_BYTES_MAX = 65_535;
+const OFFSET_BYTES = 6;
 const EMPTY = Buffer.alloc(0);
 const NUMBER_BYTES = { [KIND.INCOMING]: 2, [KIND.OUTGOING]: 6 } as const;
 
 export function retainedKey(topic: string): Buffer {
   return Buffer.concat([Buffer.from([KIND.RETAINED]), Buffer.from(topic)]);
+}
+
+export function offsetKey(id: string): Buffer {
+  return Buffer.concat([Buffer.from([KIND.OFFSET]), Buffer.from(id)]);
+}
+
+export function encodeOffset(offset: number): Buffer {
+  const bytes = Buffer.alloc(OFFSET_BYTES);
+  bytes.writeUIntBE(offset, 0, OFFSET_BYTES);
+  return bytes;
+}
+
+export function decodeOffset(value: Buffer): number {
+  return value.readUIntBE(0, OFFSET_BYTES);
 }
 
 export function willKey(clientId: string): Buffer {
@@ -68,7 +86,8 @@ export function readKeyNumber({ suffix }: ClientKey): number {
   return suffix.readUIntBE(0, suffix.length);
 }
 
-export function readRetainedKey(key: Buffer): string {
+/** The text after the kind byte of a retained message or an offset. */
+export function readKeyText(key: Buffer): string {
   return key.toString('utf8', 1);
 }
 

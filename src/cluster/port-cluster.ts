@@ -53,8 +53,6 @@ export function createPortCluster(context: NodeContext, options: PortClusterPart
     minIsrOf: (topic, partition) => view.partition(topic, partition)?.minIsr ?? 1,
   };
   const cluster: Cluster = {
-    // The package's `Hub` type also has these members directly on `cluster`.
-    ...multiNode,
     multiNode,
     clusterId,
     allocateProducerId,

@@ -234,6 +234,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'registration-lost': 'The node lost its registration and its leaderships, and will register again.',
     'aedes-log-unreadable': 'A partition could not be read for an aedes broker.',
     'aedes-message-failed': 'An aedes broker failed to process a message from the log.',
+    'aedes-offsets-unsaved':
+      'An aedes broker could not store its position in the log. A restart may repeat messages.',
     'config-refused': 'A reload failed. Nothing changed except any keys listed as applied.',
     'config-reloaded':
       'The configuration was reloaded. Lists the applied keys and those that need a restart.',

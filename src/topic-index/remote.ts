@@ -1,5 +1,5 @@
 // Lookups on a node without an in-sync replica, which asks the partition's leader.
-import type { Candidates, Partition, Peers, ReadRange } from '../../protocols/port/index.ts';
+import type { Candidates, Partition, Peers, RecordRange } from '../../protocols/port/index.ts';
 import { Semaphore } from '../../storage/base/semaphore.ts';
 import { everyOffset, type Lookup, type RunList, RunWindow } from './candidates.ts';
 import type { IndexHost } from './context.ts';
@@ -92,7 +92,7 @@ export class RemoteIndex {
     return known.from <= from && to <= known.to ? known.firstLevel : undefined;
   }
 
-  readExcerpt(partition: Partition, offset: number): Promise<ReadRange | undefined> | undefined {
+  readExcerpt(partition: Partition, offset: number): Promise<RecordRange | undefined> | undefined {
     return this.#withExcerpts.has(partition) ? this.#ask(partition, READ_EXCERPT, { offset }) : undefined;
   }
 
@@ -145,7 +145,7 @@ export class RemoteIndex {
     };
   }
 
-  async #serveExcerpt(request: { offset: number } & PartitionId): Promise<ReadRange | null> {
+  async #serveExcerpt(request: { offset: number } & PartitionId): Promise<RecordRange | null> {
     const partition = this.#led(request);
     const index = partition && this.#local.indexOf(partition);
     const range = index?.hasExcerptsAt(request.offset) ? await index.readExcerpt(request.offset) : undefined;

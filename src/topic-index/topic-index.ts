@@ -2,7 +2,7 @@
 import type {
   MetricSink,
   Partition,
-  ReadRange,
+  RecordRange,
   Timer,
   TopicIndex,
   TopicQuery,
@@ -95,7 +95,7 @@ export class HubTopicIndex implements TopicIndex {
     return index?.isValid ? index.firstLevelOf(from, to) : undefined;
   }
 
-  readExcerpt(partition: Partition, offset: number): Promise<ReadRange | undefined> | undefined {
+  readExcerpt(partition: Partition, offset: number): Promise<RecordRange | undefined> | undefined {
     if (isRemote(partition)) return this.#context.remote?.readExcerpt(partition, offset);
     const index = this.#partitions.get(partition);
     return index?.hasExcerptsAt(offset) ? index.readExcerpt(offset) : undefined;

@@ -121,7 +121,6 @@ async function writeMqtt5State(url: string): Promise<void> {
 
 async function writeMqttState(url: string, root: string): Promise<void> {
   const publisher = await connectMqtt(url, { clientId: 'publisher' });
-  // QoS 2 throughout: aedes acknowledges QoS 1 before the message is stored.
   const publish = (topic: string, payload: string, retain = false) =>
     publisher.publishAsync(`${root}/${topic}`, payload, { qos: 2, retain });
 

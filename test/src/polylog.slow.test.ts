@@ -8,6 +8,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { portOf } from '../../src/embedded/port.ts';
 import { type Polylog, type PolylogConfig, startPolylog } from '../../src/polylog.ts';
 
 let directory: string;
@@ -38,12 +39,9 @@ it('opens no port by default and provides MQTT messaging without a listener', as
     retain: true,
     userProperties: [],
   } as const;
-  const positions: unknown[] = [];
-  const published = await polylog.messaging.publisher.publish(principal, message, (position) =>
-    positions.push(position),
-  );
-  expect([published, positions]).toEqual([{ topic: 'letters', partition: 0, offset: 0 }, [published]]);
-  const { items } = await polylog.messaging.retained.find({ filter: '#', limit: 10, bytesMax: 1000 });
+  const published = await portOf(polylog).messaging.publisher.publish(principal, message);
+  expect(published).toEqual({ topic: 'letters', partition: 0, offset: 0 });
+  const { items } = await portOf(polylog).messaging.retained.find({ filter: '#', limit: 10, bytesMax: 1000 });
   expect(items).toMatchObject([{ topic: 'a/b', clientId: '$admin' }]);
 });
 

@@ -20,7 +20,7 @@ const STRING_BYTES_MAX = 65_535;
 export function messagePublisher(context: Context): MessagePublisher {
   const { counters } = context;
   return {
-    async publish(principal, message, onAppended): Promise<MessagePublished | MessageNotPublished> {
+    async publish(principal, message): Promise<MessagePublished | MessageNotPublished> {
       try {
         const packet = buildPacket(message, context.options);
         if ('refused' in packet) return packet;
@@ -28,10 +28,9 @@ export function messagePublisher(context: Context): MessagePublisher {
           clientId: message.clientId ?? DEFAULT_CLIENT_ID,
           principal,
           asLeader: message.asLeader,
+          origin: message.origin,
         };
-        const publishing = publishDirectly(context, author, packet);
-        // Avoid a needless await, so that `onAppended` runs synchronously with the append.
-        const appendResult = publishing instanceof Promise ? await publishing : publishing;
+        const appendResult = await publishDirectly(context, author, packet);
         if (appendResult.reasonCode !== undefined) {
           counters.publishesRefused++;
           const { field, kept } = appendResult;
@@ -43,8 +42,6 @@ export function messagePublisher(context: Context): MessagePublisher {
           return { refused: refused ?? 'storage', message: appendResult.message };
         }
         const { topic, partition } = appendResult.partition;
-        const position = { topic, partition, offset: appendResult.offset };
-        onAppended?.(position);
         const writeResult = await appendResult.allWritten;
         if (writeResult.refused !== undefined) {
           counters.publishesRefused++;
@@ -55,7 +52,7 @@ export function messagePublisher(context: Context): MessagePublisher {
         }
         counters.publishesReceived++;
         counters.publishesStored++;
-        return { ...position, offset: (writeResult.baseOffset ?? 0) + position.offset };
+        return { topic, partition, offset: (writeResult.baseOffset ?? 0) + appendResult.offset };
       } catch (error) {
         if (error instanceof MqttError) return { refused: 'invalid', message: error.message };
         context.hub.log.error('mqtt-publish-failed', { topic: message.topic, error });

@@ -3,7 +3,7 @@
 
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
-import type { Hub, Partition, ReadRange, RecordCursor, TopicView } from '../../port/index.ts';
+import type { Hub, Partition, RecordCursor, RecordRange, TopicView } from '../../port/index.ts';
 import { markCommittedOnly } from '../../records/committed.ts';
 import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
@@ -185,7 +185,7 @@ export class Indexer {
   }
 
   /** Yields where it can pause. The source then matches its rows, as a checkpoint requires. */
-  *#indexRange(source: Source, range: ReadRange, fromOffset: number): Generator<void> {
+  *#indexRange(source: Source, range: RecordRange, fromOffset: number): Generator<void> {
     const cursor = this.#hub.cursor();
     const { index } = this;
     const hadOmissions = source.hasOmissions;

@@ -1,7 +1,7 @@
 // Sends the last values of one `$last/` subscription, a page at a time and under the client's flow control. It sends the
 // values below the subscription's start offsets, while live messages wait in the log, so there is no gap and no repeat.
 import { delay } from '../../../storage/base/timeout.ts';
-import type { Hub, LastValue, ReadRange, RecordCursor } from '../../port/index.ts';
+import type { Hub, LastValue, RecordCursor, RecordRange } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { MessageView } from '../records/message-view.ts';
@@ -128,7 +128,7 @@ export class LastDelivery {
 
   async #sendRange(
     unsent: LastValue[],
-    range: ReadRange,
+    range: RecordRange,
     delivery: Delivery<Session>,
     isEnded: () => boolean,
   ): Promise<void> {

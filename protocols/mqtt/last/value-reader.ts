@@ -3,9 +3,9 @@ import type {
   LastValue,
   Partition,
   ReadOptions,
-  ReadRange,
   ReadResult,
   RecordCursor,
+  RecordRange,
 } from '../../port/index.ts';
 import { markCommittedOnly } from '../../records/committed.ts';
 
@@ -31,7 +31,7 @@ export function inLogOrder(values: readonly LastValue[]): LastValue[] {
 export async function readFirst(
   values: readonly LastValue[],
   read: ReadPartition,
-): Promise<ReadRange | 'gone' | 'unavailable'> {
+): Promise<RecordRange | 'gone' | 'unavailable'> {
   const [{ partition, offset }, next] = values as [LastValue, LastValue?];
   const isNear = next?.partition === partition && next.offset - offset <= NEARBY_OFFSETS;
   const range = await read(partition, {
@@ -53,7 +53,7 @@ export async function readFirst(
  */
 export function visitRange(
   values: LastValue[],
-  range: ReadRange,
+  range: RecordRange,
   cursor: RecordCursor,
   visit: (value: LastValue, isFound: boolean) => boolean,
 ): void {

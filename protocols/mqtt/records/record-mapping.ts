@@ -7,6 +7,7 @@ import { ATTRIBUTE } from '../../mapping/attribute-names.ts';
 import { keyEquals } from '../../mapping/byte-keyed-cache.ts';
 import type { RecordCursor } from '../../port/index.ts';
 import { DELAY_ID_ATTRIBUTE } from '../../records/delay-topic.ts';
+import { ORIGIN_ATTRIBUTE } from '../../records/origin.ts';
 import { SCHEMA_ATTRIBUTE } from '../../records/schema-attribute.ts';
 import type { MessageProperties } from '../packets/message-properties.ts';
 
@@ -23,6 +24,7 @@ export function isReservedName(bytes: Uint8Array, start: number, end: number): b
 }
 
 interface PublishAttributes {
+  readonly origin?: Buffer | undefined;
   readonly topic: Uint8Array;
   readonly clientId: Uint8Array;
   readonly qos: 0 | 1 | 2;
@@ -57,6 +59,7 @@ export function encodeAttributes(
     addPair(ATTRIBUTE.USER, Buffer.from(publish.owner));
   if (properties) addProperties(properties.bytes, properties.values);
   if (publish.delayId !== undefined) addPair(DELAY_ID_ATTRIBUTE, Buffer.from(publish.delayId));
+  if (publish.origin !== undefined) addPair(ORIGIN_ATTRIBUTE, publish.origin);
   if (publish.schemaId !== undefined) addPair(SCHEMA_ATTRIBUTE, publish.schemaId);
   if (publish.receivedAtMs !== undefined) {
     const time = Buffer.allocUnsafe(RECEIVED_BYTES);

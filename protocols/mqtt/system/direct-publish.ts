@@ -46,6 +46,7 @@ export interface Author {
   /** The partition of the author's previous message, if that may be uncommitted. */
   lastPublishedTo?: Partition | undefined;
   readonly asLeader?: LeaderAppend | undefined;
+  readonly origin?: Buffer | undefined;
 }
 
 interface DirectlyPublished {
@@ -267,6 +268,7 @@ function buildRecord(
       retain: message.retain && !route.ignoresRetain,
       owner: ownerOf(hub.access, author.principal),
       isCommand: author.asLeader !== undefined,
+      origin: author.origin,
       packetId: 0,
       receivedAtMs: chosenMs === undefined ? undefined : hub.clock.now(),
       ...ids,

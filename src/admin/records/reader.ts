@@ -7,8 +7,8 @@ import type {
   Partition,
   Principal,
   ReadOptions,
-  ReadRange,
   ReadResult,
+  RecordRange,
 } from '../../../protocols/port/index.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
@@ -22,7 +22,7 @@ const SMALL_READ_BYTES = 256 * 1024;
 const COPIES = 3;
 
 /** Reset a cursor to this range after a release. It would otherwise keep the last batch in memory. */
-export const NO_RECORDS: ReadRange = {
+export const NO_RECORDS: RecordRange = {
   bytes: Buffer.alloc(0),
   view: new DataView(new ArrayBuffer(0)),
   start: 0,
@@ -214,17 +214,17 @@ export class RecordReader {
   }
 }
 
-function sizeOf({ withheldBytes, start, end }: ReadRange): number {
+function sizeOf({ withheldBytes, start, end }: RecordRange): number {
   return withheldBytes ?? end - start;
 }
 
-function noRecords({ offset }: ReadOptions): ReadRange {
+function noRecords({ offset }: ReadOptions): RecordRange {
   return { ...NO_RECORDS, nextOffset: offset };
 }
 
 /** A copy that drops its bytes on release, because a suspended caller may refer to it until its next read ends. */
-function releasable(range: ReadRange, onRelease: (() => void) | undefined): ReadRange {
-  let held: ReadRange | undefined = range;
+function releasable(range: RecordRange, onRelease: (() => void) | undefined): RecordRange {
+  let held: RecordRange | undefined = range;
   const release = (): void => {
     if (held === undefined) return;
     held.release?.();

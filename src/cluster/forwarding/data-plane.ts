@@ -157,8 +157,6 @@ export class ClusterDataPlane implements DataPlane {
     return sync;
   }
 
-  serveReadFilters(): void {}
-
   async askLeader<Request, Reply>(
     partition: Partition,
     method: string,

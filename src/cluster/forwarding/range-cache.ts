@@ -1,6 +1,6 @@
 // Keeps the ranges that were recently read from leaders. Lagging sessions read the same records shortly after live
 // delivery, and would otherwise each fetch them again.
-import type { Clock, ReadOptions, ReadRange, Timer, Visibility } from '../../../protocols/port/index.ts';
+import type { Clock, ReadOptions, RecordRange, Timer, Visibility } from '../../../protocols/port/index.ts';
 import { assert } from '../../../storage/base/assert.ts';
 import { LruList, type LruNode } from '../../../storage/base/lru-list.ts';
 import { BatchCursor } from '../../../storage/index.ts';
@@ -12,7 +12,7 @@ interface CachedRange extends LruNode<CachedRange> {
   readonly leaderEpoch: number;
   readonly offset: number;
   readonly upTo: Visibility;
-  readonly range: ReadRange;
+  readonly range: RecordRange;
   readonly expiresAtMs: number;
 }
 
@@ -31,7 +31,7 @@ export class RangeCache {
     return this.#bytes;
   }
 
-  add({ key, leaderEpoch }: LeaderRoute, { offset, upTo }: ReadOptions, received: ReadRange): void {
+  add({ key, leaderEpoch }: LeaderRoute, { offset, upTo }: ReadOptions, received: RecordRange): void {
     // The received bytes can be a small part of a socket's buffer.
     const range = { ...received, bytes: Buffer.from(received.bytes) };
     const expiresAtMs = this.#clock.monotonic() + CACHED_RANGE_AGE_MAX_MS;
@@ -44,7 +44,7 @@ export class RangeCache {
     this.#sweep();
   }
 
-  find({ key, leaderEpoch, handle }: LeaderRoute, options: ReadOptions): ReadRange | undefined {
+  find({ key, leaderEpoch, handle }: LeaderRoute, options: ReadOptions): RecordRange | undefined {
     const { offset, upTo } = options;
     this.#evict();
     const cached = this.#byPartition
@@ -84,7 +84,7 @@ export class RangeCache {
 }
 
 /** Selects whole batches from the one that contains the offset, as a log does. */
-function slice(range: ReadRange, { offset, maxBytes }: ReadOptions): ReadRange | undefined {
+function slice(range: RecordRange, { offset, maxBytes }: ReadOptions): RecordRange | undefined {
   const cursor = new BatchCursor();
   let start: number | undefined;
   for (cursor.reset(range); cursor.nextBatch(); ) {

@@ -1,9 +1,15 @@
 // An in-process hub without an MQTT listener. The first imports keep module loading out of the first test's timeout.
 import '../../helpers/preload.ts';
 import '../../../src/config/load.ts';
+import { randomUUID } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { LogPersistence } from '../../../src/aedes/aedes-persistence.ts';
+import { AedesState } from '../../../src/aedes/aedes-state.ts';
+import { BrokerLink } from '../../../src/aedes/broker-link.ts';
+import type { EmitterOptions } from '../../../src/aedes/log-emitter.ts';
+import { portOf } from '../../../src/embedded/port.ts';
 import { type Polylog, startPolylog } from '../../../src/polylog.ts';
 
 export interface AedesFixture extends Polylog {
@@ -34,4 +40,14 @@ export async function openAedesFixture(existing?: string): Promise<AedesFixture>
       await rm(directory, { recursive: true });
     },
   };
+}
+
+/** A persistence without an emitter. */
+export async function openPersistence(polylog: Polylog, topic: string): Promise<LogPersistence> {
+  return new LogPersistence(await AedesState.open(portOf(polylog).hub, topic));
+}
+
+/** An emitter without a persistence. */
+export function openEmitter(polylog: Polylog, options?: EmitterOptions) {
+  return new BrokerLink(portOf(polylog), randomUUID(), options).mq;
 }

@@ -60,9 +60,8 @@ it('keeps sessions, queued messages and retained messages across a restart', asy
   const subscriber = await running.client('subscriber');
   await subscriber.subscribeAsync('plant/#', { qos: 1 });
   await subscriber.endAsync();
-  // Uses QoS 2 because aedes acknowledges QoS 1 before storing the message.
   const publisher = await running.client('publisher', { clean: true });
-  await publisher.publishAsync('plant/1/temp', '20', { qos: 2 });
+  await publisher.publishAsync('plant/1/temp', '20', { qos: 1 });
   await publisher.publishAsync('plant/1/state', 'on', { qos: 2, retain: true });
   await publisher.endAsync();
   await running.stop();

@@ -4,7 +4,9 @@ import { type AddressInfo, createServer } from 'node:net';
 import { Aedes } from 'aedes';
 import type { IConnectPacket, IPublishPacket } from 'mqtt-packet';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { type AedesHub, openAedesStore } from '../../../src/aedes/aedes-store.ts';
+import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
+import { portOf, withPort } from '../../../src/embedded/port.ts';
+import type { Polylog } from '../../../src/polylog.ts';
 import {
   connect as connectTo,
   publishPacket,
@@ -16,19 +18,19 @@ import { openAedesFixture } from './aedes-fixture.ts';
 type Qos = 0 | 1 | 2;
 
 /** Polylog with a hook before each append. The append is rejected if the hook returns false. */
-async function openHub(beforeAppend: () => boolean | Promise<boolean> = () => true): Promise<AedesHub> {
+async function openHub(beforeAppend: () => boolean | Promise<boolean> = () => true): Promise<Polylog> {
   const polylog = await openAedesFixture();
   onTestFinished(() => polylog.close());
-  const { hub, messaging } = polylog;
+  const { hub, messaging } = portOf(polylog);
   const publish: typeof messaging.publisher.publish = async (...request) =>
     (await beforeAppend())
       ? messaging.publisher.publish(...request)
       : { refused: 'storage', message: 'disk full' };
-  return { hub, messaging: { ...messaging, publisher: { publish } } };
+  return withPort(polylog, { hub, messaging: { ...messaging, publisher: { publish } } });
 }
 
 /** Uses the memory store if there is no hub. */
-async function startBroker(hub: AedesHub | undefined) {
+async function startBroker(hub: Polylog | undefined) {
   const aedes = await Aedes.createBroker(hub && (await openAedesStore(hub)));
   const server = createServer({ noDelay: true }, aedes.handle).listen(0, '127.0.0.1');
   await once(server, 'listening');

@@ -1,8 +1,8 @@
 // aedes-persistence's own abstract suite, over a hub; each test has a table of its own.
 import { createRequire } from 'node:module';
 import { afterAll, beforeAll } from 'vitest';
-import { LogPersistence } from '../../../src/aedes/aedes-persistence.ts';
-import { type AedesFixture, openAedesFixture } from './aedes-fixture.ts';
+import type { LogPersistence } from '../../../src/aedes/aedes-persistence.ts';
+import { type AedesFixture, openAedesFixture, openPersistence } from './aedes-fixture.ts';
 import { type NodeTest, nodeTest } from './node-test.ts';
 
 interface SuiteOptions {
@@ -28,5 +28,5 @@ afterAll(() => fixture.close());
 abstractTests({
   test: nodeTest,
   testAsync: true,
-  persistence: () => LogPersistence.open(fixture.hub, `__aedes_${++tables}`),
+  persistence: () => openPersistence(fixture, `__aedes_${++tables}`),
 });

@@ -8,6 +8,7 @@ import path from 'node:path';
 import type { Aedes } from 'aedes';
 import { connectAsync } from 'mqtt';
 import { expect, it } from 'vitest';
+import { portOf } from '../../../src/embedded/port.ts';
 import type { Polylog } from '../../../src/polylog.ts';
 
 interface Example {
@@ -44,7 +45,7 @@ it('the documented example stores a publish in the mapped Kafka topic', async ()
   const { port } = server.address() as AddressInfo;
   const client = await connectAsync(`mqtt://127.0.0.1:${port}`);
   await client.publishAsync('plant/1/temp', '20', { qos: 2 });
-  expect(polylog.hub.topics.partition('plant', 0)?.highWatermark).toBe(1);
+  expect(portOf(polylog).hub.topics.partition('plant', 0)?.highWatermark).toBe(1);
   await client.endAsync();
   await new Promise<void>((resolve) => aedes.close(() => resolve()));
   server.close();

@@ -1,7 +1,8 @@
 // Storage of aedes subscriptions.
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { LogPersistence } from '../../../src/aedes/aedes-persistence.ts';
-import { type AedesFixture, openAedesFixture } from './aedes-fixture.ts';
+import type { LogPersistence } from '../../../src/aedes/aedes-persistence.ts';
+import { portOf } from '../../../src/embedded/port.ts';
+import { type AedesFixture, openAedesFixture, openPersistence } from './aedes-fixture.ts';
 
 let fixture: AedesFixture;
 beforeAll(async () => {
@@ -15,8 +16,8 @@ const topicsOf = async (persistence: LogPersistence) =>
   (await persistence.subscriptionsByClient(client)).map(({ topic }) => topic).sort();
 
 it('writes only the subscription that changed', async () => {
-  const persistence = await LogPersistence.open(fixture.hub, '__aedes_many');
-  const partition = fixture.hub.topics.partition('__aedes_many', 0)!;
+  const persistence = await openPersistence(fixture, '__aedes_many');
+  const partition = portOf(fixture).hub.topics.partition('__aedes_many', 0)!;
   const costs: number[] = [];
   for (let index = 100; index < 200; index++) {
     const before = partition.byteSize;
@@ -32,7 +33,7 @@ it('writes only the subscription that changed', async () => {
 });
 
 it('applies concurrent changes in order and keeps them across a restart', async () => {
-  const persistence = await LogPersistence.open(fixture.hub, '__aedes_at_once');
+  const persistence = await openPersistence(fixture, '__aedes_at_once');
   await Promise.all([
     persistence.addSubscriptions(client, [subscription('a'), subscription('b'), subscription('c', 0)]),
     persistence.removeSubscriptions(client, ['b', 'unknown']),
@@ -41,7 +42,7 @@ it('applies concurrent changes in order and keeps them across a restart', async 
   expect(await topicsOf(persistence)).toEqual(['a', 'c', 'd']);
   expect(await persistence.countOffline()).toEqual({ subsCount: 2, clientsCount: 1 });
   fixture = await fixture.restart();
-  const reopened = await LogPersistence.open(fixture.hub, '__aedes_at_once');
+  const reopened = await openPersistence(fixture, '__aedes_at_once');
   expect(await topicsOf(reopened)).toEqual(['a', 'c', 'd']);
   await Promise.all([
     reopened.removeSubscriptions(client, ['a']),
@@ -58,7 +59,7 @@ it('applies concurrent changes in order and keeps them across a restart', async 
 
 it('migrates legacy subscriptions without resurrecting removed ones', async () => {
   const topic = '__aedes_earlier';
-  const table = await fixture.hub.stateTable({ topic, apply: () => undefined });
+  const table = await portOf(fixture).hub.stateTable({ topic, apply: () => undefined });
   // Key layout: kind, client ID length, client ID and an optional filter.
   const listKey = Buffer.from('73000163', 'hex');
   const singleKey = Buffer.from('73000163622f23', 'hex');
@@ -73,19 +74,19 @@ it('migrates legacy subscriptions without resurrecting removed ones', async () =
     { key: Buffer.from('7a', 'hex'), value: Buffer.from('of a later version') },
   ]);
   fixture = await fixture.restart();
-  const persistence = await LogPersistence.open(fixture.hub, topic);
+  const persistence = await openPersistence(fixture, topic);
   expect(await topicsOf(persistence)).toEqual(['a', 'b/#', 'd']);
   expect((await persistence.subscriptionsByTopic('b/c')).map(({ qos }) => qos)).toEqual([2]);
   expect(await persistence.countOffline()).toEqual({ subsCount: 2, clientsCount: 1 });
   await persistence.removeSubscriptions(client, ['a']);
   fixture = await fixture.restart();
   const kept = new Map<string, boolean>();
-  const stored = await fixture.hub.stateTable({
+  const stored = await portOf(fixture).hub.stateTable({
     topic,
     apply: (_partition, key, value) => void kept.set(key.toString('hex'), value !== null),
   });
   expect(stored.partitions).toBe(1);
   expect([kept.get(listKey.toString('hex')), kept.get(singleKey.toString('hex'))]).toEqual([false, false]);
   fixture = await fixture.restart();
-  expect(await topicsOf(await LogPersistence.open(fixture.hub, topic))).toEqual(['b/#', 'd']);
+  expect(await topicsOf(await openPersistence(fixture, topic))).toEqual(['b/#', 'd']);
 });

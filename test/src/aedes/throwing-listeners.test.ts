@@ -1,8 +1,7 @@
 // Error handling in the emitter.
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { openEmitter } from '../../../src/aedes/aedes-store.ts';
 import type { EmittedMessage, LogEmitter } from '../../../src/aedes/log-emitter.ts';
-import { type AedesFixture, openAedesFixture } from './aedes-fixture.ts';
+import { type AedesFixture, openAedesFixture, openEmitter } from './aedes-fixture.ts';
 
 let fixture: AedesFixture;
 beforeAll(async () => {

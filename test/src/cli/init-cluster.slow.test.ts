@@ -161,6 +161,15 @@ it("keeps a public CA's hub.pem for the devices, and issues and renews one for K
   expect([kafka!.tls!.cert, mqtt!.tls!.cert]).toEqual([at('../moved/kafka.pem'), at('../moved/hub.pem')]);
 });
 
+it.each([
+  ['', 4],
+  [' --edge', 125],
+])('gives the cluster of a fleet%s a linger of %i ms', async (flag, lingerMs) => {
+  await succeed(FLEET + flag);
+  await succeed(CLUSTER);
+  expect((await deploy('hub-2')).cluster!.linger).toBe(lingerMs);
+});
+
 it('creates a new fleet, with RSA keys and IPv6 addresses', async () => {
   const { out } = await succeed(`${FLEET} --rsa --cluster 2001:db8::1,2001:db8::2,2001:db8::3`);
   expect(out).not.toContain('--from');

@@ -9,6 +9,7 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { connectAsync } from 'mqtt';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { portOf } from '../../../src/embedded/port.ts';
 import {
   type ConsumeOptions,
   type Polylog,
@@ -131,7 +132,9 @@ describe('produce and consume', () => {
 
   it('keeps the order of calls made while the topic is being created', async () => {
     const calls = [polylog.produce('order', { value: 'a' }), polylog.produce('order', { value: 'b' })];
-    const remove = polylog.hub.topics.onChange(() => calls.push(polylog.produce('order', { value: 'c' })));
+    const remove = portOf(polylog).hub.topics.onChange(() =>
+      calls.push(polylog.produce('order', { value: 'c' })),
+    );
     await calls[0];
     remove();
     await Promise.all(calls);
@@ -159,19 +162,19 @@ describe('produce and consume', () => {
     const records = polylog.consume('later', { from: 'latest' });
     const received = Promise.all([records.next(), records.next()]);
     await polylog.produce('later', { value: 'a' });
-    await polylog.hub.topics.addPartitions('later', 2);
+    await portOf(polylog).hub.topics.addPartitions('later', 2);
     await polylog.produce('later', { value: 'b', partition: 1 });
     expect(await received).toMatchObject([{ value: { partition: 0 } }, { value: { partition: 1 } }]);
     expect(await storedValues('later', { partition: 1 })).toEqual(['b']);
     await Promise.all([
       expect(records.next()).rejects.toMatchObject({ code: 'not_found' }),
-      polylog.hub.topics.delete('later'),
+      portOf(polylog).hub.topics.delete('later'),
     ]);
   });
 
   it('omits open and aborted transactions', async () => {
     await polylog.produce('txn', { value: 'before' });
-    const partition = polylog.hub.topics.partition('txn', 0)!;
+    const partition = portOf(polylog).hub.topics.partition('txn', 0)!;
     const producer = { producerId: 1, producerEpoch: 0 };
     partition.append(
       { ...producer, acks: 'flushed', baseSequence: 0, recordCount: 1, transactional: true },
@@ -196,7 +199,7 @@ describe('produce and consume', () => {
     const onSkip = vi.fn();
     const records = polylog.consume('gap', { onSkip });
     await records.next();
-    await polylog.hub.topics.partition('gap', 0)?.deleteRecords(3);
+    await portOf(polylog).hub.topics.partition('gap', 0)?.deleteRecords(3);
     expect((await take(records, 1))[0]?.offset).toBe(3);
     expect(onSkip.mock.calls).toEqual([[{ partition: 0, fromOffset: 1, toOffset: 3 }]]);
   });
@@ -214,8 +217,13 @@ describe('produce and consume', () => {
   });
 
   it('reports which records were stored when one partition fails', async () => {
-    await polylog.hub.topics.create({ name: 'half', partitions: 2, replicationFactor: 1, config: {} });
-    vi.spyOn(polylog.hub.topics.partition('half', 0)!, 'append').mockReturnValue({
+    await portOf(polylog).hub.topics.create({
+      name: 'half',
+      partitions: 2,
+      replicationFactor: 1,
+      config: {},
+    });
+    vi.spyOn(portOf(polylog).hub.topics.partition('half', 0)!, 'append').mockReturnValue({
       refused: 'disk-full',
       message: '',
     });
@@ -300,7 +308,7 @@ it.each(['abort', 'return', 'close'])('ends pending reads without an error on %s
 
 it('fails a subscription that an operator disconnects', async () => {
   const messages = await polylog.subscribe('idle/#');
-  const { clients } = polylog.messaging;
+  const { clients } = portOf(polylog).messaging;
   await Promise.all(clients.ids({ limit: 10 }).names.map((id) => clients.disconnect(id)));
   await expect(messages.next()).rejects.toMatchObject({ code: 'closed' });
 });

@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { OVERFLOW_TOPIC } from '../../../protocols/mapping/overflow-topic.ts';
 import { DELAY_TOPIC } from '../../../protocols/records/delay-topic.ts';
+import { portOf } from '../../../src/embedded/port.ts';
 import { startTestPolylog } from '../../../src/testing.ts';
 import { kafkajs } from '../../helpers/kafka-clients.ts';
 import { connect } from '../../helpers/mqtt-operations.ts';
@@ -47,7 +48,9 @@ it('delays a publish to $delayed/, unless the caller turns that off', async () =
   const topicsAfterPublish = async (mqtt) => {
     await using polylog = await startTestPolylog({ config: { mqtt } });
     await polylog.publish('$delayed/3600/plant/valve', 'open');
-    const topics = polylog.hub.topics.list().map(({ name }) => name);
+    const topics = portOf(polylog)
+      .hub.topics.list()
+      .map(({ name }) => name);
     return topics.filter((name) => name === DELAY_TOPIC || name === OVERFLOW_TOPIC);
   };
   const delayed = await topicsAfterPublish({ queues: undefined, delayed_publish: undefined });
