@@ -1,7 +1,7 @@
 // The services that the hub provides to a front end.
 
 import type { Random as BaseRandom, Clock, Logger } from '../../storage/base/environment.ts';
-import type { RemovalGuard } from '../../storage/base/log-types.ts';
+import type { RecordRange, RemovalGuard } from '../../storage/base/log-types.ts';
 import type { MemoryBudget } from '../../storage/base/memory-budget.ts';
 import type { Arrivals } from './arrivals.ts';
 import type { Authenticator, UserAdmin } from './authentication.ts';
@@ -21,7 +21,7 @@ import type {
 } from './partition.ts';
 import type { Queues } from './queues.ts';
 import type { Quotas } from './quotas.ts';
-import type { RecordRange, RecordCursor, RecordDraft, RecordWriter } from './records.ts';
+import type { RecordCursor, RecordDraft, RecordWriter } from './records.ts';
 import type { Schemas } from './schemas.ts';
 import type { Access, RuleAdmin } from './security.ts';
 import type { StateTable, StateTableOptions } from './state.ts';

@@ -1,7 +1,7 @@
 // The index of the log by MQTT topic. It may report too many offsets, but never too few.
+import type { RecordRange } from '../../storage/base/log-types.ts';
 import type { MetricSink } from './metrics.ts';
 import type { Partition } from './partition.ts';
-import type { RecordRange } from './records.ts';
 
 /** `queued` omits the records whose own QoS is 0. */
 export type CandidateSelection = 'all' | 'queued';
