@@ -20,6 +20,7 @@ import {
   type ConfigIssue,
   dottedKey,
   formatSource,
+  pathKey,
   type RawConfig,
   sortIssues,
   sourceOf,
@@ -27,7 +28,7 @@ import {
 } from './sources.ts';
 import { normalizeKeys, normalizeValues } from './spellings.ts';
 import { decodeText, LONE_CARRIAGE_RETURN, NO_BREAK_SPACE } from './text-files.ts';
-import { parseToml, pathKey } from './toml-document.ts';
+import { parseToml } from './toml-document.ts';
 import { disableUnconfiguredMechanisms } from './unconfigured-mechanisms.ts';
 import { NO_JIT } from './value-kinds.ts';
 import { overlappingVolumes } from './volumes.ts';

@@ -5,9 +5,16 @@ import { expandHome } from './data-directory.ts';
 import { coerceString, type Environment } from './interpolation.ts';
 import { nearest } from './nearest.ts';
 import type { Path, SchemaNode, ValueNode } from './schema-tree.ts';
-import { type ConfigIssue, isTable, type RawConfig, type RawTable, type Source, valueAt } from './sources.ts';
+import {
+  type ConfigIssue,
+  isTable,
+  pathKey,
+  type RawConfig,
+  type RawTable,
+  type Source,
+  valueAt,
+} from './sources.ts';
 import { decodeSecret, NO_BREAK_SPACE, secretOddity } from './text-files.ts';
-import { pathKey } from './toml-document.ts';
 
 const ENVIRONMENT_PREFIX = 'POLYLOG__';
 const FILE_SUFFIX = '_FILE';

@@ -1,6 +1,5 @@
 // Tracks the source of each value and formats issues as `file:line: key: message (hint)`.
 import type { Path } from './schema-tree.ts';
-import { type KeyLines, pathKey } from './toml-document.ts';
 
 export type Source =
   | { readonly kind: 'file'; readonly file: string; readonly line: number | undefined }
@@ -17,6 +16,13 @@ export interface ConfigIssue {
   readonly key: string;
   readonly message: string;
   readonly hint?: string | undefined;
+}
+
+/** One-based line numbers by {@link pathKey}. */
+export type KeyLines = ReadonlyMap<string, number>;
+
+export function pathKey(path: Path): string {
+  return JSON.stringify(path);
 }
 
 /** The unvalidated values from the file and overrides, with their sources. */

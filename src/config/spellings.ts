@@ -2,8 +2,15 @@
 // for validation to report.
 import { coerceString } from './interpolation.ts';
 import type { Path, SchemaNode, TableNode, ValueNode } from './schema-tree.ts';
-import { type ConfigIssue, dottedKey, isTable, type RawConfig, type RawTable, sourceOf } from './sources.ts';
-import { pathKey } from './toml-document.ts';
+import {
+  type ConfigIssue,
+  dottedKey,
+  isTable,
+  pathKey,
+  type RawConfig,
+  type RawTable,
+  sourceOf,
+} from './sources.ts';
 
 /**
  * Returns the tree with known keys in lower case and unquoted dotted keys joined: TOML parses `retention.ms = 1` as a table

@@ -1,9 +1,8 @@
 // Parses a TOML document into its values and their positions.
+
 import { type AST, parseTOML } from 'toml-eslint-parser';
 import type { Path } from './schema-tree.ts';
-
-/** One-based line numbers by {@link pathKey}. */
-export type KeyLines = ReadonlyMap<string, number>;
+import { type KeyLines, pathKey } from './sources.ts';
 
 interface Span {
   readonly start: number;
@@ -18,10 +17,6 @@ export interface TomlDocument {
   readonly lines: KeyLines;
   /** The offsets of each value, and of each table from its header to its last value, by {@link pathKey} in lower case. */
   readonly spans: ReadonlyMap<string, Span>;
-}
-
-export function pathKey(path: Path): string {
-  return JSON.stringify(path);
 }
 
 /** @throws the parser's `ParseError`, or a `RangeError` if a value exceeds the parser's stack */

@@ -1,6 +1,7 @@
 // Changes values in a valid TOML document, and keeps its comments and layout. Keys match in any letter case.
 import type { Path } from './schema-tree.ts';
-import { parseToml, pathKey } from './toml-document.ts';
+import { pathKey } from './sources.ts';
+import { parseToml } from './toml-document.ts';
 
 /** The value as it is written, with its quotes and variables. */
 export function literalAt(text: string, path: Path): string | undefined {

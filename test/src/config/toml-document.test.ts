@@ -1,7 +1,8 @@
 // Values and line numbers for every TOML key syntax.
 import { parse } from 'smol-toml';
 import { expect, it } from 'vitest';
-import { parseToml, pathKey } from '../../../src/config/toml-document.ts';
+import { pathKey } from '../../../src/config/sources.ts';
+import { parseToml } from '../../../src/config/toml-document.ts';
 
 const DOCUMENT = String.raw`# comment with = and [brackets]
 top = 1
