@@ -22,6 +22,7 @@ import {
   checkPeerEncryption,
 } from './membership/admission.ts';
 import { Heartbeats } from './membership/heartbeats.ts';
+import { raiseToMinimumLevel } from './membership/join-rule.ts';
 import type { MountWatch } from './membership/mount-watch.ts';
 import { NodeHealth } from './membership/node-health.ts';
 import { Registration } from './membership/registration.ts';
@@ -137,6 +138,7 @@ class ClusterNode {
 
   async start(): Promise<void> {
     await this.#admit();
+    await raiseToMinimumLevel(this.context);
     await this.#openHub();
     await this.#register();
   }

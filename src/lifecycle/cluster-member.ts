@@ -8,6 +8,7 @@ import { Backups } from '../backup/backups.ts';
 import type { ClusterStore } from '../cluster/etcd/cluster-store.ts';
 import { type Etcd, EtcdError } from '../cluster/etcd/etcd.ts';
 import { openClusterStore } from '../cluster/etcd/etcd-store.ts';
+import { checkJoinRule } from '../cluster/membership/join-rule.ts';
 import { ClusterError, nodeKey } from '../cluster/metadata/cluster-records.ts';
 import { checkTransactionLimit } from '../cluster/metadata/etcd-limits.ts';
 import { type MemberConfig, readClusterId } from '../cluster/metadata/initialize.ts';
@@ -53,6 +54,7 @@ export async function openClusterMember(
   onClose('etcd', () => metadata.close());
   await checkDataIsConverted(metadata, config, environment);
   const clusterId = readClusterId(metadata, config.cluster);
+  await checkJoinRule({ nodeId, metadata, clock: environment.clock }, config.cluster.leaseTtlMs);
   await checkTransactionLimit(metadata);
   const { sharedDirectory } = config.cluster;
   const volume =

@@ -196,6 +196,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'controller-elected': 'This node became the controller.',
     'declared-topic-pending':
       'A topic declaration cannot be applied yet, usually because too few nodes have joined.',
+    'feature-level-raised':
+      "The start raised the cluster's feature level to the minimum of this release. This prevents a downgrade to a release with a lower level.",
     'handover-incomplete': 'The node is stopping before all its leaderships have moved.',
     'leader-resigned': 'The node gave up a partition because it could not use the shared volume.',
     'leaders-elected': 'The controller elected partition leaders.',

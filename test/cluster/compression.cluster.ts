@@ -2,17 +2,8 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { Child, run } from '../helpers/child.ts';
-import {
-  hubConfigText,
-  OWN_PROGRAM,
-  startConfiguredHub,
-  startHubProcess,
-  temporaryDirectory,
-} from '../helpers/hub-process.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { until } from '../helpers/wait.ts';
-import { LEVEL_2_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { LONG_LEASES, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
@@ -73,15 +64,13 @@ test.each([
   { mode: 'replicated', isSharedVolume: false },
   { mode: 'shared-volume', isSharedVolume: true },
 ])(
-  'a $mode cluster compresses only after its upgrade, and then survives a lost node',
+  'a $mode cluster compresses, and then survives a lost node',
   async ({ isSharedVolume }) => {
-    const program = await releasedProgram(LEVEL_2_RELEASE);
     const toml = TOML.replace('scrub_interval = "1s"\n', '');
     const cluster = await ProcessCluster.start({
       etcdMembers: 1,
       cluster: LONG_LEASES,
       toml,
-      program,
       isSharedVolume,
     });
     onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
@@ -94,13 +83,10 @@ test.each([
       );
     await awaitServed([]);
     await withKafka((await leaderOf(cluster)).port('kafka'), produce);
+    // A restart closes the segment.
     await Promise.all(cluster.hubs.map((hub) => hub.stop('SIGTERM')));
-    for (const hub of cluster.hubs) hub.upgrade();
     await settleLeaders(cluster);
     await awaitServed(VALUES);
-    expect(cluster.hubs.map(({ dataDirectory }) => formatVersionOf(dataDirectory))).toEqual([4, 4, 4]);
-
-    await cluster.hubs[0]!.admin('cluster upgrade');
     const leader = await leaderOf(cluster);
     // Each replica compresses on its own schedule.
     await until('the leader has compressed', async () => {
@@ -137,40 +123,6 @@ test('the scrubber repairs a damaged block from another replica', async () => {
     expect(blocksOf(paths[2]!).equals(blocksOf(paths[0]!))).toBe(true),
   );
 });
-
-test('version 0.2.0 refuses a compressed directory and its backup, and opens it after log decompress', async () => {
-  const program = await releasedProgram(LEVEL_2_RELEASE);
-  const { path: directory, remove } = temporaryDirectory();
-  onTestFinished(remove);
-  const hub = await startHubProcess(directory, TOML);
-  onTestFinished(() => hub.kill());
-  await withKafka(hub.kafkaPort, (kafka) => kafka.ensureTopic(TOPIC).then(() => produce(kafka)));
-  await until('a segment is compressed', async () =>
-    expect(await (await fetch(`${hub.adminUrl}/metrics`)).text()).toContain('{outcome="compressed"} 1'),
-  );
-  const archive = join(directory, 'hub.tar');
-  await run(process.execPath, [OWN_PROGRAM, 'backup', archive, '--admin', hub.adminUrl]);
-  await hub.kill();
-
-  const config = join(directory, 'released.toml');
-  writeFileSync(config, hubConfigText(hub.dataDirectory));
-  const refusal = async (...args: string[]): Promise<string> => {
-    const child = new Child(process.execPath, [program, ...args], { workingDirectory: directory });
-    expect((await child.finished).code).not.toBe(0);
-    return child.output;
-  };
-  const compressed = readFileSync(firstSegment(hub.dataDirectory));
-  expect(await refusal('start', '--config', config)).toContain(
-    'format version 5, but this release supports up to 4',
-  );
-  expect(await refusal('restore', archive, 'restored')).toContain('the backup has format version 2');
-  expect(readFileSync(firstSegment(hub.dataDirectory)).equals(compressed)).toBe(true);
-
-  await run(process.execPath, [OWN_PROGRAM, 'log', 'decompress', hub.dataDirectory]);
-  const released = await startConfiguredHub(directory, config, [], program);
-  onTestFinished(() => released.kill());
-  expect(await withKafka(released.kafkaPort, fetchValues)).toEqual(VALUES);
-}, 600_000);
 
 test('a node keeps every record when it leads again with a new disk, and with an emptied segment', async () => {
   // The limit holds the records only once they are compressed.

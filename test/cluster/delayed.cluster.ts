@@ -1,20 +1,12 @@
 // Delayed messages through SIGKILL while they are being delivered, and across releases.
 
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import type { DelaySummary } from '../../protocols/port/index.ts';
 import { DELAY_TOPIC } from '../../protocols/records/delay-topic.ts';
-import {
-  hubConfigText,
-  startConfiguredHub,
-  startHubProcess,
-  temporaryDirectory,
-} from '../helpers/hub-process.ts';
+import { startHubProcess, temporaryDirectory } from '../helpers/hub-process.ts';
 import { connect, publish, publishPacket } from '../helpers/mqtt-operations.ts';
 import { RawKafka, recordBatch } from '../helpers/raw-kafka.ts';
 import { until } from '../helpers/wait.ts';
-import { LEVEL_2_RELEASE, releasedProgram } from '../release/released-program.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 
 const TOML = '[mqtt]\ndelayed_publish = true\n';
@@ -105,30 +97,3 @@ test.for([false, true])(
     await until('the topic is readable', async () => expect(await deliveredValues(url)).toEqual(expected));
   },
 );
-
-test('version 0.2.0 keeps pending messages and reads delivered ones', async (context) => {
-  const directory = temporaryDirectory();
-  let hub = await startHubProcess(directory.path, TOML);
-  context.onTestFinished(() => hub.kill().then(directory.remove));
-  const client = await connect(hub.mqttPort);
-  for (const seconds of [0, 3600])
-    await publish(client, `$delayed/${seconds}/plant/a`, { payload: `${seconds}` });
-  await untilPendingAtMost(hub.adminUrl, 1);
-  await hub.stop();
-
-  const config = join(directory.path, 'released.toml');
-  writeFileSync(config, hubConfigText(hub.dataDirectory));
-  hub = await startConfiguredHub(directory.path, config, [], await releasedProgram(LEVEL_2_RELEASE));
-  const subscriber = await connect(hub.mqttPort, {}, 4);
-  subscriber.send({
-    cmd: 'subscribe',
-    messageId: 1,
-    subscriptions: [{ topic: '$replay/earliest/#', qos: 1 }],
-  });
-  await subscriber.expect('suback');
-  expect(await subscriber.expect('publish')).toMatchObject({ topic: 'plant/a', payload: Buffer.from('0') });
-  await hub.stop();
-
-  hub = await startHubProcess(directory.path, TOML);
-  expect(await summaryOf(hub.adminUrl)).toMatchObject({ pending: 1 });
-}, 600_000);

@@ -1,10 +1,7 @@
-// Last values and the states of devices, from every node and through the loss of one.
-import { readFileSync, writeFileSync } from 'node:fs';
 import { expect, type TestContext, test } from 'vitest';
 import type { DeviceList } from '../../src/admin/mqtt/device-schemas.ts';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';
 import { until } from '../helpers/wait.ts';
-import { LEVEL_3_RELEASE, releasedProgram } from '../release/released-program.ts';
 import type { HubNode, HubSettings } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 import { settleLeaders } from './harness/settle-leaders.ts';
@@ -101,38 +98,3 @@ test('a node without a replica has the values, also of a partition that had no l
   await publish(await connect(first.port('mqtt'), { clientId: 'writer' }), 'plant/d10', { payload: 'live' });
   expect(String((await panel.expect('publish')).payload)).toBe('live');
 });
-
-test('version 0.3.0 runs beside a node with last values, and takes over its sessions and files', async (context) => {
-  const program = await releasedProgram(LEVEL_3_RELEASE);
-  const cluster = await startCluster(context, { program });
-  const [first, , third] = cluster.hubs as [HubNode, HubNode, HubNode];
-  const releasedConfig = readFileSync(third.configFile, 'utf8');
-  async function replaceThird(config: string, newProgram?: string) {
-    await third.stop('SIGTERM');
-    writeFileSync(third.configFile, config);
-    third.upgrade(newProgram);
-    await cluster.recover();
-    await settleLeaders(cluster);
-  }
-  const connectAll = async (hub: HubNode) => {
-    const sessionsPresent = [];
-    for (const clientId of NAMES) {
-      const properties = { sessionExpiryInterval: 3600 };
-      const device = await connect(hub.port('mqtt'), { clientId, clean: false, properties });
-      sessionsPresent.push(device.connack.sessionPresent);
-      await publish(device, `plant/${clientId}`, { payload: clientId });
-      device.socket.destroy();
-    }
-    return sessionsPresent;
-  };
-  await cluster.createTopic('plant', 3);
-  await replaceThird(releasedConfig + ON);
-  await connectAll(first);
-  expect(await valuesOn(third)).toEqual(NAMES);
-  await until('a state is stored', async () =>
-    expect((await storedStates(third)).join()).toContain('connection-lost'),
-  );
-
-  await replaceThird(releasedConfig, program);
-  expect(await connectAll(third)).toEqual(NAMES.map(() => true));
-}, 600_000);

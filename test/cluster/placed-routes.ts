@@ -82,9 +82,12 @@ export async function checkPlacedRoutes(
         await until(`node ${hub.nodeId} answers ${operation}`, async () => {
           const body = await hub.request<{ items?: unknown[] }>('GET', `/api/v1/${path}`);
           if (!isNew) expect(body).not.toHaveProperty('unavailableNodes');
-          // These lists are empty, because version 0.2.0 rejects the configuration that would fill them.
+          // The cluster has nothing that would fill these lists.
           if (operation === 'listSinks' || operation === 'listDelayedMessages') return;
           if (operation === 'listValidatedTopics') return;
+          // A 0.10.0 node omits this field unless the call asks for it.
+          if (operation === 'listGroups')
+            for (const group of body.items!) expect(group).toHaveProperty('lag');
           // A new operation lacks the items of the nodes that do not have it.
           if (!('unavailableNodes' in body)) expect(body.items).not.toEqual([]);
         });

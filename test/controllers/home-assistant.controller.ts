@@ -7,8 +7,6 @@ import { installHomeAssistant, type PythonCommand } from './harness/programs.ts'
 
 const PLUG_COUNT = 34;
 const START_COUNT = 6;
-/** The last release whose layouts have no rules for a controller. */
-const RELEASE_0_9 = '02658e27';
 
 const LAYOUTS = {
   Tasmota: {
@@ -108,19 +106,6 @@ describe.each(Object.entries(LAYOUTS))('%s', (heading, { model, domain, relay, m
     await expectStates(home, plugs);
     await toggle(home, plugs);
     expect(await fleet.problems()).toEqual([]);
-  });
-
-  test("the page's rules complete a fleet of release 0.9.0", async () => {
-    const fleet = await openFleet(heading, RELEASE_0_9);
-    const plugs = (await addPlugs(fleet, heading, 2)).map((name) => model(fleet, name));
-    const rules = stepsOf('Home Assistant').filter(({ command }) => command?.startsWith('polylog access'));
-    await fleet.follow(domain === 'tasmota' ? rules : rules.slice(0, -1));
-    const home = startHomeAssistant(program, fleet);
-    await addIntegrations(home, domain);
-    await expectStates(home, plugs);
-    await toggle(home, plugs);
-    await expectDeletion(fleet, home, plugs[0]!);
-    expect([await fleet.problems(), home.errors()]).toEqual([[], []]);
   });
 });
 

@@ -3,7 +3,6 @@ import { expect } from 'vitest';
 import { run } from '../helpers/child.ts';
 import { publishPacket, subscribe } from '../helpers/mqtt-operations.ts';
 import { until } from '../helpers/wait.ts';
-import { LEVEL_8_RELEASE } from '../release/released-program.ts';
 import { cProgram } from './harness/c-program.ts';
 import { habit } from './harness/habit.ts';
 import type { Site } from './harness/site.ts';
@@ -63,19 +62,6 @@ habit('its receipt does not wait for a quota', { hubOnly: 'Mosquitto has no quot
   expect(site.receipts('stop-1')).toMatchObject([{ outcome: 'acknowledged' }]);
   expect(site.received(TOPIC).length).toBeLessThan(2000);
 });
-
-habit(
-  'a fleet that version 0.8.0 generated stores uploads without a delay',
-  { generatedBy: LEVEL_8_RELEASE, hubOnly: 'Mosquitto does not read the generated file', timeoutMs: 600_000 },
-  async (site) => {
-    const readings = readingsOf(24_400);
-    await publishLines(site, TOPIC, readings.slice(0, 10_000));
-    await uploadDuringCommand(site, readings.slice(10_000));
-    await until('all arrive', () => site.received(TOPIC).length >= readings.length);
-    expect(site.received(TOPIC)).toEqual(readings);
-    expect(await (await site.hub!.get('/metrics')).text()).not.toMatch(/throttles_total\S* [1-9]/);
-  },
-);
 
 async function runPaho(site: Site, count: number, seconds: number): Promise<number> {
   const program = await cProgram('paho-upload', '-lpaho-mqtt3cs');

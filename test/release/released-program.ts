@@ -6,18 +6,6 @@ import { cacheDirectory, ensureCached } from '../interop/cache.ts';
 export const LAST_RELEASE = '9824508f';
 /** Version 0.8.0, which has neither kept commands nor the other features of cluster level 9. */
 export const LEVEL_8_RELEASE = '36d686c2';
-/** Version 0.7.0, which has neither added devices nor the other features of cluster level 8. */
-export const LEVEL_7_RELEASE = 'cc2b5241';
-/** Version 0.6.0, which has arrival stamps, but not the features of cluster level 7. */
-export const LEVEL_6_RELEASE = '33eefbcc';
-/** Version 0.5.0, which has no arrival stamps. */
-export const LEVEL_5_RELEASE = '94673f31';
-/** Version 0.4.0, which knows neither trials nor the features of cluster level 5. */
-export const LEVEL_4_RELEASE = '20cf921e';
-/** Version 0.3.0, which knows neither merged segments, last values nor the features of cluster level 4. */
-export const LEVEL_3_RELEASE = '9767107f';
-/** Version 0.2.0, which knows neither format version 5 nor the features of cluster level 3. */
-export const LEVEL_2_RELEASE = 'a0536218';
 
 const REPOSITORY = join(import.meta.dirname, '..', '..');
 const BUILD_TIMEOUT_MS = 600_000;

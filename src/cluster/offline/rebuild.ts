@@ -35,7 +35,7 @@ export function rebuiltClusterRecord(
     throw new ClusterError(
       `cluster "${cluster.name}" does not exist in etcd, and ${dataDirectory} has no layout.json; begin on another node`,
     );
-  // Release 0.2.0 wrote no supplement.
+  // A copy can lack the supplement. The first start then raises the level.
   const isShared = partitionsIn(copy).some(({ activeEpoch }) => activeEpoch !== undefined);
   const { name = cluster.name, mode = isShared ? 'shared-volume' : 'replicated' } = copy.supplement ?? {};
   if (name !== cluster.name)
@@ -48,7 +48,7 @@ export function rebuiltClusterRecord(
   return record;
 }
 
-/** Whether the imported supplement is as recent as the imported layout. It is older if a 0.2.0 node had the newest copy. */
+/** Whether the imported supplement is as recent as the imported layout. It is older if the newest copy had none. */
 export function hasCurrentSupplement({ imported, supplement }: RecoveryState): boolean {
   return supplement !== undefined && !isNewer(imported, supplement);
 }
@@ -62,7 +62,7 @@ export function describeLosses(state: RecoveryState): string[] {
   if (hasCurrentSupplement(state)) return losses;
   return [
     ...losses,
-    'access rules, including deny rules, and quotas created at run time; release 0.2.0 kept no copy, so check them before clients connect',
+    'access rules, including deny rules, and quotas created at run time; the nodes kept no copy, so check them before clients connect',
     "the rate limit of moves, and the cluster-wide settings, which now come from this node's file",
   ];
 }

@@ -4,10 +4,8 @@ import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { parseDeviceRows } from '../../../src/cli/provisioning/device-file.ts';
 import { examplesOf, type Step } from '../../docs/worked-examples.ts';
-import { run } from '../../helpers/child.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { substitutePorts, Terminal } from '../../interop/terminal.ts';
-import { releasedProgram } from '../../release/released-program.ts';
 
 export const LIFE_MS = 900_000;
 const PAGE = readFileSync(join(import.meta.dirname, '../../../docs/guides/device-topics.md'), 'utf8');
@@ -25,11 +23,8 @@ export const blockOf = (heading: string, language: string): string =>
 
 export const stepsOf = (heading: string): Step[] => [...examplesOf(sectionOf(heading)).values()].flat();
 
-/**
- * Performs the steps of a layout's section.
- * @param generatedBy the commit of the release that runs `polylog init`. Default: this version.
- */
-export async function openFleet(heading: string, generatedBy?: string) {
+/** Performs the steps of a layout's section. */
+export async function openFleet(heading: string) {
   const { path, remove } = temporaryDirectory();
   onTestFinished(remove);
   const ports = await substitutePorts();
@@ -50,13 +45,7 @@ export async function openFleet(heading: string, generatedBy?: string) {
     return (await fetch(`http://127.0.0.1:${ports.get(9640)}/api/v1/${route}`, { headers })).json();
   };
 
-  const [init, ...steps] = stepsOf(heading);
-  if (generatedBy === undefined) await follow([init!]);
-  else
-    await run(process.execPath, [await releasedProgram(generatedBy), ...init.command.split(' ').slice(1)], {
-      workingDirectory: directory,
-    });
-  await follow(steps);
+  await follow(stepsOf(heading));
 
   return {
     terminal,

@@ -11,14 +11,11 @@ import { connectPacket } from '../../helpers/mqtt-operations.ts';
 import { type LinkQuality, startPoorLink } from '../../helpers/poor-link.ts';
 import { LOOPBACK } from '../../helpers/ports.ts';
 import { RawMqtt } from '../../helpers/raw-mqtt.ts';
-import { releasedProgram } from '../../release/released-program.ts';
 import { type BrokerOptions, PROGRAM, startFleetHub, startMosquitto } from './brokers.ts';
 
 export interface SiteOptions extends BrokerOptions {
   /** Further arguments of `polylog init --fleet`. */
   readonly init?: readonly string[];
-  /** The commit of the release that runs `init`. Default: this version. */
-  readonly generatedBy?: string;
 }
 
 export type Site = Awaited<ReturnType<typeof openSite>>;
@@ -37,8 +34,7 @@ export async function openSite(
 ) {
   const { path: directory, remove } = temporaryDirectory();
   defer(remove);
-  const program = options.generatedBy ? await releasedProgram(options.generatedBy) : PROGRAM;
-  await run(process.execPath, [program, 'init', '--fleet', '--host', 'localhost', ...(options.init ?? [])], {
+  await run(process.execPath, [PROGRAM, 'init', '--fleet', '--host', 'localhost', ...(options.init ?? [])], {
     workingDirectory: directory,
   });
   const broker = await (name === 'polylog' ? startFleetHub : startMosquitto)(directory, options);
