@@ -77,11 +77,6 @@ export class HubMapping implements Mapping {
     return isAffected ? this.routing : JSON.stringify({ ...settings, rules: [], history: [] });
   }
 
-  /** The {@link routing} under which releases before 0.7.0 stored their caches. It has the rules' line numbers. @internal */
-  get legacyRouting(): string {
-    return JSON.stringify(this.mappings.routing);
-  }
-
   topicOf(cursor: RecordCursor, kafkaTopic: string, partition?: number): RecordMapping {
     return this.#record.read(cursor, this.nameOf(kafkaTopic, partition)).describe(kafkaTopic);
   }

@@ -758,8 +758,7 @@ export class Connection implements Client, AuthChannel, HandshakeHost, KeepAlive
     const session = this.session;
     if (session?.version !== 5) return undefined;
     // libmosquitto reconnects after a lost connection, but not after a DISCONNECT.
-    const needsReason = session.principal.inProcess || this.publishes?.isOldBridge;
-    if (reasonCode === REASON.SERVER_BUSY && !needsReason) return undefined;
+    if (reasonCode === REASON.SERVER_BUSY && !session.principal.inProcess) return undefined;
     const packet = encodeDisconnect(reasonCode, reason);
     return packet.length <= session.packetBytesMax ? packet : encodeDisconnect(reasonCode);
   }

@@ -1,8 +1,8 @@
 // Alternative spellings that are derived from the finished command tree, so that every command has them.
 import type { Command } from 'commander';
 
-/** Matches `topics`, but neither `access` nor `status`. */
-const PLURAL = /[^su]s$/;
+/** Matches `topics`, but not `access`, `status` or `series`. */
+const PLURAL = /(?<![su]|ie)s$/;
 
 /** Adds the singular of each plural command name, and `--json` to each command that has `--output json`. */
 export function addAliases(command: Command): void {

@@ -13,11 +13,8 @@ const GROUPS: Readonly<Record<string, string>> = {
 };
 const OTHER = 'Other commands:';
 
-/** `serie` is not a word, but earlier releases accept it. */
-const withoutHiddenAlias = (text: string): string => text.replace('series|serie', 'series');
-
 export function groupCommands(program: Command): void {
-  const { commandUsage, subcommandTerm, visibleCommands } = Help.prototype;
+  const { visibleCommands } = Help.prototype;
   const order = Object.values(GROUPS).join(' ').split(' ');
   const rank = (command: Command): number =>
     order.includes(command.name()) ? order.indexOf(command.name()) : order.length;
@@ -28,9 +25,5 @@ export function groupCommands(program: Command): void {
     visibleCommands: (command) => visibleCommands.call(new Help(), command).sort((a, b) => rank(a) - rank(b)),
     // Commander would order the headings by the definitions of their commands.
     groupItems: (_unsorted, visible, heading) => Help.prototype.groupItems(visible, visible, heading),
-    subcommandTerm: (command) => withoutHiddenAlias(subcommandTerm(command)),
   });
-  program.commands
-    .find((command) => command.name() === 'series')
-    ?.configureHelp({ commandUsage: (command) => withoutHiddenAlias(commandUsage(command)) });
 }

@@ -350,7 +350,6 @@ export const METRICS = {
     'Times that this node gave up the order across partitions for a slow leader or node',
   ),
   cluster_remote_read_bytes_total: counter('Bytes read from leaders instead of a local replica'),
-  cluster_remote_read_omitted_bytes_total: counter('Deprecated and always 0: a leader sends every record'),
   cluster_etcd_certificate_expiry_timestamp_seconds: gauge(
     'Unix time at which the certificate in cluster.etcd.tls expires',
   ),

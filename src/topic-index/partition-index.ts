@@ -207,8 +207,7 @@ export class PartitionIndex {
     const row = await store.find(name);
     const manifest = row === undefined ? undefined : (JSON.parse(row) as Manifest);
     if (manifest !== undefined && READABLE_VERSIONS.includes(manifest.version)) {
-      const hasSameRouting =
-        manifest.routing === this.#storedRouting || (await this.#upgradeRouting(manifest));
+      const hasSameRouting = manifest.routing === this.#storedRouting;
       const spans = manifest.spans.filter(({ usesRouting }) => !usesRouting || hasSameRouting);
       // Two logs with the same batch at an offset are equal before it, so one anchor proves all earlier spans.
       while (spans.length > 0 && !(await reads.run(() => this.#matchesLog(spans.at(-1)!)))) spans.pop();
@@ -220,15 +219,6 @@ export class PartitionIndex {
       this.#spans = [...kept];
     } else if (manifest !== undefined && !this.#isClosed) await store.clear(name);
     this.#isLoaded = true;
-  }
-
-  /** Returns whether an older release stored the manifest under the present rules, and if so renames its routing. */
-  async #upgradeRouting(manifest: Manifest): Promise<boolean> {
-    const { hub, store, onStoreError } = this.#context;
-    if (this.#isClosed || manifest.routing !== hashRouting(hub.mapping.legacyRouting)) return false;
-    const upgraded = this.#rowOf({ ...manifest, routing: this.#storedRouting });
-    await store.write([upgraded]).catch(onStoreError);
-    return true;
   }
 
   #rowOf(manifest: Manifest): Row {

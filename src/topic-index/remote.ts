@@ -9,15 +9,15 @@ const FIND = 'topic-index.find';
 const READ_EXCERPT = 'topic-index.read-excerpt';
 const TIMEOUT_MS = 10_000;
 const REQUESTS_PER_NODE_MAX = 256;
-/** After a failure, the node is not asked for this long. A node of release 0.5.0 or earlier lacks the methods. */
+/** After a failure, the node is not asked for this long. */
 const RETRY_MS = 1000;
+/** The same for a node whose index is closed. */
 const UNKNOWN_METHOD_RETRY_MS = 10_000;
 const FILTER_CHARACTERS_MAX = 256 * 1024;
 
 export interface RemoteLookup extends Lookup {
   readonly filters: readonly string[];
   readonly withAborted: boolean;
-  /** Release 0.6.0 ignores it, and so reports too many offsets. */
   readonly onlyRequests?: boolean;
 }
 

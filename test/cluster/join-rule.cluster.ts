@@ -2,19 +2,25 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
 import { unpackFixture } from '../release/data-archive.ts';
 import { LAST_RELEASE, releasedProgram } from '../release/released-program.ts';
 import { checkSecuredData, request } from '../release/secured-data.ts';
-import { addressesOf, CLUSTER_MODES, clusterOptions } from '../release/secured-deployments.ts';
+import {
+  addressesOf,
+  CLUSTER_MODES,
+  clusterOptions,
+  createFeatureCluster,
+} from '../release/secured-deployments.ts';
 import type { HubNode } from './harness/hub-node.ts';
 import { NO_FALSE_EVICTIONS, ProcessCluster } from './harness/process-cluster.ts';
 
-/** Has feature level 2, and no supplement in its copy of the layout. */
+/** Has feature level 1, and no supplement in its copy of the layout. */
 const VERSION_0_2_0 = 'a0536218';
 /** Has feature level 9, like its successor. */
 const VERSION_0_9_0 = '02658e27';
 const PREFIX = '/polylog/local/';
-const RAISED = /"event":"feature-level-raised".*prevents a downgrade/;
+const RAISED = /"to":9,.*prevents a downgrade.*"event":"feature-level-raised"/;
 
 let released: string;
 beforeAll(async () => {
@@ -29,12 +35,15 @@ function filesOf({ dataDirectory }: HubNode) {
 }
 
 describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
-  async function open(release: string, { hasSnapshot = true } = {}) {
-    const cluster = await ProcessCluster.start({
+  const createPlain = () =>
+    ProcessCluster.start({
       ...clusterOptions(mode),
       cluster: NO_FALSE_EVICTIONS,
       initialize: async () => {},
     });
+
+  async function open(release: string, { hasSnapshot = true, create = createPlain } = {}) {
+    const cluster = await create();
     onTestFinished(({ task }) => cluster.stop({ keepFiles: task.result?.state === 'fail' }));
     unpackFixture(release, mode, cluster.directory);
     if (hasSnapshot) await cluster.etcd.restore(join(cluster.directory, 'etcd.db'));
@@ -67,7 +76,7 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
     const { cluster, etcd, markLive, level, logs, checkData } = await open(VERSION_0_2_0);
     const [, lease] = (await etcd.control('lease', 'grant', '5')).split(' ');
     await markLive(`--lease=${lease}`);
-    expect(await level()).toBe(2);
+    expect(await level()).toBe(1);
     await cluster.recover();
     expect(await level()).toBe(9);
     expect(logs()).toMatch(RAISED);
@@ -75,7 +84,10 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
   });
 
   test('at level 9 keeps its level, and a node joins the members that run 0.10.0', async () => {
-    const { cluster, first, level, logs, checkData } = await open(VERSION_0_9_0);
+    const endpoint = await SinkEndpoint.start();
+    onTestFinished(() => endpoint.close());
+    const create = () => createFeatureCluster(mode, endpoint.url);
+    const { cluster, first, level, logs, checkData } = await open(VERSION_0_9_0, { create });
     for (const hub of cluster.hubs.slice(1)) {
       hub.upgrade(released);
       await hub.start();
@@ -99,7 +111,7 @@ describe.each(CLUSTER_MODES)('a %s cluster', (mode) => {
     await cluster.recover();
     await first.stop('SIGTERM');
     first.upgrade();
-    await expectRefusal(/has feature level 2, but this release needs 9; run `polylog cluster upgrade`/);
+    await expectRefusal(/has feature level 1, but this release needs 9; run `polylog cluster upgrade`/);
     await second.request('POST', '/api/v1/cluster:upgrade', {});
     await cluster.recover();
     await checkData();

@@ -155,8 +155,6 @@ it('subscribes to 8 filters at a time, reports the refused ones and keeps sendin
   expect(listing.out).toContain('up: Filter "denied" is refused');
   deniedCode = 1;
   await reaches(edge, { refusedFilters: [{ filter: 'fatal' }] });
-  const summary = await (await fetch(`${edge.adminUrl}/api/v1/mqtt/bridges?details=false`)).text();
-  expect(summary).not.toMatch(/notes|failures|refusedFilters|sessionsLost/);
 });
 
 it('reports a shortened or lost session and oversized messages, unless the session is clean', async () => {

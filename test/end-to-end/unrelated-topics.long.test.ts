@@ -3,7 +3,6 @@ import { mkdirSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { inProcessPrincipal } from '../../protocols/access/principals.ts';
-import { HubMapping } from '../../protocols/mapping/hub-mapping.ts';
 import { RedirectWriter } from '../../protocols/mapping/redirect-writer.ts';
 import { Scopes } from '../../protocols/mapping/scopes.ts';
 import { RetainedTailer } from '../../protocols/mqtt/retained/tailer.ts';
@@ -420,18 +419,14 @@ it("gets its retained message while another topic's are still being indexed", as
   expect(waits).toHaveBeenCalledOnce();
 });
 
-it('keeps its index at the upgrade, and when a comment moves a mapping rule', async () => {
+it('keeps its index at a restart, and when a comment moves a mapping rule', async () => {
   const mapping = rule('valve/{id}', { topic: 'commands', key: '{id}' });
-  const older = vi.spyOn(HubMapping.prototype, 'routingFor').mockImplementation(function (this: HubMapping) {
-    return this.legacyRouting;
-  });
   await start(OPEN + mapping);
-  expect(node.hub.mapping.legacyRouting).toContain('declaredAt');
   await sleep('valve/pump');
   for (const topic of ['orders', 'commands']) await append(topic, [...others(2000), 'pump'], 'x'.repeat(100));
   await indexed();
   for (const comment of ['', '# The valves\n']) {
-    await restart(OPEN + comment + mapping, () => older.mockRestore());
+    await restart(OPEN + comment + mapping);
     await expect.poll(session, PATIENT).toMatchObject({ queued: 1, queuedIsEstimate: false });
     await indexed();
     expect(indexMetric('topic_index_read_bytes_total')).toBe(0);

@@ -25,7 +25,6 @@ import { encodeConnack } from '../packets/responses.ts';
 import { grantedExpirySeconds, requestedExpirySeconds } from '../persistence/session-rules.ts';
 import type { StoredRecords } from '../persistence/session-store.ts';
 import type { Attachment, Grant } from '../persistence/sessions.ts';
-import { mayBeOldBridge } from '../publish/old-bridges.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
 import { lifetimeFor, setLifetime } from '../reader/command-lifetime.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
@@ -469,7 +468,6 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     context,
     publishesMax: options.receiveMaximum,
     bytesMax: options.unstoredBytesMax,
-    mayBeOldBridge: mayBeOldBridge(packet),
     callbacks: client,
   });
   const { packetBytesMax, topicAliasMaximum } = options;

@@ -21,9 +21,9 @@ export interface ConnectFields {
   readonly clean: boolean;
   readonly expirySeconds: number;
   readonly will: StoredWill | undefined;
-  /** The MQTT version. A node of release 0.2.0 does not send it. */
+  /** The MQTT version. */
   readonly protocol?: string | undefined;
-  /** Whether `mqtt.keep_commands` applies. A node of release 0.8.0 neither sends nor reads it. @internal */
+  /** Whether `mqtt.keep_commands` applies.  @internal */
   readonly keepsCommands?: boolean | undefined;
   /** Set by {@link resumingQueue}. @internal */
   readonly isQueueOnly?: boolean | undefined;

@@ -93,7 +93,6 @@ export interface SessionContents {
   readonly lostToRetention: number;
   readonly hasUnknownLoss?: boolean | undefined;
   readonly owner?: StoredSession['owner'];
-  /** A node of release 0.2.0 reports neither of these. */
   readonly inflight?: number;
   readonly will?: StoredWill | undefined;
   readonly inFlight?: StoredDelivery['inFlight'];
@@ -576,7 +575,7 @@ export function ownCursors({ checkpoint, cursors = [] }: StoredDelivery): readon
   return checkpoint === undefined ? cursors : [...checkpoint.exceptions, ...cursors];
 }
 
-export function allCursors({ snapshot, delivery }: StoredRecords): LogPosition[] {
+function allCursors({ snapshot, delivery }: StoredRecords): LogPosition[] {
   return delivery.cursors ? mergePositions(snapshot?.positions() ?? [], ownCursors(delivery)) : [];
 }
 

@@ -7,7 +7,6 @@ import { isRetriableAppend } from '../../writes/error-classes.ts';
 import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { isFailure, REASON, REASON_BY_ERROR } from '../reason-codes.ts';
 import type { Session } from '../session/session.ts';
-import { hasLoopMarker } from './old-bridges.ts';
 import type { PublishRejection } from './routes.ts';
 import {
   type Answer,
@@ -107,7 +106,6 @@ interface PublishFlowOptions {
   readonly context: FlowContext;
   readonly publishesMax: number;
   readonly bytesMax: number;
-  readonly mayBeOldBridge?: boolean;
 }
 
 export interface PublishCallbacks {
@@ -129,8 +127,6 @@ export class PublishFlow {
   readonly #unstored: UnstoredBytes;
   readonly #publishesMax: number;
   readonly #bytesMax: number;
-  readonly #mayBeOldBridge: boolean;
-  #isOldBridge = false;
   #isWatched = false;
   /** A linked queue, because an array that empties after each publish reallocates its elements every time. */
   #firstBatch: PublishBatch | undefined;
@@ -151,12 +147,6 @@ export class PublishFlow {
     this.#unstored = options.context.unstored;
     this.#publishesMax = options.publishesMax;
     this.#bytesMax = options.bytesMax;
-    this.#mayBeOldBridge = options.mayBeOldBridge === true;
-  }
-
-  /** @internal Whether a temporary fault has met a bridge that needs a DISCONNECT. See old-bridges.ts. */
-  get isOldBridge(): boolean {
-    return this.#isOldBridge;
   }
 
   /** Whether the next publish has to wait. */
@@ -417,12 +407,6 @@ export class PublishFlow {
       const canConfirm = confirm !== undefined && publish.qos === 1;
       if (canConfirm) publish.confirm = confirm;
       const fate = canConfirm ? 'waiting' : outcome.fate;
-      const isTemporary = fate !== undefined || reasonCode === OUTCOME_UNKNOWN;
-      if (isTemporary && this.#mayBeOldBridge && hasLoopMarker(publish)) {
-        this.#isOldBridge = true;
-        this.#answer(publish, { reasonCode: OUTCOME_UNKNOWN, message });
-        continue;
-      }
       if (fate === 'waiting') refusedCount--;
       // No later publish may be retried ahead of one that the client has to send again.
       const mustClose = reasonCode === OUTCOME_UNKNOWN && fate === undefined;

@@ -460,12 +460,12 @@ export class LocalSessions implements Sessions {
     this.#finalWrites.set(clientId, finalWrite);
   }
 
-  /** A session that does not publish at QoS 2 needs no record of that state. Releases up to 0.5.0 stored an empty one. */
+  /** A session that does not publish at QoS 2 needs no record of that state. An empty one is deleted. */
   #finalReceived(clientId: string, durable: DurableSession): SessionChanges['received'] {
-    // A clean stop must leave records that 0.6.0 can read.
-    const received = withoutBitmap(durable.received.snapshot());
-    if (durable.hasReceivedQos2 || received.publishes.length + received.completeUpTo.length > 0)
-      return received;
+    const received = durable.received.snapshot();
+    const hasState =
+      received.bitmap !== undefined || received.publishes.length + received.completeUpTo.length > 0;
+    if (durable.hasReceivedQos2 || hasState) return received;
     return this.store.index.get(clientId)?.receivedOffset === -1 ? undefined : null;
   }
 

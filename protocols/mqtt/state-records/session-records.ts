@@ -384,7 +384,7 @@ export function decodeReceived(value: Buffer): StoredReceived {
   return { ...received, scan: { firstNumber: parser.integer(), starts: readPositions(parser) } };
 }
 
-/** Lists every publish, which is the form that releases before 0.7.0 can read. */
+/** Moves the packet IDs of the bitmap to the list. */
 export function withoutBitmap({ bitmap, ...received }: StoredReceived): StoredReceived {
   if (bitmap === undefined) return received;
   const unlisted = packetIdsOf(bitmap).map((packetId) => ({ packetId, ...NO_POSITION }));

@@ -14,15 +14,11 @@ export function mergeOverviews(replies: readonly NodeReply<Overview>[]): Overvie
   return {
     ...overviews[0]!,
     logBytes: sum(overviews, 'logBytes'),
-    uncompressedLogBytes: overviews.reduce(
-      (total, node) => total + (node.uncompressedLogBytes ?? node.logBytes),
-      0,
-    ),
+    uncompressedLogBytes: sum(overviews, 'uncompressedLogBytes'),
     disk:
       disks.length === 0
         ? null
         : { totalBytes: sum(disks, 'totalBytes'), usableBytes: sum(disks, 'usableBytes') },
-    // A node before 0.4.0 reports no estimate.
     flushedBytesPerDay: overviews.some((node) => node.flushedBytesPerDay === null)
       ? null
       : overviews.reduce((total, node) => total + (node.flushedBytesPerDay ?? 0), 0),
@@ -78,8 +74,7 @@ export function mergeHistories(replies: readonly NodeReply<Page<HistoryItem>>[])
       connections: sumByProtocol(samples, 'connections'),
       logBytes: sum(samples, 'logBytes'),
       worstLag: Math.max(...samples.map(({ worstLag }) => worstLag)),
-      // A 0.2.0 node reports only `worstLag`.
-      worstUnread: Math.max(...samples.map(({ worstLag, worstUnread }) => worstUnread ?? worstLag)),
+      worstUnread: Math.max(...samples.map(({ worstUnread }) => worstUnread)),
     };
   });
   return { items, next: null };

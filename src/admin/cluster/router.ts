@@ -68,7 +68,8 @@ export class ClusterRouter {
         operationId,
         principal,
         params,
-        query,
+        // Without this parameter, a 0.10.0 node omits fields from its reply.
+        query: { ...(query as object), details: 'true' },
         body,
         isSecured: this.#target.hub.access.enforced,
       };

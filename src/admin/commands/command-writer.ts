@@ -75,7 +75,7 @@ export class CommandWriter {
       LEADER_TIMEOUT_MS,
     );
     if (result.failed === 'unknown-method')
-      throw notReady(`node ${leader} leads ${topic}:${partition}, and is starting or has yet to be upgraded`);
+      throw notReady(`node ${leader} leads ${topic}:${partition}, and is starting`);
     if (result.failed !== undefined)
       throw notReady(`node ${leader} did not respond, so the command may be stored`);
     const { reply } = result;

@@ -16,7 +16,6 @@ import { requireAccess } from '../http/access.ts';
 import { type ConsumedPartition, consumedPartitionSchema } from '../http/consumed-partition.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { detailsQuery } from '../http/nodes.ts';
 import { count, errorResponses, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requirePartition, requireTopic } from '../topics/errors.ts';
@@ -104,7 +103,6 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       summary: "Get a group's committed offsets, lag and partition owners.",
       tags: ['groups'],
       params: groupParams,
-      querystring: z.object({ details: detailsQuery('`uncommittedPartitions`') }),
       response: { 200: groupOffsetsSchema, ...errorResponses },
     },
     handler: (request) => {
@@ -114,7 +112,6 @@ export function groupOffsetRoutes(server: HttpServer, target: AdminTarget): void
       const partitions = partitionItems(target.groups.offsets(groupId) ?? [], members, hub.topics).filter(
         ({ topic }) => hub.access.allows(request.principal, 'describe', 'topic', topic),
       );
-      if (request.query.details !== 'true') return { groupId, state, partitions };
       return {
         groupId,
         state,

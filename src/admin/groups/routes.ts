@@ -3,7 +3,6 @@ import * as z from 'zod';
 import type { GroupMemberView, GroupView } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { detailsQuery } from '../http/nodes.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import { count, errorResponses } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -70,7 +69,7 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
       operationId: 'listGroups',
       summary: 'List consumer groups with their lag.',
       tags: ['groups'],
-      querystring: pageQuery.extend({ details: detailsQuery('`lag` and `uncommittedRecords`') }),
+      querystring: pageQuery,
       response: { 200: groupPage, ...errorResponses },
     },
     handler: (request) => {
@@ -84,8 +83,7 @@ export function groupRoutes(server: HttpServer, target: AdminTarget): void {
       const items = page.items.map((group) => ({
         ...commonFields(group),
         members: group.members.length,
-        ...(request.query.details === 'true' &&
-          groupLag(hub.topics, group, target.groups.offsets(group.groupId) ?? [], isVisible)),
+        ...groupLag(hub.topics, group, target.groups.offsets(group.groupId) ?? [], isVisible),
       }));
       return { items, next: page.next };
     },

@@ -67,14 +67,3 @@ export async function refreshMetadata({ cluster, clock }: Hub): Promise<void> {
   const refreshed = cluster.multiNode?.dataPlane.refreshScope({ partitions: [] });
   if (refreshed !== undefined) await withDeadline(clock, REFRESH_TIMEOUT_MS, refreshed);
 }
-
-/**
- * A 0.2.0 node rejects unknown fields in the replies that it relays or merges. Its calls lack this parameter's default,
- * so a placed handler adds newer fields only if the value is `true`.
- */
-export function detailsQuery(omitted: string) {
-  return z
-    .enum(['true', 'false'])
-    .default('true')
-    .meta({ description: `With false, omits ${omitted}.` });
-}

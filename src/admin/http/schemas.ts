@@ -107,5 +107,5 @@ export const queueFields = {
   queuedIsEstimate: z.boolean().meta({ description: 'Whether `queued` is only an upper bound.' }),
 };
 
-/** {@link queueFields} in a response that a node of release 0.2.0 may provide. */
+/** {@link queueFields} for an item that can lack a queue. */
 export const optionalQueueFields = z.strictObject(queueFields).partial().shape;

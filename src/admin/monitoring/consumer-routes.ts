@@ -6,7 +6,6 @@ import { uncommittedPartitionsSchema, uncommittedRecordsSchema } from '../groups
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { detailsQuery } from '../http/nodes.ts';
 import {
   encodeCursor,
   invalidCursorError,
@@ -18,7 +17,7 @@ import {
 import { largest } from '../http/ranking.ts';
 import { count, errorResponses, milliseconds, optionalQueueFields, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
-import { LISTED_SUBSCRIPTIONS_MAX, readConsumer, withoutQueue, withUncommittedRecords } from './consumers.ts';
+import { LISTED_SUBSCRIPTIONS_MAX, readConsumer, withUncommittedRecords } from './consumers.ts';
 import { type History, RANKED_MAX, type Sample } from './history.ts';
 import { type ConsumerKey, laggingConsumers, mayDescribe, unread } from './lag.ts';
 
@@ -66,14 +65,9 @@ const consumerSchema = z
   })
   .meta({ id: 'Consumer', description: 'A consumer with its positions and lag history.' });
 
-const details = detailsQuery(
-  '`uncommittedRecords`, `uncommittedPartitions`, `queued` and `queuedIsEstimate`',
-);
-
 const listQuery = z.strictObject({
   ...pageQuery.shape,
   sort: sortQuery('lag'),
-  details,
   protocol: protocolSchema.optional(),
   topic: topicParam
     .optional()
@@ -101,11 +95,7 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       const items: z.output<typeof itemSchema>[] = [];
       for await (const { index, key, consumer } of readInOrder(target, principal, keys, query.topic)) {
         if (consumer !== undefined) {
-          const {
-            partitions,
-            uncommittedPartitions: _,
-            ...item
-          } = query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer);
+          const { partitions, uncommittedPartitions: _, ...item } = withUncommittedRecords(target, consumer);
           if (query.topic === undefined || partitions.length > 0) items.push(item);
         }
         const isSpent = index + 1 === EXAMINED_MAX || hub.clock.monotonic() > deadlineMs;
@@ -127,10 +117,9 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       summary: 'Get a consumer group or MQTT subscriber with its lag over time.',
       tags: ['groups'],
       params: z.strictObject({ protocol: protocolSchema, id: z.string() }),
-      querystring: z.object({ details }),
       response: { 200: consumerSchema, ...errorResponses },
     },
-    handler: async ({ principal, params, query }) => {
+    handler: async ({ principal, params }) => {
       if (params.protocol === 'kafka') requireAccess(hub.access, principal, 'describe', 'group', params.id);
       else requireAccess(hub.access, principal, 'describe', 'cluster', hub.cluster.clusterId);
       const consumer = await readConsumer(target, principal, params);
@@ -147,9 +136,9 @@ export function consumerRoutes(server: HttpServer, target: AdminTarget, history:
       );
       const past = hasHiddenTopic ? [] : lagHistory(history.last(60), params, sampledSinceMs);
       const points = [...past, { atMs: hub.clock.now(), lag: consumer.lag, queued: consumer.queued ?? 0 }];
-      const hasQueue = query.details === 'true' && params.protocol === 'mqtt';
+      const hasQueue = params.protocol === 'mqtt';
       return {
-        ...(query.details === 'true' ? withUncommittedRecords(target, consumer) : withoutQueue(consumer)),
+        ...withUncommittedRecords(target, consumer),
         history: hasQueue ? points : points.map(({ atMs, lag }) => ({ atMs, lag })),
       };
     },

@@ -107,7 +107,3 @@ export function withUncommittedRecords({ hub }: AdminTarget, consumer: Consumer)
   const uncommittedRecords = uncommitted.reduce((sum, { records }) => sum + records, 0);
   return { ...consumer, uncommittedRecords, uncommittedPartitions: uncommitted };
 }
-
-export function withoutQueue({ queued: _, queuedIsEstimate: __, ...consumer }: Consumer): Consumer {
-  return { ...consumer, partitions: consumer.partitions.map(({ queued: _, ...position }) => position) };
-}

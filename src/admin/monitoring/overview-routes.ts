@@ -5,7 +5,7 @@ import type { Principal } from '../../../protocols/port/index.ts';
 import { uncommittedRecordsSchema } from '../groups/lag.ts';
 import { requireAccess } from '../http/access.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { detailsQuery, unavailableNodesSchema } from '../http/nodes.ts';
+import { unavailableNodesSchema } from '../http/nodes.ts';
 import { pageSchema } from '../http/paging.ts';
 import type { ProcessControls } from '../http/process-controls.ts';
 import { largest } from '../http/ranking.ts';
@@ -68,9 +68,7 @@ const sampleSchema = z.strictObject({
   connections: perProtocol,
   logBytes: count,
   worstLag: count,
-  worstUnread: count
-    .optional()
-    .meta({ description: 'Like `worstLag`, but with the queued messages of MQTT clients.' }),
+  worstUnread: count.meta({ description: 'Like `worstLag`, but with the queued messages of MQTT clients.' }),
 });
 
 export type Overview = z.output<typeof overviewSchema>;
@@ -100,12 +98,9 @@ export function overviewRoutes(
       operationId: 'getOverview',
       summary: 'Get totals, current problems, the busiest topics and the highest lags.',
       tags: ['hub'],
-      querystring: z.object({
-        details: detailsQuery('`uncommittedRecords`, `queued` and `queuedIsEstimate`'),
-      }),
       response: { 200: overviewSchema, ...errorResponses },
     },
-    handler: async ({ principal, query }) => {
+    handler: async ({ principal }) => {
       authorize(principal);
       const lastMinute = history.last(1);
       const problems = await nodeProblems({ target, principal, lastMinute, configuration });
@@ -130,12 +125,7 @@ export function overviewRoutes(
         ),
         laggingConsumers: laggingConsumers(target, RANKED_MAX, isVisible)
           .filter((consumer) => mayDescribe(hub, principal, consumer))
-          .slice(0, LISTED_MAX)
-          .map((consumer) =>
-            query.details === 'true'
-              ? consumer
-              : { protocol: consumer.protocol, id: consumer.id, lag: consumer.lag },
-          ),
+          .slice(0, LISTED_MAX),
       };
     },
   });
@@ -166,7 +156,6 @@ export function overviewRoutes(
       tags: ['hub'],
       querystring: z.strictObject({
         minutes: integerQuery(1, 60, 'Length of the period. Default: 60.'),
-        details: detailsQuery('`worstUnread`'),
       }),
       response: { 200: historySchema, ...errorResponses },
     },
@@ -183,7 +172,7 @@ export function overviewRoutes(
           connections,
           logBytes,
           worstLag: visible[0]?.lag ?? 0,
-          ...(query.details === 'true' && { worstUnread: Math.max(0, ...visible.map(unread)) }),
+          worstUnread: Math.max(0, ...visible.map(unread)),
         };
       });
       return { items, next: null };

@@ -104,14 +104,6 @@ const bridgeSchema = z
 
 const bridgePage = pageSchema(bridgeSchema, 'MqttBridgePage', 'A page of bridges, by name.');
 
-// A 0.2.0 node rejects unknown fields in the pages that it merges. Its calls lack this parameter's default.
-const bridgeQuery = pageQuery.extend({
-  details: z
-    .enum(['true', 'false'])
-    .default('true')
-    .meta({ description: 'With false, omits `notes` and the fields after it.' }),
-});
-
 const resetBody = cursorResetBody.meta({
   id: 'MqttBridgeReset',
   description: "A request to move a bridge's outbound cursors.",
@@ -133,31 +125,14 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       operationId: 'listMqttBridges',
       summary: 'List the bridges to other brokers, with their state and lag.',
       tags: ['mqtt'],
-      querystring: bridgeQuery,
+      querystring: pageQuery,
       response: { 200: bridgePage, ...errorResponses },
     },
     handler: async (request) => {
       const { hub, messaging } = target;
       requireAccess(hub.access, request.principal, 'describe', 'cluster', hub.cluster.clusterId);
       const views = (await messaging?.bridges.list()) ?? [];
-      const items = views.map((view) => {
-        const {
-          name,
-          url,
-          nodeId,
-          state,
-          sinceMs,
-          error = null,
-          session,
-          lag,
-          sent,
-          received,
-          dropped,
-        } = view;
-        const summary = { name, url, state, sinceMs, error, session, lag, sent, received, dropped };
-        const details = request.query.details === 'true' && { ...view, notes: [...notesOf(view)] };
-        return { ...details, ...summary, ...(nodeId !== undefined && { nodeId }) };
-      });
+      const items = views.map((view) => ({ ...view, error: view.error ?? null, notes: [...notesOf(view)] }));
       return paginate(items, ({ name }) => name, request.query);
     },
   });

@@ -4,14 +4,12 @@ import type { ClientView } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { nameQuery, pageQuery, pageSchema, sortQuery } from '../http/paging.ts';
-import { count, errorResponses, milliseconds, optionalQueueFields } from '../http/schemas.ts';
+import { count, errorResponses, milliseconds, queueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   clientParams,
   finiteOrNull,
   pageOfViews,
-  queueItem,
-  queueQuery,
   requireMqttAdmin,
   subscriptionItem,
   subscriptionSchema,
@@ -37,7 +35,7 @@ const itemSchema = z
     backlog: count.meta({
       description: 'Offsets left to read, including records that match no subscription.',
     }),
-    ...optionalQueueFields,
+    ...queueFields,
     dropped: count.meta({ description: 'Messages that the hub dropped or skipped for this connection.' }),
   })
   .meta({ id: 'MqttClientSummary', description: 'A connected MQTT client.' });
@@ -55,18 +53,17 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       operationId: 'listMqttClients',
       summary: 'List connected MQTT clients.',
       tags: ['mqtt'],
-      querystring: pageQuery.extend({ sort: sortQuery('backlog', 'dropped'), ...queueQuery.shape }),
+      querystring: pageQuery.extend({ sort: sortQuery('backlog', 'dropped') }),
       response: { 200: clientPage, ...errorResponses },
     },
     handler: (request) => {
       const { clients } = requireMqttAdmin(target, request.principal, 'describe');
       const { sort = 'name' } = request.query;
-      const toItem = (view: ClientView) => ({ ...toClientItem(view), ...queueItem(view, request.query) });
-      const pageByName = pageOfViews(clients, request.query, toItem);
+      const pageByName = pageOfViews(clients, request.query, toClientItem);
       if (sort === 'name') return pageByName;
       const query = nameQuery(request.query);
       const rankedItems = [
-        ...clients.top(sort, query).map(toItem),
+        ...clients.top(sort, query).map(toClientItem),
         ...pageByName.items.filter((item) => item[sort] === 0),
       ];
       return { items: rankedItems.slice(0, query.limit), next: null };
@@ -80,7 +77,6 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       summary: 'Get a connected client and its subscriptions.',
       tags: ['mqtt'],
       params: clientParams,
-      querystring: queueQuery,
       response: { 200: clientSchema, ...errorResponses },
     },
     handler: (request) => {
@@ -90,7 +86,6 @@ export function mqttClientRoutes(server: HttpServer, target: AdminTarget): void 
       if (view === undefined) throw notConnectedError(clientId);
       return {
         ...toClientItem(view),
-        ...queueItem(view, request.query),
         filters: clients.subscriptions(clientId).map(subscriptionItem),
       };
     },
@@ -138,5 +133,7 @@ function toClientItem(view: ClientView): z.output<typeof itemSchema> {
     pendingBytes,
     backlog: view.backlog,
     dropped: view.dropped,
+    queued: view.queued,
+    queuedIsEstimate: view.queuedIsEstimate,
   };
 }

@@ -5,14 +5,12 @@ import type {
   NamePage,
   NameQuery,
   Principal,
-  QueueSize,
   RetainedPage,
   RetainedQuery,
   SubscriptionView,
 } from '../../../protocols/port/index.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
-import { detailsQuery } from '../http/nodes.ts';
 import { nameQuery, nextCursor, type Page, type PageQuery } from '../http/paging.ts';
 import { count } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
@@ -47,12 +45,6 @@ export function findRetained({ retained }: MessagingDirectory, query: RetainedQu
 export const clientParams = z.strictObject({
   client: z.string().max(65_535).meta({ description: 'The client identifier, percent-encoded.' }),
 });
-
-export const queueQuery = z.object({ details: detailsQuery('`queued` and `queuedIsEstimate`') });
-
-export function queueItem({ queued, queuedIsEstimate }: QueueSize, { details }: z.output<typeof queueQuery>) {
-  return details === 'true' ? { queued, queuedIsEstimate } : {};
-}
 
 export const subscriptionSchema = z
   .strictObject({

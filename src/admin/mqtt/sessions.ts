@@ -7,14 +7,12 @@ import { type ConsumedPartition, consumedPartitionSchema } from '../http/consume
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
 import { pageQuery, pageSchema } from '../http/paging.ts';
-import { count, errorResponses, milliseconds, optionalQueueFields } from '../http/schemas.ts';
+import { count, errorResponses, milliseconds, queueFields } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import {
   clientParams,
   finiteOrNull,
   pageOfViews,
-  queueItem,
-  queueQuery,
   requireMqttAdmin,
   subscriptionItem,
   subscriptionSchema,
@@ -38,7 +36,7 @@ const sessionPage = pageSchema(itemSchema, 'MqttSessionPage', 'A page of session
 const sessionSchema = z
   .strictObject({
     ...itemSchema.shape,
-    ...optionalQueueFields,
+    ...queueFields,
     lostToRetention: count.meta({
       description: 'QoS 1 and 2 messages deleted before delivery, over the life of the session.',
     }),
@@ -77,7 +75,6 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       summary: 'Get a session with its subscriptions, queue and positions.',
       tags: ['mqtt'],
       params: clientParams,
-      querystring: queueQuery,
       response: { 200: sessionSchema, ...errorResponses },
     },
     handler: async (request) => {
@@ -94,7 +91,8 @@ export function mqttSessionRoutes(server: HttpServer, target: AdminTarget): void
       ).filter(({ topic }) => target.hub.access.allows(request.principal, 'describe', 'topic', topic));
       return {
         ...toSessionItem(detail),
-        ...queueItem(detail, request.query),
+        queued: detail.queued,
+        queuedIsEstimate: detail.queuedIsEstimate,
         lostToRetention: detail.lostToRetention,
         hasUnknownLoss: detail.hasUnknownLoss === true,
         filters: detail.filters.map(subscriptionItem),

@@ -50,7 +50,7 @@ const statusSchema = z
             'Faults that a cluster node reports, or last reported: `disk-full`, `disk-stalled` or `isolated`.',
         }),
         unreachableNodes: z.array(z.int()).meta({ description: 'Live nodes to which its link is cut.' }),
-        version: z.string().nullable().meta({ description: 'The release last run. Null before 0.3.0.' }),
+        version: z.string().nullable().meta({ description: 'The release last run. Null if it is unknown.' }),
         rack: z.string().nullable(),
         peerAddress: z.string().nullable(),
         leaders: count,

@@ -162,10 +162,7 @@ const settingsSchema = z
   .strictObject({
     marksDevices: z.boolean(),
     passwordHash: z.enum(['scram', 'sha-512']),
-    passwordLengthMax: z.int().optional().meta({
-      description:
-        'The length of a generated password. A node without this field gives a shorter one than 32 a slow hash.',
-    }),
+    passwordLengthMax: z.int().meta({ description: 'The length of a generated password.' }),
     topics: z
       .strictObject({
         readings: texts,

@@ -34,13 +34,11 @@ const sinkSchema = z
     deadLettered: count.meta({ description: 'Rejected records that were written to the dead-letter topic.' }),
     skipped: count.meta({ description: 'Rejected records that were dropped.' }),
     lost: count.meta({ description: 'Offsets that were deleted from the log before the sink read them.' }),
-    looped: count.optional().meta({
-      description:
-        'Records that a Kafka sink omitted because they came from its target. Absent until the cluster is upgraded.',
+    looped: count.meta({
+      description: 'Records that a Kafka sink omitted because they came from its target.',
     }),
-    held: count.optional().meta({
-      description:
-        'Rejected records that wait for the target to accept another. Absent until the cluster is upgraded.',
+    held: count.meta({
+      description: 'Rejected records that wait for the target to accept another.',
     }),
     failures: count.meta({ description: 'Failed attempts, which are retried.' }),
     lastError: z.strictObject({ message: z.string(), atMs: count }).nullable(),

@@ -7,7 +7,6 @@ import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError } from '../http/errors.ts';
 import type { HttpServer } from '../http/http-server.ts';
-import { detailsQuery } from '../http/nodes.ts';
 import { pageQuery, pageSchema, paginate } from '../http/paging.ts';
 import {
   batchSchema,
@@ -171,7 +170,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       summary: "List a partition's segments, oldest first.",
       tags: ['topics'],
       params: partitionParams,
-      querystring: pageQuery.extend({ details: detailsQuery('`uncompressedBytes`') }),
+      querystring: pageQuery,
       response: { 200: segmentPage, ...errorResponses },
     },
     handler: async (request) => {
@@ -181,8 +180,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
       });
       // File names are zero-padded epochs and offsets, so they are already sorted.
       const page = paginate(files, ({ file }) => file, request.query);
-      const hasDetails = request.query.details === 'true';
-      return { items: page.items.map((segment) => segmentItem(segment, hasDetails)), next: page.next };
+      return { items: page.items.map(segmentItem), next: page.next };
     },
   });
 
@@ -226,7 +224,7 @@ export function topicPartitionRoutes(server: HttpServer, { hub }: AdminTarget): 
   }
 }
 
-function segmentItem(segment: SegmentView, hasDetails: boolean): z.output<typeof segmentSchema> {
+function segmentItem(segment: SegmentView): z.output<typeof segmentSchema> {
   const { file, leaderEpoch, baseOffset, endOffset, byteSize, diskBytes, flushedBytes, active } = segment;
   const { firstTimestampMs = null, maxTimestampMs = null } = segment;
   return {
@@ -235,7 +233,7 @@ function segmentItem(segment: SegmentView, hasDetails: boolean): z.output<typeof
     baseOffset,
     endOffset,
     bytes: diskBytes,
-    ...(hasDetails && { uncompressedBytes: byteSize }),
+    uncompressedBytes: byteSize,
     flushedBytes: Math.min(flushedBytes, diskBytes),
     active,
     firstTimestampMs,

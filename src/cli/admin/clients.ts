@@ -16,7 +16,6 @@ export interface Subscription {
   readonly qos: number;
 }
 
-/** A node of release 0.2.0 reports neither field. */
 export interface QueueSize {
   readonly queued?: number;
   readonly queuedIsEstimate?: boolean;

@@ -94,8 +94,7 @@ function formatStatus(status: ClusterStatus): string {
   return [
     `cluster     ${status.clusterId}`,
     `controller  ${status.controller ?? 'none'}`,
-    // Hubs before 0.8.0 do not report the level.
-    ...(status.featureLevel === undefined ? [] : [`features    ${describeFeatureLevel(status)}`]),
+    `features    ${describeFeatureLevel(status)}`,
     `partitions  ${status.partitions} (${status.underReplicatedPartitions} under-replicated, ${status.underMinIsrPartitions} below minimum ISR, ${status.offlinePartitions} offline)`,
     ...(status.current ? [] : [`warning     node ${status.nodeId} cannot reach etcd, so this may be stale`]),
     ...(status.etcdOutOfSpace ? [`warning     ${OUT_OF_SPACE}`] : []),

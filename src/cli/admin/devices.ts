@@ -47,8 +47,7 @@ interface Device extends DeviceItem {
   readonly will: { readonly topic: string; readonly qos: number; readonly delaySeconds: number } | null;
   readonly connections: readonly Connection[];
   readonly refusals: readonly { readonly atMs: number; readonly address: string; readonly reason: string }[];
-  /** Absent before release 0.7.0. */
-  readonly denials?: readonly DenialItem[];
+  readonly denials: readonly DenialItem[];
 }
 
 interface Delivery {
@@ -277,7 +276,7 @@ function deviceCells(device: DeviceItem): readonly Cell[] {
 }
 
 function formatDevice(device: Device, columns: number | undefined): string {
-  const { counters, will, connections, refusals, subscriptions, denials = [] } = device;
+  const { counters, will, connections, refusals, subscriptions, denials } = device;
   const section = (headings: readonly string[], rows: readonly (readonly Cell[])[]) =>
     rows.length === 0 ? [] : table(headings, rows, columns);
   return [

@@ -53,29 +53,19 @@ export function addLastCommand(cli: CommandLine): void {
       adminAction(cli, async (admin, options: AdminOptions, filter: string) => {
         const reasons = new Set<string>();
         let isEmpty = true;
-        const list = (decode?: string) =>
-          admin.items<LastItem, LastPage>(
-            `/api/v1/mqtt/last-values${queryString({ filter, decode })}`,
-            (page) => {
-              isEmpty &&= page.items.length === 0;
-              for (const { decodedValue } of page.items)
-                if (decodedValue?.warning) reasons.add(decodedValue.warning);
-              if (page.partialReason !== null) reasons.add(page.partialReason);
-            },
-          );
-        async function* items(): AsyncGenerator<LastItem> {
-          try {
-            yield* list('text');
-          } catch (error) {
-            // Releases before 0.5.0 refuse the parameter.
-            if (!isEmpty || !String(error).includes('decode')) throw error;
-            yield* list();
-          }
-        }
+        const items = admin.items<LastItem, LastPage>(
+          `/api/v1/mqtt/last-values${queryString({ filter, decode: 'text' })}`,
+          (page) => {
+            isEmpty &&= page.items.length === 0;
+            for (const { decodedValue } of page.items)
+              if (decodedValue?.warning) reasons.add(decodedValue.warning);
+            if (page.partialReason !== null) reasons.add(page.partialReason);
+          },
+        );
         await printItems(
           io,
           options,
-          items(),
+          items,
           ['TOPIC', 'TIME', 'AGE', 'VALUE'],
           ({ topic, timestampMs, ...payload }) => [
             topic,

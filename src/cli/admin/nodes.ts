@@ -44,12 +44,11 @@ export const nodeCells = (node: NodeStatus) => [
   node.leaders,
   node.replicas,
   node.inSyncReplicas,
-  node.version ?? '<0.3.0',
+  node.version,
   conditionsOf(node).join(',') || null,
 ];
 
-/** A node of an earlier release reports neither field. */
-function conditionsOf({ conditions = [], unreachableNodes = [] }: Partial<NodeStatus>): string[] {
+function conditionsOf({ conditions, unreachableNodes }: NodeStatus): string[] {
   return [...conditions, ...unreachableNodes.map((nodeId) => `no-link-to-${nodeId}`)];
 }
 

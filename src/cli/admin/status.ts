@@ -8,8 +8,8 @@ interface Overview {
   readonly records: number;
   readonly logBytes: number;
   readonly disk: { readonly usableBytes: number } | null;
-  /** Absent before 0.4.0, and null for ten minutes after a start. */
-  readonly flushedBytesPerDay?: number | null;
+  /** Null for ten minutes after a start. */
+  readonly flushedBytesPerDay: number | null;
   readonly connections: { readonly kafka: number; readonly mqtt: number };
 }
 

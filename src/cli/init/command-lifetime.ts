@@ -32,7 +32,6 @@ export function chooseLifetimeMs({ commandLifetime, layout }: LifetimeOptions & 
   return commandLifetime ?? (layout === undefined ? 0 : LAYOUT_LIFETIME_MS);
 }
 
-/** Omits the key if there is no limit, so that release 0.9.0 accepts the file. */
 export function lifetimeSetting(lifetimeMs: number): string {
   const comment = `# A command that has waited for this long is dropped when its device connects. It must exceed a device's longest sleep.\n`;
   return lifetimeMs === 0

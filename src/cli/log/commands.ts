@@ -136,7 +136,6 @@ export function addLogCommands({ program, io, finish }: CommandLine): void {
 
   log
     .command('truncate')
-    .alias('cut')
     .description('remove all records at and after an offset')
     .argument('<dir>', 'data or partition directory')
     .argument('[topic:partition]', 'partition within a data directory')

@@ -175,7 +175,7 @@ class Producer {
       .request<{ items?: unknown[] }>('GET', `/api/v1/validation?topic=${encodeURIComponent(this.#topic)}`)
       .then(
         ({ items = [] }) => items.length > 0,
-        // An older hub lacks the route. The append reports any other failure.
+        // The append reports the failure.
         () => false,
       );
     return this.#isValidated;

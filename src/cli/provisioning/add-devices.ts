@@ -3,20 +3,11 @@ import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { byName, DeviceFile, type DeviceRow } from './device-file.ts';
-import {
-  findLoginSettings,
-  isSuccess,
-  loginOf,
-  type Outcomes,
-  readLoginSettings,
-  sendDevices,
-  warnOfSlowHashes,
-} from './device-requests.ts';
+import { isSuccess, loginOf, type Outcomes, readLoginSettings, sendDevices } from './device-requests.ts';
 import { newRow, refuseReservedNames, warnOfMissingRules } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
-import { appendHistory, readHistory } from './history-file.ts';
+import { appendHistory } from './history-file.ts';
 import { warnOfIgnoredPasswords } from './listed-passwords.ts';
-import { sendToOlderNode } from './older-node.ts';
 import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, namesWith, printRows, rejectSkipped } from './report.ts';
 import { requestedDevices, shortList, warnOfSpreadsheetChanges } from './requested-names.ts';
@@ -42,26 +33,17 @@ export async function addDevices(
   warnOfSpreadsheetChanges(names, options.out, io);
   const file = await DeviceFile.open(options.out, io);
   try {
-    const settings = await (options.certificate ? readLoginSettings : findLoginSettings)(admin);
-    const { passwordHash = 'scram', marksDevices = false } = settings ?? {};
-    if (settings === undefined)
-      io.err(
-        'warning: this node is older than version 0.8.0, so new devices get neither a mark nor a fast hash.\n',
-      );
-    else warnOfSlowHashes(settings, io);
+    const settings = await readLoginSettings(admin);
+    const { passwordHash, marksDevices } = settings;
     refuseReservedNames(names, settings);
     const endpoint = await findEndpoint(admin, options, io);
     file.warnOfUnfinishedChange();
     const earlierRows = await file.read();
-    const history = await (settings
-      ? recordHubRemovals(admin, file, earlierRows, io)
-      : readHistory(file, io));
+    const history = await recordHubRemovals(admin, file, earlierRows, io);
     const earlier = byName(earlierRows);
     const pending = byName((await file.readPending('add')).filter(({ username }) => !earlier.has(username)));
     const send = (action: 'add' | 'check', rows: readonly DeviceRow[]) =>
-      settings === undefined
-        ? sendToOlderNode(admin, action, rows)
-        : sendDevices(admin, action, { devices: rows.map(loginOf) }, io);
+      sendDevices(admin, action, { devices: rows.map(loginOf) }, io);
 
     // A device that an interrupted run did not reach is added only if it is named again. Its row stays pending, because
     // the hub may still store that run's request.
@@ -106,7 +88,7 @@ export async function addDevices(
       io.err(
         `warning: restored ${shortList(restored)}, whose old credentials work again. To lock a device out, run polylog devices remove.\n`,
       );
-    if (options.restore && settings !== undefined) {
+    if (options.restore) {
       const differing = allowed.filter(({ username }) =>
         ['other-password', 'changing'].includes(known.get(username)!),
       );

@@ -14,7 +14,6 @@ import {
   type Outcomes,
   readLoginSettings,
   sendDevices,
-  warnOfSlowHashes,
 } from './device-requests.ts';
 import { newRow } from './device-row.ts';
 import { findEndpoint } from './endpoint.ts';
@@ -65,7 +64,6 @@ export async function changePasswords(
   try {
     if (options.useListed) requireUsablePasswords(listedPasswords, file, options);
     const settings = await readLoginSettings(admin);
-    warnOfSlowHashes(settings, io);
     const earlierRows = await file.read();
     const history = await recordHubRemovals(admin, file, earlierRows, io);
     const earlier = byName(earlierRows);

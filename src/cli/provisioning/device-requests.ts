@@ -27,28 +27,8 @@ export const loginOf = ({ username, password }: DeviceRow) => ({
   password: password || null,
 });
 
-/** Returns undefined for a node older than version 0.8.0. */
-export async function findLoginSettings(admin: AdminClient): Promise<DeviceSettings | undefined> {
-  try {
-    return await admin.request('GET', `${LOGINS_PATH}/settings`);
-  } catch (error) {
-    if (!(error instanceof CommandError) || error.code !== 'not_found') throw error;
-    return undefined;
-  }
-}
-
-export async function readLoginSettings(admin: AdminClient): Promise<DeviceSettings> {
-  const settings = await findLoginSettings(admin);
-  if (settings !== undefined) return settings;
-  throw new CommandError('This node is older than version 0.8.0. Name an upgraded node with --admin.');
-}
-
-/** A node of version 0.8.0 recognizes only its own, longer passwords as generated ones. */
-export function warnOfSlowHashes({ passwordHash, passwordLengthMax }: DeviceSettings, io: CliIo): void {
-  if (passwordHash === 'sha-512' && passwordLengthMax === undefined)
-    io.err(
-      'warning: this node runs version 0.8.0, so new passwords get a slow hash. For a fast one, name an upgraded node with --admin.\n',
-    );
+export function readLoginSettings(admin: AdminClient): Promise<DeviceSettings> {
+  return admin.request('GET', `${LOGINS_PATH}/settings`);
 }
 
 /** Returns the hub's entries for these names, or for all. */

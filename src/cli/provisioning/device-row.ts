@@ -36,8 +36,8 @@ export function newRow(
 }
 
 /** @throws CommandError if a name is a fixed level of the hub's device topics */
-export function refuseReservedNames(names: ReadonlySet<string>, settings: DeviceSettings | undefined): void {
-  const reserved = settings?.reservedNames?.find((name) => names.has(name));
+export function refuseReservedNames(names: ReadonlySet<string>, settings: DeviceSettings): void {
+  const reserved = settings.reservedNames?.find((name) => names.has(name));
   if (reserved === undefined) return;
   throw new CommandError(
     `The device name ${JSON.stringify(reserved)} is a fixed level of the fleet's topics, so the device could use topics that are not its own. Choose another name. No device was changed.`,

@@ -4,12 +4,11 @@ import path from 'node:path';
 import { type DeviceTopics, deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import { LOCAL_CA_PREFIX, leadsTo } from '../../../protocols/net/client-ca-file.ts';
 import { parseCertificates, readClientTlsFiles, TlsFileError } from '../../../protocols/net/tls-files.ts';
-import type { DeviceSettings } from '../../admin/security/device-logins.ts';
 import { isLoopback, isWildcard, parseAddress } from '../../config/address.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
-import { findLoginSettings } from './device-requests.ts';
+import { readLoginSettings } from './device-requests.ts';
 
 export interface Endpoint {
   readonly host: string;
@@ -24,7 +23,7 @@ interface Listener {
   readonly host: string;
   readonly port: number;
   readonly tls: boolean;
-  /** Absent without TLS, and before version 0.8.0. */
+  /** Absent without TLS. */
   readonly certificateChain?: string;
 }
 
@@ -60,9 +59,8 @@ export async function findEndpoint(
     path.dirname(settings.get(`listener.${mqtt.name}.tls.cert`) ?? ''),
     'ca.pem',
   );
-  // A copy in the working directory goes to the devices with their rows. An older hub reports no chain to check it against.
-  const defaults = chain.length > 0 ? ['ca.pem', besideCertificate] : [besideCertificate, 'ca.pem'];
-  const caFile = [options.ca ?? io.environment['POLYLOG_CA'], ...defaults]
+  // A copy in the working directory goes to the devices with their rows.
+  const caFile = [options.ca ?? io.environment['POLYLOG_CA'], 'ca.pem', besideCertificate]
     .flatMap((file) => (file ? path.resolve(io.workingDirectory, file) : []))
     .find((file) => isAuthorityOf(chain, file));
   if (caFile === undefined) {
@@ -75,10 +73,8 @@ export async function findEndpoint(
   return { host, port: mqtt.port, caFile, topics };
 }
 
-/** A node before version 0.9.0 reports no templates, and has the default topics. */
 export async function readDeviceTopics(admin: AdminClient): Promise<DeviceTopics> {
-  const settings: DeviceSettings | undefined = await findLoginSettings(admin);
-  return deviceTopicsOf({ deviceTemplates: settings?.topics });
+  return deviceTopicsOf({ deviceTemplates: (await readLoginSettings(admin)).topics });
 }
 
 /**

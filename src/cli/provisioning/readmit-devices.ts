@@ -5,14 +5,7 @@ import { CommandError } from '../command-error.ts';
 import { type CliIo, EXIT } from '../terminal/cli-io.ts';
 import { byName, DeviceFile, type DeviceRow, HISTORY_SUFFIX } from './device-file.ts';
 import { type DeviceHistory, deadlineEvent, type EarlierPassword } from './device-history.ts';
-import {
-  isSuccess,
-  listLogins,
-  loginOf,
-  type Outcomes,
-  readLoginSettings,
-  sendDevices,
-} from './device-requests.ts';
+import { isSuccess, listLogins, loginOf, type Outcomes, sendDevices } from './device-requests.ts';
 import { appendHistory } from './history-file.ts';
 import { recordHubRemovals } from './recorded-removals.ts';
 import { type FileOptions, printOutcomes, rejectSkipped } from './report.ts';
@@ -52,8 +45,6 @@ export async function readmitDevices(
   const undoneSinceMs = options.force ? 0 : since;
   const file = await DeviceFile.open(out, io);
   try {
-    if ((await readLoginSettings(admin)).passwordLengthMax === undefined)
-      throw new CommandError('This node is too old to readmit devices. Name an upgraded node with --admin.');
     file.warnOfUnfinishedChange();
     const rows = await file.read();
     const listed = byName(rows);

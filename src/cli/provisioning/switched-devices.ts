@@ -18,7 +18,7 @@ export async function findSwitchedDevices(
     },
   });
   if (unknown.size === 0) return switched;
-  // Release 0.9.0 did not record the use. A connected device that has only one password has used that.
+  // An entry can lack the record of that use. A connected device that has only one password has used that.
   const changing = await listLogins(admin, 'changing', unknown);
   try {
     for await (const { user } of admin.items<{ user: string | null }>('/api/v1/mqtt/devices?state=connected'))

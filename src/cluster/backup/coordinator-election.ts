@@ -75,8 +75,7 @@ export class CoordinatorElection implements Election {
       POINT_TIMEOUT_MS,
     );
     if (result.failed === undefined) return result.reply;
-    const reason =
-      result.failed === 'unknown-method' ? 'it is stopping, or runs an earlier release' : result.message;
+    const reason = result.failed === 'unknown-method' ? 'it is stopping' : result.message;
     return { error: `node ${coordinator}, which takes the points, did not take one: ${reason}` };
   }
 

@@ -181,7 +181,6 @@ export class ClusterDataPlane implements DataPlane {
     sink.add('cluster_forward_failures_total', refusals);
     sink.add('cluster_order_timeouts_total', orderTimeouts);
     sink.add('cluster_remote_read_bytes_total', readBytes);
-    sink.add('cluster_remote_read_omitted_bytes_total', 0);
   }
 
   close(): void {

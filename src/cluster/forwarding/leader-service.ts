@@ -136,7 +136,7 @@ export class LeaderService {
    */
   #onAppend(append: PendingAppend, from: PeerIdentity): void {
     const { linger } = this.#context;
-    const { key, clientPauseMs = 0, recordCount } = append.request;
+    const { key, clientPauseMs, recordCount } = append.request;
     const lingers = linger.admits(clientPauseMs, recordCount);
     const proxy = this.#find(key)?.proxy;
     if (proxy !== undefined) proxy.hasLingered = lingers;
@@ -201,11 +201,11 @@ export class LeaderService {
     const { log } = handle;
     if (request.isPipelined && !log?.producers?.checksOrderOf(producerId, log.losses.stored.lossOffset))
       return undefined;
-    context.catalogRevision = Math.max(context.catalogRevision, request.catalogRevision ?? 0);
-    context.isrRevision = Math.max(context.isrRevision, request.isrRevision ?? 0);
+    context.catalogRevision = Math.max(context.catalogRevision, request.catalogRevision);
+    context.isrRevision = Math.max(context.isrRevision, request.isrRevision);
     const lastStamp = stamps?.at(-1) ?? firstStamp;
     context.arrivals.observe(lastStamp);
-    if (request.isDependent !== false) handle.proxy!.noteDependent(lastStamp);
+    if (request.isDependent) handle.proxy!.noteDependent(lastStamp);
     const appended = handle.appendAt(
       firstStamp,
       {

@@ -37,16 +37,16 @@ export interface AppendRequest extends Numbered, EncodedBatch {
   readonly logAppendTime: boolean;
   /** Whether an earlier batch of this producer is still unacknowledged. */
   readonly isPipelined: boolean;
-  /** Decides whether the leader may linger. Absent in older releases. */
-  readonly clientPauseMs?: number;
+  /** Decides whether the leader may linger. */
+  readonly clientPauseMs: number;
   /** Set for a batch of a round. `stamps` has pairs of a record's index and the arrival stamp from that record on. */
   readonly round?: { readonly lockId: number; readonly stamps: readonly number[] };
   readonly group?: GroupPart;
-  /** Whether a record may follow an uncommitted one in another partition. Assumed up to release 0.6.0, which omits it. */
-  readonly isDependent?: boolean;
-  /** See `ForwardingContext`. Absent up to release 0.6.0. */
-  readonly catalogRevision?: number;
-  readonly isrRevision?: number;
+  /** Whether a record may follow an uncommitted one in another partition. */
+  readonly isDependent: boolean;
+  /** See `ForwardingContext`. */
+  readonly catalogRevision: number;
+  readonly isrRevision: number;
 }
 
 /** Marks one of `size` consecutive requests that the leader appends together, with `stampCount` new stamps. */
@@ -75,7 +75,6 @@ export interface OffsetReport extends Addressed {
   readonly isEpochCommitted: boolean;
 }
 
-/** Earlier releases may ignore `batchBytesMax`. They may also send a filter, and accept the whole range in reply. */
 export type ReadRequest = Addressed & Omit<ReadOptions, 'filter'>;
 
 export interface QueryRequest extends Addressed {

@@ -21,9 +21,8 @@ interface Heartbeat {
   readonly suspects: readonly number[];
   /** Set in the only reply that a heartbeat gets: the sender's broker epoch has ended. */
   readonly isEvicted?: true;
-  /** Release 0.3.0 neither sends nor reads it. */
   readonly clock?: ClockReport;
-  /** The sender's arrival clock. Absent up to release 0.5.0. */
+  /** The sender's arrival clock. */
   readonly stamp?: number;
 }
 

@@ -19,8 +19,8 @@ type LogEndRequest = { readonly topicId: string; readonly partition: number };
 type LogEndReply = {
   readonly lastEpoch: number;
   readonly logEndOffset: number;
-  /** The highest end that the node has heard of. Absent in older releases. */
-  readonly seenOffset?: number;
+  /** The highest end that the node has heard of. */
+  readonly seenOffset: number;
 } | null;
 
 export function serveLogEnds(peers: Peers, topics: HubTopics): void {
@@ -84,7 +84,7 @@ export async function decideUnclean(
       `no replica of ${name} is usable; start one of its nodes (${record.replicas.join(', ')}), with an empty data directory if its disk is lost`,
     );
   const knownEndOffset = Math.max(
-    ...logs.map(({ logEndOffset, seenOffset = 0 }) => Math.max(logEndOffset, seenOffset)),
+    ...logs.map(({ logEndOffset, seenOffset }) => Math.max(logEndOffset, seenOffset)),
   );
   const accepted = keepsLeader
     ? { ...record, acceptedLoss: [...new Set([...(record.acceptedLoss ?? []), ...diverged])] }

@@ -7,7 +7,7 @@ import type { PeerChannel } from './peer-network.ts';
 export const REQUEST_SERVICE = 'requests';
 const RUNNING_MAX = 100_000;
 
-/** `stamp` is the sender's arrival clock, which releases up to 0.5.0 neither send nor read. */
+/** `stamp` is the sender's arrival clock. */
 export type RequestMessage = readonly [
   id: number,
   method: string,

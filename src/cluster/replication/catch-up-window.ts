@@ -12,7 +12,7 @@ export class CatchUpWindow {
   #transitBytes = 0;
   /** A trickle arrives quickly on any link, so it must not widen the window. */
   #peakBytes = 0;
-  /** The part of the delay that no smaller window would remove: the distance, or the flush of a 0.8.0 follower. */
+  /** The part of the delay that no smaller window would remove, which is due to the distance. */
   #shortestMs = Number.POSITIVE_INFINITY;
   #windowBytes = BYTES_MIN;
 

@@ -32,7 +32,7 @@ export class Follower implements StreamReceiver {
   #isRequested = false;
   /** The latest message of the stream. Until there is one, the log may have diverged from the leader's. */
   #latest: Data | undefined;
-  #hints: OrderHints | undefined;
+  #hints: OrderHints = { dependentStamp: 0, catalogRevision: 0, isrRevision: 0 };
   #epochStartOffset = 0;
   #isMovingStart = false;
   /** Set while the log is compressed to make room. Acknowledgements stay at this offset, which closes the leader's window. */
@@ -140,18 +140,15 @@ export class Follower implements StreamReceiver {
       return;
     }
     this.#hints = data.order ?? this.#hints;
-    if (batches.length > 0 || this.#latest === undefined) {
-      // Any record from a leader of an older release may depend on another partition.
-      const hints = this.#hints ?? { dependentStamp: data.stamp ?? 0, catalogRevision: 0, isrRevision: 0 };
-      this.#owner.handle.proxy?.onReplicated(this.leaderEpoch, data.offset, batches, hints);
-    }
+    if (batches.length > 0 || this.#latest === undefined)
+      this.#owner.handle.proxy?.onReplicated(this.leaderEpoch, data.offset, batches, this.#hints);
     if (data.losses !== undefined) log.losses.merge(parseLosses(data.losses));
     this.#context.counters.receivedBytes += batches.length;
     if (replica.awaitsRequiredFlush) void log.flush().then(() => this.#acknowledge());
     // A copy is confirmed before its flush, so that the leader does not take a slow disk for a slow link.
     if (batches.length > 0 && data.offset < data.highWatermark) this.#acknowledge();
     if (data.barrier !== this.#latest?.barrier) this.#acknowledge();
-    if (this.#latest === undefined) this.#epochStartOffset = data.epochStartOffset ?? data.highWatermark;
+    if (this.#latest === undefined) this.#epochStartOffset = data.epochStartOffset!;
     this.#latest = data;
     this.#leaderDiskBytes = data.diskBytes ?? this.#leaderDiskBytes;
     this.#copyOffsets();

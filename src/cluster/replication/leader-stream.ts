@@ -88,8 +88,7 @@ export class LeaderStream implements FollowerStream {
       throw new Error(`a follower acknowledged unsent records of ${this.#leader.log.name}`);
     this.#isFollowerPatient = ack.isPatient === true;
     this.#releaseWindow(ack.offset);
-    const { receivedOffset = ack.offset } = ack;
-    while (this.#inTransit.length > 0 && this.#inTransit[0]!.endOffset <= receivedOffset) {
+    while (this.#inTransit.length > 0 && this.#inTransit[0]!.endOffset <= ack.receivedOffset) {
       const { byteLength, sentAtMs } = this.#inTransit.shift()!;
       this.#link.catchUpWindow.onReceived(byteLength, this.#link.clock.monotonic() - sentAtMs);
     }

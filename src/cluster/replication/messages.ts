@@ -27,8 +27,8 @@ export interface Ack {
   readonly stream: number;
   /** The follower has stored all records below this offset. */
   readonly offset: number;
-  /** The follower has received all records below this offset. Absent up to release 0.8.0. */
-  readonly receivedOffset?: number;
+  /** The follower has received all records below this offset. */
+  readonly receivedOffset: number;
   /** The follower's durable log start offset. */
   readonly logStartOffset: number;
   /** The last barrier that the follower received while it followed this epoch. */
@@ -53,15 +53,15 @@ export interface Data {
   readonly logStartOffset: number;
   readonly markedEnd: number;
   readonly barrier: number;
-  /** The leader's log end when it was elected. Only in a stream's first message, and absent before 0.3.0. */
+  /** The leader's log end when it was elected. Only in a stream's first message. */
   readonly epochStartOffset?: number;
-  /** The size of the leader's log on disk. Only while the follower lacks committed records, and absent in older releases. */
+  /** The size of the leader's log on disk. Only while the follower lacks committed records. */
   readonly diskBytes?: number;
   /** Set if the follower must flush the batches before it acknowledges them, although the flush policy is relaxed. */
   readonly needsFlush?: true;
-  /** The leader's arrival clock. Sent with batches, and absent up to release 0.5.0. */
+  /** The leader's arrival clock. Sent with batches. */
   readonly stamp?: number | undefined;
-  /** Sent with a stream's first batches and after each change. Absent up to release 0.6.0. */
+  /** Sent with a stream's first batches and after each change. */
   readonly order?: OrderHints;
   /** Those of the leader's log, if there are any. Sent at the start of a stream and after each change. */
   readonly losses?: Losses;
@@ -81,8 +81,8 @@ export interface Reset {
   readonly stream: number;
   readonly logStartOffset: number;
   readonly purgedOffset: number;
-  /** The leader's log end. Absent before 0.3.0. */
-  readonly logEndOffset?: number;
+  /** The leader's log end. */
+  readonly logEndOffset: number;
 }
 
 export type FollowerMessage = Open | Ack | Close;
@@ -114,9 +114,7 @@ export function leaderMessagesOf(frame: Frame, payloadBytes: number): readonly L
 function isFollowerMessage(message: Frame[number]): message is FollowerMessage {
   if (!isCount(message.stream)) return false;
   if (message.type === 'ack')
-    return [message.offset, message.receivedOffset ?? 0, message.logStartOffset, message.barrier].every(
-      isCount,
-    );
+    return [message.offset, message.receivedOffset, message.logStartOffset, message.barrier].every(isCount);
   if (message.type !== 'open') return message.type === 'close';
   return (
     typeof message.key === 'string' &&
@@ -130,7 +128,7 @@ function isLeaderMessage(message: Frame[number]): message is LeaderMessage {
   if (!isCount(message.stream)) return false;
   if (message.type === 'diverged') return isEpoch(message.leaderEpoch) && isCount(message.endOffset);
   if (message.type === 'reset')
-    return [message.logStartOffset, message.purgedOffset, message.logEndOffset ?? 0].every(isCount);
+    return [message.logStartOffset, message.purgedOffset, message.logEndOffset].every(isCount);
   if (message.type !== 'data') return message.type === 'close';
   const {
     offset,

@@ -12,9 +12,7 @@ import { isCandidate } from './isr-changes.ts';
 import { REPAIR_REQUEST_TIMEOUT_MS, SILENCE_MAX_MS } from './limits.ts';
 import type { ReplicaHost } from './replica-host.ts';
 
-/** A 0.2.0 node answers `unknown-method`, so it is no source. */
 const READ_METHOD = 'repair.read';
-/** Older releases answer `unknown-method`, so no range is given up while one of them holds a replica. */
 const LOSS_METHOD = 'repair.confirm-loss';
 
 interface ReadRequest extends WantedRange {

@@ -129,7 +129,7 @@ export class Replica implements LeaderOwner, FollowerOwner {
   }
 
   reset(start: Reset): void {
-    this.#discardFrom(start.logEndOffset ?? Number.POSITIVE_INFINITY, () => this.local.reset(start));
+    this.#discardFrom(start.logEndOffset, () => this.local.reset(start));
   }
 
   /** @param offset the first record that the leader does not have */

@@ -74,7 +74,6 @@ export function objectToTruncation(
   // The stored high watermark lags, so records above it may be committed. Electing a longer candidate is always safe.
   if (leaderLog === undefined || !isCandidate(record, nodeId)) return undefined;
   const isLonger = longestLog([leaderLog, unverifiedLogOf(record, nodeId) ?? log]) !== leaderLog;
-  // Not left to the controller, because one of release 0.2.0 would elect the shorter log again.
   return isLonger ? withLeader(record, nodeId, { live: new Map([[nodeId, log.brokerEpoch]]) }) : undefined;
 }
 

@@ -69,7 +69,7 @@ function Nodes({ status }: { status: Status }) {
         </>
       ),
     },
-    { title: 'Version', class: 'optional muted', cell: (node) => node.version ?? 'before 0.3.0' },
+    { title: 'Version', class: 'optional muted', cell: (node) => node.version },
     { title: 'Rack', class: 'optional muted', cell: (node) => node.rack ?? '–' },
     { title: 'Peer address', class: 'optional muted', cell: (node) => node.peerAddress ?? '–' },
     { title: 'Leaders', class: 'number', cell: (node) => formatCount(node.leaders) },

@@ -57,8 +57,7 @@ const COLUMNS: Column<Delivery>[] = [
 ];
 
 export function DeviceDeliveries({ clientId }: { clientId: string }) {
-  // During an upgrade, a node of release 0.5.0 may answer without these fields.
-  const messages = useApi<{ deliveries?: Delivery[]; deliveriesPartial?: boolean }>(
+  const messages = useApi<{ deliveries: Delivery[]; deliveriesPartial: boolean }>(
     path`mqtt/devices/${clientId}/messages?direction=to-device`,
     POLL_MS,
   );
@@ -75,7 +74,7 @@ export function DeviceDeliveries({ clientId }: { clientId: string }) {
       }
     >
       <Loaded resource={messages}>
-        {({ deliveries = [] }) => <Table rows={deliveries} columns={COLUMNS} empty={empty} />}
+        {({ deliveries }) => <Table rows={deliveries} columns={COLUMNS} empty={empty} />}
       </Loaded>
     </Card>
   );

@@ -29,8 +29,7 @@ interface Detail extends Device {
   will: { topic: string; qos: number; retain: boolean; delaySeconds: number; bytes: number } | null;
   connections: Connection[];
   refusals: (Origin & { atMs: number; reason: string })[];
-  /** Absent if a node of release 0.6.0 answers. */
-  denials?: Denial[];
+  denials: Denial[];
 }
 
 interface Denial {
@@ -95,7 +94,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
                 {WARNINGS[warning].advice}
               </div>
             ))}
-            {device.denials?.some(({ reason }) => reason !== null) && (
+            {device.denials.some(({ reason }) => reason !== null) && (
               <div class="notice bad">
                 Access rules have denied requests of this device, and it may not have noticed. They are under
                 Denied requests.
@@ -110,7 +109,7 @@ export function DeviceDetail({ clientId }: { clientId: string }) {
             )}
             <Summary device={device} />
             <DeviceDeliveries clientId={clientId} />
-            {device.denials !== undefined && device.denials.length > 0 && (
+            {device.denials.length > 0 && (
               <Card title="Denied requests">
                 <Table rows={device.denials} columns={DENIAL_COLUMNS} />
               </Card>

@@ -31,22 +31,21 @@ type Encoded = [
   Operations?,
 ];
 
-/**
- * Release 0.3.0 reads only the first five fields. A conditional deny rule has no operations there, so that release
- * decides as {@link holds} does without a packet. That is all that a node needs for another node's clients.
- */
 export function encodeLoginRules(rules: readonly LoginRule[]): string {
   return JSON.stringify(
-    rules.map(({ effect, operations, kind, name, prefixed, condition }): Encoded => {
-      if (condition === undefined) return [effect, operations, kind, name, prefixed];
-      return [effect, effect === 'deny' ? [] : operations, kind, name, prefixed, condition, operations];
-    }),
+    rules.map(
+      ({ effect, operations, kind, name, prefixed, condition }): Encoded =>
+        condition === undefined
+          ? [effect, operations, kind, name, prefixed]
+          : [effect, operations, kind, name, prefixed, condition],
+    ),
   );
 }
 
 /** The rules name no user, so that all logins with the same text can share them. */
 export function decodeLoginRules(text: string): RankedRule[] {
   return (JSON.parse(text) as Encoded[]).map((fields, position) => {
+    // A stored rule can have a seventh field, which replaces the second.
     const [effect, unconditional, kind, name, prefixed, condition, operations = unconditional] = fields;
     return {
       id: '',

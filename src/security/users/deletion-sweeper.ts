@@ -12,7 +12,6 @@ import type { LocalHub } from '../../hub/hub.ts';
 /** A hub that is restarted every day must sweep too. */
 const FIRST_SWEEP_DELAY_MS = 2 * 3_600_000;
 const SWEEP_INTERVAL_MS = 23 * 3_600_000;
-/** An older node answers `unknown-method`, so nothing is forgotten until every member is upgraded. */
 const CONFIRM_METHOD = 'users.confirm-deletions';
 const CONFIRM_TIMEOUT_MS = 10_000;
 const DELETIONS_PER_REQUEST = 1000;

@@ -70,18 +70,13 @@ export class ExtractStore {
    * Compaction changes a segment's size, and truncation the leader epoch of the records that follow it.
    */
   validate(log: Partition, segments: readonly SegmentView[]): Map<string, SegmentView> {
-    const { routing, legacyRouting } = mappingOf(this.#hub);
-    const hashes = [...new Set([routing, legacyRouting])].map((text) =>
-      createHash('sha256').update(`${FORMAT_VERSION} ${text}`),
-    );
-    const usedKeys = new Set(Array.from(this.of(log), ({ segmentKey }) => segmentKey));
+    const hash = createHash('sha256').update(`${FORMAT_VERSION} ${mappingOf(this.#hub).routing}`);
     const closed = new Map<string, SegmentView>();
     // The segments are the leader's, but each replica is compacted at its own time.
     for (const segment of this.isCompacted(log) && !log.isLeader ? [] : segments) {
       const { active, baseOffset, endOffset, leaderEpoch, byteSize } = segment;
       const identity = `${baseOffset} ${endOffset} ${leaderEpoch} ${byteSize}`;
-      const keys = hashes.map((hash) => hash.copy().update(identity).digest('hex').slice(0, 24));
-      if (!active) closed.set(keys.find((key) => usedKeys.has(key)) ?? keys[0]!, segment);
+      if (!active) closed.set(hash.copy().update(identity).digest('hex').slice(0, 24), segment);
     }
     for (const extract of [...this.of(log)])
       if (!closed.has(extract.segmentKey) || extract.start < log.logStartOffset) this.delete(extract);

@@ -149,7 +149,7 @@ const REASONS: Record<keyof typeof REASON, Description> = {
   },
   SERVER_BUSY: {
     sentIn: 'CONNACK, DISCONNECT',
-    notes: 'A hook chooses it, or a bridge before 0.6.0 meets a [temporary fault](temporary-faults.md)',
+    notes: 'A hook chooses it',
   },
   SERVER_SHUTTING_DOWN: {
     sentIn: 'DISCONNECT',

@@ -117,10 +117,9 @@ it('shows partitions without a commit and marks the total as a lower bound', asy
 });
 
 it.each(['groups', 'groups/covert/offsets', 'consumers', 'consumers/kafka/covert', 'overview'])(
-  'omits from %s the fields that a 0.2.0 node rejects',
+  'reports the uncommitted records in %s',
   async (path) => {
     expect(JSON.stringify(await get(path))).toContain('uncommitted');
-    expect(JSON.stringify(await get(`${path}?details=false`))).not.toContain('uncommitted');
   },
 );
 

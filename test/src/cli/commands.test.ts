@@ -61,12 +61,6 @@ describe('polylog', () => {
     expect(others.map((name) => name.trim())).toEqual(['bench', 'completion', 'version', 'help']);
   });
 
-  it('accepts the alias serie without showing it', async () => {
-    const { out } = await run('serie', '--help');
-    expect(out).toMatch(/^Usage: polylog series \[/);
-    expect((await run('--help')).out).not.toMatch(/serie\b/);
-  });
-
   it.each([
     [['chek'], /unknown command 'chek'\n\(Did you mean check\?\)/],
     [['check', '--frob'], /unknown option '--frob'/],

@@ -128,7 +128,7 @@ it("orders a connection's publishes although one leader's stamps are an hour ahe
   expect(await take(4)).toEqual([...'abcd']);
 });
 
-it('holds other writers only until the lease of an abandoned lock ends', async () => {
+it('holds other writers only until the lease of an abandoned reservation ends', async () => {
   const [take, publish] = await Promise.all([subscriber(3), publisher(3)]);
   const producer = kafkajsOn(cluster.node(2).kafkaPort).producer();
   await producer.connect();
@@ -136,7 +136,12 @@ it('holds other writers only until the lease of an abandoned lock ends', async (
   const partition = partitionOn(2);
   const { leaderEpoch, logEndOffset } = partition;
   const partitions = [{ key: partition.proxy.route.key, leaderEpoch }];
-  await peersOf(1).request(2, ORDER_METHOD.LOCK, { lockId: -1, partitions }, 5000);
+  const firstStamp = hubOf(2).arrivals.next() + 1000 * 2048;
+  const request = { lockId: -1, partitions, firstStamp, endStamp: firstStamp + 256 };
+  expect(await peersOf(1).request(2, ORDER_METHOD.RESERVE, request, 5000)).toMatchObject({
+    reply: { isGranted: true },
+  });
+  hubOf(2).arrivals.observe(firstStamp);
   let isReleased = false;
   void partition.reservation!.then(() => {
     isReleased = true;
@@ -199,15 +204,4 @@ it('orders the first publishes after a silent link has failed and returned', asy
   await take(1);
   await Promise.all([publish(1, 'a'), publish(3, 'b'), publish(2, 'c'), publish(3, 'd'), publish(1, 'e')]);
   expect(await take(5)).toEqual([...'abcde']);
-});
-
-it('asks a node of an earlier release for a report only once', async () => {
-  const [take, publish] = await Promise.all([subscriber(2), publisher(2)]);
-  const refuse = vi.fn(async () => ({ failed: 'unknown-method', message: '' }));
-  intercept(2, (to, method) => to === 3 && method === ORDER_METHOD.REPORT && refuse());
-  for (const _ of numbers(3)) {
-    await Promise.all([publish(1, 'a'), publish(3, 'b'), publish(2, 'c')]);
-    expect((await take(3)).sort()).toEqual([...'abc']);
-  }
-  expect(refuse).toHaveBeenCalledTimes(1);
 });

@@ -1,8 +1,6 @@
 // MQTT delivery on a node without a replica.
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { Partition, RecordWriter } from '../../../protocols/port/index.ts';
-import { METHOD } from '../../../src/cluster/forwarding/messages.ts';
-import { partitionKey } from '../../../src/cluster/metadata/records.ts';
 import { subscribe } from '../../helpers/mqtt-operations.ts';
 import { message } from '../../protocols/mqtt/persistence/sessions-fixture.ts';
 import { RoamingCluster } from '../../protocols/mqtt/roaming/roaming-fixture.ts';
@@ -95,32 +93,6 @@ it('delivers to a shared subscription whose coordinator has no replica', async (
     await roaming.publish(LEADER, 'jobs/a', payload);
   }
   for (const untilEnd of untilEnds) expect(await untilEnd()).toEqual(['first', 'end']);
-});
-
-it("answers an earlier release's filtered read with the whole range", async () => {
-  const partition = await createOnLeader('earlier');
-  await roaming.hub(LEADER).publish(partition, records(['key', NOISE]));
-  const request = {
-    key: partitionKey(partition.topicId, 0),
-    offset: 0,
-    maxBytes: 1,
-    upTo: 'lastStable',
-    filterId: 'unknown',
-  };
-  const result = await roaming
-    .hub(READER)
-    .cluster.multiNode!.peers.request(
-      LEADER,
-      METHOD.READ,
-      { ...request, leaderEpoch: partition.leaderEpoch },
-      10_000,
-    );
-  expect(result).toHaveProperty(
-    'reply.result.end',
-    expect.toSatisfy((end) => end > NOISE.length),
-  );
-  expect(result).not.toHaveProperty('reply.result.isFiltered');
-  expect(result).not.toHaveProperty('reply.result.isFilterUnknown');
 });
 
 it('reports the size of a large batch instead of sending it, until the reader asks for that much', async () => {

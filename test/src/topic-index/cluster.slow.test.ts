@@ -60,7 +60,7 @@ it('scans while the leader has other mapping settings', async () => {
   expect((await find(OTHER)).offsets).toHaveLength(MESSAGES.length);
 });
 
-it('scans if the leader lacks the request, as release 0.5.0 does, and does not keep asking', async () => {
+it('scans if the leader has closed its index, and does not keep asking', async () => {
   await hubOf(LEADER).topicIndex.close();
   const request = vi.spyOn(hubOf(OTHER).cluster.multiNode!.peers, 'request');
   for (let round = 0; round < 3; round++) expect((await find(OTHER)).offsets).toHaveLength(MESSAGES.length);

@@ -212,7 +212,7 @@ describe('producer state', () => {
     const later = producers.files.bytesOf(SNAPSHOT);
     const path = producers.files.paths().find((item) => item.endsWith('.log'))!;
     const bytes = producers.files.bytesOf(path);
-    // The log loses its last two batches, as by `log cut`.
+    // The log loses its last two batches, as by `log truncate`.
     const cutAt = bytes.lastIndexOf(Buffer.from('7/7+0')) - 78 - 16 - 13 - 8;
     producers.files.overwrite(path, bytes.subarray(0, cutAt));
     for (const file of [CHECKPOINT, `${PARTITION_DIRECTORY}/manifest.json`, '/data/log-ends.json'])

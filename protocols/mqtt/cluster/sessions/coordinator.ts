@@ -201,7 +201,7 @@ export class Coordinator {
     // A request that arrives after its own release would leave a holder, and a will, that nothing removes.
     if (status === 'attached' || status === 'unknown')
       throw unavailableError('The client is no longer waiting');
-    if (holder?.connectionId === connectionId) return toAttached(request, holder, await store.read(clientId));
+    if (holder?.connectionId === connectionId) return toAttached(holder, await store.read(clientId));
     if (holder !== undefined && status === 'half-closed') throw abandonedError();
     // Until both nodes have seen a deletion, the old and the new user of that name could get each other's session.
     if (!hasCurrentGeneration(this.#options.hub.users, principal))
@@ -268,7 +268,7 @@ export class Coordinator {
           value: encodeWillRecord(clientId, will),
         });
       await this.state.commit(records);
-      return toAttached(request, holder, undefined);
+      return toAttached(holder, undefined);
     }
     const sessionNumber = isResumed ? resumed.session.sessionNumber : random.below(SESSION_NUMBER_LIMIT);
     const session = connectedSession(request, resumed?.session, sessionNumber, access.enforced);
@@ -277,7 +277,7 @@ export class Coordinator {
     const discarded = !isResumed &&
       (this.state.store.index.get(clientId)?.receivedOffset ?? -1) >= 0 && { received: null };
     await this.state.commit([...records, ...encodeChanges(clientId, { session, ...scanned, ...discarded })]);
-    return toAttached(request, holder, { ...(resumed ?? EMPTY_RECORDS), session, received });
+    return toAttached(holder, { ...(resumed ?? EMPTY_RECORDS), session, received });
   }
 
   /** Ends a connection that its node has not released. `ending` is undefined if the node did not answer. */
@@ -378,14 +378,10 @@ function holderRecord(clientId: string, holder: Holder | undefined): StateRecord
   return { key: recordKey(RECORD_KIND.HOLDER, clientId), value: holder ? encodeHolder(holder) : null };
 }
 
-function toAttached(
-  { acceptsCompactRecords = false }: AttachRequest,
-  { isResumed, brokerEpoch }: Holder,
-  records: StoredRecords | undefined,
-): Attached {
+function toAttached({ isResumed, brokerEpoch }: Holder, records: StoredRecords | undefined): Attached {
   return {
     isResumed,
     brokerEpoch,
-    records: records && toAttachedRecords(records, acceptsCompactRecords),
+    records: records && toAttachedRecords(records),
   };
 }

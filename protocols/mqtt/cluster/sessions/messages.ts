@@ -16,8 +16,8 @@ export interface ConnectionRef extends SessionRef {
 }
 
 export interface AttachRequest extends ConnectFields, ConnectionRef {
-  /** Releases up to 0.4.0 neither send nor read it. */
-  readonly acceptsCompactRecords?: boolean;
+  /** Without it, a 0.10.0 coordinator would reply in another form. */
+  readonly acceptsCompactRecords: true;
 }
 
 export interface Attached {
@@ -44,7 +44,7 @@ export interface Ending {
   readonly keepsWill: boolean;
   /** DISCONNECT can change the interval. */
   readonly expirySeconds?: number | undefined;
-  /** Absent if CONNACK was not sent, or the node runs release 0.2.0. */
+  /** Absent if CONNACK was not sent. */
   readonly departure?: Departure | undefined;
 }
 
@@ -68,7 +68,6 @@ export interface CoordinatorMethods {
   write: [WriteRequest, WriteReply];
   release: [ReleaseRequest, true];
   peek: [PeekRequest, { readonly session: PeekedSession | undefined }];
-  /** Unknown to releases up to 0.6.0. */
   cancel: [SessionRef, Cancellation];
   terminate: [SessionRef, { readonly existed: boolean }];
 }
@@ -83,8 +82,8 @@ export type RevocationCause = 'takeover' | 'admin';
 export type ConnectionStatus = 'connecting' | 'half-closed' | 'attached' | 'unknown';
 
 export interface Revoked extends Ending {
-  /** Whether publishes of the connection are still being forwarded. Releases up to 0.5.0 do not send it. */
-  readonly isPublishing?: boolean;
+  /** Whether publishes of the connection are still being forwarded. */
+  readonly isPublishing: boolean;
 }
 
 export interface HolderMethods {
@@ -94,7 +93,7 @@ export interface HolderMethods {
   revoke: [{ readonly connectionId: string; readonly cause: RevocationCause }, Revoked];
   /** Makes the node check which of its connections in a state partition are still holders. */
   verify: [{ readonly partition: number }, true];
-  /** Makes the node see that a broker epoch has ended, and so refuse its writes. Unknown to releases up to 0.5.0. */
+  /** Makes the node see that a broker epoch has ended, and so refuse its writes. */
   evicted: [PeerIdentity, boolean];
 }
 

@@ -37,7 +37,7 @@ export class ArrivalFeed {
     this.#changes.delete(route);
   }
 
-  reportAfter(after: number): ReportReply {
+  reportAfter(after: number): Omit<ReportReply, 'catalogRevision'> {
     const reports: ReportReply['reports'][number][] = [];
     for (let change = this.#order.newest; change && change.version > after; change = change.older) {
       const { key, handle } = change.route;

@@ -180,7 +180,7 @@ export class LeaderReports implements ArrivalSync {
       ? this.#local.report(request)
       : this.#peers.ask(nodeId, request));
     if (reply === undefined) return;
-    context.catalogRevision = Math.max(context.catalogRevision, reply.catalogRevision ?? 0);
+    context.catalogRevision = Math.max(context.catalogRevision, reply.catalogRevision);
     if (reply.reports.some(([key]) => !this.#routes.has(key))) await this.#learnNewPartitions();
     this.#positions.set(nodeId, { brokerEpoch, version: reply.version });
     for (const [key, leaderEpoch, endOffset, numbers] of reply.reports) {

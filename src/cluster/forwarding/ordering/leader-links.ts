@@ -7,7 +7,6 @@ import {
   type LockReply,
   type LockRequest,
   ORDER_METHOD,
-  orderProtocolOf,
   type ReserveReply,
   type ReserveRequest,
   type UnlockRequest,
@@ -80,13 +79,13 @@ export class LeaderLinks {
     void this.#request(nodeId, ORDER_METHOD.UNLOCK, request);
   }
 
-  /** Asks whether a sent batch has been appended, which the leader knows a round trip before the commit. Locks nothing. */
+  /** Asks whether a sent batch has been appended, which the leader knows a round trip before the commit. */
   async confirm(forwarder: Forwarder, batch: QueuedBatch): Promise<void> {
     const { key, leader } = forwarder.route;
-    if (batch.progress !== 'sent' || orderProtocolOf(this.#context.view, leader) !== 'current') return;
+    if (batch.progress !== 'sent') return;
     batch.progress = 'confirming';
     const onConfirmed = forwarder.prepareConfirmation();
-    const request: LockRequest = { lockId: 0, partitions: [], after: [key] };
+    const request: LockRequest = { partitions: [], after: [key] };
     const reply = await this.#request<LockReply>(leader, ORDER_METHOD.LOCK, request);
     if (reply !== undefined && !reply.isBusy) onConfirmed();
   }

@@ -1,5 +1,3 @@
-// The requests that keep the order of arrival. Release 0.5.0 answers them with `unknown-method`.
-import type { Membership } from '../../metadata/view.ts';
 import type { Addressed } from '../messages.ts';
 
 export const ORDER_METHOD = {
@@ -8,12 +6,6 @@ export const ORDER_METHOD = {
   UNLOCK: 'order.unlock',
   REPORT: 'order.report',
 } as const;
-
-/** Release 0.5.0 keeps no order. Release 0.6.0 has one lock for all its partitions, and knows no groups or reservations. */
-export function orderProtocolOf({ nodes }: Membership, nodeId: number): 'none' | 'node-lock' | 'current' {
-  const level = nodes.get(nodeId)?.value.featureLevel ?? Number.POSITIVE_INFINITY;
-  return level < 6 ? 'none' : level === 6 ? 'node-lock' : 'current';
-}
 
 export interface UnlockRequest {
   /** Increases with each attempt of the sender. */
@@ -38,17 +30,15 @@ export interface ReserveReply {
   readonly stamp: number;
 }
 
+/** Asks a leader to confirm the sender's earlier appends. */
 export interface LockRequest {
-  readonly lockId: number;
-  /** Only release 0.6.0 locks any. Later releases use the request to confirm their appends. */
-  readonly partitions: readonly Addressed[];
-  /** The keys of further partitions in which the sender's earlier batches go first. Defaults to all. */
-  readonly after?: readonly string[];
+  /** Always empty. A 0.10.0 leader requires the field. */
+  readonly partitions: readonly [];
+  /** The keys of the partitions with those appends. */
+  readonly after: readonly string[];
 }
 
 export interface LockReply {
-  /** The keys of the partitions that the node does not lead in the requested epoch. */
-  readonly unled: readonly string[];
   /** Set if the node is stopping, and confirms nothing. */
   readonly isBusy?: true;
 }
@@ -62,8 +52,8 @@ export interface ReportRequest {
 
 export interface ReportReply {
   readonly version: number;
-  /** See `ForwardingContext`. Absent in release 0.6.0. */
-  readonly catalogRevision?: number;
+  /** See `ForwardingContext`. */
+  readonly catalogRevision: number;
   /** `marks` alternates offsets and stamps. */
   readonly reports: readonly (readonly [
     key: string,

@@ -14,8 +14,6 @@ export class PromptPeers<Request, Reply> {
   readonly #waitMs: number;
   /** A node stays here across registrations, because one that has lost its peers registers again and again. */
   readonly #lateNodes = new Set<number>();
-  /** By node, the broker epoch in which it did not know the method. */
-  readonly #olderEpochs = new Map<number, number | undefined>();
 
   constructor(context: ForwardingContext, method: string, waitMs: number) {
     this.#context = context;
@@ -26,13 +24,7 @@ export class PromptPeers<Request, Reply> {
   /** Resolves with undefined if the node is not live, or does not reply in time. */
   ask(nodeId: number, request: Request): Promise<Reply | undefined> {
     const { clock, peers, counters, view } = this.#context;
-    const brokerEpoch = view.live.get(nodeId);
-    if (
-      brokerEpoch === undefined ||
-      this.#olderEpochs.get(nodeId) === brokerEpoch ||
-      this.#lateNodes.has(nodeId)
-    )
-      return Promise.resolve(undefined);
+    if (!view.live.has(nodeId) || this.#lateNodes.has(nodeId)) return Promise.resolve(undefined);
     return new Promise((resolve) => {
       let isFirstLate = false;
       const timer = clock.setTimer(this.#waitMs, () => {
@@ -45,7 +37,6 @@ export class PromptPeers<Request, Reply> {
         .request<Request, Reply>(nodeId, this.#method, request, REQUEST_TIMEOUT_MS)
         .then(async (result) => {
           timer.cancel();
-          if (result.failed === 'unknown-method') this.#olderEpochs.set(nodeId, brokerEpoch);
           if (!isFirstLate) return resolve(result.failed === undefined ? result.reply : undefined);
           if (result.failed !== undefined) await this.#untilReachable(nodeId);
           this.#lateNodes.delete(nodeId);

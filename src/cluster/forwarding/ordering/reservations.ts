@@ -72,11 +72,8 @@ export class Reservations {
   reserve(nodeId: number, request: ReserveRequest): ReserveReply {
     const { partitions, firstStamp, endStamp } = request;
     const stamp = this.#context.arrivals.next();
-    // A group or lock needs new stamps, so a reservation could starve it or deadlock with it.
-    const wanted = new Set([
-      ...this.#deferred.flatMap(({ write }) => (write.group ? write.keys : [])),
-      ...this.#claims.flatMap((claim) => claim.partitions.map(({ key }) => key)),
-    ]);
+    // A group needs new stamps, so a reservation could starve it or deadlock with it.
+    const wanted = new Set(this.#deferred.flatMap(({ write }) => (write.group ? write.keys : [])));
     const isApart = (other: StampReservation) => other.endStamp <= firstStamp || endStamp <= other.firstStamp;
     const isGranted =
       stamp < firstStamp &&
@@ -110,7 +107,7 @@ export class Reservations {
   }
 
   close(): void {
-    for (const claim of this.#claims.splice(0)) claim.answer({ unled: [], isBusy: true });
+    for (const claim of this.#claims.splice(0)) claim.answer({ isBusy: true });
     for (const { nodeId, lockId } of this.#all) this.#end(nodeId, lockId, undefined);
     this.#runDeferred();
   }
@@ -205,29 +202,11 @@ export class Reservations {
     this.#isGrantScheduled = true;
     timers.setImmediate(() => {
       this.#isGrantScheduled = false;
-      const wanted = new Set(this.#deferred.flatMap(({ write }) => write.keys));
       for (const claim of this.#claims.splice(0)) {
-        if (this.#isGrantable(claim, wanted)) this.#grant(claim);
-        else {
-          this.#claims.push(claim);
-          for (const { key } of claim.partitions) wanted.add(key);
-        }
+        const deferredKeys = this.#deferredKeys.get(claim.nodeId);
+        if (claim.after.some((key) => deferredKeys?.has(key))) this.#claims.push(claim);
+        else claim.answer({});
       }
     });
-  }
-
-  /** @param wanted the partitions that writes and earlier claims are waiting for */
-  #isGrantable({ nodeId, partitions, after }: Claim, wanted: ReadonlySet<string>): boolean {
-    const deferredKeys = this.#deferredKeys.get(nodeId);
-    if (deferredKeys !== undefined && (after?.some((key) => deferredKeys.has(key)) ?? true)) return false;
-    return !partitions.some(({ key }) => this.#find(key)?.reservations.length || wanted.has(key));
-  }
-
-  /** Release 0.6.0 chooses its stamps afterwards, so its lock reserves all later ones. */
-  #grant({ nodeId, lockId, partitions, answer }: Claim): void {
-    const led = partitions.filter((address) => this.#findLed(address) !== undefined);
-    const firstStamp = this.#context.arrivals.next();
-    this.#add(nodeId, { lockId, partitions: led, firstStamp, endStamp: Number.POSITIVE_INFINITY });
-    answer({ unled: partitions.filter((address) => !led.includes(address)).map(({ key }) => key) });
   }
 }

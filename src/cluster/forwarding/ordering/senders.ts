@@ -5,7 +5,6 @@ import type { Fill, Forwarder } from '../forwarder.ts';
 import { Group, releaseNext, type Sender } from './group.ts';
 import { LeaderLinks, type LinkTiming } from './leader-links.ts';
 import { LOOKAHEAD_WRITES, ROUND_WAIT_MS, SINGLE_ROUND_TRIPS_MAX } from './limits.ts';
-import { orderProtocolOf } from './messages.ts';
 import { Round } from './round.ts';
 
 /** Describes the next publish to `target`. `previous` has the connection's last one, which may be uncommitted. */
@@ -122,12 +121,7 @@ export class Senders {
    * ahead of this node's own round might arrive too late for stamps below the round's.
    */
   #isGroupable(forwarder: Forwarder, leader: number): boolean {
-    return (
-      !forwarder.isBooked &&
-      forwarder.route.leader === leader &&
-      forwarder.isEstablished &&
-      orderProtocolOf(this.#context.view, leader) === 'current'
-    );
+    return !forwarder.isBooked && forwarder.route.leader === leader && forwarder.isEstablished;
   }
 
   #canShareGroup(first: Forwarder, second: Forwarder): boolean {
@@ -141,7 +135,7 @@ export class Senders {
       const { last, lastForwarder } = sender;
       const { forwarder } = sender.held[0]!;
       if (last.progress === 'appended' || forwarder === lastForwarder) releaseNext(sender, nowMs);
-      else if (this.#isUnordered(lastForwarder)) {
+      else if (lastForwarder.isStalled) {
         last.keepsPlace = true;
         releaseNext(sender, nowMs);
       } else if (nowMs - sender.waitingSinceMs >= ROUND_WAIT_MS) this.#giveUpOnLeader(sender);
@@ -152,10 +146,6 @@ export class Senders {
         return;
       }
     }
-  }
-
-  #isUnordered({ isStalled, route }: Forwarder): boolean {
-    return isStalled || orderProtocolOf(this.#context.view, route.leader) === 'none';
   }
 
   #giveUpOnLeader({ held, lastForwarder }: Sender): void {
@@ -203,7 +193,7 @@ export class Senders {
     return roundTrips > SINGLE_ROUND_TRIPS_MAX ? members : undefined;
   }
 
-  #isReservable({ canBook, isStalled, route }: Forwarder): boolean {
-    return canBook && !isStalled && orderProtocolOf(this.#context.view, route.leader) === 'current';
+  #isReservable({ canBook, isStalled }: Forwarder): boolean {
+    return canBook && !isStalled;
   }
 }

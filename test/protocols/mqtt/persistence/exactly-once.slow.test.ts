@@ -55,7 +55,7 @@ describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (ver
     expect(recordCount(broker, 't')).toBe(3002);
   });
 
-  it('need the record version of 0.7.0 only while a connection has more than 1,024', async () => {
+  it('are stored as a bitmap above 1,024', async () => {
     const { broker, ids, send, release, reconnect } = await leaveOpen(1024);
     const storedVersion = () =>
       stateLogOf(broker)
@@ -67,7 +67,7 @@ describe.each([4, 5] as const)('open QoS 2 exchanges at protocol level %i', (ver
     await release([2]);
     expect(storedVersion()).toBe(3);
     await reconnect();
-    expect(storedVersion()).toBe(1);
+    expect(storedVersion()).toBe(3);
     await release([...ids.slice(2), 2001, 2002, 2003]);
     expect(storedVersion()).toBe(1);
   });

@@ -223,19 +223,6 @@ it('closes instead of retrying under a new broker epoch, because the client may 
 
 const BRIDGED = { properties: { userProperties: { 'polylog.via': 'AbC123' } } };
 
-it.each([FULL, { refused: 'timeout', message: 'no leader', isUncertain: true }] as const)(
-  'reports an outage to a bridge of release 0.5.0 after $refused',
-  async (rejection) => {
-    const { a, device, counters, expectAnswers } = await start();
-    a.rejection = rejection;
-    device.send(publishPacket('b', { messageId: 1, ...BRIDGED }));
-    device.send(publishPacket('a', { messageId: 2, ...BRIDGED }));
-    await expectAnswers(1);
-    expect(await device.expect('disconnect')).toMatchObject({ reasonCode: 0x89 });
-    expect(counters.publishesWaiting).toBe(0);
-  },
-);
-
 it('lets the publish of a current bridge wait', async () => {
   const { client, hub, frontEnd } = await serve();
   (hub.topics.getOrCreate('a').partitions[0] as FakePartition).rejection = FULL;

@@ -51,7 +51,7 @@ it('adds the shorter history of a restarted node to the newest samples', () => {
 
 it('adds up the writes per day of the nodes that report them', () => {
   const common = { disk: null, connections: {}, problems: [], laggingConsumers: [] };
-  const replies = [3, undefined, 4].map((flushedBytesPerDay, nodeId) => ({
+  const replies = [3, 0, 4].map((flushedBytesPerDay, nodeId) => ({
     nodeId,
     reply: { ...common, flushedBytesPerDay },
   }));
@@ -60,11 +60,11 @@ it('adds up the writes per day of the nodes that report them', () => {
   expect(mergeOverviews([...replies, restarted]).flushedBytesPerDay).toBeNull();
 });
 
-it('adds up the sizes before compression, which a 0.2.0 node does not report', () => {
+it('adds up the sizes before compression', () => {
   const common = { disk: null, connections: {}, problems: [], laggingConsumers: [] };
   const merged = mergeOverviews([
     { nodeId: 1, reply: { ...common, logBytes: 10, uncompressedLogBytes: 50 } },
-    { nodeId: 2, reply: { ...common, logBytes: 7 } },
+    { nodeId: 2, reply: { ...common, logBytes: 7, uncompressedLogBytes: 7 } },
   ]);
   expect(merged).toMatchObject({ logBytes: 17, uncompressedLogBytes: 57 });
 });

@@ -92,7 +92,6 @@ it("counts a session's queued messages, not its neighbours' records", async () =
     partitions: [{ queued: 0 }],
   });
   expect((await api('consumers/mqtt/q-idle')).history.at(-1)).toMatchObject({ lag: 8, queued: 0 });
-  expect(await api('consumers/mqtt/q-idle?details=false')).not.toHaveProperty('queued');
   expect(await api('mqtt/sessions/q-busy')).toMatchObject({ queued: 3, queuedIsEstimate: false });
 
   // The ranking remembers the sizes that it has read, and must notice growth.
