@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # Some tests build earlier releases.
+          # Some tests build the last release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-go@v5

@@ -194,10 +194,9 @@ groups:
           summary: "A client of {{ $labels.instance }} keeps writing as fast as its quota allows"
           description: "It may publish in a loop. Run polylog status for its name."
       - alert: PolylogCertificateExpiring
-        # A node before version 0.9.0 does not report the warning period.
         expr: >-
           polylog_tls_certificate_expiry_timestamp_seconds - time()
-          < (polylog_tls_certificate_expiry_warning_seconds or polylog_tls_certificate_expiry_timestamp_seconds * 0 + 14 * 86400)
+          < polylog_tls_certificate_expiry_warning_seconds
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -206,7 +205,7 @@ groups:
       - alert: PolylogCaExpiring
         expr: >-
           polylog_tls_ca_expiry_timestamp_seconds - time()
-          < (polylog_tls_ca_expiry_warning_seconds or polylog_tls_ca_expiry_timestamp_seconds * 0 + 14 * 86400)
+          < polylog_tls_ca_expiry_warning_seconds
         for: 10m
         labels: { severity: warning }
         annotations:

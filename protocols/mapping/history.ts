@@ -21,7 +21,7 @@ export interface EarlierRules {
   readonly endOffsets: Readonly<Record<string, readonly number[]>>;
   /** The partitions' leader epochs at that time. A record that reuses an offset of a lost tail has a later one. */
   readonly leaderEpochs?: Readonly<Record<string, readonly number[]>>;
-  /** Absent if release 0.5.0 replaced the rules. That release applied them to all earlier records too. */
+  /** Absent in entries whose writer applied the new rules to all earlier records too. */
   readonly hasStart?: true;
 }
 
@@ -43,7 +43,7 @@ export function affectedTopics(
   });
 }
 
-/** Releases before 0.7.0 left no trace of the changes that did not fit. */
+/** A full history can lack any trace of the changes that did not fit. */
 export function mayHaveForgotten(history: readonly EarlierRules[]): boolean {
   return history.length >= CHANGES_MAX || Buffer.byteLength(JSON.stringify(history)) > HISTORY_BYTES_MAX / 2;
 }

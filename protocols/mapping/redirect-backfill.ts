@@ -1,4 +1,4 @@
-// Adds the redirects that no writer has indexed: those of releases before 0.5.0, and those of rebuilt metadata.
+// Adds the redirects that no writer has indexed: those of data without an index, and those of rebuilt metadata.
 //
 // The first start after an upgrade marks the existing topics as `unindexed`. Each is read once, when a scope or a query first needs it.
 // No start offsets are added, so existing queues do not deliver these records.

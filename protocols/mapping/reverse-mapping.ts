@@ -17,8 +17,8 @@ export interface KafkaTopicName {
   /** The replaced rules that still apply to some of the partition's records, newest first. */
   readonly earlierMappings: readonly EarlierMapping[];
   /**
-   * Reads the records as release 0.5.0 did; undefined if that gives the same MQTT topics. A stored session's cursor can
-   * lie before records that it has passed as not matching, so its backlog from that release must keep its MQTT topics.
+   * Reads the records as they were mapped when they were stored without stamps; undefined if that gives the same MQTT topics. A stored session's cursor can
+   * lie before records that it has passed as not matching, so its backlog of such records must keep its MQTT topics.
    */
   readonly legacy: KafkaTopicName | undefined;
   /** Reads the current record under the rules that were in effect when it arrived. */

@@ -10,7 +10,7 @@ export interface Arrivals {
   observe(stamp: number): void;
   /**
    * The hub's time when a stamp was issued, for use with `ageMs`. It can be too late after a wrong clock. For an
-   * MQTT publish that release 0.5.0 stored, it is the start of that process.
+   * `_order` stamp, it is the start of the process that issued it.
    */
   timeOf(stamp: number): number;
 }
@@ -38,7 +38,7 @@ export interface ArrivalSync {
   reportedStamp(scope?: ArrivalScope): number;
   /**
    * Raises {@link reportedStamp} to {@link Arrivals.latest}, unless the scope or its leaders change meanwhile. A leader
-   * that does not answer in time, or that runs release 0.5.0, is left out. Never rejects. Calls may overlap.
+   * that does not answer in time is left out. Never rejects. Calls may overlap.
    * @returns a stamp below which all records of the scope have been reported
    */
   run(scope?: ArrivalScope): Promise<number>;

@@ -26,7 +26,7 @@ export type NodeCondition = 'disk-full' | 'disk-stalled' | 'isolated';
 export interface Member extends Node {
   readonly state: 'live' | 'draining' | 'down';
   readonly peer: Endpoint;
-  /** The release that the node last ran. Undefined before 0.3.0. */
+  /** The release that the node last ran. Undefined if its record names none. */
   readonly version?: string | undefined;
   /** For a node that is down, those that it reported last. */
   readonly conditions: readonly NodeCondition[];

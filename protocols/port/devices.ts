@@ -42,7 +42,7 @@ export interface DeviceOrigin {
 }
 
 export interface DeviceConnection extends DeviceOrigin {
-  /** Undefined if a node of an earlier release recorded the connection. */
+  /** Undefined if the stored connection lacks it. */
   readonly connectedAtMs: number | undefined;
   /** The remaining fields are undefined while the connection lasts. */
   readonly disconnectedAtMs: number | undefined;

@@ -96,7 +96,7 @@ export interface ReadOptions {
   readonly maxBytes: number;
   /**
    * Lets the caller reserve memory first. A larger batch is not read from a file or another node: the range is empty, and
-   * `withheldBytes` is the value to ask again with. A cache, or a leader of an earlier version, may return it anyway.
+   * `withheldBytes` is the value to ask again with. A cache may return it anyway.
    */
   readonly batchBytesMax?: number | undefined;
   readonly upTo: Visibility;
@@ -229,8 +229,7 @@ export interface Partition {
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined>;
   /**
    * @internal
-   * @param purpose `replay` moves the result past every record that is both dated and stored before that time. A leader
-   * that runs release 0.5.0 ignores it.
+   * @param purpose `replay` moves the result past every record that is both dated and stored before that time.
    */
   offsetForTime(
     timestampMs: number,

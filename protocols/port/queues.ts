@@ -230,7 +230,7 @@ export interface QueueConfigChange {
   readonly changes: readonly { readonly name: string; readonly value: string | null }[];
   readonly others: 'kept' | 'reset';
   readonly validateOnly: boolean;
-  /** The user on whose behalf dead letters are written, if the change concerns them. Older nodes omit it. */
+  /** The user on whose behalf dead letters are written, if the change concerns them. */
   readonly principal?: Principal | undefined;
   readonly owner: string | undefined;
 }

@@ -138,7 +138,7 @@ export interface RecordCursor {
   readonly attributesStart: number;
   readonly attributesEnd: number;
   /**
-   * The current record's place in the order of arrival; 0 if an earlier release stored it without one. Stamps do not
+   * The current record's place in the order of arrival; 0 if it was stored without one. Stamps do not
    * decrease within a partition. Records of different partitions with equal stamps are concurrent.
    * @internal
    */

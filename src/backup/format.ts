@@ -20,7 +20,7 @@ export const descriptionSchema = z.object({
   /** Set in the backup of a cluster. `nodeId` is then the ID of the node that it restores into. */
   nodeCount: z.int().optional(),
   metadata: z.array(z.object({ key: z.string().regex(/^[!-~]{1,512}$/), value: z.unknown() })),
-  /** The partitions that were on pool volumes. A release that ignores this restores them to the data directory. */
+  /** The partitions that were on pool volumes. */
   placements: z
     .array(
       z.object({ topic: z.string(), topicId: z.string(), partition: z.int().min(0), volume: z.string() }),

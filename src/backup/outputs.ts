@@ -27,12 +27,11 @@ export function withOutputNames<Description extends { readonly metadata: Metadat
   description: Description,
   names: readonly string[],
 ): Description {
-  // An earlier release restores the entry like any other.
   const others = description.metadata.filter(({ key }) => key !== OUTPUTS_KEY);
   return { ...description, metadata: [...others, { key: OUTPUTS_KEY, value: names }] };
 }
 
-/** Undefined for the backup of an earlier release. */
+/** Undefined if the backup lacks the entry. */
 export function readOutputNames(metadata: Metadata): string[] | undefined {
   return z.array(z.string()).safeParse(metadata.find(({ key }) => key === OUTPUTS_KEY)?.value).data;
 }

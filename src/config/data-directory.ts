@@ -1,4 +1,4 @@
-// Expands `~` in `server.data_dir`, without abandoning data that version 0.1.0 stored under the literal name.
+// Expands `~` in `server.data_dir`, without abandoning data that is stored under the literal name.
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
@@ -13,8 +13,8 @@ export function expandHome(file: string): string {
 }
 
 /**
- * Sets the final `server.data_dir` in place and returns warnings. Version 0.1.0 read `~/data` as `./~/data` and
- * `${UNSET:-data}` as `./-data`. If such a directory holds data it stays in use, so that an upgrade does not start empty.
+ * Sets the final `server.data_dir` in place and returns warnings. The data of `~/data` can be in `./~/data`, and that of
+ * `${UNSET:-data}` in `./-data`. If such a directory holds data it stays in use, so that an upgrade does not start empty.
  * @param template the value in the file, before interpolation
  */
 export function expandDataDirectory(

@@ -39,7 +39,7 @@ export const deviceTopicsSchema = z
   })
   .prefault({});
 
-/** Undefined for the defaults, so that a cluster's stored settings stay those of earlier releases. */
+/** Undefined for the defaults, which a cluster's stored settings omit. */
 export function resolveDeviceTopics({
   ignored_denials: ignoredDenials,
   ...roles

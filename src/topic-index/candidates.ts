@@ -127,7 +127,7 @@ export const KIND = {
   QOS_0: 1,
   /** The mapping rule gives the QoS. */
   RULE_QOS: 2,
-  /** A gap, an abridged topic, or either MQTT topic of a record that has another one for sessions of release 0.5.0. */
+  /** A gap, an abridged topic, or either MQTT topic of a record that has another one for the sessions that queued it without a stamp. */
   UNCERTAIN: 3,
   ABORTED: 4,
   /** The record has the header that asks for receipts. */

@@ -190,7 +190,7 @@ export class RangeIndexer {
     return id;
   }
 
-  /** Defined if the record is from release 0.5.0 or earlier, which may have given it another MQTT topic. */
+  /** Defined if the record has no stamp, and so may have been queued under another MQTT topic. */
   #legacyId(): number | undefined {
     const { legacy } = this.#name;
     if (legacy === undefined || this.#cursor.arrivalStamp > 0) return undefined;

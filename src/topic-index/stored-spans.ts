@@ -44,7 +44,7 @@ export interface StoredSpan {
   readonly usesRouting: boolean;
   /** The first level of all its MQTT topics, or `+`. */
   readonly firstLevel: string | undefined;
-  /** Absent in spans of release 0.6.0. Their kinds have three bits, and any of their records may ask for receipts. */
+  /** If absent, the span's kinds have three bits, and any of its records may ask for receipts. */
   readonly marksRequests?: true;
   readonly hasGaps: boolean;
   readonly hasTables: boolean;

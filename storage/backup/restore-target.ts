@@ -116,7 +116,7 @@ export class RestoreTarget {
   }
 
   /**
-   * Notes in each log that the records after its end are lost, which the archive of an earlier release does not.
+   * Notes in each log that the records after its end are lost, because an archive can lack that note.
    * Returns the ends by topic and partition.
    * @param skippedOffsets returns the number of offsets that the topic's next records leave out
    */

@@ -45,9 +45,9 @@ export interface ClockRecord {
   /** System times up to `systemMs` may have been read while the clock was behind, which it last was at `stampMs`. */
   readonly lastBehind?: { readonly systemMs: number; readonly stampMs: number } | undefined;
   readonly corrections: readonly Correction[];
-  /** Absent from the records of release 0.4.0, which used `corrections` for messages too. */
+  /** If absent, `corrections` applies to messages too. */
   readonly messages?: TimelineRecord | undefined;
-  /** @internal The highest arrival stamp so far. Absent up to release 0.5.0. */
+  /** @internal The highest arrival stamp so far. */
   readonly arrivalStamp?: number | undefined;
   /** @internal */
   readonly laggingStamps?: LaggingStamps | undefined;

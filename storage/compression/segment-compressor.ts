@@ -1,6 +1,6 @@
 // Replaces one closed segment with its compressed form. A crash between any two steps leaves one complete form.
 //
-// 1. `node.json` durably lists the feature, so that older releases refuse the directory.
+// 1. `node.json` durably lists the feature.
 // 2. The batches are verified and compressed into a temporary file, which recovery deletes.
 // 3. That file is flushed, read back, and compared with the checksum of the original.
 // 4. The segment's journal entries are durably removed, because replay would write them into the compressed file.

@@ -57,7 +57,7 @@ export interface RecoveryCheckpoint {
   readonly segmentBase: number;
   readonly bytePosition: number;
   readonly logEndOffset: number;
-  /** Whether a producer snapshot should exist. Absent in files from earlier versions. */
+  /** Whether a producer snapshot should exist. A stored file can lack it. */
   readonly producers?: boolean;
   /** All transactions that began below this offset had ended. Absent if unknown or if the log had no producer state. */
   readonly stableOffset?: number;

@@ -27,7 +27,7 @@ export interface LayoutCopy {
   readonly generation: number;
   readonly revision: number;
   readonly entries: readonly { readonly key: string; readonly value: unknown }[];
-  /** Absent in the copies of 0.2.0. */
+  /** A stored copy can lack it. */
   readonly supplement?: LayoutSupplement;
 }
 

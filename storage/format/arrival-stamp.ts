@@ -14,7 +14,7 @@ import { LengthPrefix, PREFIX_BYTES_MAX, writeArrayPrefix } from './message-pack
 const NAME = 0xa35f6174;
 const VALUE_PREFIX = 0xc408;
 const PAIR_BYTES = 4 + 2 + 8;
-/** `_order`, which releases up to 0.5.0 gave to each MQTT publish on a single node, as two overlapping words. */
+/** `_order`, which a stored MQTT publish can have in place of `_at`, as two overlapping words. */
 const OLD_NAME_START = 0xa65f6f72;
 const OLD_NAME_END = 0x72646572;
 const OLD_PAIR_BYTES = 7 + 2 + 8;

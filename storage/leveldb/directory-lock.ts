@@ -5,8 +5,6 @@
 //   flock(2) on macOS and the BSDs. An abstract socket is visible only in its own network namespace.
 // - An fcntl(2) lock on `lock/LOCK`, which also reaches other containers and hosts. A process loses it by closing any
 //   descriptor of that file, for example when it copies the directory, so it is taken second.
-//
-// Release 0.1.0 takes neither. LevelDB's own locks in `meta/` and `index/` exclude it.
 
 import { once } from 'node:events';
 import { constants, existsSync } from 'node:fs';

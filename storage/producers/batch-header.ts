@@ -32,7 +32,7 @@ export function producerBatchAt(view: DataView, at: number): ProducerBatch | und
     isControl,
     coordinatorEpoch: isControl ? coordinatorEpochAt(view, at) : -1,
   };
-  // Earlier versions stored these fields without validating them.
+  // A stored batch can have invalid values in these fields.
   return batch.epoch < 0 || (batch.baseSequence < 0 && !isControl) ? undefined : batch;
 }
 

@@ -19,7 +19,7 @@ interface ReplaySearch {
 }
 
 interface Probe extends TimestampedOffset {
-  /** Undefined for an imported record, and for most that an earlier release stored. */
+  /** Undefined for a record without a time of arrival, such as an imported one. */
   readonly arrivalMs: number | undefined;
 }
 

@@ -17,7 +17,7 @@ import type { LogStore } from '../log-store.ts';
 export interface ReplicaCheckpointEntry {
   /** Records below this offset were committed and flushed. */
   readonly highWatermark: number;
-  /** Stands in for a lost manifest. Absent in files of older releases. */
+  /** Stands in for a lost manifest. A stored file can lack it. */
   readonly logStartOffset?: number | undefined;
   /** Set while the replica may acknowledge unflushed records: the operating system's boot ID, or '' if unknown. */
   readonly unflushedInBoot?: string | undefined;

@@ -163,7 +163,7 @@ function verifyRows(rows: ReadonlyMap<string, string>, directory: string): bigin
       throw corruptError(directory, `entry ${JSON.stringify(key)} is not valid JSON`, error);
     }
   }
-  // Release 0.1.0 advances the revision without writing a checksum. The next write brings it up to date.
+  // A stored checksum can be older than the revision. The next write brings it up to date.
   if (checksum === undefined || Number(checksum['revision']) < Number(rows.get(REVISION_KEY))) return digest;
   if (checksum['digest'] !== digest.toString(16)) {
     throw corruptError(directory, 'checksum mismatch: an entry was changed, added or lost');

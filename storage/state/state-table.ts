@@ -15,7 +15,7 @@ export interface StateRecord {
   readonly key: Uint8Array;
   /** null = tombstone. */
   readonly value: Uint8Array | null;
-  /** Stored as a header, which a tombstone has too, and which releases up to 0.5.0 ignore. */
+  /** Stored as a header, which a tombstone has too. */
   readonly stamp?: number | undefined;
 }
 

@@ -14,7 +14,6 @@ export interface EncodedBatch {
   readonly bytes: Buffer;
   readonly recordCount: number;
   readonly isMarked: boolean;
-  /** Absent in the requests of older releases. */
   readonly needsFlush?: boolean;
 }
 

@@ -76,7 +76,9 @@ tests:
       - { series: 'polylog_tls_certificate_rejections_total{instance="rejected"}', values: "0+0x25 1+0x4" }
       - { series: 'polylog_tls_certificate_rejections_total{instance="corrected"}', values: "0 9+0x29" }
       - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="tomorrow"}', values: "86400+0x30" }
+      - { series: 'polylog_tls_ca_expiry_warning_seconds{instance="tomorrow"}', values: "1209600+0x30" }
       - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="next-month"}', values: "2592000+0x30" }
+      - { series: 'polylog_tls_ca_expiry_warning_seconds{instance="next-month"}', values: "1209600+0x30" }
       - { series: 'polylog_tls_ca_expiry_timestamp_seconds{instance="short-lived"}', values: "500000+0x30" }
       - { series: 'polylog_tls_ca_expiry_warning_seconds{instance="short-lived"}', values: "144000+0x30" }
       - {

@@ -7,7 +7,7 @@ import type { BridgeDirection, BridgeOptions } from '../../port/index.ts';
 const MARKER_LENGTH = 6;
 const PREFIX_HASH_LENGTH = 12;
 
-/** @param dependsOnPrefix false for a bridge that release 0.4.0 or earlier has started, which must keep its session */
+/** @param dependsOnPrefix false for a bridge whose stored session has an ID without the hash, which it must keep */
 export function remoteClientId(clusterId: string, bridge: BridgeOptions, dependsOnPrefix: boolean): string {
   const { clientId, name, remotePrefix } = bridge;
   const hash = createHash('sha256').update(remotePrefix).digest('hex').slice(0, PREFIX_HASH_LENGTH);
@@ -16,7 +16,7 @@ export function remoteClientId(clusterId: string, bridge: BridgeOptions, depends
   );
 }
 
-/** The values of `polylog.via`. Only their own bridge interprets them; releases up to 0.4.0 wrote the long one. */
+/** The values of `polylog.via`. Only their own bridge interprets them. Stored messages can have the long one. */
 export function loopMarkers(
   clusterId: string,
   { name, remotePrefix }: BridgeOptions,

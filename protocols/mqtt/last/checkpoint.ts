@@ -13,7 +13,7 @@ import type { LastValueIndex } from './last-value-index.ts';
 import type { Source } from './source.ts';
 
 const VERSION = 1;
-/** Follows the routing if the rows have stamps. Releases up to 0.5.0 then see another routing, and index the logs again. */
+/** Follows the routing if the rows have stamps. */
 const WITH_STAMPS = ' with stamps';
 const ROWS_PER_CHECK = 512;
 /** A longer name becomes a piece of its own, which shares the table's memory. */

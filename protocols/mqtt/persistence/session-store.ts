@@ -238,7 +238,7 @@ export class SessionStore {
     return store;
   }
 
-  /** Releases up to 0.5.0 stored this record. The next start retries a failure. */
+  /** Nothing reads this record. The next start retries a failure. */
   async #deleteBacklogIndex(): Promise<void> {
     const key = recordKey(RECORD_KIND.BACKLOG_INDEX, '');
     await this.#openTable.write(this.#openTable.partitionOf(''), [{ key, value: null }]);
@@ -335,7 +335,7 @@ export class SessionStore {
     return {
       session,
       subscriptions: subscriptions ?? chunked,
-      // A cancellation, or release 0.7.0, can remove the cursors and leave this record.
+      // A cancellation can remove the cursors and leave this record.
       ...(endedValue && { ended: delivery.cursors === undefined ? [] : decodeEnded(endedValue) }),
       chunkByFilter,
       delivery: held === undefined ? delivery : { ...delivery, ...held },

@@ -430,7 +430,7 @@ export class QueueReader {
 
   #reposition(cursor: QueueCursor): void {
     if (!this.#isStamped && cursor.offset >= cursor.horizonOffset) {
-      // A leader of release 0.5.0 writes no stamps, and its records must not starve the other partitions.
+      // Records without stamps must not starve the other partitions.
       cursor.stamp = Math.max(cursor.stamp, cursor.horizonStamp);
       cursor.horizonOffset = cursor.end;
       cursor.horizonStamp = this.#options.order.lowestPendingStamp;

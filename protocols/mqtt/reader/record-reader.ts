@@ -107,7 +107,7 @@ export class RecordReader extends DecodedRecord {
     return this.#match(source, name, this.#names);
   }
 
-  /** A record that an earlier release queued keeps the MQTT topic that it had there, as does one up to `passedStamp`. */
+  /** A queued record without a stamp keeps the MQTT topic that it had when it was stored, as does one up to `passedStamp`. */
   queuedName({ name }: LogSource, passedStamp = 0): LogSource['name'] {
     if (passedStamp > 0 && this.stamp > 0 && this.stamp <= passedStamp) return name.onArrival(this.#cursor);
     return name.legacy !== undefined && this.stamp === 0 ? name.legacy : name;

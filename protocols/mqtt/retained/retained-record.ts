@@ -137,7 +137,7 @@ export function isInternalKey(key: Buffer): boolean {
   return key[0] === INTERNAL_KEY;
 }
 
-/** The record that names a topic's owner, or that deletes the name. Release 0.2.0 ignores it. */
+/** The record that names a topic's owner, or that deletes the name. */
 export function ownerRecord(topic: string, owner: Owner): StateRecord {
   return {
     key: Buffer.from(`${String.fromCharCode(INTERNAL_KEY, OWNER_KEY)}${topic}`),

@@ -8,8 +8,7 @@
 //      optionally after that, the passed stamp
 //   k: a checkpoint, in the format of `b`. The sessions of one state partition share it.
 //
-// A checkpoint takes the place of the base. Release 0.5.0 wrote both, and such a session stays correct without its
-// checkpoint. Releases up to 0.4.0 ignore checkpoints, and 0.5.0 ignores the passed stamp.
+// A checkpoint takes the place of the base. A stored session that has both stays correct without its checkpoint.
 //
 // Version 1 of `c` has the same layout but no base, so it lists every cursor.
 import { type HeldCommand, isEmptyHeldRecord, type QueueNotes } from './held-record.ts';
@@ -25,7 +24,7 @@ import { RecordUnreadable, RecordWriter } from './record-bytes.ts';
 
 const CURSORS_VERSION = 1;
 const DELIVERY_VERSION = 2;
-/** Added to the partition of a replay end, which is stored among the cursors. Older releases ignore unknown partitions. */
+/** Added to the partition of a replay end, which is stored among the cursors. */
 const REPLAY_END_BIAS = 2 ** 30;
 
 export interface StoredCursors {
@@ -75,9 +74,9 @@ export interface StoredInFlight extends LogPosition {
   readonly awaited: ExpectedAck;
   /** The RETAIN flag as sent, which cannot be derived from the record. */
   readonly retain: boolean;
-  /** Whether the message's outcome causes a receipt. Releases up to 0.5.0 ignore it. */
+  /** Whether the message's outcome causes a receipt. */
   readonly wantsReceipt?: boolean | undefined;
-  /** Set for a command of an added device: `HeldCommand.sends`, including this one. Releases up to 0.8.0 ignore it. @internal */
+  /** Set for a command of an added device: `HeldCommand.sends`, including this one. @internal */
   readonly commandSends?: number | undefined;
 }
 
@@ -125,7 +124,7 @@ export function snapshotIdOf(value: Buffer): string {
 const IN_FLIGHT_FIELDS = 5;
 const EXPECTED_ACKS: readonly ExpectedAck[] = ['puback', 'pubrec', 'pubcomp'];
 
-/** Bits of the byte that announces the cursors. Releases before 0.7.0 only compare that byte with 0. */
+/** Bits of the byte that announces the cursors. */
 const UNKNOWN_LOSS = 2;
 const UNREPORTED_SKIPS = 4;
 const HAS_HELD = 8;

@@ -2,7 +2,6 @@
 // stores one for a subscription or shared group that is created while a partition has not been opened.
 //
 // It is stored in a list of log positions, with `PARTITION_BIAS` added to the partition and the epoch as the offset.
-// Older releases ignore it as the position of an unknown partition.
 import type { LogPosition } from './log-positions.ts';
 
 const PARTITION_BIAS = 2 ** 31;

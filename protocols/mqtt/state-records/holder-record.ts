@@ -13,7 +13,7 @@ export interface Holder extends PeerIdentity {
   readonly isResumed: boolean;
   /** Only the presence of `loginRules` is stored. It shows that the login service has verified the client. */
   readonly user: Pick<Principal, 'name' | 'inProcess' | 'loginRules'>;
-  /** Absent if release 0.2.0 wrote the record. That release ignores trailing bytes. */
+  /** Absent if the record ends before it. */
   readonly origin?: HolderOrigin | undefined;
 }
 

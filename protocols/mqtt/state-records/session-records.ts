@@ -15,7 +15,7 @@
 //   a  the applied addition or removal of a device (added-record.ts)
 //   q  QoS 2 recovery checkpoints, keyed by topic ID (log-positions.ts)
 //   g, h  shared groups, keyed by filter (share-record.ts)
-//   x  the backlog index of releases up to 0.5.0, with an empty ID; deleted at the start
+//   x  an unused backlog index, with an empty ID; deleted at the start
 //   y  the stamp ceiling, with an empty ID (stamp-record.ts)
 
 import { pack, unpack } from 'msgpackr/pack';
@@ -76,7 +76,7 @@ export interface StoredSession {
   /** The session is only an added device's queue, and no persistent connection that got a CONNACK has ended since. @internal */
   readonly isPrepared?: boolean | undefined;
   /**
-   * Set from the first CONNECT to a prepared session. Release 0.7.0 drops it when it serves the device, which may then
+   * Set from the first CONNECT to a prepared session. A device whose record lacks it may
    * rely on the prepared subscriptions as its own. @internal
    */
   readonly wasPrepared?: boolean | undefined;
@@ -141,7 +141,7 @@ export function idOfKey(key: Buffer): string {
   return key.toString('utf8', 1);
 }
 
-/** Session record flags. OWNER needs no new record version: release 0.1.0 ignores unknown flags and trailing bytes. */
+/** Session record flags. */
 const FLAG = {
   WILL: 1,
   CONNECTED: 2,
@@ -173,7 +173,7 @@ export function encodeSession(session: StoredSession): Buffer {
   return writer.finish();
 }
 
-/** Release 0.2.0 ignores the fields after the address. */
+/** The fields after the address are optional. */
 function packOwner({
   name,
   listener,

@@ -1,4 +1,4 @@
-// The stamp ceiling: a number above every `_order` stamp. Only releases up to 0.5.0 write it.
+// The stamp ceiling: a number above every `_order` stamp. The hub only reads it.
 import { openRecord } from './log-positions.ts';
 
 const VERSION = 1;

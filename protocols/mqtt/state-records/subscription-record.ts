@@ -2,9 +2,9 @@
 //
 //   key: `u`; two-byte chunk number; client ID
 //   value: version = 1; count; per subscription: filter, QoS and option bits, identifier, start positions
-//          then, per subscription with option bit 128: its `waitCount`, which releases up to 0.7.0 ignore
+//          then, per subscription with option bit 128: its `waitCount`
 //
-// The last chunk number is for ended subscriptions. Its count is 0, and releases up to 0.7.0 ignore what follows:
+// The last chunk number is for ended subscriptions. Its count is 0, and is followed by
 // a second count, and each subscription with its end positions.
 import type { QoS } from '../packets/publish.ts';
 import type { LogPosition } from './log-positions.ts';

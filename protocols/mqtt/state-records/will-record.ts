@@ -20,7 +20,6 @@ export function encodeWillRecord(clientId: string, will: StoredWill): Buffer {
   writer.byte(WILL_VERSION);
   writer.string(clientId);
   writeWill(writer, will);
-  // Release 0.2.0 ignores trailing bytes.
   const { generation = 0, subject = '', loginRules } = will.principal ?? {};
   if (generation > 0 || subject || loginRules) writer.integer(generation);
   if (subject || loginRules) writer.string(subject);

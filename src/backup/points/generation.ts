@@ -421,7 +421,6 @@ export class Generation {
     return section;
   }
 
-  /** A release that does not know `isOpenEnded` reports the first missing offset as unreadable. */
   *#staleRanges(): Generator<Gap> {
     for (const { topic, partition, endOffset: offset, isStale } of this.#catalog.logs.entries.values())
       if (isStale)

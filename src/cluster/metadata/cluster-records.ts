@@ -90,7 +90,7 @@ export interface NodeRecord {
   /** Client addresses, by listener name. */
   readonly endpoints: readonly (Endpoint & { readonly listener: string })[];
   readonly featureLevel: number;
-  /** The release that the node last ran. Absent before 0.3.0. */
+  /** The release that the node last ran. A stored record can lack it. */
   readonly version?: string;
   /** Set by an operator, and kept across restarts. */
   readonly draining: boolean;

@@ -4,7 +4,7 @@ import { createHash, randomBytes } from 'node:crypto';
 
 /** Several firmwares and modems store no more. */
 export const GENERATED_LENGTH_MAX = 30;
-/** The passwords of version 0.8.0 end with seven hexadecimal digits. */
+/** Generated passwords of 32 characters end with seven hexadecimal digits. */
 const EARLIER_LENGTH = 32;
 const RANDOM_BYTES = 16;
 const RANDOM_DIGITS = 25;

@@ -24,7 +24,7 @@ const LONG_MAX = 2n ** 63n - 1n;
 export const LONG_MAX_NUMBER = Number(LONG_MAX);
 /**
  * The `message.timestamp.after.max.ms` of a topic from a Kafka without that limit. It accepts every producer's timestamp,
- * but counts as unset for `polylog.timestamp`. Unlike a separate config, it is valid in earlier releases.
+ * but counts as unset for `polylog.timestamp`.
  */
 export const UNSET_FUTURE_LIMIT = String(LONG_MAX - 1n);
 /** The maximum array length on the JVM. */

@@ -123,7 +123,7 @@ export class Queue implements PartitionHost {
         .sort(([left], [right]) => left - right);
       this.#add(key, progress, runs);
     }
-    // An earlier release deletes a partition's progress without its given-up records.
+    // Stored given-up records can outlast their partition's progress.
     for (const [key, pages] of stored.givenUp)
       if (!stored.progress.has(key))
         for (const page of pages.keys()) this.#markPageChanged('shrunk-page', key, page);

@@ -12,7 +12,7 @@ export interface Definition {
   readonly settings: Overrides;
   readonly owner?: string | undefined;
   readonly filter?: string | undefined;
-  /** See dead-letter-access.ts. Absent if the settings were stored without a login, or by an older node. */
+  /** See dead-letter-access.ts. Absent if the settings were stored without a login, or without this field. */
   readonly deadLetterPrincipal?: Principal | undefined;
   /** The next offset to redrive in each partition of its dead-letter topics, by {@link partitionKey}. */
   readonly redriven?: Readonly<Record<string, number>> | undefined;
@@ -24,9 +24,9 @@ export interface StoredProgress {
   readonly storedAtMs?: number | undefined;
   /** Whether a member has subscribed to the whole topic, so that excluded records count as backlog. */
   readonly isWhole: boolean;
-  /** The topic's partitions when the queue began to read it. Absent if an earlier release wrote the record. */
+  /** The topic's partitions when the queue began to read it. A stored record can lack it. */
   readonly partitionCount?: number | undefined;
-  /** When the queue first started the partition. Absent if an earlier release wrote the record. */
+  /** When the queue first started the partition. A stored record can lack it. */
   readonly startedAtMs?: number | undefined;
   /** Set if the queue started the partition only because a producer redirected records from it. */
   readonly isRedirected?: true | undefined;

@@ -26,7 +26,7 @@ export interface TopicRecord {
 export interface Leadership {
   readonly nodeId: number;
   readonly leaderEpoch: number;
-  /** The level of the release that wrote the entry. Every start of a release before 0.5.0 removes it. */
+  /** The level of the release that wrote the entry. Absent if that release indexed no redirects. */
   readonly featureLevel?: number;
 }
 

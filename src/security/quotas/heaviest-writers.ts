@@ -14,7 +14,7 @@ export function serveHeaviestWriters({ cluster, quotas }: Hub): void {
   cluster.multiNode?.peers.handle(METHOD, () => quotas.heaviestWriters());
 }
 
-/** Highest rate first. Omits the clients of a node that is unreachable or runs an older release. */
+/** Highest rate first. Omits the clients of a node that is unreachable. */
 export async function heaviestWriters({ cluster, quotas }: Hub): Promise<readonly LocatedWriter[]> {
   const peers = cluster.multiNode?.peers;
   if (peers === undefined) return quotas.heaviestWriters();

@@ -77,7 +77,7 @@ export async function verifyPassword(password: Buffer, hash: PasswordHash): Prom
   return timingSafeEqual(digest, hash.digest);
 }
 
-/** 128 random bits need no stretching. The result has Mosquitto's format, which earlier releases also accept. */
+/** 128 random bits need no stretching. The result has Mosquitto's format. */
 export function hashGeneratedPassword(password: string): string {
   assert(isGeneratedPassword(password), 'only a generated password gets a fast hash');
   const salt = randomBytes(SALT_BYTES);

@@ -16,7 +16,7 @@ const passwordFields = {
     .string()
     .refine((text) => parseHashes(text) !== undefined)
     .optional(),
-  /** The hash is one round of SHA-512 over a generated password. An older release drops this field with any change. */
+  /** The hash is one round of SHA-512 over a generated password. */
   isGenerated: z.literal(true).optional(),
 };
 
@@ -27,12 +27,12 @@ export const storedUserSchema = z.object({
   ...passwordFields,
   /** A device's new password, which replaces the other at its first use or at `oldUntilMs`. */
   next: z.object({ ...passwordFields, oldUntilMs: z.number().optional() }).optional(),
-  /** Whether a device has logged in with the password that a change gave it. An older release drops this field. */
+  /** Whether a device has logged in with the password that a change gave it. */
   isUsed: z.boolean().optional(),
   tokens: z.array(storedTokenSchema),
   /** Marks the user as a device. */
   addedAtMs: z.number().optional(),
-  /** Makes the entry the tombstone of a removed device. Releases before 0.8.0 read it as a user without a password. */
+  /** Makes the entry the tombstone of a removed device. */
   removedAtMs: z.number().optional(),
   /** Whether the removal also stored deny rules. */
   hasDenyRules: z.boolean().optional(),

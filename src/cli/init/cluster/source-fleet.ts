@@ -95,7 +95,7 @@ export function usesHubCertificate(text: string, listenerIndex: number): boolean
   return literalAt(text, ['listener', listenerIndex, 'tls', 'cert']) === besideConfig(HUB_FILES.cert);
 }
 
-/** Before 0.8.0, `init` wrote absolute paths. In a directory that was moved or copied, they name its former place. */
+/** A fleet's file can have absolute paths. In a directory that was moved or copied, they name its former place. */
 function formerHomes({ broker }: LoadedConfig, directory: string): string[] {
   const ownKey = path.join(directory, 'hub.key');
   return broker.listeners.flatMap(({ tls }) => {

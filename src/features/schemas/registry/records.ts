@@ -5,7 +5,7 @@ import type { Owner } from '../../../../protocols/access/owners.ts';
 import type { SchemaReference, SchemaType, StateRecord } from '../../../../protocols/port/index.ts';
 import { stringBytes } from '../formats/model.ts';
 
-/** Every release reserves the prefix, so no user has a topic of this name and no older node creates one. */
+/** The prefix is reserved, so no user has a topic of this name. */
 export const SCHEMA_TOPIC = '__mqtt_schemas';
 
 export const COMPATIBILITY_LEVELS = [

@@ -1,5 +1,5 @@
-// The deny rules of a removed device that has a certificate or a JWT. The tombstone refuses such a login, but a release
-// before 0.8.0 ignores it, and a cluster that is rebuilt without etcd keeps only the rules.
+// The deny rules of a removed device that has a certificate or a JWT. The tombstone refuses such a login, but a
+// cluster that is rebuilt without etcd keeps only the rules.
 import { ruleView } from '../../../config/definitions/access-rule.ts';
 import type { Put } from '../../../hub/stored-map.ts';
 import { RULES_PREFIX } from '../../service.ts';

@@ -39,6 +39,7 @@ it('adds the shorter history of a restarted node to the newest samples', () => {
         connections: rates,
         logBytes: value,
         worstLag: value,
+        worstUnread: value,
       };
     });
     return { nodeId, reply: { items, next: null } };

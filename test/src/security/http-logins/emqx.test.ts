@@ -244,7 +244,7 @@ describe('a client without a user name', () => {
   });
 });
 
-it('encodes a conditional deny rule so that a reader of the first five fields ignores it', () => {
+it('reads conditional rules in both stored forms', () => {
   const rule = {
     operations: ['read'],
     kind: 'mqtt',
@@ -253,10 +253,7 @@ it('encodes a conditional deny rule so that a reader of the first five fields ig
     condition: { isExact: true },
   };
   const rules = ['deny', 'allow'].map((effect) => ({ ...rule, effect }));
-  const text = encodeLoginRules(rules);
-  expect(JSON.parse(text).map((fields) => fields.slice(0, 5))).toEqual([
-    ['deny', [], 'mqtt', '#', false],
-    ['allow', ['read'], 'mqtt', '#', false],
-  ]);
-  expect(decodeLoginRules(text)).toMatchObject(rules);
+  expect(decodeLoginRules(encodeLoginRules(rules))).toMatchObject(rules);
+  const sevenFields = '[["deny",[],"mqtt","#",false,{"isExact":true},["read"]]]';
+  expect(decodeLoginRules(sevenFields)).toMatchObject([rules[0]]);
 });
