@@ -177,7 +177,6 @@ export class LogStore {
     ];
   }
 
-  /** @internal */
   draft(byteLengthHint: number, stagedBytes: number): DraftBatch {
     return new DraftBatch(this.#store.pool, byteLengthHint, stagedBytes);
   }

@@ -58,7 +58,7 @@ export interface StoreContext {
   readonly journal: Journal;
   readonly journalWriter: JournalWriter;
   readonly index: IndexDatabase;
-  /** The option `index`, which also replaces the LevelDB of other indexes. @internal */
+  /** The option `index`, which also replaces the LevelDB of other indexes. */
   readonly substituteIndex?: IndexDatabase | undefined;
   readonly indexCache: IndexCache;
   /**
@@ -74,7 +74,6 @@ export interface StoreContext {
   /** Limits concurrent background metadata writes. */
   readonly metadataWrites: Semaphore;
   readonly clock: Clock;
-  /** @internal */
   readonly arrivals: ArrivalClock;
   readonly log: Logger;
   readonly counters: StoreCounters;

@@ -28,7 +28,7 @@ export interface StoreCounters {
   compactions: number;
   compactedRecords: number;
   compactedBytes: number;
-  /** @internal Bytes appended to compacted logs. */
+  /** Bytes appended to compacted logs. */
   dirtiedBytes: number;
   /** Attempts to compress a segment, by outcome. */
   readonly compressions: Record<'compressed' | 'unsuitable' | 'no-space' | 'failed', number>;

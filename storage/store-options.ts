@@ -64,7 +64,7 @@ export interface LogStoreOptions {
   readonly checkIntervalMs?: number;
   /** Size of the key map allocated during compaction, at 32 bytes per key. */
   readonly compactionMapBytes?: number;
-  /** @internal The memory of the process, which sizes the buffer pool and read-ahead. */
+  /** The memory of the process, which sizes the buffer pool and read-ahead. */
   readonly memoryBytes?: number;
   /** Limit on compaction's combined reads and writes. `Infinity` disables it. Only the default rises with the write rate. */
   readonly compactionBytesPerSecond?: number;

@@ -35,9 +35,7 @@ type KeyRedirects = boolean | Buffer;
 export class HubMapping implements Mapping {
   readonly mappings: Mappings;
   readonly redirects: Redirects;
-  /** @internal */
   readonly unmatchedKeys: UnmatchedKeys;
-  /** @internal */
   readonly scopes: Scopes;
   readonly #topics: Hub['topics'];
   readonly #record: RecordTopic;
@@ -67,7 +65,7 @@ export class HubMapping implements Mapping {
     return JSON.stringify({ ...routing, rules: routing.rules.map(({ declaredAt: _, ...rule }) => rule) });
   }
 
-  /** Like {@link routing}, but without the rules if none of them has ever affected the topic. @internal */
+  /** Like {@link routing}, but without the rules if none of them has ever affected the topic. */
   routingFor({ topic, topicId }: Partition): string {
     const { rules, history, settings } = this.mappings;
     const isAffected =

@@ -50,7 +50,6 @@ export interface MappingSettings {
   readonly topicLevelsMax: number;
   readonly topicBytesMax: number;
   readonly clientEventsTopic: string | undefined;
-  /** @internal */
   readonly receiptsTopic?: string | undefined;
 }
 

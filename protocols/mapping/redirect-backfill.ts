@@ -31,7 +31,7 @@ export class RedirectBackfill {
     return this.#pendingTopics().length === 0 ? undefined : this.#work.run();
   }
 
-  /** Completes the index in the background, as soon as the cluster and the partitions allow it. @internal */
+  /** Completes the index in the background, as soon as the cluster and the partitions allow it. */
   start(): void {
     if (this.#retry !== undefined || this.#isClosed) return;
     this.#retry = this.#hub.clock.setTimer(RETRY_MS, () => {

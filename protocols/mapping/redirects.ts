@@ -45,9 +45,9 @@ interface Start {
 type Host = Pick<Hub, 'topics' | 'clock' | 'log'>;
 
 export class Redirects {
-  /** Increases with each new level or mark. @internal */
+  /** Increases with each new level or mark. */
   version = 0;
-  /** Set in a cluster. Sends a new entry to the other nodes, and never rejects. @internal */
+  /** Set in a cluster. Sends a new entry to the other nodes, and never rejects. */
   announce: ((topicId: string, entry: string) => Promise<unknown>) | undefined;
   readonly #host: Host;
   readonly #writer: RedirectWriter;
@@ -90,12 +90,12 @@ export class Redirects {
     if (hasAdded) this.#onAdded();
   }
 
-  /** Adds the entries that the store lacked when this node last stopped. Call before any write. @internal */
+  /** Adds the entries that the store lacked when this node last stopped. Call before any write. */
   async recover(files: LocalFiles): Promise<void> {
     this.load((await this.#writer.recover(files)).map((key) => ({ key, value: true })));
   }
 
-  /** Adds another node's entry. It is stored from here too, because that node may have lost etcd. @internal */
+  /** Adds another node's entry. It is stored from here too, because that node may have lost etcd. */
   adopt(topicId: string, entry: string): void {
     if (this.#addInBackground(topicId, entry)) this.#onAdded();
   }
@@ -153,17 +153,17 @@ export class Redirects {
     return entries.has(entryOf(kind, first.text)) || entries.has(entryOf(kind, EVERY_LEVEL));
   }
 
-  /** Includes every topic that has a redirect or a mark. @internal */
+  /** Includes every topic that has a redirect or a mark. */
   topicIds(): Iterable<string> {
     return this.#entries.keys();
   }
 
-  /** Whether the topic holds a redirect of either kind. @internal */
+  /** Whether the topic holds a redirect of either kind. */
   hasAny(topicId: string): boolean {
     return [...(this.#entries.get(topicId)?.keys() ?? [])].some((entry) => entry.includes(':'));
   }
 
-  /** Whether the topic's older records have yet to be searched for redirects. @internal */
+  /** Whether the topic's older records have yet to be searched for redirects. */
   isUnindexed(topicId: string): boolean {
     return this.hasMark(topicId, 'unindexed') && !this.hasMark(topicId, 'indexed');
   }

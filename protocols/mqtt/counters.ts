@@ -15,11 +15,10 @@ export function newCounters() {
     /** Payload bytes of accepted publishes. */
     publishBytesReceived: 0,
     publishesRefused: 0,
-    /** @internal Publishes that had been received, but not handled, when their connection ended. */
+    /** Publishes that had been received, but not handled, when their connection ended. */
     discardedAtQos0: 0,
-    /** @internal */
     discardedUnacknowledged: 0,
-    /** @internal Connections that were reset during a QoS 0 upload, while the hub was not reading them. */
+    /** Connections that were reset during a QoS 0 upload, while the hub was not reading them. */
     uploadsTruncated: 0,
     /** A gauge of the publishes that wait for the end of a fault. */
     publishesWaiting: 0,
@@ -43,7 +42,6 @@ export function newCounters() {
     droppedExpired: 0,
     /** Records deleted by retention before a slow client or the dispatcher read them. */
     droppedRetention: 0,
-    /** @internal */
     unknownLosses: 0,
     /** Messages skipped because a session exceeded its queue limit. */
     droppedQueueLimit: 0,

@@ -22,13 +22,13 @@ export interface ClientStream extends Duplex {
   readonly partialBytes?: number;
   /** True as soon as a WebSocket's Close frame or EOF is read. The stream ends only after the closing handshake. */
   readonly isClosing?: boolean;
-  /** True for a WebSocket of this thread that runs over TLS. @internal */
+  /** True for a WebSocket of this thread that runs over TLS. */
   readonly isEncrypted?: boolean;
   /** Present if another thread reads the socket. Resolves when the input that had reached the host has been emitted. */
   pollInput?(): Promise<void>;
-  /** Present if another thread writes the socket. Makes it call `slicePackets`. @internal */
+  /** Present if another thread writes the socket. Makes it call `slicePackets`. */
   slicePacketsInThread?(): void;
-  /** Present if another thread writes the socket. Makes it call `noteWindow`. @internal */
+  /** Present if another thread writes the socket. Makes it call `noteWindow`. */
   noteWindowInThread?(window: number): void;
 }
 
@@ -70,7 +70,7 @@ export type ProxyResult = Exclude<ProxyHeader, { kind: 'need-more' }>;
 
 /** A source takes only the sockets that it has accepted. */
 export interface SocketSource<S extends ClientSocket = ClientSocket> {
-  /** Listeners that start without TLS stay on the main thread. @internal */
+  /** Listeners that start without TLS stay on the main thread. */
   readonly isTlsOnly?: boolean;
   bind(options: BindOptions, handler: AcceptHandler<S>): Promise<BoundPort>;
   /** Consumes the PROXY header and leaves the bytes behind it unread. */

@@ -5,7 +5,7 @@ import type { Principal, Role, SecurityError } from './security.ts';
 export type ScramMechanism = 'scram-sha-256' | 'scram-sha-512';
 export type AuthMechanism = ScramMechanism | 'plain' | 'jwt' | 'mtls';
 export type Origin = Pick<Principal, 'listener' | 'remoteAddress' | 'clientId'> & {
-  /** Set if the connection can still be refused after its login. See {@link Login.onAccepted}. @internal */
+  /** Set if the connection can still be refused after its login. See {@link Login.onAccepted}. */
   readonly reportsAcceptance?: true;
 };
 
@@ -16,7 +16,7 @@ export interface Login {
   readonly expiresAtMs: number | undefined;
   /** False once the credential has expired, or has been changed or deleted. */
   isValid(): boolean;
-  /** For an origin that `reportsAcceptance`, only this call lets a device's new password end its old one. @internal */
+  /** For an origin that `reportsAcceptance`, only this call lets a device's new password end its old one. */
   readonly onAccepted?: () => void;
 }
 
@@ -85,7 +85,7 @@ export interface UserChange {
   /** An already hashed password, in Polylog's or Mosquitto's format. */
   readonly passwordHash?: string;
   readonly scram?: Partial<Record<ScramMechanism, SaltedPassword | null>>;
-  /** Marks the user as a device. @internal */
+  /** Marks the user as a device. */
   readonly isDevice?: true;
 }
 
@@ -103,11 +103,9 @@ export type UserDeletion = readonly [name: string, generation: number];
  * caller must check its permissions.
  */
 export interface UserAdmin {
-  /** @internal */
   readonly count: number;
-  /** @internal */
   readonly devices: DeviceMarks;
-  /** Undefined while security is off. @internal */
+  /** Undefined while security is off. */
   readonly deviceLogins?: DeviceLogins;
   list(): readonly UserView[];
   get(name: string): UserView | undefined;
@@ -131,7 +129,7 @@ export interface UserAdmin {
     change: UserChange,
     mode: 'create' | 'update' | 'upsert',
   ): Promise<UserView | SecurityError>;
-  /** For an administrator. A mismatch does not count as a failed login. @internal */
+  /** For an administrator. A mismatch does not count as a failed login. */
   matchesPassword(actor: Principal, name: string, password: string): Promise<boolean>;
   remove(actor: Principal, name: string): Promise<SecurityError | undefined>;
   /** Ends the connections, sessions and wills of a user without an entry: one of the login service, a JWT or a certificate. */

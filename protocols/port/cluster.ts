@@ -34,7 +34,7 @@ export interface Member extends Node {
   readonly unreachableNodes: readonly number[];
 }
 
-/** etcd as one node sees it. @internal */
+/** etcd as one node sees it. */
 export interface EtcdHealth {
   /** `failure` is set while a member keeps failing. */
   readonly members: readonly { readonly address: string; readonly failure: string | undefined }[];
@@ -54,13 +54,12 @@ export interface MultiNode {
   readonly isReplicated: boolean;
   /** Whether this node is unregistered, or has neither a valid lease nor contact with a majority of the nodes. */
   isIsolated(): boolean;
-  /** Whether this node is isolated, or hears from no other node although it may still reach etcd. @internal */
+  /** Whether this node is isolated, or hears from no other node although it may still reach etcd. */
   isCutOff(): boolean;
   /** The level of formats and features that every member supports. `cluster upgrade` raises it. */
   featureLevel(): number;
   /** Whether etcd refuses writes because it has reached its quota. */
   isMetadataFull(): boolean;
-  /** @internal */
   etcdHealth(): EtcdHealth;
   /** Whether the cluster may have evicted this node and changed users or rules without its knowledge. */
   hasStaleMetadata(): boolean;

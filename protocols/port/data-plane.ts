@@ -38,15 +38,14 @@ export interface DataPlane {
    * @returns the partitions that are offline or whose leader did not answer within a few seconds
    */
   refreshOffsets(topic?: string): Promise<readonly Partition[]>;
-  /** Like {@link refreshOffsets}, for the partitions that a scope has once the metadata is current. @internal */
+  /** Like {@link refreshOffsets}, for the partitions that a scope has once the metadata is current. */
   refreshScope(scope: { readonly partitions: readonly Partition[] }): Promise<readonly Partition[]>;
 
   /**
-   * @internal Orders a publish to `target`, which must follow synchronously, after the connection's earlier ones.
+   * Orders a publish to `target`, which must follow synchronously, after the connection's earlier ones.
    * @param previous the partition of the last one, unless all of them have completed
    */
   orderNext(connection: object, target: Partition, previous: Partition | undefined): void;
-  /** @internal */
   createArrivalSync(listener: ArrivalListener): ArrivalSync;
 
   /**

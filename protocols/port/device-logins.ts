@@ -1,7 +1,6 @@
 // The users that are devices.
 import type { Principal, SecurityError } from './security.ts';
 
-/** @internal */
 export interface DeviceMarks {
   /** The time at which each device was added, by user name. */
   readonly added: ReadonlyMap<string, number>;
@@ -14,14 +13,13 @@ export interface DeviceMarks {
   onChange(listener: (names: readonly string[]) => void): () => void;
 }
 
-/** @internal */
 export interface DevicePassword {
   readonly name: string;
   /** Undefined for a device that logs in with a certificate. */
   readonly password: string | undefined;
 }
 
-/** Only `changed` and `unchanged` mean that the device is now in the requested state. @internal */
+/** Only `changed` and `unchanged` mean that the device is now in the requested state. */
 export type DeviceOutcome =
   | 'changed'
   | 'unchanged'
@@ -33,10 +31,9 @@ export type DeviceOutcome =
   | 'no-password'
   | 'changing';
 
-/** One outcome for each device, in order. After an error, the first devices may have been changed. @internal */
+/** One outcome for each device, in order. After an error, the first devices may have been changed. */
 export type DeviceOutcomes = Promise<DeviceOutcome[] | SecurityError>;
 
-/** @internal */
 export interface DeviceLoginView {
   readonly name: string;
   readonly state: 'active' | 'changing' | 'removed';
@@ -46,33 +43,29 @@ export interface DeviceLoginView {
   readonly removedAtMs: number | null;
 }
 
-/** @internal */
 export interface DeviceLoginSettings {
   readonly marksDevices: boolean;
   readonly passwordHash: 'scram' | 'sha-512';
 }
 
-/** @internal */
 export interface PasswordChangeOptions {
   readonly oldPasswordUntilMs?: number | undefined;
   /** Discards an earlier new password that the device has not used yet, and allows a new one with a past deadline. */
   readonly replace?: boolean | undefined;
 }
 
-/** @internal */
 export interface DeviceReadmission extends DevicePassword {
   /** An earlier password, which works again until `password` is next used. */
   readonly oldPassword?: string | undefined;
 }
 
-/** @internal */
 export interface ReadmissionOptions {
   /** Undoes the removals from this time on, and creates missing users. */
   readonly removedSinceMs?: number | undefined;
   readonly oldPasswordUntilMs?: number | undefined;
 }
 
-/** Manages the logins of devices in batches of distinct names. Every call is safe to repeat. @internal */
+/** Manages the logins of devices in batches of distinct names. Every call is safe to repeat. */
 export interface DeviceLogins {
   settings(): DeviceLoginSettings;
   generatePassword(): string;

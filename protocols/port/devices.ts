@@ -69,9 +69,8 @@ export interface DeviceView extends DeviceConnection, QueueSize {
   readonly clientId: string;
   readonly connected: boolean;
   readonly persistent: boolean;
-  /** Set for a device of `polylog devices add`. @internal */
+  /** Set for a device of `polylog devices add`. */
   readonly addedAtMs: number | undefined;
-  /** @internal */
   readonly neverConnected: boolean;
   readonly lastSeenMs: number | undefined;
   /** In about the last hour. */
@@ -174,36 +173,34 @@ export interface MqttDeviceAdmin {
   list(query: DeviceQuery): Promise<DevicePage>;
   /** Asks the coordinator in a cluster. Rejects if the session cannot be read, with the code `closed` if that may pass. */
   read(clientId: string): Promise<DeviceDetail | undefined>;
-  /** The recent denials of a client ID on the nodes that answer. @internal */
+  /** The recent denials of a client ID on the nodes that answer. */
   denials(clientId: string): Promise<Denial[]>;
-  /** The client IDs of this node's offline sessions that retention has overtaken. @internal */
+  /** The client IDs of this node's offline sessions that retention has overtaken. */
   overtaken(): Promise<string[]>;
-  /** This node's added devices that have missed a command in the last hour, because they have no session. @internal */
+  /** This node's added devices that have missed a command in the last hour, because they have no session. */
   missedCommands(): Promise<{ readonly names: readonly string[]; readonly keepsCommands: boolean }>;
-  /** `mqtt.command_lifetime`; 0 if there is none. @internal */
+  /** `mqtt.command_lifetime`; 0 if there is none. */
   commandLifetimeMs(): number;
-  /** Whether an offline device will get this command after that lifetime, behind an older one on its topic. @internal */
+  /** Whether an offline device will get this command after that lifetime, behind an older one on its topic. */
   outlastsLifetime(
     clientId: string,
     command: { readonly topicId: string; readonly partition: number; readonly offset: number },
   ): Promise<boolean>;
-  /** The devices for which this node has given up a large command in the last hour, newest first. @internal */
+  /** The devices for which this node has given up a large command in the last hour, newest first. */
   oversizedCommands(): readonly { readonly name: string; readonly bytes: number }[];
   /**
    * Waits until commands queue for those of the devices that are added, and the removed ones have no session or status.
    * False after 10 s; the work then continues.
    * @param onLimit called for each device that a limit leaves without a session, which is not waited for
-   * @internal
    */
   settle(names: readonly string[], onLimit?: (name: string, message: string) => void): Promise<boolean>;
-  /** The added or removed devices whose sessions this node cannot update, with the cause. @internal */
+  /** The added or removed devices whose sessions this node cannot update, with the cause. */
   changeProblem(): string | undefined;
   /** Why some of this node's client events cannot be written now. */
   eventProblem(): string | undefined;
-  /** @internal */
   receiptProblem(): string | undefined;
-  /** The recent messages to a device, on the topics that the caller may read. @internal */
+  /** The recent messages to a device, on the topics that the caller may read. */
   deliveries(clientId: string, caller: Principal): Promise<DeviceDeliveries>;
-  /** Disconnects the client, and drops the messages of its persistent session. @internal */
+  /** Disconnects the client, and drops the messages of its persistent session. */
   cancel(clientId: string): Promise<Cancellation>;
 }

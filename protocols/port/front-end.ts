@@ -15,7 +15,7 @@ export interface TlsOptions {
   readonly minVersion?: 'TLSv1.2' | 'TLSv1.3';
   /** An OpenSSL cipher list. Defaults to Node's. */
   readonly ciphers?: string;
-  /** The most plaintext in a record that the hub sends. Defaults to 16 KiB. @internal */
+  /** The most plaintext in a record that the hub sends. Defaults to 16 KiB. */
   readonly recordBytesMax?: number;
   readonly clientAuth: 'none' | 'request' | 'require';
   /** The certificate field that names the client. Defaults to the first of these that is present. */
@@ -42,11 +42,11 @@ export interface ListenerOptions extends ListenerSecurity {
   /** 0 selects a free port. */
   readonly port: number;
   readonly connectionsMax: number;
-  /** `connectionsMax` is an estimate for TLS, which the measured memory of the connections can lower. @internal */
+  /** `connectionsMax` is an estimate for TLS, which the measured memory of the connections can lower. */
   readonly isLimitEstimated?: boolean;
   /** New connections per second. Unlimited by default. */
   readonly connectRateMax?: number;
-  /** MQTT: the idle time before TCP keepalive probes, for every client. @internal */
+  /** MQTT: the idle time before TCP keepalive probes, for every client. */
   readonly tcpKeepaliveMs?: number | undefined;
 }
 
@@ -58,31 +58,29 @@ export interface ListenerView {
   readonly connections: number;
   /** Set if a limit has turned a client away in the last five minutes. `count` is the total since the listener opened. */
   readonly refusals?: { readonly count: number; readonly lastReason: string };
-  /** Why a port that was closed for a time cannot be bound again. @internal */
+  /** Why a port that was closed for a time cannot be bound again. */
   readonly reopenError?: string;
-  /** The MQTT clients that have recently exceeded `mqtt.connect_timeout`. @internal */
+  /** The MQTT clients that have recently exceeded `mqtt.connect_timeout`. */
   readonly connectTimeouts?: RejectionGroup | undefined;
   /** Set on TLS listeners. */
   readonly certificateExpiresAtMs?: number;
-  /** How long before that expiry the warning starts. @internal */
+  /** How long before that expiry the warning starts. */
   readonly certificateWarningMs?: number;
-  /** The certificates that a TLS listener presents, in PEM format. @internal */
+  /** The certificates that a TLS listener presents, in PEM format. */
   readonly certificateChain?: string;
   /** Set while the TLS files cannot be loaded. Any previous certificate stays in use. */
   readonly certificateError?: string;
   /** The earliest next update of the listener's revocation lists. */
   readonly crlExpiresAtMs?: number;
-  /** The first of the listener's certificate authorities to expire. @internal */
+  /** The first of the listener's certificate authorities to expire. */
   readonly authority?: AuthorityExpiry | undefined;
-  /** @internal */
   readonly caFile?: CaFileView | undefined;
-  /** Set on TLS listeners other than HTTP ones. `total` counts since the listener opened. @internal */
+  /** Set on TLS listeners other than HTTP ones. `total` counts since the listener opened. */
   readonly certificateRejections?: { readonly total: number; readonly recent: readonly RejectionGroup[] };
-  /** Set on a Kafka listener that has refused requests for their old version in the last 15 minutes. @internal */
+  /** Set on a Kafka listener that has refused requests for their old version in the last 15 minutes. */
   readonly oldRequests?: readonly OldRequest[];
 }
 
-/** @internal */
 export interface OldRequest {
   readonly api: string;
   readonly version: number;
@@ -91,7 +89,6 @@ export interface OldRequest {
   readonly remoteAddress: string;
 }
 
-/** @internal */
 export type CertificateView = Pick<
   ListenerView,
   | 'name'
@@ -102,7 +99,6 @@ export type CertificateView = Pick<
   | 'authority'
 >;
 
-/** @internal */
 export interface AuthorityExpiry {
   readonly name: string;
   readonly file: string;
@@ -111,7 +107,7 @@ export interface AuthorityExpiry {
   readonly warningMs: number;
 }
 
-/** The ca.pem beside a listener's certificate, which `polylog init` writes for the clients. @internal */
+/** The ca.pem beside a listener's certificate, which `polylog init` writes for the clients. */
 export interface CaFileView {
   readonly file: string;
   readonly certificateFile: string;
@@ -121,7 +117,7 @@ export interface CaFileView {
   readonly isForClientCertificates: boolean;
 }
 
-/** Recent handshakes that failed for the same cause. @internal */
+/** Recent handshakes that failed for the same cause. */
 export interface RejectionGroup {
   readonly cause: string;
   /** The latest client addresses, newest first. */

@@ -46,10 +46,9 @@ export interface LastRestore {
   readonly endOffsets: ReadonlyMap<string, readonly number[]>;
 }
 
-/** @internal */
 export type DeviceRole = 'readings' | 'status' | 'commands' | 'broadcasts';
 
-/** `[device_topics]`: MQTT topic filters in which the level `{user}` stands for a device's name. @internal */
+/** `[device_topics]`: MQTT topic filters in which the level `{user}` stands for a device's name. */
 export interface DeviceTemplates extends Readonly<Record<DeviceRole, readonly string[]>> {
   /** Topics whose denial is not a problem. `{user}` may be part of a level. */
   readonly ignoredDenials?: readonly string[] | undefined;
@@ -68,11 +67,11 @@ export interface HubSettings {
   readonly autoCreate: boolean;
   /** The topic of `mqtt.client_events_topic`. Every writer other than the MQTT front end's events must refuse it. */
   readonly clientEventsTopic?: string | undefined;
-  /** The topic of `mqtt.receipts_topic`, which is closed to other writers in the same way. @internal */
+  /** The topic of `mqtt.receipts_topic`, which is closed to other writers in the same way. */
   readonly receiptsTopic?: string | undefined;
-  /** `mqtt.receipts_for`; undefined if every MQTT topic gets receipts. @internal */
+  /** `mqtt.receipts_for`; undefined if every MQTT topic gets receipts. */
   readonly receiptFilters?: readonly string[] | undefined;
-  /** Undefined for the default topics. Read it through `deviceTopicsOf`. @internal */
+  /** Undefined for the default topics. Read it through `deviceTopicsOf`. */
   readonly deviceTemplates?: DeviceTemplates | undefined;
   /** All of `[[schema_binding]]`. `TopicConfig.validation` has those of one topic. */
   readonly schemaBindings?: readonly SchemaBinding[];
@@ -82,7 +81,7 @@ export interface HubSettings {
 
 /**
  * The commands that the hub may have reported as expired by `mqtt.command_lifetime`. They stay expired on every node,
- * whatever the lifetime is later. @internal
+ * whatever the lifetime is later.
  */
 export interface CommandCutoff {
   /** The arrival stamp of the newest such command; 0 if there is none. It never falls. */
@@ -107,11 +106,8 @@ export interface Security {
 export interface Hub extends Security {
   readonly topics: Topics;
   readonly mapping: Mapping;
-  /** @internal */
   readonly topicIndex: TopicIndex;
-  /** @internal */
   readonly arrivals: Arrivals;
-  /** @internal */
   readonly commandCutoff: CommandCutoff;
   readonly settings: HubSettings;
   readonly cluster: Cluster;
@@ -142,7 +138,7 @@ export interface Hub extends Security {
 
   cursor(): RecordCursor;
 
-  /** @internal Allocates room for the encoded records and for their staged source. */
+  /** Allocates room for the encoded records and for their staged source. */
   draft(byteLengthHint: number, stagedBytes: number): RecordDraft;
 
   /** Creates a histogram of durations in seconds, cheap enough for hot paths. */

@@ -11,7 +11,7 @@ export interface Histogram {
 
 /** Receives samples during a scrape. Names and labels are defined in src/metrics/. */
 export interface MetricSink {
-  /** @internal Lets a source omit the gauges that are costly to read. */
+  /** Lets a source omit the gauges that are costly to read. */
   readonly ignoresGauges?: boolean;
   /** Values with the same name and labels are summed. */
   add(name: string, value: number, labels?: MetricLabels): void;

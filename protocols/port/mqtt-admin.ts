@@ -21,13 +21,13 @@ export interface MessagingDirectory {
   readonly subscribers: MqttSubscriberAdmin;
   readonly records: MqttRecordReader;
   readonly bridges: MqttBridgeAdmin;
-  /** @internal The publishes of this node's clients that wait for the end of a fault. */
+  /** The publishes of this node's clients that wait for the end of a fault. */
   waitingPublishCount(): number;
-  /** @internal One message of each sender on this node whose clock is wrong. The users take turns. */
+  /** One message of each sender on this node whose clock is wrong. The users take turns. */
   wrongClocks(): readonly DeviceTime[];
-  /** @internal The clients of this node that have lost QoS 0 publishes in the last hour. */
+  /** The clients of this node that have lost QoS 0 publishes in the last hour. */
   inputLosses(): readonly InputLoss[];
-  /** @internal The IDs of the clients that this node recently disconnected because they read nothing, newest first. */
+  /** The IDs of the clients that this node recently disconnected because they read nothing, newest first. */
   stalledClients(): readonly string[];
   /** Routes and checks a delayed message that is due, like a publish of its sender. */
   resolveDelayed(message: DelayedPublish): DelayResolution;
@@ -155,7 +155,7 @@ export interface SessionView {
 export interface SessionDetail extends SessionView, QueueSize {
   /** QoS 1 and 2 messages deleted before delivery, over the life of the session. */
   readonly lostToRetention: number;
-  /** Whether other deleted records may have held messages for the session. @internal */
+  /** Whether other deleted records may have held messages for the session. */
   readonly hasUnknownLoss?: boolean;
   readonly filters: readonly SubscriptionView[];
   /** Next offset to deliver, per partition. Empty without subscriptions. */
@@ -266,11 +266,11 @@ export interface MessageToPublish {
   readonly clientId?: string | undefined;
   /** Stored in the record, so that the publisher can recognise it when it reads the log. */
   readonly origin?: Buffer | undefined;
-  /** Not for a retained or delayed message. @internal */
+  /** Not for a retained or delayed message. */
   readonly asLeader?: LeaderAppend | undefined;
 }
 
-/** Makes a publish fail as `unavailable`, unless it goes to this partition and this node leads that in this epoch. @internal */
+/** Makes a publish fail as `unavailable`, unless it goes to this partition and this node leads that in this epoch. */
 export interface LeaderAppend {
   readonly partition: Partition;
   readonly leaderEpoch: number;
@@ -355,7 +355,7 @@ export interface FilterMapping {
   }[];
 }
 
-/** Publishes of one client that the hub has not stored, and could not answer with an error. @internal */
+/** Publishes of one client that the hub has not stored, and could not answer with an error. */
 export interface InputLoss {
   readonly clientId: string;
   /** The user, on a hub with logins. */

@@ -7,7 +7,7 @@ export interface MqttRecordReader {
   topicOf(cursor: RecordCursor, kafkaTopic: string, partition?: number): string;
   mappingOf(cursor: RecordCursor, kafkaTopic: string, partition?: number): RecordMapping;
   messageOf(cursor: RecordCursor, kafkaTopic: string, partition?: number): RecordMessage;
-  /** The user who sent a retained message, or a command of the admin API. Undefined for other records. @internal */
+  /** The user who sent a retained message, or a command of the admin API. Undefined for other records. */
   senderOf(cursor: RecordCursor): string | undefined;
   /** Whether an MQTT topic matches a valid filter. */
   matches(filter: string, topic: string): boolean;

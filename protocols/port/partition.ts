@@ -113,7 +113,7 @@ export interface RecordsDeleted {
 
 export interface ReadRejected {
   readonly refused: ReadRejection;
-  /** @internal Whether the fault ends without a repair. By default, only `not-leader` does. */
+  /** Whether the fault ends without a repair. By default, only `not-leader` does. */
   readonly isTemporary?: boolean;
   readonly message: string;
 }
@@ -165,22 +165,20 @@ export interface Partition {
   /**
    * Defined while a batch with reserved arrival stamps is overdue. An append that does not wait for it can get a stamp
    * below those of earlier records in other partitions. Never rejects.
-   * @internal
    */
   readonly reservation?: Promise<unknown> | undefined;
-  /** @internal A batch that starts below this offset ends the flush linger of all partitions. Set by MQTT delivery. */
+  /** A batch that starts below this offset ends the flush linger of all partitions. Set by MQTT delivery. */
   expeditedEnd?: number;
-  /** @internal The end of the local records that are committed or still may be. */
+  /** The end of the local records that are committed or still may be. */
   readonly pendingEnd: number;
   /**
    * Calls `listener` with a mark when this node has appended a batch, or the first publish of a write. Calls it without one
    * when the log fails or the node's role changes. Returns a function that unsubscribes.
-   * @internal
    */
   onArrival(listener: (mark: ArrivalMark | undefined) => void): () => void;
   /** The error message if the log could not be opened. All offsets then read as 0, unless it was open before. */
   readonly openError?: string | undefined;
-  /** @internal Whether {@link openError} ends without a repair. */
+  /** Whether {@link openError} ends without a repair. */
   readonly isOpenErrorTransient?: boolean;
 
   /** Confirms that no other node had taken over the partition when the call was made. Never rejects. */
@@ -228,7 +226,6 @@ export interface Partition {
   /** First record below `upTo` with timestamp ≥ `timestampMs`. Rejects when the log cannot be read. */
   offsetForTime(timestampMs: number, upTo: Visibility): Promise<TimestampedOffset | undefined>;
   /**
-   * @internal
    * @param purpose `replay` moves the result past every record that is both dated and stored before that time.
    */
   offsetForTime(

@@ -39,11 +39,11 @@ export interface QuotaMeter {
   charge(key: QuotaKey, amount: number): void;
   /** Returns the milliseconds until the client is within all of these quotas, and counts a delay in the metrics. */
   throttle(keys: readonly QuotaKey[]): number;
-  /** Whether the client's debt is at most one full bucket of each of these quotas. @internal */
+  /** Whether the client's debt is at most one full bucket of each of these quotas. */
   hasCredit(keys: readonly QuotaKey[]): boolean;
 }
 
-/** A user, or a client ID if the user is `ANONYMOUS`. @internal */
+/** A user, or a client ID if the user is `ANONYMOUS`. */
 export interface HeavyWriter {
   /** Such as `user "pump-7"`. */
   readonly label: string;
@@ -52,7 +52,6 @@ export interface HeavyWriter {
   readonly periodMs: number;
 }
 
-/** @internal */
 export interface ThrottledWriter {
   readonly user: string;
   readonly clientId: string;
@@ -72,11 +71,11 @@ export interface Quotas {
   cap(principal: Principal, key: CapKey): number;
   /** This node's connections by user name, over all listeners. */
   readonly connections: Pick<FairShare, 'heldBy' | 'take' | 'release'>;
-  /** Counts an accepted write for {@link heaviestWriters}, even if no quota exists. @internal */
+  /** Counts an accepted write for {@link heaviestWriters}, even if no quota exists. */
   noteWrite(principal: Principal, clientId: string, bytes: number): void;
-  /** The clients of this node that have recently written the most. @internal */
+  /** The clients of this node that have recently written the most. */
   heaviestWriters(): readonly HeavyWriter[];
-  /** The clients of this node that a producer quota has been delaying for a minute or more. @internal */
+  /** The clients of this node that a producer quota has been delaying for a minute or more. */
   throttledWriters(): readonly ThrottledWriter[];
   list(): readonly QuotaView[];
   /**

@@ -76,7 +76,7 @@ export interface RecordWriter {
   readonly nextOffset: number;
 }
 
-/** @internal Records that are encoded outside any log, so that the work can pause. */
+/** Records that are encoded outside any log, so that the work can pause. */
 export interface RecordDraft {
   readonly writer: RecordWriter;
   /** Fills the empty batch of an append. @param logAppendTimeMs replaces the records' timestamps, unless it is −1 */
@@ -98,7 +98,7 @@ export type SourceAttributes = Uint8Array;
  */
 export interface RecordCursor {
   readonly bytes: Buffer;
-  /** @internal A view of all of `bytes`. */
+  /** A view of all of `bytes`. */
   readonly view: DataView;
 
   /** Advances to the next batch. In a `committedOnly` range, skips control batches and aborted batches. */
@@ -140,7 +140,6 @@ export interface RecordCursor {
   /**
    * The current record's place in the order of arrival; 0 if it was stored without one. Stamps do not
    * decrease within a partition. Records of different partitions with equal stamps are concurrent.
-   * @internal
    */
   readonly arrivalStamp: number;
 

@@ -91,7 +91,6 @@ export interface Access {
   /**
    * Narrows an unshared filter for the messages of one Kafka topic. Undefined if the principal may read all its matches.
    * A filter that is denied altogether stays whole, because a rule is then probably missing.
-   * @internal
    */
   readableParts(principal: Principal, filter: string, kafkaTopic: string): ReadableParts | undefined;
   /** Whether the principal may connect with an MQTT client ID. An ID that no rule restricts is allowed. */
@@ -108,11 +107,11 @@ export interface Access {
   ): void;
   /** Calls the listener after `version` has increased. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
-  /** Calls the listener when connected clients may have lost the right to their client IDs. @internal */
+  /** Calls the listener when connected clients may have lost the right to their client IDs. */
   onClientIdChange(listener: (clients: AffectedClients) => void): () => void;
 }
 
-/** The clients that have one of these users, or whose ID has one of these prefixes. @internal */
+/** The clients that have one of these users, or whose ID has one of these prefixes. */
 export type AffectedClients =
   | 'all'
   | { readonly users: readonly string[]; readonly idPrefixes: readonly string[] };
@@ -206,6 +205,6 @@ export interface RuleAdmin {
   add(actor: Principal, rules: readonly AccessRule[]): Promise<readonly AccessRuleView[] | SecurityError>;
   remove(actor: Principal, ids: readonly string[]): Promise<SecurityError | undefined>;
   explain(principal: Principal, operation: Operation, kind: RuleKind, name: string): AccessDecision;
-  /** This node's recent denials of MQTT requests and topic creations, newest client first. @internal */
+  /** This node's recent denials of MQTT requests and topic creations, newest client first. */
   denials(clientId?: string): Iterable<Denial>;
 }

@@ -8,7 +8,6 @@ export interface StateRecord {
   readonly value: Buffer | null;
   /**
    * The arrival stamp of the record that caused this one. It is passed to `apply`.
-   * @internal
    */
   readonly stamp?: number | undefined;
 }
@@ -54,7 +53,7 @@ export interface StateTable {
     maxBytes: number,
     onRecord: (key: Buffer, value: Buffer | null, offset: number) => void,
   ): Promise<number>;
-  /** @internal Visits only the records that `keyFilter` accepts. */
+  /** Visits only the records that `keyFilter` accepts. */
   scan(
     partition: number,
     fromOffset: number,
@@ -72,7 +71,6 @@ export interface StateTableOptions {
   readonly isMirrored?: boolean;
   /**
    * Set if `apply` keeps no reference to its buffers, which then need not be copies.
-   * @internal
    */
   readonly borrowsRecords?: boolean;
   apply(

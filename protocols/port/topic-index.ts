@@ -37,9 +37,9 @@ export interface TopicQuery {
 export interface TopicQueryOptions {
   /** Includes the records of aborted transactions. By default, that follows the mapping rule's `isolation`. */
   readonly withAborted?: boolean;
-  /** Omits the records that are known not to ask for receipts. @internal */
+  /** Omits the records that are known not to ask for receipts. */
   readonly onlyRequests?: boolean;
-  /** The user whose share of time the searches use. @internal */
+  /** The user whose share of time the searches use. */
   readonly owner?: string | undefined;
 }
 

@@ -20,7 +20,7 @@ export interface TopicConfig {
   /** Allowed difference between a record's timestamp and the broker's clock; Infinity if unlimited. */
   readonly messageTimestampBeforeMaxMs: number;
   readonly messageTimestampAfterMaxMs: number;
-  /** @internal Set if a user has set `message.timestamp.after.max.ms`, even as its default. */
+  /** Set if a user has set `message.timestamp.after.max.ms`, even as its default. */
   readonly hasChosenFutureLimit?: true;
   /** `min.insync.replicas`, capped at the replica count as in Kafka. */
   readonly minInsyncReplicas: number;

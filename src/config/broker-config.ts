@@ -67,7 +67,7 @@ export interface ListenerConfig extends ListenerSecurity {
   /** Defaults to the address that the client connected to. Never a wildcard. */
   readonly advertised?: { readonly host: string; readonly port: number };
   readonly connectionsMax: number;
-  /** `connectionsMax` is an estimate for TLS, which the measured memory of the connections can lower. @internal */
+  /** `connectionsMax` is an estimate for TLS, which the measured memory of the connections can lower. */
   readonly isLimitEstimated?: boolean;
   /** Addresses and CIDR ranges of trusted proxies. Enables the PROXY protocol. */
   readonly proxyTrusted?: readonly string[];
@@ -75,7 +75,7 @@ export interface ListenerConfig extends ListenerSecurity {
   readonly forwardingProxies?: readonly string[];
   /** New connections per second; 0 = unlimited. */
   readonly connectRateMax?: number;
-  /** MQTT: the idle time before TCP keepalive probes, for every client. @internal */
+  /** MQTT: the idle time before TCP keepalive probes, for every client. */
   readonly tcpKeepaliveMs?: number;
   readonly origins?: readonly string[];
   /** Additional Host header values that the admin API accepts. */
@@ -90,11 +90,11 @@ export interface TopicDefaults {
   readonly autoCreate: boolean;
   /** `mqtt.client_events_topic`. It is here because it is cluster-wide and concerns the writers of every protocol. */
   readonly clientEventsTopic?: string;
-  /** `mqtt.receipts_topic`, for the same reason. @internal */
+  /** `mqtt.receipts_topic`, for the same reason. */
   readonly receiptsTopic?: string;
-  /** `mqtt.receipts_for`. @internal */
+  /** `mqtt.receipts_for`. */
   readonly receiptFilters?: readonly string[];
-  /** `[device_topics]`, unless it has the defaults. @internal */
+  /** `[device_topics]`, unless it has the defaults. */
   readonly deviceTemplates?: DeviceTemplates;
   /** Auto-creation stops at this many topics, excluding internal topics. */
   readonly autoCreateLimit: number;

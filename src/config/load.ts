@@ -35,7 +35,7 @@ import { overlappingVolumes } from './volumes.ts';
 
 export interface LoadedConfig {
   readonly file: string;
-  /** The absolute path of the file's directory. Undefined for an embedded hub. @internal */
+  /** The absolute path of the file's directory. Undefined for an embedded hub. */
   readonly directory: string | undefined;
   readonly broker: BrokerConfig;
   readonly log: LogConfig;
@@ -164,7 +164,6 @@ function resolve(
   };
 }
 
-/** @internal */
 export async function readConfigFile(file: string, workingDirectory: string): Promise<string | ConfigIssue> {
   const source = { kind: 'file', file, line: undefined } as const;
   try {

@@ -201,7 +201,6 @@ export function resolveAuthentication(
     })),
     iterations: security.password_iterations,
     backoffMaxMs: security.login_backoff_max,
-    /** @internal */
     devices: { isMarked: security.mark_devices, passwordHash: security.device_password_hash },
     http: http && resolveHttpLogins(http, workingDirectory),
     jwt: jwt && {

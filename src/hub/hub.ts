@@ -211,11 +211,8 @@ export class LocalHub implements Hub {
   readonly topics: HubTopics;
   readonly cluster: Cluster;
   readonly mapping: HubMapping;
-  /** @internal */
   readonly topicIndex: HubTopicIndex;
-  /** @internal */
   readonly arrivals: Hub['arrivals'];
-  /** @internal */
   readonly commandCutoff = new StoredCommandCutoff();
   readonly logDirs: HubLogDirs;
   readonly schemas: LazySchemas;
@@ -291,7 +288,6 @@ export class LocalHub implements Hub {
     return new Histogram();
   }
 
-  /** @internal */
   draft(byteLengthHint: number, stagedBytes: number): RecordDraft {
     return this.#store.draft(byteLengthHint, stagedBytes);
   }

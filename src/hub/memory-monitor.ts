@@ -46,7 +46,7 @@ export interface ProcessMemory {
   measure(): MemoryUse;
   /** The resident size without mapped files, which the kernel can drop. */
   measureAnonymous?(): number;
-  /** The part of that outside the main thread's heap and buffers. @internal */
+  /** The part of that outside the main thread's heap and buffers. */
   readonly measureNative?: () => number;
   measureCgroup?(): CgroupUse | undefined;
   collectGarbage(): void;

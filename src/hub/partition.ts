@@ -47,7 +47,7 @@ interface UnavailableRejection {
   readonly message: string;
 }
 
-/** @internal A range of arrival stamps that is kept for one batch. Until it ends, no other batch gets a stamp above `firstStamp`. */
+/** A range of arrival stamps that is kept for one batch. Until it ends, no other batch gets a stamp above `firstStamp`. */
 export interface StampReservation {
   readonly nodeId: number;
   readonly lockId: number;
@@ -70,9 +70,8 @@ export class HubPartition implements Partition {
   /** Set in a cluster, until the topic is deleted. */
   proxy: LeaderProxy | undefined = undefined;
   reopening: Promise<void> | undefined = undefined;
-  /** @internal In the order of their stamps. A change of role ends them. */
+  /** In the order of their stamps. A change of role ends them. */
   reservations: readonly StampReservation[] = NO_RESERVATIONS;
-  /** @internal */
   expeditedEnd = 0;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
@@ -252,12 +251,12 @@ export class HubPartition implements Partition {
       : undefined;
   }
 
-  /** @internal Whether the log could not be opened because the process had no free descriptor, or the disk was full. */
+  /** Whether the log could not be opened because the process had no free descriptor, or the disk was full. */
   get isOpenErrorTransient(): boolean {
     return this.openError !== undefined && isShortage(this.#openFailure);
   }
 
-  /** @internal Whether the log has failed, or could not be opened, for a reason that can pass. */
+  /** Whether the log has failed, or could not be opened, for a reason that can pass. */
   get needsReopening(): boolean {
     const cause = this.#openFailure?.cause as NodeJS.ErrnoException | undefined;
     const hasIoError = this.openError !== undefined && cause?.code === 'EIO';
@@ -292,7 +291,6 @@ export class HubPartition implements Partition {
     return this.#latest('logEndOffset', this.#log?.logEndOffset ?? 0);
   }
 
-  /** @internal */
   get pendingEnd(): number {
     const log = this.#log;
     if (log === undefined) return 0;
@@ -355,7 +353,6 @@ export class HubPartition implements Partition {
     return this.#log?.segmentCount ?? 0;
   }
 
-  /** @internal */
   get reservation(): Promise<unknown> | undefined {
     if (this.reservations.length === 0) return undefined;
     const stamp = this.#log?.arrivals.next() ?? 0;
@@ -367,7 +364,7 @@ export class HubPartition implements Partition {
     return this.appendAt(undefined, options, fill);
   }
 
-  /** @internal @param reservedStamp the first record's arrival stamp, which must respect the {@link reservations} */
+  /** @param reservedStamp the first record's arrival stamp, which must respect the {@link reservations} */
   appendAt(
     reservedStamp: number | undefined,
     options: BatchOptions,
@@ -663,7 +660,6 @@ export class HubPartition implements Partition {
     return this.#advanceListeners.add(listener);
   }
 
-  /** @internal */
   onArrival(listener: (mark: ArrivalMark | undefined) => void): () => void {
     this.#arrivalListeners = [...this.#arrivalListeners, listener];
     return () => {

@@ -61,7 +61,7 @@ export interface Broker extends Admins {
   collect(sink: MetricSink): void;
   /** Listeners in configuration order, with their bound ports. */
   listeners(): readonly ListenerView[];
-  /** The listeners' certificates, including that of a cluster's peer listener. @internal */
+  /** The listeners' certificates, including that of a cluster's peer listener. */
   certificates(): readonly CertificateView[];
   /** Reasons why the broker is not ready; empty if it is. */
   ready(): readonly string[];
@@ -312,7 +312,6 @@ class RunningBroker implements Broker {
     return this.#config.listeners.flatMap(({ name }) => byName.get(name) ?? []);
   }
 
-  /** @internal */
   certificates(): readonly CertificateView[] {
     const peer = this.#components.node.peerCertificate?.();
     return peer === undefined ? this.listeners() : [...this.listeners(), peer];

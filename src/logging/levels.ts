@@ -54,7 +54,6 @@ export class LogLevels {
     return severityRank(level) >= this.#lowestRank;
   }
 
-  /** @internal */
   get hasDebug(): boolean {
     return this.#lowestRank === 0;
   }

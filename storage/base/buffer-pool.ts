@@ -17,7 +17,6 @@ interface SizeClass {
 export class BufferPool {
   /** Serializes the reads of batches that are too large for the pool. Most readers cannot budget for them in advance. */
   readonly oversizedReads = new Semaphore(1);
-  /** @internal */
   readonly bytesMax: number;
   /** Keyed by size, a power of two. */
   readonly #classes = new Map<number, SizeClass>();

@@ -6,7 +6,7 @@ export interface Clock {
   /** Milliseconds from an arbitrary origin. Never decreases. */
   monotonic(): number;
   setTimer(delayMs: number, callback: () => void): Timer;
-  /** @internal The time since the machine booted, including any sleep. */
+  /** The time since the machine booted, including any sleep. */
   readonly uptimeMs?: (() => number) | undefined;
   /** Present on a clock that skips time while the disk is real. Timeouts of disk operations use it instead. */
   readonly realTime?: Clock | undefined;
@@ -39,14 +39,14 @@ export interface ClockReport {
   readonly isTrusted: boolean;
   /** The node's stamps from this time on may be too early. */
   readonly provisionalFromMs?: number | undefined;
-  /** @internal The end of the node's last jump that is not accepted. The node cannot confirm any time before it. */
+  /** The end of the node's last jump that is not accepted. The node cannot confirm any time before it. */
   readonly skippedUntilMs?: number | undefined;
 }
 
 export interface ClockGuard {
   /** Whether the last reading was neither behind nor after an unconfirmed jump. Cheaper than {@link status}. */
   readonly isCertain: boolean;
-  /** @internal The time that the clock has skipped, and that does not count for deletion until it is accepted. */
+  /** The time that the clock has skipped, and that does not count for deletion until it is accepted. */
   readonly skippedMs: number;
   status(): ClockStatus;
   systemNow(): number;

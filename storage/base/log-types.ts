@@ -15,7 +15,7 @@ export interface RecordRange {
   readonly aborted?: readonly AbortedTransaction[] | undefined;
   /** Makes a cursor skip control batches and the transactions in `aborted`. Set by {@link Hub.follow}. */
   readonly committedOnly?: boolean | undefined;
-  /** In an excerpt of a batch, the arrival stamp of the omitted records before it. @internal */
+  /** In an excerpt of a batch, the arrival stamp of the omitted records before it. */
   readonly inheritedStamp?: number | undefined;
   /**
    * Returns the memory to the buffer pool; `bytes` and its views must not be used afterwards. Optional, but reusing a

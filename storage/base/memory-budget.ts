@@ -13,13 +13,12 @@ const BUDGET_BYTES_MAX = 2048 * MEBIBYTE;
 
 /** The state of the whole process, whose separate limits add up to more than its memory. */
 export interface MemoryPressure {
-  /** @internal While this is set, optional work starts no thread that it can do without. Precedes `isShort`. */
+  /** While this is set, optional work starts no thread that it can do without. Precedes `isShort`. */
   isTight: boolean;
   /** While this is set, work that would keep more memory is refused. Work on existing state continues. */
   isShort: boolean;
-  /** @internal States the current use and its limits. Set if the process is monitored. */
+  /** States the current use and its limits. Set if the process is monitored. */
   describeUse?: () => string;
-  /** @internal */
   readonly tls: TlsMemory;
   /** Each function empties a cache or stops idle threads. They are called before any work is refused. */
   readonly caches: Set<() => void>;
@@ -29,7 +28,7 @@ export interface MemoryBudget {
   readonly pressure: MemoryPressure;
   readonly buffers: ClientBuffers;
   readonly work: WorkMemory;
-  /** @internal See {@link scaleToMemory}. */
+  /** See {@link scaleToMemory}. */
   scale(fullBytes: number): number;
 }
 

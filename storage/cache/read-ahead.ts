@@ -19,7 +19,6 @@ import { FileBlock } from './file-block.ts';
 
 interface ReadAheadOptions {
   readonly files: SegmentFiles;
-  /** @internal */
   readonly bytesMax?: number;
   readonly pool: BufferPool;
   readonly clock: Clock;
@@ -43,7 +42,6 @@ export class ReadAheadBudget {
     return this.#bytes;
   }
 
-  /** @internal */
   get bytesMax(): number {
     return this.options.bytesMax ?? READ_AHEAD_BYTES_MAX;
   }

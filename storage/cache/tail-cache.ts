@@ -144,7 +144,6 @@ export class TailCache {
     return this.#bytes;
   }
 
-  /** @internal */
   get firstChunkBytes(): number {
     return this.#chunkCount < CROWDED_CACHE_CHUNKS ? CHUNK_BYTES_MIN : POOLED_BUFFER_BYTES_MIN;
   }

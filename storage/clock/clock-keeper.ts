@@ -12,7 +12,6 @@ const CHECK_INTERVAL_MS = 10_000;
 interface KeeperContext {
   readonly fileSystem: FileSystem;
   readonly log: Logger;
-  /** @internal */
   readonly arrivals: ArrivalClock;
   readonly counters: { readonly appendedBytes: number };
 }

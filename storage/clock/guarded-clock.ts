@@ -47,21 +47,16 @@ export interface ClockRecord {
   readonly corrections: readonly Correction[];
   /** If absent, `corrections` applies to messages too. */
   readonly messages?: TimelineRecord | undefined;
-  /** @internal The highest arrival stamp so far. */
+  /** The highest arrival stamp so far. */
   readonly arrivalStamp?: number | undefined;
-  /** @internal */
   readonly laggingStamps?: LaggingStamps | undefined;
-  /** @internal */
   readonly stampLeads?: readonly LeadPoint[] | undefined;
 }
 
 export class GuardedClock implements Clock, ClockGuard {
   readonly guard: ClockGuard = this;
-  /** @internal */
   readonly storedArrivalStamp: number | undefined;
-  /** @internal */
   readonly storedLaggingStamps: LaggingStamps | undefined;
-  /** @internal */
   readonly storedStampLeads: readonly LeadPoint[] | undefined;
   readonly #system: Clock;
   readonly #peers = new PeerClocks();
@@ -172,7 +167,6 @@ export class GuardedClock implements Clock, ClockGuard {
   /**
    * Keeps the messages from before a crash out of the first step after the boot. Call it before any message is accepted.
    * @param mayCountOn whether a clock that booted below them counts as behind
-   * @internal
    */
   excludeFromBootStep(arrivalTimesMs: readonly number[], mayCountOn: boolean): void {
     const nowMs = this.now();
@@ -203,7 +197,6 @@ export class GuardedClock implements Clock, ClockGuard {
     return !this.#isBehind() && this.#oldestPending === undefined;
   }
 
-  /** @internal */
   get skippedMs(): number {
     return this.#corrections.reduce((sum, jump) => (isUnaccepted(jump) ? sum + jump.shiftMs : sum), 0);
   }

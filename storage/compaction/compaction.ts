@@ -34,7 +34,7 @@ export interface CompactionOptions {
   readonly mapBytes: number;
   /** Combined read and write limit. */
   readonly bytesPerSecond: number;
-  /** @internal Whether the I/O that keeps up with concurrent appends is exempt from the limit. */
+  /** Whether the I/O that keeps up with concurrent appends is exempt from the limit. */
   readonly keepsUpWithAppends: boolean;
 }
 

@@ -126,7 +126,6 @@ export class BatchCursor {
   #attributesLeft = 0;
   #nextAttributeAt = 0;
 
-  /** @internal */
   get view(): DataView {
     return this.#view;
   }
@@ -231,12 +230,10 @@ export class BatchCursor {
     return true;
   }
 
-  /** @internal */
   get arrivalStamp(): number {
     return this.arrival.stamp;
   }
 
-  /** @internal */
   get arrival(): Readonly<Pick<StampScanner, 'stamp' | 'holderAt' | 'isTimed'>> {
     return this.#stamps.scanTo(this.#view, this.recordStart);
   }

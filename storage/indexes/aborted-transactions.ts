@@ -98,7 +98,6 @@ export class AbortedTransactions {
     this.#indexBuilder = indexBuilder;
   }
 
-  /** @internal */
   get areProvisional(): boolean {
     return this.#indexBuilder.hasProvisionalAborts;
   }

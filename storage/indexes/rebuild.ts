@@ -24,7 +24,7 @@ const PERSIST_INTERVAL_BYTES = 64 * 1024 * 1024;
 const NO_TIMES = { firstTimestampMs: -1, maxTimestampMs: -1 };
 
 export class IndexBuilder {
-  /** Set once a transaction counts as aborted because its marker is unreadable. @internal */
+  /** Set once a transaction counts as aborted because its marker is unreadable. */
   hasProvisionalAborts = false;
   readonly #store: StoreContext;
   readonly #index: OffsetIndex;

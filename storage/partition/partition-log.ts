@@ -289,7 +289,7 @@ export class PartitionLog implements FlusherHost {
     return this.#state.isWritable && this.#metadata.rewriteManifest();
   }
 
-  /** @internal Whether the disk lets a failed log recover. Its failure must be settled. Never rejects. */
+  /** Whether the disk lets a failed log recover. Its failure must be settled. Never rejects. */
   async mayRecover(): Promise<boolean> {
     if (!this.isOpen) return true;
     const probe = acceptsWrites(this.#store.fileSystem, this.#context.directory, this.segments);
@@ -301,7 +301,7 @@ export class PartitionLog implements FlusherHost {
     return probe;
   }
 
-  /** Rejects appends until the log is reopened, because its files were removed or replaced. @internal */
+  /** Rejects appends until the log is reopened, because its files were removed or replaced. */
   fail(error: StorageError): void {
     if (this.isOpen) this.#flusher.failInPlace(error);
   }
@@ -354,12 +354,11 @@ export class PartitionLog implements FlusherHost {
     return this.#appender.endTransaction(end);
   }
 
-  /** @internal */
   get arrivals(): StoreContext['arrivals'] {
     return this.#store.arrivals;
   }
 
-  /** @internal Starts the waiting flushes of all logs. */
+  /** Starts the waiting flushes of all logs. */
   endLinger(): void {
     this.#store.linger.end();
   }
@@ -456,7 +455,7 @@ export class PartitionLog implements FlusherHost {
     return this.reads.byTime.offsetForTime(timestampMs, Math.min(upTo, this.logEndOffset));
   }
 
-  /** @internal Like {@link offsetForTime}, but after every record that is both dated and stored before `timeMs`. */
+  /** Like {@link offsetForTime}, but after every record that is both dated and stored before `timeMs`. */
   async replayStart(timeMs: number, upTo: number): Promise<TimestampedOffset | undefined> {
     this.#state.ensureOpen();
     const timeOfStamp = (stamp: number): number => this.arrivals.timeOf(stamp);

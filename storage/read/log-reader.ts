@@ -248,7 +248,6 @@ export class LogReader {
   /**
    * Returns undefined if the records are no longer at that position, are aborted, or cannot be read. {@link read} then
    * finds them, or reports the error. The records must be below the last stable offset.
-   * @internal
    */
   async readExcerpt(excerpt: LocatedExcerpt): Promise<RecordRange | undefined> {
     const { segments, tail } = this.#options;
@@ -291,7 +290,7 @@ export class LogReader {
     return typeof aborted !== 'string' && !aborted?.some(({ producerId }) => producerId === own);
   }
 
-  /** Whether a transaction that reads report as aborted may prove committed when damaged files are restored. @internal */
+  /** Whether a transaction that reads report as aborted may prove committed when damaged files are restored. */
   get hasProvisionalAborts(): boolean {
     return this.#options.aborted.areProvisional;
   }

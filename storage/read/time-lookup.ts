@@ -35,7 +35,7 @@ export class TimeLookup {
     return this.#withRetry((snapshot) => this.#offsetForTime(snapshot, timestampMs, upTo));
   }
 
-  /** @internal Like {@link offsetForTime}, but after every record that is both dated and stored before `timeMs`. */
+  /** Like {@link offsetForTime}, but after every record that is both dated and stored before `timeMs`. */
   async replayStart(
     timeMs: number,
     upTo: number,

@@ -34,7 +34,7 @@ interface Gap extends OffsetRange {
 interface UnreadableGap extends Gap {
   /** Set if no file has any bytes for these offsets. */
   readonly isMissing?: true;
-  /** Set if the hub will give these offsets up, because retention would never delete them. @internal */
+  /** Set if the hub will give these offsets up, because retention would never delete them. */
   readonly outlastsRetention?: true;
 }
 

@@ -52,7 +52,7 @@ export interface StateTableOptions {
   readonly partitions: number;
   readonly clock: Clock;
   readonly log: Logger;
-  /** @internal Whether the buffers of `apply` are valid only during the call. Otherwise, they are copies. */
+  /** Whether the buffers of `apply` are valid only during the call. Otherwise, they are copies. */
   readonly borrowsRecords?: boolean;
   /** Applies one record to the owner's in-memory state. */
   apply(

@@ -68,7 +68,7 @@ export class BatchWriter {
   clientPauseMs = 0;
   /** For a single record, whether its client gets no acknowledgement. */
   isUnacknowledged = false;
-  /** @internal The arrival stamp of the next records, or 0 for none. A record stores it only if it has changed. */
+  /** The arrival stamp of the next records, or 0 for none. A record stores it only if it has changed. */
   stamp = 0;
   #storedStamp = 0;
   #recordAt = -1;
@@ -315,7 +315,7 @@ export class BatchWriter {
     return appendStamp(this.#bytes, this.#view, at, at + length, this.stamp) - at;
   }
 
-  /** @internal Fills an empty batch with the records of another open one. @param timestampMs replaces theirs, unless it is −1 */
+  /** Fills an empty batch with the records of another open one. @param timestampMs replaces theirs, unless it is −1 */
   copyFrom(draft: BatchWriter, timestampMs: number): void {
     assert(this.#recordCount === 0 && this.#recordAt < 0, 'a draft is copied into an empty batch');
     assert(

@@ -64,7 +64,7 @@ export class DetachedBatch {
     }
   }
 
-  /** @internal Finishes this batch, and adds its records in `[start, end)` to another. The ranges of successive calls must ascend. */
+  /** Finishes this batch, and adds its records in `[start, end)` to another. The ranges of successive calls must ascend. */
   copyTo(target: DetachedBatch, start: number, end: number): void {
     const encoded = this.finish();
     this.#copyCursor ??= openBatch(encoded);

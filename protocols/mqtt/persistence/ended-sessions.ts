@@ -44,7 +44,6 @@ export interface Backlog {
   /** A result of `Queues.ofStored`. */
   readonly queue: Queue;
   readonly unacknowledged: readonly StoredInFlight[];
-  /** @internal */
   readonly held?: readonly HeldCommand[] | undefined;
   readonly replayEnds: Recipient['replayEnds'];
   /** False if the leader of a subscribed partition did not report its end. */

@@ -19,7 +19,6 @@ const POSTPONED_RETRY_MS = 1000;
 export interface RestoreOptions {
   readonly hub: Hub;
   readonly dispatchers: Dispatchers;
-  /** @internal */
   readonly commands: DeviceQueues;
   readonly resumption: Omit<ResumptionOptions, 'sourceOf' | 'queues'>;
 }

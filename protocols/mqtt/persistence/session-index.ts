@@ -19,7 +19,7 @@ export interface IndexEntry extends SessionTimes, CacheSlot {
   deliveryOffset: number;
   receivedOffset: number;
   owner: Principal | undefined;
-  /** Unlike that of the session record, it is false once the device has connected. @internal */
+  /** Unlike that of the session record, it is false once the device has connected. */
   isPrepared: boolean;
   /** Subscriptions embedded in a version 1 session record. */
   inlineSubscriptionCount: number;

@@ -50,7 +50,6 @@ export class SessionLimits {
 
   /**
    * Like {@link admit}, for a device that has yet to connect. Such sessions leave room for the clients that do.
-   * @internal
    */
   async admitPrepared(owner: Principal, create: () => Promise<void>): Promise<void> {
     const { sessionsMax, sessionBytesTotalMax } = this.#options;

@@ -23,13 +23,13 @@ export interface ConnectFields {
   readonly will: StoredWill | undefined;
   /** The MQTT version. */
   readonly protocol?: string | undefined;
-  /** Whether `mqtt.keep_commands` applies.  @internal */
+  /** Whether `mqtt.keep_commands` applies.  */
   readonly keepsCommands?: boolean | undefined;
-  /** Set by {@link resumingQueue}. @internal */
+  /** Set by {@link resumingQueue}. */
   readonly isQueueOnly?: boolean | undefined;
 }
 
-/** The request with which a device takes up its queue, which no clean start or Session Expiry Interval ends. @internal */
+/** The request with which a device takes up its queue, which no clean start or Session Expiry Interval ends. */
 export function resumingQueue<Request extends ConnectFields>(request: Request): Request {
   if (request.expirySeconds > 0) return { ...request, clean: false };
   // The client's own session ends with its connection, and so does the will's delay.

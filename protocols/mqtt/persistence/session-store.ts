@@ -58,7 +58,7 @@ export interface SessionChanges {
   readonly session?: StoredSession | null | undefined;
   /** Changed subscriptions by chunk number; see subscription-chunks.ts. An empty list deletes the chunk. */
   readonly subscriptions?: ReadonlyMap<number, readonly StoredSubscription[]> | undefined;
-  /** An empty list deletes their record. @internal */
+  /** An empty list deletes their record. */
   readonly ended?: readonly EndedSubscription[] | undefined;
   /** The full cursor snapshot, which the delivery record overrides. */
   readonly base?: PositionSnapshot | null | undefined;
@@ -66,14 +66,13 @@ export interface SessionChanges {
   readonly sharedSnapshot?: PositionSnapshot | undefined;
   readonly delivery?: StoredDelivery | null | undefined;
   readonly received?: StoredReceived | null | undefined;
-  /** @internal */
   readonly applied?: AppliedChange | null;
 }
 
 export interface StoredRecords {
   readonly session: StoredSession;
   readonly subscriptions: readonly StoredSubscription[];
-  /** Set if their record exists. @internal */
+  /** Set if their record exists. */
   readonly ended?: readonly EndedSubscription[] | undefined;
   /** Chunk number by filter. */
   readonly chunkByFilter: ReadonlyMap<string, number>;
@@ -86,7 +85,6 @@ export interface StoredRecords {
 
 export interface SessionContents {
   readonly subscriptions: readonly StoredSubscription[];
-  /** @internal */
   readonly ended?: readonly EndedSubscription[] | undefined;
   /** Partitions created since the last connection have no cursor. */
   readonly cursors: readonly LogPosition[];
@@ -98,9 +96,7 @@ export interface SessionContents {
   readonly inFlight?: StoredDelivery['inFlight'];
   readonly replayEnds?: StoredDelivery['replayEnds'];
   readonly passedStamp?: number | undefined;
-  /** @internal */
   readonly held?: StoredDelivery['held'];
-  /** @internal */
   readonly notes?: StoredDelivery['notes'];
 }
 
@@ -132,7 +128,7 @@ const ONE_BATCH_BYTES = 1;
 
 export class SessionStore {
   readonly index: SessionIndex;
-  /** By device name. @internal */
+  /** By device name. */
   readonly applied = new Map<string, AppliedChange>();
   readonly #log: Logger;
   readonly #cache: RecordCache;

@@ -61,9 +61,9 @@ export interface StoredDelivery {
   /** No message has carried `polylog.skipped` since the last skip. Stored only with `cursors`. */
   readonly hasUnreportedSkips?: boolean;
   readonly checkpoint?: CheckpointReference | undefined;
-  /** They have a record of their own, which an empty list deletes. Stored only with `cursors`. @internal */
+  /** They have a record of their own, which an empty list deletes. Stored only with `cursors`. */
   readonly held?: readonly HeldCommand[] | undefined;
-  /** Part of the record of `held`, and stored only with that. @internal */
+  /** Part of the record of `held`, and stored only with that. */
   readonly notes?: QueueNotes | undefined;
 }
 
@@ -76,16 +76,16 @@ export interface StoredInFlight extends LogPosition {
   readonly retain: boolean;
   /** Whether the message's outcome causes a receipt. */
   readonly wantsReceipt?: boolean | undefined;
-  /** Set for a command of an added device: `HeldCommand.sends`, including this one. @internal */
+  /** Set for a command of an added device: `HeldCommand.sends`, including this one. */
   readonly commandSends?: number | undefined;
 }
 
-/** The `commandSends` of a command that must not be repeated as a new message, because a later one has been sent. @internal */
+/** The `commandSends` of a command that must not be repeated as a new message, because a later one has been sent. */
 export const OVERTAKEN = 15;
 
 /**
  * The commands among the in-flight messages of a session that ends. Only the oldest keeps its count, because it may have
- * kept the device from reading the others. @internal
+ * kept the device from reading the others.
  */
 export function unacknowledgedCommands(inFlight: readonly StoredInFlight[]): HeldCommand[] {
   return inFlight
@@ -190,7 +190,7 @@ export function summarizeDelivery(value: Buffer): {
   return { inFlightCount, checkpointId: parser.remaining > 0 ? parser.topicId() : undefined };
 }
 
-/** Whether the session's record of held commands is valid. @internal */
+/** Whether the session's record of held commands is valid. */
 export function hasHeldCommands(deliveryValue: Buffer): boolean {
   return (deliveryValue[1]! & HAS_HELD) !== 0;
 }

@@ -73,20 +73,20 @@ export interface StoredSession {
   readonly will: StoredWill | undefined;
   /** The owning user, as last connected. Absent if the session was stored while security was disabled. */
   readonly owner?: Principal | undefined;
-  /** The session is only an added device's queue, and no persistent connection that got a CONNACK has ended since. @internal */
+  /** The session is only an added device's queue, and no persistent connection that got a CONNACK has ended since. */
   readonly isPrepared?: boolean | undefined;
   /**
    * Set from the first CONNECT to a prepared session. A device whose record lacks it may
-   * rely on the prepared subscriptions as its own. @internal
+   * rely on the prepared subscriptions as its own.
    */
   readonly wasPrepared?: boolean | undefined;
-  /** The latest connection's session ends with it, so only its commands are stored. Implies `isPrepared`. @internal */
+  /** The latest connection's session ends with it, so only its commands are stored. Implies `isPrepared`. */
   readonly isQueueOnly?: boolean | undefined;
-  /** The device had connected before the session became `isPrepared`. @internal */
+  /** The device had connected before the session became `isPrepared`. */
   readonly hasConnected?: boolean | undefined;
 }
 
-/** Whether no client knows of the session, which has no connection. @internal */
+/** Whether no client knows of the session, which has no connection. */
 export function isQueue({ isPrepared, isQueueOnly, disconnectedAtMs }: StoredSession): boolean {
   return isPrepared === true && (disconnectedAtMs >= 0 || isQueueOnly === true);
 }
@@ -114,7 +114,7 @@ export interface StoredReceived {
   /** Every publish of the session below these positions has been released or is listed in `publishes`. */
   readonly completeUpTo: readonly LogPosition[];
   readonly publishes: readonly ReceivedPublish[];
-  /** @internal The packet IDs of further publishes; see packet-id-set.ts. Decoding moves them to `publishes`. */
+  /** The packet IDs of further publishes; see packet-id-set.ts. Decoding moves them to `publishes`. */
   readonly bitmap?: Uint8Array | undefined;
   /** In a cluster, set while the logs may hold publishes that are missing from `publishes`. */
   readonly scan?: PublishScan;

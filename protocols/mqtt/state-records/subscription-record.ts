@@ -25,9 +25,9 @@ export interface StoredSubscription {
   readonly isRetainedPending?: boolean;
   /** The pending messages are the last values of a `$last/` subscription. */
   readonly isLast?: boolean;
-  /** The hub made the subscription for an added device. @internal */
+  /** The hub made the subscription for an added device. */
   readonly isPrepared?: boolean;
-  /** The connections that have subscribed, and ended without claiming the prepared subscription. @internal */
+  /** The connections that have subscribed, and ended without claiming the prepared subscription. */
   readonly waitCount?: number;
   /** The subscription's first offset in partitions where the session's cursor may be earlier, and its epoch starts. */
   readonly starts: readonly LogPosition[];

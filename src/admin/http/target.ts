@@ -34,7 +34,7 @@ export interface AdminTarget {
   collect(sink: MetricSink): void;
   /** Lists all listeners, including those of the admin API. */
   listeners(): readonly ListenerView[];
-  /** The listeners' certificates, including that of a cluster's peer listener. @internal */
+  /** The listeners' certificates, including that of a cluster's peer listener. */
   certificates(): readonly CertificateView[];
   scrubStatus(): ScrubStatus;
   compactionFailures(): readonly CompactionFailure[];

@@ -15,9 +15,7 @@ export interface MeterSource {
   /** Increases when any quota changes, or the devices that one selects. */
   readonly version: number;
   readonly usage: Readonly<Record<QuotaKey, KeyUsage>>;
-  /** @internal */
   readonly noteThrottled: ThrottledWriters['add'];
-  /** @internal */
   isDevice(user: string): boolean;
   find(entityId: string): Quota | undefined;
 }
@@ -70,7 +68,6 @@ export class Meter implements QuotaMeter {
     return longestMs;
   }
 
-  /** @internal */
   hasCredit(keys: readonly QuotaKey[]): boolean {
     return keys.every((key) => {
       const budget = this.#budget(key);

@@ -137,12 +137,10 @@ export class QuotaService implements Quotas, SecurityService, MeterSource {
     return this.#throttled.list(this.clock.monotonic());
   }
 
-  /** @internal */
   noteThrottled(budget: Budget, user: string, clientId: string, key: QuotaKey, nowMs: number): void {
     this.#throttled.add(budget, user, clientId, key, nowMs);
   }
 
-  /** @internal */
   isDevice(user: string): boolean {
     return this.#devices.added.has(user);
   }

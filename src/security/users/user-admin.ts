@@ -45,12 +45,10 @@ export class HubUserAdmin implements UserAdmin {
     this.#parts = parts;
   }
 
-  /** @internal */
   get devices(): DeviceMarks {
     return this.#parts.directory.devices;
   }
 
-  /** @internal */
   get deviceLogins(): DeviceLogins {
     return this.#parts.deviceLogins;
   }
