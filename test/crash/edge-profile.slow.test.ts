@@ -133,7 +133,7 @@ it.each([0, 1])('flushes at once for a client that fills its window at QoS %i', 
   await untilTrue(() => running.log().highWatermark === 2 + receiveMaximum);
 });
 
-it('delivers QoS 0 before its flush, which follows within 5 seconds', async () => {
+it('delivers QoS 0 before its flush, which follows within 10 seconds', async () => {
   const running = await startLingering();
   const lamp = await running.connect();
   await subscribe(lamp, { topic: 'lights/#', qos: 0 });
@@ -147,7 +147,7 @@ it('delivers QoS 0 before its flush, which follows within 5 seconds', async () =
   const restarted = await running.cutPower();
   await publish(await restarted.connect(), 'lights/1');
   expect(restarted.log('lights').logEndOffset).toBeGreaterThan(12);
-  running.clock.advance(5000);
+  running.clock.advance(10_000);
   await untilTrue(() => running.log('lights').flushedOffset === 11);
 });
 

@@ -10,7 +10,7 @@ export const EDGE_OFFER = `The hub flushes before every acknowledgement, which w
 For an SD card or eMMC, consider polylog init --edge.
 `;
 
-export const EDGE_NOTICE = `To reduce flash wear, occasional messages wait up to 250 ms for a shared flush, and QoS 0 messages are flushed every 5 seconds.
+export const EDGE_NOTICE = `To reduce flash wear, occasional messages wait up to 250 ms for a shared flush, and QoS 0 messages are flushed every 10 seconds.
 Above 2 GiB, it deletes the oldest records, even unread ones. These settings are under [storage].
 `;
 

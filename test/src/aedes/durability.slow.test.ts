@@ -1,8 +1,10 @@
 // An aedes application loses no acknowledged message, and no command that arrives while it restarts.
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { Aedes } from 'aedes';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { AedesState } from '../../../src/aedes/aedes-state.ts';
 import { openAedesStore } from '../../../src/aedes/aedes-store.ts';
 import { portOf } from '../../../src/embedded/port.ts';
 import { connect, publish, publishPacket, subscribe } from '../../helpers/mqtt-operations.ts';
@@ -254,4 +256,21 @@ describe('records of other writers', () => {
     await publish(await (await startBroker(polylog)).connect('backend'), 'plant/valve', { payload: 'close' });
     expect(await (await startBroker(polylog, {}, other)).queued()).toEqual(['close']);
   });
+});
+
+it('reads the offsets of the fixture', async () => {
+  const state = await AedesState.open((await openHub()).hub, '__aedes_fixture');
+  const lines = readFileSync(new URL('../../fixtures/aedes-offsets-1.txt', import.meta.url), 'utf8');
+  const records = lines
+    .trim()
+    .split('\n')
+    .map((line) => line.split(' ').map((hex) => Buffer.from(hex, 'hex')));
+  await state.write(
+    '',
+    records.map(([key, value]) => ({ key, value })),
+  );
+  expect([...state.offsets]).toEqual([
+    ['', 0],
+    ['3f2a8c1e-5b7d-4e90-a6c4-1d2e3f405162/2', 2 ** 32 + 7],
+  ]);
 });
