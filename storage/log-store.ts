@@ -293,7 +293,6 @@ export class LogStore {
           ),
         },
         isCleanStop,
-        Math.max(this.#topics.layoutVersion, journal.formatVersion),
       );
     } catch (error) {
       // The fence has logged its error, and leaves nothing to save.

@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { BufferPool } from './base/buffer-pool.ts';
+import { CoalescedWork } from './base/coalesced-work.ts';
 import { processDescriptors } from './base/descriptors.ts';
 import { KeyedMutex } from './base/keyed-mutex.ts';
 import { LruList } from './base/lru-list.ts';
@@ -133,21 +134,15 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       log,
       counters,
       rootOf: (partition) => placement.rootOf(partition),
-      writeFormatVersion: () => topics.writeVersion(),
     });
     const journalContents = await journal.load();
     // Opening the index rewrites its files, so it follows every check that can refuse the directory.
     index ??= await openCheckedIndex(join(directory, INDEX_DIRECTORY), log);
-    const features: FormatFeatures = new FormatFeatures(identity.features ?? [], () => topics.writeVersion());
-    const topics = new TopicDirectories(fileSystem, directory, log, (version) =>
-      writeIdentity(
-        fileSystem,
-        directory,
-        { ...identity, features: features.listed },
-        false,
-        Math.max(version, journal.formatVersion),
-      ),
+    const nodeFile = new CoalescedWork(() =>
+      writeIdentity(fileSystem, directory, { ...identity, features: features.listed }, false),
     );
+    const features: FormatFeatures = new FormatFeatures(identity.features ?? [], () => nodeFile.run());
+    const topics = new TopicDirectories(fileSystem, directory, log);
     const { disk } = logDirs.main;
     const placement: LocalPlacement = new LocalPlacement({
       // Unguarded, because it also inspects offline directories.
@@ -164,7 +159,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
     });
     openedPlacement = placement;
     const overwriteCheck = fileSystem.overwritesInPlace(directory).catch(() => false);
-    const opening = [topics.open(), disk.open()];
+    const opening = [topics.open().then(() => nodeFile.run()), disk.open()];
     await Promise.allSettled(opening); // leave nothing in flight if one fails
     await Promise.all(opening);
     if (fence.isActive && volume === undefined) await fence.pin(TOPICS_DIRECTORY);

@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { SegmentFeature } from '../../storage/backup/index.ts';
 
-/** Version 2 has compressed segments, and version 3 lists its features. See {@link formatOf}. */
+/** Version 2 has compressed segments, and version 3 lists its features. */
 export const BACKUP_VERSION = 3;
 /** The first member. */
 export const DESCRIPTION_FILE = 'backup.json';
@@ -34,11 +34,8 @@ export type BackupDescription = z.infer<typeof descriptionSchema>;
 
 type BackupFormat = Pick<BackupDescription, 'formatVersion' | 'features'>;
 
-/** Chooses the lowest version that older releases cannot misread. */
 export function formatOf(features: readonly SegmentFeature[]): BackupFormat {
-  if (features.includes('merged-epochs'))
-    return { formatVersion: BACKUP_VERSION, features: [...new Set(features)] };
-  return { formatVersion: features.length > 0 ? 2 : 1 };
+  return { formatVersion: BACKUP_VERSION, features: [...new Set(features)] };
 }
 
 export function featuresOf({ formatVersion, features = [] }: BackupFormat): SegmentFeature[] {

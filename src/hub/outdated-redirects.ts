@@ -1,3 +1,5 @@
+// Detects a single node's data whose last writer indexed no redirects, so that its topics are searched again. A cluster
+// needs no such check, because its feature level keeps such a writer out.
 import { isCompletionMark, REDIRECTS_PREFIX } from '../../protocols/mapping/redirects.ts';
 import type { Logger } from '../../protocols/port/index.ts';
 import type { MetaEntry, MetaStore } from '../../storage/index.ts';

@@ -1,3 +1,4 @@
+// The interface between security.ts and the services that it runs: users, rules and quotas.
 import type { Mappings } from '../../protocols/mapping/mappings.ts';
 import type { Clock, DeviceMarks, Logger, MetricSink, Role } from '../../protocols/port/index.ts';
 import type { MetaStore } from '../../storage/index.ts';

@@ -13,7 +13,6 @@ import * as names from '../files/file-names.ts';
 import { nodeFileSystem } from '../files/file-system.ts';
 import { parseLosses, type RecordedGap, SKIPPED_AT_MS } from '../files/manifest.ts';
 import { asFields, encodeJsonFile, isOffset, readJsonFile, removeIfExists } from '../files/metadata-file.ts';
-import { TopicLayout } from '../files/topic-layout.ts';
 import { removeTrialMark, writeTrialMark } from '../files/trial-mark.ts';
 import { type DirectoryLock, LOCK_DIRECTORY, lockDirectory } from '../leveldb/directory-lock.ts';
 import { RestoredPool } from './restored-pool.ts';
@@ -156,14 +155,11 @@ export class RestoreTarget {
     for (const directory of [...this.#createdDirectories, this.#directory])
       await nodeFileSystem.syncDirectory(directory);
     const hasPool = await this.pool.commit(this.#directory, identity);
-    const layout = new TopicLayout(this.#topicsDirectory);
-    layout.load(await fs.readdir(this.#topicsDirectory));
     await writeIdentity(
       nodeFileSystem,
       this.#directory,
       hasPool ? { ...identity, features: [...(identity.features ?? []), 'volumes'] } : identity,
       identity.previousStopWasClean,
-      layout.version,
     );
   }
 

@@ -105,7 +105,6 @@ export function markAsMember(
     directory,
     { ...identity, isClusterMember: true },
     identity.previousStopWasClean,
-    CLUSTER_MEMBER_VERSION,
   );
 }
 
@@ -130,14 +129,11 @@ export function writeIdentity(
   directory: string,
   { clusterId, nodeId, diskId, isClusterMember, features = [] }: NodeIdentity,
   cleanStop: boolean,
-  layoutVersion: number,
 ): Promise<void> {
-  const format =
-    features.length > 0
-      ? { formatVersion: FEATURES_VERSION, features, clusterMember: isClusterMember === true }
-      : { formatVersion: isClusterMember ? CLUSTER_MEMBER_VERSION : layoutVersion };
   return writeJsonFile(fileSystem, join(directory, NODE_FILE), {
-    ...format,
+    formatVersion: FEATURES_VERSION,
+    features,
+    clusterMember: isClusterMember === true,
     clusterId,
     nodeId,
     diskId,

@@ -25,7 +25,6 @@ export class TopicDirectories {
   readonly #dataDirectory: string;
   readonly #log: Logger;
   readonly #layout: TopicLayout;
-  readonly #versionWrite: CoalescedWork;
   /** Directory creations by topic id, so that all partitions of a topic wait for the same one. */
   readonly #creations = new Map<string, Promise<void>>();
   /** Concurrent topic creations and deletions share directory syncs. */
@@ -38,18 +37,11 @@ export class TopicDirectories {
   #removalQueue: Promise<void> = Promise.resolve();
   #nameSuffix = 0;
 
-  /** @param writeLayoutVersion records the layout version in `node.json`, durably */
-  constructor(
-    fileSystem: FileSystem,
-    dataDirectory: string,
-    log: Logger,
-    writeLayoutVersion: (version: number) => Promise<void>,
-  ) {
+  constructor(fileSystem: FileSystem, dataDirectory: string, log: Logger) {
     this.#fileSystem = fileSystem;
     this.#dataDirectory = dataDirectory;
     this.#log = log;
     this.#layout = new TopicLayout(join(dataDirectory, TOPICS_DIRECTORY));
-    this.#versionWrite = new CoalescedWork(() => writeLayoutVersion(this.layoutVersion));
     this.#topicsSync = new CoalescedWork(() =>
       fileSystem.syncDirectory(join(dataDirectory, TOPICS_DIRECTORY)),
     );
@@ -58,7 +50,7 @@ export class TopicDirectories {
     );
   }
 
-  /** Creates the top-level directories, writes `node.json` and resumes interrupted deletions. */
+  /** Creates the top-level directories and resumes interrupted deletions. */
   async open(): Promise<void> {
     for (const name of [TOPICS_DIRECTORY, DELETED_DIRECTORY]) {
       await makeDirectory(this.#fileSystem, join(this.#dataDirectory, name));
@@ -68,18 +60,8 @@ export class TopicDirectories {
     const directories = [this.#dataDirectory, join(this.#dataDirectory, TOPICS_DIRECTORY), deletedDirectory];
     await Promise.all(directories.map((directory) => this.#fileSystem.syncDirectory(directory)));
     this.#layout.load(await this.#fileSystem.readdir(join(this.#dataDirectory, TOPICS_DIRECTORY)));
-    await this.#versionWrite.run();
     for (const name of await this.#fileSystem.readdir(deletedDirectory))
       this.#removeInBackground(join(deletedDirectory, name));
-  }
-
-  /** Rewrites `node.json`, after any write in progress. */
-  writeVersion(): Promise<void> {
-    return this.#versionWrite.run();
-  }
-
-  get layoutVersion(): number {
-    return this.#layout.version;
   }
 
   names(): Promise<readonly string[]> {
@@ -156,8 +138,6 @@ export class TopicDirectories {
   async #create(topic: string, topicId: string): Promise<void> {
     this.#layout.reserve(topic, topicId);
     const directory = this.#layout.pathOf(topic);
-    // Record layout version 2 before creating a numbered directory, so that older releases refuse the data directory.
-    if (this.#layout.isNumbered(topic)) await this.#versionWrite.run();
     if (!(await makeDirectory(this.#fileSystem, directory))) {
       const id = await readTopicId(this.#fileSystem, directory);
       if (id === topicId) return;

@@ -5,9 +5,6 @@ import { join } from 'node:path';
 import { StorageError } from '../errors.ts';
 import { numberedDirectoryName, topicOfDirectoryName } from './file-names.ts';
 
-const PLAIN_LAYOUT_VERSION = 1;
-const NUMBERED_LAYOUT_VERSION = 2;
-
 interface Entry {
   readonly name: string;
   /** Id of the topic that last reserved the directory; undefined if the directory was only found on disk. */
@@ -23,12 +20,6 @@ export class TopicLayout {
   /** @param root the path of `topics/` */
   constructor(root: string) {
     this.#root = root;
-  }
-
-  /** The lowest version that describes the current directories, so that older releases can open them when possible. */
-  get version(): number {
-    const hasNumbered = [...this.#byTopic.keys()].some((topic) => this.isNumbered(topic));
-    return hasNumbered ? NUMBERED_LAYOUT_VERSION : PLAIN_LAYOUT_VERSION;
   }
 
   /** Registers the directories found on disk. @throws StorageError data-directory if a topic has two */
@@ -48,10 +39,6 @@ export class TopicLayout {
 
   has(topic: string): boolean {
     return this.#byTopic.has(topic);
-  }
-
-  isNumbered(topic: string): boolean {
-    return this.#directoryName(topic) !== topic;
   }
 
   /** The topic's directory, or the one that {@link reserve} would choose now. */

@@ -4,19 +4,11 @@ import { join } from 'node:path';
 import type { CompressedHeader } from '../compressed/compressed-format.ts';
 import { statSegment } from '../compressed/either-form.ts';
 import { expandSegment } from '../compressed/expand.ts';
-import { ignoreMissing, toStorageError } from '../errors.ts';
+import { toStorageError } from '../errors.ts';
 import { readNodeIdentity, writeIdentity } from '../files/data-directory.ts';
-import {
-  isCleanedFileName,
-  isJournalFileName,
-  JOURNAL_DIRECTORY,
-  parseSegmentFileName,
-  TOPICS_DIRECTORY,
-} from '../files/file-names.ts';
+import { isCleanedFileName, parseSegmentFileName } from '../files/file-names.ts';
 import type { FileSystem } from '../files/file-system.ts';
 import type { FormatFeature } from '../files/format-features.ts';
-import { TopicLayout } from '../files/topic-layout.ts';
-import { JOURNAL_FORMAT_VERSION } from '../journal/journal.ts';
 
 export interface CompressedSegment extends Pick<CompressedHeader, 'byteSize' | 'fileBytes' | 'mtimeMs'> {
   readonly path: string;
@@ -47,7 +39,7 @@ export async function decompressLog(
   onDecompressed: (segment: CompressedSegment) => Promise<void> = async () => {},
 ): Promise<void> {
   try {
-    // Older releases do not know the temporary files of compression, and would never remove them.
+    // An interrupted conversion leaves temporary files.
     for (const name of (await fileSystem.readdir(directory)).filter(isCleanedFileName))
       await fileSystem.unlink(join(directory, name));
     // An interrupted run may have left a rename that is not durable yet.
@@ -61,36 +53,18 @@ export async function decompressLog(
   }
 }
 
-/**
- * Call once no file needs the feature, with the directory locked. Returns the features that still need format version 5.
- * @throws StorageError format, io
- */
+/** Call once no file needs the feature, with the directory locked. @throws StorageError format, io */
 export async function unlistFeature(
   fileSystem: FileSystem,
   dataDirectory: string,
   unused: FormatFeature,
-): Promise<readonly FormatFeature[]> {
+): Promise<void> {
   const identity = await readNodeIdentity(fileSystem, dataDirectory);
-  const features = identity?.features?.filter((feature) => feature !== unused) ?? [];
-  if (identity?.features === undefined) return features;
-  const namesIn = async (name: string) =>
-    (await fileSystem.readdir(join(dataDirectory, name)).catch(ignoreMissing)) ?? [];
+  if (!identity?.features?.includes(unused)) return;
+  const features = identity.features.filter((feature) => feature !== unused);
   try {
-    const layout = new TopicLayout(join(dataDirectory, TOPICS_DIRECTORY));
-    layout.load(await namesIn(TOPICS_DIRECTORY));
-    // The removal of the last journal file must be durable before the version says that there is none.
-    await fileSystem.syncDirectory(join(dataDirectory, JOURNAL_DIRECTORY)).catch(ignoreMissing);
-    const hasJournal = (await namesIn(JOURNAL_DIRECTORY)).some(isJournalFileName);
-    const version = hasJournal ? JOURNAL_FORMAT_VERSION : layout.version;
-    await writeIdentity(
-      fileSystem,
-      dataDirectory,
-      { ...identity, features },
-      identity.previousStopWasClean,
-      version,
-    );
+    await writeIdentity(fileSystem, dataDirectory, { ...identity, features }, identity.previousStopWasClean);
   } catch (error) {
-    throw toStorageError(error, `lowering the format version of ${dataDirectory}`);
+    throw toStorageError(error, `updating the features of ${dataDirectory}`);
   }
-  return features;
 }

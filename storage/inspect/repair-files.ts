@@ -66,7 +66,7 @@ export async function planFileRepairs(options: FileRepairOptions): Promise<FileR
   if (isPlacementLost) await planPlacement(options, node, volumes, repairs);
   if (stored === undefined) {
     const action = `write an identity with cluster ID ${node.clusterId} and node ID ${node.nodeId}`;
-    const write = () => writeIdentity(fileSystem, dataDirectory, node, false, 1);
+    const write = () => writeIdentity(fileSystem, dataDirectory, node, false);
     repairs.push(replacement(fileSystem, join(dataDirectory, NODE_FILE), action, write));
   }
   for (const name of await corruptClusterFiles(options)) {

@@ -29,8 +29,6 @@ import {
 import { applyPatch, type JournalContents, readJournal } from './replay.ts';
 import { cutSetAside, readSetAside, removeSetAside, setAside } from './set-aside.ts';
 
-export const JOURNAL_FORMAT_VERSION = 3;
-
 interface JournalOptions {
   readonly fileSystem: FileSystem;
   readonly dataDirectory: string;
@@ -40,8 +38,6 @@ interface JournalOptions {
   readonly counters: StoreCounters;
   /** The log directory that holds a partition. Rejects while it is offline, so that its entries are retained. */
   rootOf(partition: PartitionId): Promise<string>;
-  /** Durably records {@link Journal.formatVersion} in `node.json`. */
-  writeFormatVersion(): Promise<void>;
 }
 
 /** A log with journaled bytes that are not yet flushed in its segment. */
@@ -71,7 +67,6 @@ export class Journal {
   /** The runs in `set-aside/journal/`, by topic id. */
   readonly #setAside = new Map<string, { partition: number; endOffset: number; path: string }[]>();
   #fileNumber = 0;
-  #mayHaveEntries = false;
   #isDirectoryPrepared = false;
   #isCheckpointing = false;
   #isSuspended = false;
@@ -81,11 +76,6 @@ export class Journal {
   constructor(options: JournalOptions) {
     this.#options = options;
     this.#directory = join(options.dataDirectory, JOURNAL_DIRECTORY);
-  }
-
-  /** The lowest `formatVersion` for `node.json`. Releases without a journal must refuse one that may have entries. */
-  get formatVersion(): number {
-    return this.#mayHaveEntries ? JOURNAL_FORMAT_VERSION : 1;
   }
 
   /** False from a failure until a periodic checkpoint succeeds. */
@@ -123,8 +113,7 @@ export class Journal {
     await fileSystem.syncDirectory(this.#directory);
     this.#files = contents.fileNames.map((name) => new JournalFile(fileSystem, this.#directory, name));
     for (const file of this.#files) for (const { target } of contents.patches) file.addTarget(target);
-    this.#mayHaveEntries = this.#files.length > 0;
-    return this.#mayHaveEntries ? contents : undefined;
+    return this.#files.length > 0 ? contents : undefined;
   }
 
   /** Replays the result of `load`, before any log opens. A segment that cannot be written affects only its own log. */
@@ -245,7 +234,6 @@ export class Journal {
     this.#timer?.cancel();
     await this.#tryCheckpoint();
     for (const file of this.#files) await file.close();
-    this.#mayHaveEntries = this.#files.length > 0;
   }
 
   async #apply(patch: SegmentPatch, allowsHoles = false): Promise<void> {
@@ -290,9 +278,7 @@ export class Journal {
     if (this.#isDirectoryPrepared) return;
     await makeDirectory(this.#options.fileSystem, this.#directory);
     if (this.#isClosed && this.#files.length === 0) throw new StorageError('closed', 'the journal is closed');
-    this.#mayHaveEntries = true;
-    // This also syncs the data directory, which makes the new directory durable.
-    await this.#options.writeFormatVersion();
+    await this.#options.fileSystem.syncDirectory(this.#options.dataDirectory);
     this.#isDirectoryPrepared = true;
   }
 

@@ -59,7 +59,7 @@ export class LocalRoots implements LogDirIdentities {
     const known = file.volume(name);
     const identity = await (known ? this.#identify({ ...known, path }) : this.#claim(config));
     await this.#release(name);
-    const topics = new TopicDirectories(fileSystem, path, log, async () => {});
+    const topics = new TopicDirectories(fileSystem, path, log);
     this.#roots.set(name, { topics, lock: await this.#options.lock?.(path) });
     // The disk ID changes when a lost `node.json` is replaced.
     if (identity.dataDirectory !== dataDirectory || identity.diskId !== node.diskId)

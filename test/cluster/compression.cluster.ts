@@ -31,8 +31,6 @@ async function produce(kafka: RawKafka): Promise<void> {
 
 const fetchValues = async (kafka: RawKafka) =>
   (await kafka.fetchAll(TOPIC, 0)).map(({ value }) => `${value}`);
-const formatVersionOf = (directory: string): number =>
-  JSON.parse(readFileSync(join(directory, 'node.json'), 'utf8')).formatVersion;
 
 function firstSegment(dataDirectory: string): string {
   const directory = join(dataDirectory, 'topics', TOPIC, '0');
@@ -93,7 +91,6 @@ test.each([
       for (const hub of [cluster.hubs[0]!, leader])
         expect(await compressedBytes(hub)).toBeGreaterThan(200_000);
     });
-    expect(formatVersionOf(leader.dataDirectory)).toBe(5);
     await (isSharedVolume ? leader.stop('SIGTERM') : leader.stop('SIGTERM').then(() => leader.wipe()));
     await cluster.recover();
     await awaitServed(VALUES);

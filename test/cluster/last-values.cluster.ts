@@ -1,3 +1,4 @@
+// Last values and the states of devices, from every node and through the loss of one.
 import { expect, type TestContext, test } from 'vitest';
 import type { DeviceList } from '../../src/admin/mqtt/device-schemas.ts';
 import { connect, publish, subscribe } from '../helpers/mqtt-operations.ts';

@@ -807,7 +807,7 @@ class Program {
     this.#clearFaults();
     this.#countEvents();
     this.#fixture = undefined;
-    this.#checkFormatVersion();
+    this.#checkFormatFeatures();
     const fileSystem = this.#wrap(this.#countingRecycledFiles(this.#files.process()));
     const clock = this.#hasClockJumps
       ? await loadGuardedClock({
@@ -891,17 +891,16 @@ class Program {
       );
   }
 
-  /** Older releases must refuse the directory whenever it has a journal file, a compressed segment or merged epochs. */
-  #checkFormatVersion(): void {
-    const files = [...this.#journalFiles, ...this.#compressedFiles, ...this.#mergedEpochFiles];
+  /** `node.json` must list the feature whenever the directory has a compressed segment or merged epochs. */
+  #checkFormatFeatures(): void {
+    const files = [...this.#compressedFiles, ...this.#mergedEpochFiles];
     if (files.length === 0) return;
     const text = this.#files.bytesOf(`${DIRECTORY}/node.json`).toString();
-    const { formatVersion, features = [] } = JSON.parse(text);
-    const isRefused =
-      formatVersion === (features.length === 0 ? 3 : 5) &&
+    const { features } = JSON.parse(text);
+    const isListed =
       (features.includes('compression') ? this.#compressing : this.#compressedFiles.length === 0) &&
       (features.includes('merged-epochs') || this.#mergedEpochFiles.length === 0);
-    check(isRefused, () => `format version ${formatVersion} and features [${features}] with ${files}`);
+    check(isListed, () => `features [${features}] with ${files}`);
   }
 
   async #checkNoRecoveryScan(): Promise<void> {

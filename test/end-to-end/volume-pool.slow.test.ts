@@ -31,7 +31,7 @@ const POOL = BASE + volume('cold') + volume('warm');
 let directory: ReturnType<typeof temporaryDirectory>;
 let hub: TestHub;
 const at = (...names: string[]): string => join(directory.path, ...names);
-const formatVersion = (): number => JSON.parse(readFileSync(at('data', 'node.json'), 'utf8')).formatVersion;
+const features = (): string[] => JSON.parse(readFileSync(at('data', 'node.json'), 'utf8')).features;
 const volumesOf = (topic: string) =>
   hub.broker.hub.topics.get(topic)!.partitions.map((partition) => hub.broker.hub.logDirs.nameOf(partition));
 const create = (topic: string, partitions: number, volumes?: string) =>
@@ -65,9 +65,9 @@ afterEach(async () => {
 
 it('places new partitions round-robin, and follows reloads', async () => {
   await create('plain', 1);
-  expect(formatVersion()).toBeLessThan(5);
+  expect(features()).toEqual([]);
   await create('spread', 4, 'cold,warm');
-  expect(formatVersion()).toBe(5);
+  expect(features()).toEqual(['volumes']);
   expect(volumesOf('spread').join()).toMatch(/^(cold,warm,cold,warm|warm,cold,warm,cold)$/);
   await expect(create('lost', 1, 'tape')).rejects.toThrow('volume "tape" is not configured');
 
@@ -144,7 +144,7 @@ it('takes only the partitions of an absent volume offline, and never recreates t
   await expect(startHub(directory.path, POOL)).rejects.toThrow('volumes.json is missing');
 });
 
-it('moves a partition while an MQTT client publishes, and lowers the format version once none is left', async () => {
+it('moves a partition while an MQTT client publishes, and unlists the feature once none is left', async () => {
   const client = await mqttJsOn(hub.mqttPort, 5);
   const sent: string[] = [];
   let isMoving = true;
@@ -165,7 +165,7 @@ it('moves a partition while an MQTT client publishes, and lowers the format vers
   await expect
     .poll(() => JSON.parse(readFileSync(at('data/volumes.json'), 'utf8')).leftovers, WAIT)
     .toEqual([]);
-  await restart(BASE, () => expect(formatVersion()).toBeLessThan(5));
+  await restart(BASE, () => expect(features()).toEqual([]));
   expect(await consume(hub, topic, 0)).toEqual(sent);
 });
 
@@ -229,7 +229,8 @@ it('includes pool volumes in backups and in the offline tools', async () => {
     };
     expect(await run('verify data')).toMatch(/no errors\n$/);
     expect(await run('verify data spread')).toMatch(/^3 logs.* 6 records/);
-    expect(await run('decompress data')).toContain('still needs format version 5 for: volumes');
+    await run('decompress data');
+    expect(features()).toEqual(['volumes']);
     await run(`truncate cold/topics/spread/${cold} --at 1`);
     rmSync(at('data/meta'), { recursive: true });
     mount = unmount(at('cold'));

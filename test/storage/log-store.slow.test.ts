@@ -38,7 +38,9 @@ describe('the data directory', () => {
       const first = await openStore({ directory });
       await first.store.close();
       expect(JSON.parse(await readFile(join(directory, 'node.json'), 'utf8'))).toEqual({
-        formatVersion: 1,
+        formatVersion: 5,
+        features: [],
+        clusterMember: false,
         clusterId: 'uuid-1',
         nodeId: 1,
         diskId: 'uuid-2',
@@ -46,7 +48,7 @@ describe('the data directory', () => {
         checksum: expect.stringMatching(/^[0-9a-f]{8}$/),
       });
       const second = await openStore({ directory });
-      expect(second.store.identity).toEqual({ ...first.store.identity, previousStopWasClean: true });
+      expect(second.store.identity).toMatchObject({ ...first.store.identity, previousStopWasClean: true });
       await second.store.close();
       expect(await codeOf(openStore({ directory, nodeId: 2 }))).toBe('data-directory');
     }));

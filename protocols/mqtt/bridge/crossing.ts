@@ -1,3 +1,4 @@
+// One direction of a bridge: selects and renames messages, breaks loops, and counts the outcomes.
 import { VIA_PROPERTY } from '../../mapping/bridge-names.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
 import type { BridgeDirection, BridgeOptions, Hub, MessageProblem } from '../../port/index.ts';

@@ -55,8 +55,7 @@ Examples:
   polylog log decompress data --dry-run
   polylog log decompress data
 
-Stop the hub first. Given a whole data directory, the command also lowers its format version, so that a
-release without compression can open it. It can be interrupted and run again.
+Stop the hub first. The command can be interrupted and run again.
 ${EXIT_CODES}`;
 
 const REBUILD_HELP = `

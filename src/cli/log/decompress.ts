@@ -37,7 +37,7 @@ export function decompress(location: LogLocation, { dryRun }: DecompressOptions,
         io.err(`polylog: ${path} is a file. Give a data, topic or partition directory.\n`);
         return EXIT.usage;
       }
-      // The version must not be lowered while a log may still hold compressed segments.
+      // The feature must stay listed while a log may still hold compressed segments.
       if (offline !== undefined)
         throw new StorageError(
           'offline',
@@ -62,7 +62,10 @@ export function decompress(location: LogLocation, { dryRun }: DecompressOptions,
           `${displayPath(path, io)}: ${dryRun ? 'would decompress' : 'decompressed'} ${count} from ${sizes}\n`,
         );
         if (segments.length > 0) io.err(RETENTION_WARNING);
-        if (kind === 'data' && !dryRun) io.out(await lowerVersion(path));
+        if (kind === 'data' && !dryRun) {
+          await unlistFeature(nodeFileSystem, path, 'compression');
+          io.out('The hub compresses the directory again unless storage.compression is "none".\n');
+        }
       } finally {
         await lock?.close();
       }
@@ -97,13 +100,4 @@ async function decompressLogs(logs: readonly InspectedLog[], progress: LogProgre
   } finally {
     progress.clear();
   }
-}
-
-async function lowerVersion(dataDirectory: string): Promise<string> {
-  const features = await unlistFeature(nodeFileSystem, dataDirectory, 'compression');
-  const state =
-    features.length === 0
-      ? 'The directory no longer needs format version 5.'
-      : `The directory still needs format version 5 for: ${features.join(', ')}.`;
-  return `${state} This release compresses it again unless storage.compression is "none".\n`;
 }

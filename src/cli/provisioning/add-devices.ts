@@ -1,3 +1,4 @@
+// `polylog devices add`: creates a user for each device. Only --restore changes an existing user.
 import { generateDevicePassword } from '../../config/definitions/generated-passwords.ts';
 import type { AdminClient } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';

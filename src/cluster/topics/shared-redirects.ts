@@ -1,3 +1,5 @@
+// Keeps a node's index of redirects current. A watch on etcd can lag behind the records, so a writer also announces each new
+// entry to the live nodes before it appends the record.
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
 import type { Hub } from '../../../protocols/port/index.ts';

@@ -47,7 +47,7 @@ async function committedValues({ adminUrl }: TestHub, topic: string): Promise<nu
 
 const sequence = (length: number) => Array.from({ length }, (_, index) => index);
 
-it('marks a backup with merged leader epochs, so that older releases refuse it and its restore', async () => {
+it('marks a backup with merged leader epochs, and its restore', async () => {
   const [source, directory] = [newDirectory(), newDirectory()];
   fs.cpSync(join(import.meta.dirname, '../../fixtures/format-5/merged/directory'), join(source, 'data'), {
     recursive: true,

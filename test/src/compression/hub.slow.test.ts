@@ -92,7 +92,9 @@ it('is on by default, except for a topic that opts out, and the API and metrics 
 it('a restored backup is still compressed, and serves Kafka and an MQTT sessionâ€™s backlog', async () => {
   const data = await restore('restored');
   expect(nodeFile(data)).toMatchObject({ formatVersion: 5, features: ['compression'] });
-  expect(fs.readFileSync(join(root.path, 'hub.tar'), 'latin1')).toContain('{"formatVersion":2,"createdAt"');
+  expect(fs.readFileSync(join(root.path, 'hub.tar'), 'latin1')).toContain(
+    '{"formatVersion":3,"features":["compression"],"createdAt"',
+  );
   const restored = await startHub(join(data, '..'), TOML);
   onTestFinished(() => restored.stop());
   const kafka = await RawKafka.connect(restored.kafkaPort);
@@ -105,7 +107,7 @@ it('a restored backup is still compressed, and serves Kafka and an MQTT sessionâ
   await resumed.endAsync();
 });
 
-it('log decompress restores the original bytes, time and format version', async () => {
+it('log decompress restores the original bytes, time and format features', async () => {
   const data = await restore('decompressed');
   const dump = await runLog(['dump', '.', 'plant'], data);
   expect([dump.exitCode, (await inspect(data)).errors]).toEqual([0, []]);
@@ -113,12 +115,12 @@ it('log decompress restores the original bytes, time and format version', async 
   expect(dryRun.out).toContain('would decompress 1 segment');
   expect(dryRun.err).toContain('retention.bytes');
   expect((await runLog(['decompress', '.', 'plain'], data)).out).toContain('decompressed 0 segments');
-  expect(nodeFile(data).formatVersion).toBe(5);
+  expect(nodeFile(data).features).toEqual(['compression']);
   const startedAtMs = Date.now();
-  expect((await runLog(['decompress', '.'], data)).out).toContain('no longer needs format version 5');
+  expect((await runLog(['decompress', '.'], data)).out).toContain('compresses the directory again');
   expect(fs.statSync(segmentOf(data, 'plant')).mtimeMs).toBeLessThan(startedAtMs);
   expect(fs.readFileSync(segmentOf(data, 'plant')).equals(original)).toBe(true);
-  expect(nodeFile(data).formatVersion).toBe(1);
+  expect(nodeFile(data).features).toEqual([]);
   expect(await runLog(['dump', '.', 'plant'], data)).toEqual(dump);
 });
 

@@ -55,8 +55,8 @@ export class CompressingLog {
     return this.fixture.store;
   }
 
-  get formatVersion(): number {
-    return JSON.parse(this.disk.bytesOf('/data/node.json').toString()).formatVersion;
+  get features(): string[] {
+    return JSON.parse(this.disk.bytesOf('/data/node.json').toString()).features;
   }
 
   get path(): string {

@@ -22,7 +22,7 @@ describe('a compressed segment', () => {
     expect(new Decoder().decodeSync(stored).equals(original)).toBe(true);
     expect([machine.log.byteSize, machine.log.diskBytes]).toEqual([original.length, stored.length]);
     expect(stored.length).toBeLessThan(original.length / 3);
-    expect(machine.formatVersion).toBe(5);
+    expect(machine.features).toEqual(['compression']);
   });
 
   it('is read from any offset and time, also after its index is lost', async () => {
@@ -56,8 +56,10 @@ describe('a compressed segment', () => {
     for (const path of machine.disk.paths().filter((path) => /\/0\/.*(json|snapshot)$|node\.json/.test(path)))
       await machine.disk.process().unlink(path);
     await machine.open();
-    expect([machine.log.logEndOffset, machine.log.firstUnstableOffset, machine.formatVersion]).toEqual([
-      40, 0, 5,
+    expect([machine.log.logEndOffset, machine.log.firstUnstableOffset, machine.features]).toEqual([
+      40,
+      0,
+      ['compression'],
     ]);
     const retry = append(machine.log, [record('again')], {
       ...producer,
@@ -129,10 +131,10 @@ describe('compression', () => {
     ['the topic has it off', [{ compresses: false }]],
     ['the log is internal', [{}, {}, { internal: true }]],
   ])('changes neither files nor segment sizes if %s', async (_, settings) => {
-    const { forms, formatVersion, log } = await (
+    const { forms, features, log } = await (
       await filledLog(VALUES, { segmentBytes: 2 ** 30, ...settings[0] }, settings[1], settings[2])
     ).compress();
-    expect([forms, formatVersion, log.segmentBytes()]).toEqual([['plain'], 1, 2 ** 30]);
+    expect([forms, features, log.segmentBytes()]).toEqual([['plain'], [], 2 ** 30]);
   });
 
   it('closes a segment at 64 MiB or after a day', async () => {
@@ -148,13 +150,13 @@ describe('compression', () => {
     expect((await machine.compress()).forms).toEqual(['zstd']);
   });
 
-  it('skips data that does not shrink, once, and keeps the format version', async () => {
+  it('skips data that does not shrink, once, and lists no feature', async () => {
     const machine = await new CompressingLog().open();
     append(machine.log, [{ ...record(''), value: randomBytes(20_000) }]);
     await (await (await machine.fill([])).compress()).compress();
-    expect([machine.forms, machine.formatVersion, machine.store.counters.compressions.unsuitable]).toEqual([
+    expect([machine.forms, machine.features, machine.store.counters.compressions.unsuitable]).toEqual([
       ['plain'],
-      1,
+      [],
       1,
     ]);
   });

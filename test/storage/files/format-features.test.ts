@@ -24,10 +24,8 @@ it('lists a required feature durably, and keeps it across restarts', async () =>
 it('keeps a cluster member from starting alone', async () => {
   const files = new FaultyFileSystem(['/']);
   const store = await start(files, { clusterId: 'c' });
-  expect(nodeFile(files).formatVersion).toBe(4);
-  await store.context.features.require('compression');
   await store.close();
-  expect(nodeFile(files).formatVersion).toBe(5);
+  expect(nodeFile(files).clusterMember).toBe(true);
   await expect(start(files)).rejects.toThrow('cannot start alone');
 });
 

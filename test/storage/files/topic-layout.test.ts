@@ -15,7 +15,6 @@ import {
   record,
   valuesOf,
 } from '../../helpers/store-fixture.ts';
-import { untilTrue } from '../../helpers/wait.ts';
 
 class Disk {
   readonly files = new FaultyFileSystem(['/']);
@@ -57,10 +56,6 @@ class Disk {
     return this.files.paths().flatMap((path) => /^\/data\/topics\/([^/]+)$/.exec(path)?.[1] ?? []);
   }
 
-  get version(): unknown {
-    return JSON.parse(this.files.bytesOf('/data/node.json').toString()).formatVersion;
-  }
-
   async #open(topic: string): Promise<PartitionLog> {
     const topicId = idOf(topic);
     const leaderEpoch = 1 + (await this.store.diskLeaderEpoch(topic, topicId, 0));
@@ -98,7 +93,7 @@ describe('topics that differ only in case', () => {
     await disk.files.process().rename('/data/topics/Plant+1', '/data/topics/Plant');
     await disk.start();
     expect([await disk.read('plant'), await disk.read('Plant')]).toEqual([['plant'], ['Plant']]);
-    expect([disk.directories, disk.version]).toEqual([['Plant', 'plant'], 1]);
+    expect(disk.directories).toEqual(['Plant', 'plant']);
   });
 
   it('are refused when one has two directories', async () => {
@@ -127,30 +122,5 @@ describe('topics that differ only in case', () => {
     for (const path of ['/data/topics/Plant', '/data/topics/Plant/0']) {
       await expect(findInspectionTarget(fileSystem, path)).rejects.toThrow('belongs to topic "plant"');
     }
-  });
-});
-
-describe('the layout version in node.json', () => {
-  it('is 2 only while a numbered directory exists', async () => {
-    const disk = await Disk.withTopics(['plant', 'Other']);
-    await disk.delete('plant');
-    await disk.create('Plant');
-    expect([disk.directories, disk.version]).toEqual([['Other', 'Plant'], 1]);
-    await disk.create('plant');
-    await disk.store.close();
-    expect(disk.version).toBe(2);
-    await disk.start();
-    expect(disk.version).toBe(2);
-    await disk.delete('plant');
-    await disk.store.close();
-    expect(disk.version).toBe(1);
-  });
-
-  it('is durable before the numbered directory is created', async () => {
-    const disk = await Disk.withTopics(['plant']);
-    void disk.create('Plant');
-    await untilTrue(() => disk.directories.length >= 2);
-    disk.files.crash('nothing', seededRandom(1));
-    expect(disk.version).toBe(2);
   });
 });

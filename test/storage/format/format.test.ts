@@ -371,7 +371,7 @@ describe('a newer format is rejected with a clear message', () => {
       await writeEverything(directory);
       const path = join(directory, pathOf(file));
       const content = readFileSync(path, 'utf8');
-      expect(content).toContain(`"formatVersion":${frame.FORMAT_VERSION}`);
+      expect(content).toContain(`"formatVersion":${formatVersion - 1}`);
       const { checksum, ...fields } = JSON.parse(content) as Record<string, unknown>;
       expect(content).toBe(encodeJsonFile(fields));
       expect(content).toContain(`,"checksum":"${String(checksum)}"}`);

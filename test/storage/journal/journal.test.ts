@@ -61,10 +61,6 @@ class Machine {
     return this.files.paths().filter((path) => path.endsWith('.journal'));
   }
 
-  get formatVersion(): number {
-    return JSON.parse(this.files.bytesOf('/data/node.json').toString()).formatVersion;
-  }
-
   async openStore(options: Partial<LogStoreOptions> = {}): Promise<void> {
     const random = { uuid: () => `uuid-${++this.#uuids}` };
     const fileSystem = this.files.process();
@@ -157,12 +153,12 @@ describe('the journal', () => {
     expect(await machine.recover()).toEqual(['ab', 'abcde', 'abcde']);
   });
 
-  it('raises the format version until a clean stop empties it', async () => {
+  it('is emptied by a clean stop', async () => {
     const machine = await Machine.start();
-    expect([machine.formatVersion, machine.journalFiles.length]).toEqual([3, 1]);
+    expect(machine.journalFiles).toHaveLength(1);
     await machine.store.close();
     machine.losePower();
-    expect([machine.formatVersion, machine.journalFiles]).toEqual([1, []]);
+    expect(machine.journalFiles).toEqual([]);
     expect(await machine.recover()).toEqual(['ab', 'ab', 'ab']);
   });
 
@@ -333,7 +329,6 @@ describe('the journal', () => {
         await machine.store.closePartition(machine.logs[0]!);
         expect(valuesOf(await readAll(await machine.open(0)))).toEqual(['a', 'b']);
       }
-      expect(machine.formatVersion).toBe(3);
       expect(await machine.recover()).toEqual(['ab', 'abc', 'abc']);
     },
   );

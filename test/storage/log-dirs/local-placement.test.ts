@@ -128,19 +128,19 @@ it('does not close before the commit of a move is written', async () => {
   await closing;
 });
 
-it('lowers the format version once the topics of a lost disk are deleted', async () => {
+it('unlists the feature once the topics of a lost disk are deleted', async () => {
   const { files, start, takeAway } = pool();
-  const formatVersion = (): number => JSON.parse(`${files.bytesOf('/data/node.json')}`).formatVersion;
+  const features = (): string[] => JSON.parse(`${files.bytesOf('/data/node.json')}`).features;
   const first = await start();
   await write(first.store, ON_COLD, ['a']);
   await first.store.close();
-  expect(formatVersion()).toBe(5);
+  expect(features()).toEqual(['volumes']);
 
   await takeAway(IDENTITY);
   const { store } = await start([]);
   await store.deleteTopic(PARTITION.topic, PARTITION.topicId);
   await store.close();
-  expect(formatVersion()).toBeLessThan(5);
+  expect(features()).toEqual([]);
 });
 
 it('names the cause when a volume is renamed', async () => {

@@ -42,7 +42,7 @@ describe('merging', () => {
   it('writes nothing when there is nothing to merge, and leaves short logs in the old format', async () => {
     const aged = await agedLog(7);
     await aged.store.maintain();
-    expect([aged.files.length, aged.features]).toEqual([7, undefined]);
+    expect([aged.files.length, aged.features]).toEqual([7, []]);
     await aged.day();
     await aged.store.maintain();
     await aged.log.compacted.background.settled();

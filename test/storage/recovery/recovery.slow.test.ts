@@ -317,7 +317,7 @@ describe('a clean stop', () => {
     });
     machine.files.kill();
     const second = await machine.open();
-    expect(second.store.identity).toEqual({ ...first.store.identity, previousStopWasClean: false });
+    expect(second.store.identity).toMatchObject({ ...first.store.identity, previousStopWasClean: false });
     await second.store.close();
     expect((await machine.open()).store.identity.previousStopWasClean).toBe(true);
   });

@@ -1,3 +1,4 @@
+// The requests that keep the order of arrival.
 import type { Addressed } from '../messages.ts';
 
 export const ORDER_METHOD = {

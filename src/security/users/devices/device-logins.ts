@@ -1,3 +1,4 @@
+// Adds, marks and removes devices, and gives them new passwords.
 import type {
   DeviceLoginSettings,
   DeviceLogins,

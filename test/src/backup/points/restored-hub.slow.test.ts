@@ -75,7 +75,7 @@ it.for(['point', 'archive'])('runs no bridge, sink or backup in the trial of a r
 
   expect((await run('backups end-trial plain', directory)).exitCode).toBe(1);
   await succeed('backups end-trial data', directory);
-  expect([identity().formatVersion, identity().features]).toEqual([1, undefined]);
+  expect(identity().features).toEqual([]);
   await trial.start();
   await expect.poll(() => Math.min(cloud.connections, database.connections)).toBeGreaterThan(0);
   expect(trial.status.state).toBe('ok');

@@ -294,7 +294,7 @@ describe('polylog log verify', () => {
     }));
 });
 
-describe('polylog log truncate and its alias cut', () => {
+describe('polylog log  truncate', () => {
   it('prints the changes, and makes them only without --dry-run', () =>
     withData(async (directory) => {
       const dry = await runLog(['truncate', 'data', 'orders:0', '--at', '32', '--dry-run'], directory);
@@ -304,7 +304,7 @@ describe('polylog log truncate and its alias cut', () => {
         /^\S+0003-0+60\.log would be removed \(\d+ bytes\)\n\S+0002-0+30\.log would be truncated at byte \d+ \(\d+ bytes removed\)\ndata\/topics\/orders\/0 would end at offset 31; \d+ bytes would be kept as \*\.cut\n$/,
       );
       expect((await inspect(join(directory, 'data'))).summary['records']).toBe(258);
-      const cut = await runLog(['cut', 'data/topics/orders/0', '--at', '32'], directory);
+      const cut = await runLog(['truncate', 'data/topics/orders/0', '--at', '32'], directory);
       expect([cut.exitCode, cut.out]).toEqual([0, expect.stringContaining('ends at offset 31')]);
       const after = await inspect(join(directory, 'data'));
       expect([after.exitCode, after.warnings, after.summary['records']]).toEqual([0, [], 258 - 90 + 31]);
