@@ -87,7 +87,7 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mapping-redirect-not-stored':
       'The metadata store did not confirm that a topic holds redirected records. The node retries.',
     'mapping-redirects-not-indexed':
-      'A topic from an earlier release could not be searched for redirected records. Series are partial, and the next query retries.',
+      'A topic without an index of redirects could not be searched for redirected records. Series are partial, and the next query retries.',
     'mapping-redirects-outdated':
       'An earlier release has used the data directory. Series search for its redirected records again, but queues can miss them.',
     'series-cache-failed': 'The history cache could not be read or written. Queries read the log instead.',

@@ -1,4 +1,4 @@
-// Compression in a cluster, and what version 0.2.0 makes of a compressed directory.
+// Compression in a cluster.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';

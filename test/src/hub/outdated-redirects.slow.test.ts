@@ -1,4 +1,3 @@
-// test/cluster/downgrade.cluster.ts runs the real 0.4.0.
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';

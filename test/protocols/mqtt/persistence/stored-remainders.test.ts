@@ -67,7 +67,7 @@ describe.each([0, 70])('with %i other topics', (topicCount) => {
   });
 });
 
-it('reads a record of ended subscriptions, which is an empty chunk to release 0.7.0', () => {
+it('reads a record of ended subscriptions', () => {
   const hex = readFileSync(new URL('../../../fixtures/ended-subscriptions-1.txt', import.meta.url), 'utf8');
   const value = Buffer.from(hex.trim(), 'hex');
   expect(decodeSubscriptions(value)).toEqual([]);

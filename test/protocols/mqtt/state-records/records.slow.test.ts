@@ -264,7 +264,7 @@ describe('state record codecs', () => {
     expect(() => decodeSession(value)).toThrow('State record has version 3; supported versions are 1 to 2');
   });
 
-  it('add the owner as a flag and a suffix, which release 0.1.0 ignores', () => {
+  it('add the owner as a flag and a suffix', () => {
     const session = { sessionNumber: 1, expirySeconds: 2, disconnectedAtMs: 3, will: undefined };
     const owned = { ...session, owner: { name: 'a', listener: 'b', remoteAddress: 'c' } };
     expect(encodeSession(session).toString('hex')).toBe('0200010203');

@@ -120,7 +120,7 @@ it('fails with 503 while the leader lacks the request or a partition is offline,
   const write = vi.spyOn(CommandWriter.prototype, 'write');
   onTestFinished(() => write.mockRestore());
   await send(leader, 'pump', { id: 'first' });
-  // Like a node of release 0.8.0, the leader now has no handler for the request.
+  // Like a node that is starting, the leader now has no handler for the request.
   write.mock.contexts[0].close();
   expect(await send(other, 'pump')).toMatchObject({
     status: 503,

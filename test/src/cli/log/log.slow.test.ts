@@ -294,7 +294,7 @@ describe('polylog log verify', () => {
     }));
 });
 
-describe('polylog log  truncate', () => {
+describe('polylog log truncate', () => {
   it('prints the changes, and makes them only without --dry-run', () =>
     withData(async (directory) => {
       const dry = await runLog(['truncate', 'data', 'orders:0', '--at', '32', '--dry-run'], directory);
