@@ -254,6 +254,46 @@ const deviceValues = postgresCase('converts the times and texts that devices sen
   );
 });
 
+const zoneSpellings = postgresCase(
+  'reads the sign of a named offset as ISO 8601 does',
+  async (server, keys) => {
+    await server.query(
+      'CREATE TABLE readings (at timestamptz, local timestamp, ats timestamptz[], locals timestamp[], clock timetz, span tstzrange, note text)',
+    );
+    const store = async (column: string, value: unknown) => {
+      await server.query('TRUNCATE readings');
+      const columns = columnsOf({ [column]: 'value.t' });
+      await writeOnce({ ...keys, columns }, [sinkRecord(0, JSON.stringify({ t: value }))]);
+      return (await server.query(`SELECT ${column}::text FROM readings`))[0]![0];
+    };
+    const named = ['GMT+02:00', 'GMT+2', 'gmt+02', 'UTC+0200', 'UTC +2', 'UT+2', 'CEST+02:00'];
+    // These were always right, and keep their meaning.
+    const others = ['+02:00', 'CEST', 'Europe/Berlin', 'Etc/GMT-2', 'EET-2', 'CET-1CEST'];
+    const texts = [
+      ...[...named, ...others].map((zone) => `2026-07-01 12:00:00 ${zone}`),
+      '2026-07-01T12:00:00GMT+02:00',
+      '2026-07-01 05:00 UTC-05:00',
+      '2026-07-01 3:30 PM GMT+5:30',
+      '2026-07-01 12:00 PM +02:00',
+      '2026-07-01 10:00 GMT',
+      '01-JUL-2026 10:00:00Z',
+      'Wed Jul 01 12:00:00 GMT+02:00 2026',
+      'Wed Jul 01 2026 12:00:00 GMT+0200 (Central European Summer Time)',
+    ];
+    for (const text of texts) deepEqual([text, await store('at', text)], [text, '2026-07-01 10:00:00+00']);
+    const text = texts[0]!;
+    deepEqual(await store('local', text), '2026-07-01 10:00:00');
+    deepEqual(await store('ats', [text, null]), '{"2026-07-01 10:00:00+00",NULL}');
+    deepEqual(await store('locals', [text]), '{"2026-07-01 10:00:00"}');
+    deepEqual(await store('clock', '12:00 GMT+02:00'), '12:00:00+02');
+    deepEqual(
+      await store('span', `[${text},${text}]`),
+      '["2026-07-01 10:00:00+00","2026-07-01 10:00:00+00"]',
+    );
+    deepEqual(await store('note', text), text);
+  },
+);
+
 const ambiguousDates = postgresCase('rejects an ambiguous day and month', async (server, keys) => {
   await server.query('CREATE TABLE readings (at timestamptz, day date, days date[])');
   const store = async (column: string, value: unknown, url = server.url) => {
@@ -607,6 +647,7 @@ export const postgresWriterCases: readonly InteropCase[] = [
   sqlAscii,
   typedColumns,
   deviceValues,
+  zoneSpellings,
   ambiguousDates,
   undecoded,
   upserts,

@@ -291,7 +291,11 @@ function fromJson(json: string, path: readonly string[], type: ColumnType): stri
   const [field, text] = [`(${json} #> ${keys})`, `(${json} #>> ${keys})`];
   if (isJsonType(type)) return `${field}::${type.name}`;
   if (!type.isArray) return fromText(text, type);
-  const items = `SELECT ${checkedDate('item', type.name)} FROM jsonb_array_elements_text(${field}) AS items (item)`;
+  // A cast to `timestamp[]` would ignore the zones of the items.
+  const item = type.name.startsWith('timestamp ')
+    ? fromText('item', { ...type, name: type.name.replace('[]', '') })
+    : checkedDate('item', type.name);
+  const items = `SELECT ${item} FROM jsonb_array_elements_text(${field}) AS items (item)`;
   return `CASE WHEN ${text} IS NOT NULL THEN ARRAY(${items})::${type.name} END`;
 }
 
