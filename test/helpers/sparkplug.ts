@@ -1,7 +1,9 @@
+import { deflateSync, gzipSync } from 'node:zlib';
 import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 
 export const INT32 = 3;
 export const INT64 = 4;
+const STRING = 12;
 
 export interface Metric {
   readonly name?: string;
@@ -27,5 +29,19 @@ export function sparkplug(...metrics: readonly Metric[]): Buffer {
     else writer.tag(10, WireType.Varint).uint32(value >>> 0);
     writer.join();
   }
+  return Buffer.from(writer.finish());
+}
+
+/** Wraps a payload as Eclipse Tahu does. Without an algorithm, the wrapper has no metric, which means DEFLATE. */
+export function compressed(payload: Buffer, algorithm?: string): Buffer {
+  const writer = new BinaryWriter();
+  if (algorithm !== undefined) {
+    writer.tag(2, WireType.LengthDelimited).fork();
+    writer.tag(1, WireType.LengthDelimited).string('algorithm');
+    writer.tag(4, WireType.Varint).uint32(STRING);
+    writer.tag(15, WireType.LengthDelimited).string(algorithm).join();
+  }
+  writer.tag(4, WireType.LengthDelimited).string('SPBV1.0_COMPRESSED');
+  writer.tag(5, WireType.LengthDelimited).bytes((algorithm === 'GZIP' ? gzipSync : deflateSync)(payload));
   return Buffer.from(writer.finish());
 }

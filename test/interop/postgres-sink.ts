@@ -7,7 +7,7 @@ import { mqttJsOn } from '../helpers/mqtt-clients.ts';
 import { addressOf } from '../helpers/ports.ts';
 import { avro, registryAt } from '../helpers/schema-registry.ts';
 import { neverAborted, SOURCE, sinkRecord, withWriter } from '../helpers/sink-writer.ts';
-import { INT32, sparkplug } from '../helpers/sparkplug.ts';
+import { compressed, INT32, sparkplug } from '../helpers/sparkplug.ts';
 import { until } from '../helpers/wait.ts';
 import type { InteropCase } from './case.ts';
 import { columnsOf, postgresCase } from './postgres-case.ts';
@@ -249,12 +249,15 @@ const decoding = postgresCase(
       );
       await device.publishAsync('spBv1.0/site/NBIRTH/pump', birth, { qos: 1 });
       await device.publishAsync('spBv1.0/site/NDATA/pump', sparkplug({ alias: 1, value: -4 }), { qos: 1 });
+      const packed = compressed(sparkplug({ alias: 1, value: 7 }), 'GZIP');
+      await device.publishAsync('spBv1.0/site/NDATA/pump', packed, { qos: 1 });
       await device.endAsync();
-      await hub.untilView({ written: 2 }, 'metrics');
+      await hub.untilView({ written: 3 }, 'metrics');
       deepEqual(await server.query('SELECT * FROM metrics'), [
         ['pump', 'temp', '20'],
         ['pump', 'rpm', '9'],
         ['pump', 'temp', '-4'],
+        ['pump', 'temp', '7'],
       ]);
     });
   },

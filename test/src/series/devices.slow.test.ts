@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { Redirects } from '../../../protocols/mapping/redirects.ts';
 import { temporaryDirectory } from '../../helpers/hub-process.ts';
 import { registryAt } from '../../helpers/schema-registry.ts';
-import { INT32, sparkplug } from '../../helpers/sparkplug.ts';
+import { compressed, INT32, sparkplug } from '../../helpers/sparkplug.ts';
 import { runCommand } from '../cli/run-command.ts';
 import { appendReadings, HOUR, hubToml, MINUTE, openSeriesHub, type SeriesHub, T0 } from './fixture.ts';
 
@@ -77,6 +77,13 @@ it('reads each Sparkplug sample at its own time, and decodes last values', async
       { count: 2, min: -7, max: 20 },
     ]);
   }
+});
+
+it('reads the samples and last values of a compressed Sparkplug payload', async () => {
+  const payload = compressed(sparkplug({ name: 'T', type: INT32, timeMs: T0, value: 21 }), 'GZIP');
+  const query = await store('spBv1.0/g/NDATA/packed', [T0, payload]);
+  expect(summary(await query())).toEqual({ 'values.T': '0:21' });
+  expect((await runCommand(hub, 'last spBv1.0/g/NDATA/packed')).out).toMatch(/ T=21\n/);
 });
 
 it('uses the time of the message for current Sparkplug values from a wrong clock', async () => {

@@ -2,16 +2,14 @@
 import type { Hub, Partition, RegistryProblem, Timer, TopicView } from '../../../../protocols/port/index.ts';
 import { mapConcurrently } from '../../../../storage/base/concurrently.ts';
 import { yieldIfDue } from '../../../../storage/base/scheduler.ts';
-import { QUICK_PAYLOAD_BYTES_MAX } from '../formats/decode-payload.ts';
-import { reduceBirth } from '../formats/sparkplug/payload.ts';
+import { isQuickBirth } from '../formats/decode-payload.ts';
+import { BIRTH_BYTES_MAX, reduceBirth } from '../formats/sparkplug/payload.ts';
 import { type SchemaWorker, WorkerError } from '../worker/schema-worker.ts';
 import type { BirthIndex } from './birth-index.ts';
 import { BIRTH_TOPIC, BirthTable } from './birth-table.ts';
 import { type BirthServices, TopicBirths } from './topic-births.ts';
 
 const OWNER = 'Sparkplug births';
-/** A larger birth message defines nothing. */
-const BIRTH_BYTES_MAX = 2 * 1024 * 1024;
 /** Bounds the records that a lookup has to read first, also after a restart. */
 const CHECKPOINT_OFFSETS = 100_000;
 const SCANS_AT_ONCE = 4;
@@ -55,9 +53,7 @@ export class BirthStore {
       onFull: () => onProblem('births-lost', 'a limit was reached; see sparkplug-births-full in the log'),
       reduce: async (birth) => {
         await yieldIfDue('schemas', OWNER);
-        return Buffer.from(
-          birth.length > QUICK_PAYLOAD_BYTES_MAX ? await reduceLarge(worker, birth) : reduceBirth(birth),
-        );
+        return Buffer.from(isQuickBirth(birth) ? reduceBirth(birth) : await reduceLarge(worker, birth));
       },
     };
     hub.topics.onChange(({ kind, topic }) => {

@@ -3,7 +3,7 @@
 import type { DecoderOptions, Hub, TopicView } from '../../../../protocols/port/index.ts';
 import { Semaphore } from '../../../../storage/base/semaphore.ts';
 import { withDeadline } from '../../../../storage/base/timeout.ts';
-import { QUICK_PAYLOAD_BYTES_MAX } from '../formats/decode-payload.ts';
+import { isQuickBirth } from '../formats/decode-payload.ts';
 import { type PackedModel, packModel, unpackModel } from '../formats/model.ts';
 import { type Definitions, definitionsIn } from '../formats/sparkplug/payload.ts';
 import type { IndexedBirth, LogPosition } from './birth-index.ts';
@@ -110,10 +110,7 @@ export class Births {
     // A slice of Buffer's pool would keep the whole pool alive.
     const value = Buffer.from(new Uint8Array(loaded).buffer);
     // A malformed birth is cached too, so that each data message does not parse it again.
-    const model =
-      value.length > QUICK_PAYLOAD_BYTES_MAX
-        ? await this.#options.define(value)
-        : packModel(definitionsIn(value));
+    const model = isQuickBirth(value) ? packModel(definitionsIn(value)) : await this.#options.define(value);
     const definitions = (await unpackModel(model)) as Definitions;
     const birth = { value, definitions, bytes: BIRTH_BYTES + value.length + model.bytes };
     this.#definitionsBytes += birth.bytes;

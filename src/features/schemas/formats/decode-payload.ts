@@ -3,15 +3,16 @@
 import { decodedJson, type Field, type FieldPaths, JSON_BYTES_MAX, selectFields } from './decoded-output.ts';
 import { BudgetExceeded } from './limits.ts';
 import type { ValueReader } from './parsed-schema.ts';
+import { COMPRESSED_UUID, InflatedTooLarge, readInflated } from './sparkplug/compression.ts';
 import { convertPayload, type Definitions, hasUndefinedMetric } from './sparkplug/payload.ts';
-import { readPayload } from './sparkplug/wire.ts';
 
 /** Limits of a quick attempt, which keep it to a few milliseconds. */
-export const QUICK_PAYLOAD_BYTES_MAX = 8 * 1024;
+const QUICK_PAYLOAD_BYTES_MAX = 8 * 1024;
 const QUICK_VALUES_MAX = 10_000;
 const QUICK_JSON_BYTES_MAX = 256 * 1024;
 /** Keeps a decoded value well within the worker's heap. A payload of 1 MiB can declare twice as many empty ones. */
 const VALUES_MAX = 1_500_000;
+const INFLATED_BYTES_MAX = 8 * 1024 * 1024;
 const REASON_LENGTH_MAX = 500;
 
 export interface DecodingJob {
@@ -54,6 +55,11 @@ export function decodePayload(
   }
 }
 
+/** Whether the main thread may parse a Sparkplug birth message. A compressed one can be of any size. */
+export function isQuickBirth(birth: Buffer): boolean {
+  return birth.length <= QUICK_PAYLOAD_BYTES_MAX && !birth.includes(COMPRESSED_UUID);
+}
+
 export function decodeSparkplug(
   job: DecodingJob,
   definitions: Definitions | undefined,
@@ -61,7 +67,7 @@ export function decodeSparkplug(
 ): DecodingOutcome {
   if (isQuick && job.payload.length > QUICK_PAYLOAD_BYTES_MAX) return NEEDS_FULL_LIMITS;
   try {
-    const payload = readPayload(job.payload);
+    const payload = readInflated(job.payload, isQuick ? QUICK_PAYLOAD_BYTES_MAX : INFLATED_BYTES_MAX);
     return {
       output: outputOf(convertPayload(payload, definitions), job, isQuick),
       lacksDefinitions: hasUndefinedMetric(payload.metrics, definitions),
@@ -77,6 +83,7 @@ function outputOf(value: unknown, { paths }: DecodingJob, isQuick: boolean): str
 }
 
 function failureOf(error: unknown, isQuick: boolean): DecodingOutcome {
+  if (error instanceof InflatedTooLarge && isQuick) return NEEDS_FULL_LIMITS;
   if (error instanceof BudgetExceeded)
     return isQuick ? NEEDS_FULL_LIMITS : { reason: 'the decoded value exceeds 8 MiB' };
   const message = error instanceof Error ? error.message : String(error);

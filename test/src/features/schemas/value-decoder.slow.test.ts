@@ -4,7 +4,7 @@ import type { EncodedRecord, ValueDecoder } from '../../../../protocols/port/ind
 import { writeSchemaId } from '../../../../src/features/schemas/formats/wire.ts';
 import { SchemaWorker, WorkerError } from '../../../../src/features/schemas/worker/schema-worker.ts';
 import { registryAt } from '../../../helpers/schema-registry.ts';
-import { INT32, sparkplug } from '../../../helpers/sparkplug.ts';
+import { compressed, INT32, sparkplug } from '../../../helpers/sparkplug.ts';
 import { type AdminFixture, openAdmin } from '../../admin/admin-fixture.ts';
 
 const BIRTH = 'spBv1.0/g/NBIRTH/n';
@@ -113,6 +113,56 @@ it('loads a schema again after the worker has failed', async () => {
   vi.spyOn(SchemaWorker.prototype, 'run').mockRejectedValueOnce(new WorkerError('failed', ''));
   expect(await toJson(framed(id, '\x02'))).toMatchObject({ refused: 'unavailable' });
   expect(await toJson(framed(id, '\x02'))).toMatchObject({ output: '1' });
+});
+
+it('decodes compressed Sparkplug payloads, with the names of a compressed birth', async () => {
+  await admin.hub.topics.create({ name: 'packed', partitions: 1, replicationFactor: 1, config: {} });
+  const birth = compressed(sparkplug({ name: 'temp', alias: 1, type: INT32, value: 20 }), 'GZIP');
+  await admin.append('packed', 0, [{ key: BIRTH, value: birth }, { key: DATA }]);
+  const packed = await open('packed');
+  for (const algorithm of ['GZIP', 'DEFLATE', 'deflate', undefined]) {
+    const data = record(compressed(sparkplug({ alias: 1, value: -4 }), algorithm), {
+      offset: 1,
+      mqttTopic: DATA,
+    });
+    expect(JSON.parse((await packed.toJson(data, 0, 'value')).output)).toEqual({
+      values: { temp: -4 },
+      metrics: [{ name: 'temp', alias: 1, type: 'Int32', value: -4 }],
+    });
+  }
+});
+
+it('decompresses a large Sparkplug payload on the worker, up to 8 MiB', async () => {
+  const decode = (value: Buffer) =>
+    decoder.select(record(value, { mqttTopic: DATA }), 0, 'value', [['values', 'a']]);
+  const reading = { name: 'a', type: INT32, value: 1 };
+  const ofSize = (bytes: number) => {
+    const withName = (length: number) => sparkplug(reading, { ...reading, name: 'x'.repeat(length) });
+    return withName(2 * bytes - withName(bytes).length);
+  };
+  const jobs = vi.spyOn(SchemaWorker.prototype, 'run');
+  expect(await decode(compressed(ofSize(100_000), 'GZIP'))).toMatchObject({ output: [1n] });
+  expect(jobs).toHaveBeenCalledOnce();
+  expect(await decode(compressed(ofSize(2 ** 23), 'GZIP'))).toMatchObject({ output: [1n] });
+  for (const [value, reason] of [
+    [compressed(ofSize(2 ** 23 + 1), 'GZIP'), 'exceeds 8388608 bytes'],
+    [compressed(sparkplug(reading), 'LZ4'), 'compressed with "LZ4"'],
+    [compressed(sparkplug(reading), 'GZIP').fill(0xff, 55), 'corrupt'],
+  ] as const)
+    expect(await decode(value)).toMatchObject({
+      refused: 'invalid',
+      reason: expect.stringContaining(reason),
+    });
+});
+
+it('leaves the body and a metric named algorithm alone under another uuid', async () => {
+  const value = compressed(sparkplug({ name: 'a', type: INT32, value: 1 }), 'GZIP');
+  value.write('OWN_SCHEMA', value.indexOf('COMPRESSED'));
+  expect(JSON.parse((await toJson(record(value, { mqttTopic: DATA }))).output)).toMatchObject({
+    values: { algorithm: 'GZIP' },
+    uuid: 'SPBV1.0_OWN_SCHEMA',
+    body: expect.stringMatching(/^H4sI/),
+  });
 });
 
 it('names metrics from a large birth, and waits for a partition that cannot be read', async () => {

@@ -1,7 +1,7 @@
 // Converts a Sparkplug B payload to plain values. Data messages may omit a metric's name and data type, which then come
 // from the birth message.
+import { readInflated } from './compression.ts';
 import {
-  readPayload,
   shortestFloat,
   type WireMetric,
   type WirePayload,
@@ -41,6 +41,8 @@ const ARRAYS: Readonly<Record<string, [width: number, read: (bytes: Buffer, at: 
   DateTimeArray: [8, (bytes, at) => bytes.readBigInt64LE(at)],
 };
 
+/** A larger birth message defines nothing. The limit applies before and after decompression. */
+export const BIRTH_BYTES_MAX = 2 * 1024 * 1024;
 const BOOLEAN_COUNT_BYTES = 4;
 const ARRAY_ITEMS_MAX = 250_000;
 
@@ -57,7 +59,7 @@ export type Definitions = ReadonlyMap<string | bigint, Definition>;
 /** A malformed birth message defines nothing. */
 export function definitionsIn(birth: Uint8Array): Definitions {
   try {
-    return define(readPayload(birth).metrics);
+    return define(readInflated(birth, BIRTH_BYTES_MAX).metrics);
   } catch {
     return new Map();
   }
@@ -66,7 +68,7 @@ export function definitionsIn(birth: Uint8Array): Definitions {
 /** Removes all but the definitions from a birth message, so that a stored copy holds no readings. */
 export function reduceBirth(birth: Uint8Array): Uint8Array {
   try {
-    return writeDefinitions(readPayload(birth).metrics);
+    return writeDefinitions(readInflated(birth, BIRTH_BYTES_MAX).metrics);
   } catch {
     return new Uint8Array();
   }
