@@ -3,6 +3,7 @@ import type { IncomingMessage } from 'node:http';
 import { json, text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
+import { connectAttempts } from '../../protocols/net/connect-attempts.ts';
 import { outputOption } from './arguments.ts';
 import { CommandError, exitCodeOf } from './command-error.ts';
 import {
@@ -184,6 +185,7 @@ export class AdminClient {
       method,
       headers,
       signal: signal ?? AbortSignal.timeout(TIMEOUT_MS),
+      ...connectAttempts(TIMEOUT_MS),
       ...this.#credentials.tls,
     };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {

@@ -1,6 +1,7 @@
 // The client side of one connection to a Kafka broker.
 import { connect, isIP, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
+import { connectAttempts } from '../../net/connect-attempts.ts';
 import { ScramClient } from '../../net/scram-client.ts';
 import type { ScramMechanism } from '../../port/index.ts';
 import { ERROR_CODES } from '../error-codes.ts';
@@ -74,10 +75,11 @@ export class ClientConnection {
     const { host, port, tls } = options;
     this.#options = options;
     this.#frames = new FrameReader(options.responseBytesMax);
+    const target = { host, port, ...connectAttempts(options.connectTimeoutMs) };
     const socket: Socket =
       tls === undefined
-        ? connect({ host, port })
-        : connectTls({ host, port, ...(isIP(host) === 0 && { servername: host }), ...tls });
+        ? connect(target)
+        : connectTls({ ...target, ...(isIP(host) === 0 && { servername: host }), ...tls });
     this.#socket = socket;
     socket.setNoDelay().setKeepAlive(true, KEEP_ALIVE_MS).setTimeout(options.connectTimeoutMs);
     socket.once('timeout', () => socket.destroy(new Error('connection timed out')));

@@ -8,6 +8,7 @@ import {
   connect as connectTls,
   type PeerCertificate,
 } from 'node:tls';
+import { connectAttempts } from '../../net/connect-attempts.ts';
 import { readClientTlsFiles } from '../../net/tls-files.ts';
 import { webSocketLibrary } from '../../net/websocket/library.ts';
 import { WebSocketStream } from '../../net/websocket/stream.ts';
@@ -30,14 +31,14 @@ export function openRemoteSocket({ url, tls }: BridgeOptions, onPartialData: () 
   const isSecure = protocol === 'mqtts:' || protocol === 'wss:';
   const secureOptions = isSecure ? tlsOptions(tls, host) : {};
   if (protocol.startsWith('ws')) {
-    const options = { perMessageDeflate: false, maxPayload: REMAINING_LENGTH_MAX + 5 };
+    const options = { perMessageDeflate: false, maxPayload: REMAINING_LENGTH_MAX + 5, ...connectAttempts() };
     const { WebSocket } = webSocketLibrary().ws;
     // The types of `ws` omit most of the TLS options that it passes on.
     const webSocket = new WebSocket(url, 'mqtt', { ...(secureOptions as object), ...options });
     webSocket.once('upgrade', ({ socket }) => webSocket.once('open', () => socket.on('data', onPartialData)));
     return { stream: new WebSocketStream(webSocket), opened: once(webSocket, 'open') };
   }
-  const address = { host, port: Number(port || (isSecure ? 8883 : 1883)) };
+  const address = { host, port: Number(port || (isSecure ? 8883 : 1883)), ...connectAttempts() };
   const stream = isSecure ? connectTls({ ...address, ...secureOptions }) : connectTcp(address);
   return { stream: stream.setNoDelay(), opened: once(stream, isSecure ? 'secureConnect' : 'connect') };
 }

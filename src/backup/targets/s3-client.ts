@@ -5,6 +5,7 @@ import https from 'node:https';
 import { isIP } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import aws4 from 'aws4';
+import { connectAttempts } from '../../../protocols/net/connect-attempts.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import {
   DEFAULT_TIMEOUT_MS,
@@ -99,10 +100,11 @@ export class S3Client {
     this.#retries = { retryMs: options.retryMs, onRetry: options.onRetry };
     this.#region = options.region ?? 'us-east-1';
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const agentOptions = { keepAlive: true, ...connectAttempts(this.#timeoutMs) };
     this.#agent =
       this.url.protocol === 'https:'
-        ? new https.Agent({ keepAlive: true, ...(ca && { ca }) })
-        : new http.Agent({ keepAlive: true });
+        ? new https.Agent({ ...agentOptions, ...(ca && { ca }) })
+        : new http.Agent(agentOptions);
   }
 
   /** Retries lost connections and temporary errors. @throws TargetError unavailable, or the signal's reason */

@@ -1,5 +1,8 @@
 // Connects and logs in to an MQTT listener. MQTT.js is imported lazily.
+
+import { connect as connectTcp } from 'node:net';
 import type { IClientOptions, IConnackPacket, MqttClient } from 'mqtt';
+import { connectAttempts } from '../../../protocols/net/connect-attempts.ts';
 import { ScramClient, ScramError } from '../../../protocols/net/scram-client.ts';
 import { parseAddress, withoutUserInfo } from '../admin-client.ts';
 import { CommandError } from '../command-error.ts';
@@ -14,6 +17,7 @@ export interface MqttTarget {
 
 export const DEFAULT_URL = 'mqtt://127.0.0.1:1883';
 const DEFAULT_TLS_URL = 'mqtts://127.0.0.1:8883';
+const MQTT_PORT = 1883;
 const CONNECT_TIMEOUT_MS = 10_000;
 const CONTINUE_AUTHENTICATION = 0x18;
 
@@ -34,7 +38,11 @@ export async function connectMqtt(
   const origin = `${address.protocol}//${address.host}`;
   const { connect } = await import('mqtt');
   const { scram, ...login } = loginOptions(credentials);
+  const attempts = connectAttempts(CONNECT_TIMEOUT_MS);
   const client = connect(address.href, {
+    manualConnect: true,
+    wsOptions: attempts as object,
+    ...attempts,
     protocolVersion: 5,
     clean: true,
     reconnectPeriod: 0,
@@ -43,6 +51,12 @@ export async function connectMqtt(
     ...tls,
     ...login,
   });
+  // MQTT.js passes no options to a plain TCP socket.
+  if (address.protocol === 'mqtt:') {
+    const { hostname: host = 'localhost', port = MQTT_PORT } = client.options;
+    Object.assign(client, { streamBuilder: () => connectTcp({ host, port, ...attempts }) });
+  }
+  client.connect();
   try {
     const { properties } = await waitForConnack(client, scram);
     scram?.verify(String(properties?.authenticationData));

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import net from 'node:net';
 import tls from 'node:tls';
+import { connectAttempts } from '../../../protocols/net/connect-attempts.ts';
 import type { CertificateView, Endpoint } from '../../../protocols/port/index.ts';
 import type { ClusterConfig } from '../../config/cluster.ts';
 import { certificateCredentials, type PeerCredentials, secretCredentials } from './credentials.ts';
@@ -113,7 +114,7 @@ class Transport implements TcpTransport {
       socket.emit('data', READ_BUFFER.subarray(0, length));
       return true;
     };
-    const target = { host, port, onread: { buffer: READ_BUFFER, callback } };
+    const target = { host, port, onread: { buffer: READ_BUFFER, callback }, ...connectAttempts(timeoutMs) };
     const socket: net.Socket = options ? tls.connect({ ...options, ...target }) : net.connect(target);
     this.#track(socket);
     return new Promise((resolve) => {

@@ -2,6 +2,7 @@
 
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http';
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
+import { connectAttempts } from '../../../protocols/net/connect-attempts.ts';
 import { readClientTlsFiles } from '../../../protocols/net/tls-files.ts';
 import type { Clock } from '../../../protocols/port/index.ts';
 import type { HttpLoginConfig } from '../../config/http-logins.ts';
@@ -23,7 +24,7 @@ export class ServiceClient {
     this.#config = config;
     this.#clock = clock;
     this.#url = new URL(config.url);
-    const options = { keepAlive: true, timeout: IDLE_MS };
+    const options = { keepAlive: true, timeout: IDLE_MS, ...connectAttempts(config.timeoutMs) };
     this.#agent =
       this.#url.protocol === 'https:'
         ? new HttpsAgent({ ...options, ...readClientTlsFiles(config.tls) })

@@ -5,6 +5,7 @@ import { createReadStream } from 'node:fs';
 import { get as httpGet, type IncomingMessage } from 'node:http';
 import { get as httpsGet } from 'node:https';
 import type { JWK } from 'jose';
+import { connectAttempts } from '../../../protocols/net/connect-attempts.ts';
 import { readClientTlsFiles } from '../../../protocols/net/tls-files.ts';
 import { decodeText } from '../../config/text-files.ts';
 import type { JwtConfig } from '../../config/users.ts';
@@ -26,6 +27,7 @@ export async function readJwks(source: JwtConfig['jwks'], signal: AbortSignal): 
     const url = new URL(source.url);
     const options = {
       ...readJwksCa(source),
+      ...connectAttempts(FETCH_TIMEOUT_MS),
       headers: { accept: 'application/json, */*', 'user-agent': 'polylog', connection: 'close' },
       signal: AbortSignal.any([signal, timeout.signal]),
     };

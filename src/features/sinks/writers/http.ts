@@ -4,6 +4,7 @@ import http, { type IncomingHttpHeaders, type OutgoingHttpHeaders } from 'node:h
 import https from 'node:https';
 import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
+import { connectAttempts } from '../../../../protocols/net/connect-attempts.ts';
 import { readClientTlsFiles } from '../../../../protocols/net/tls-files.ts';
 import type { Clock, HttpTarget } from '../../../../protocols/port/index.ts';
 import { systemTimeMs } from '../../../../storage/base/wall-time.ts';
@@ -57,7 +58,7 @@ export class HttpWriter implements SinkWriter {
     this.#target = target;
     this.#sink = sink.name;
     this.#clock = clock;
-    this.#agent = createAgent(target);
+    this.#agent = createAgent(target, sink.timeoutMs);
     if (target.format === 'raw') this.batchRecordsMax = 1;
     else this.jsonValueEncoding = target.valueEncoding;
     const { user, password = '' } = target;
@@ -169,8 +170,8 @@ export class HttpWriter implements SinkWriter {
   }
 }
 
-function createAgent({ tls }: HttpTarget): http.Agent {
-  const options = { keepAlive: true, timeout: IDLE_CONNECTION_MS };
+function createAgent({ tls }: HttpTarget, timeoutMs: number): http.Agent {
+  const options = { keepAlive: true, timeout: IDLE_CONNECTION_MS, ...connectAttempts(timeoutMs) };
   if (tls === undefined) return new http.Agent(options);
   const { serverName } = tls;
   return new https.Agent({

@@ -2,6 +2,7 @@
 import { Socket } from 'node:net';
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls';
 import pg from 'pg';
+import { connectAttempts } from '../../../../protocols/net/connect-attempts.ts';
 import { readClientTlsFiles } from '../../../../protocols/net/tls-files.ts';
 import type { PostgresHost, PostgresTarget, SinkOptions } from '../../../../protocols/port/index.ts';
 import { describeFailure, type PooledConnection } from './connection-pool.ts';
@@ -137,6 +138,12 @@ export class PostgresConnection implements PooledConnection {
     const { database, user, password, channelBinding, applicationName, serverOptions } = this.#target;
     this.#socket?.destroy();
     const socket = new Socket();
+    if (!host.startsWith('/')) {
+      // pg passes only the host and the port.
+      const target = { host, port, ...connectAttempts(timeoutMs ?? this.#sink.timeoutMs) };
+      const connect = socket.connect.bind(socket);
+      socket.connect = () => connect(target);
+    }
     const client = new pg.Client({
       host,
       port,
