@@ -13,6 +13,8 @@ export const FEATURE_LEVEL_MIN = 9;
 export const FEATURE_LEVELS = {
   /** The fields `lost` of a queue and `givenUp` of a sink. An older node refuses a view that has them. */
   'lasting-losses': 10,
+  /** An older node cannot complete a QoS 2 exchange in a bridge's local session. */
+  'bridge-qos-2': 10,
 } as const satisfies Record<string, typeof FEATURE_LEVEL>;
 
 export type Feature = keyof typeof FEATURE_LEVELS;

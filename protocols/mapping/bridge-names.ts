@@ -9,6 +9,12 @@ export const BRIDGE_LISTENER = 'bridge';
 /** User property that lists the crossings a message has made. It breaks loops that span several connections. */
 export const VIA_PROPERTY = 'polylog.via';
 
+/** A CONNECT user property by which a hub's bridge asks another hub for {@link UNRELEASED_PROPERTY} and record times. */
+export const BRIDGE_PROPERTY = 'polylog-bridge';
+
+/** A CONNACK user property that lists the packet identifiers of the QoS 2 publishes that await PUBREL. */
+export const UNRELEASED_PROPERTY = 'polylog-unreleased';
+
 /** Whether the client ID is reserved for the local session of one of these bridges. */
 export function isBridgeSession(bridges: readonly { readonly name: string }[], clientId: string): boolean {
   return (

@@ -14,7 +14,8 @@ export interface BridgeOptions {
   readonly filters: Readonly<Record<BridgeDirection, readonly string[]>>;
   readonly localPrefix: string;
   readonly remotePrefix: string;
-  readonly qos: 0 | 1;
+  /** Undefined: 2 with another hub, and 1 with any other broker. */
+  readonly qos: 0 | 1 | 2 | undefined;
   readonly storeAndForward?: boolean;
   readonly protocolVersion: 4 | 5;
   readonly bridgeFlag: boolean;

@@ -38,12 +38,10 @@ export const bridgeSchema = z.strictObject({
   in: filters('Topic filters to receive from the remote broker, without the prefixes.'),
   local_prefix: prefix('Prefix of the bridged topics on this hub.'),
   remote_prefix: prefix('Prefix of the bridged topics on the remote broker, such as "site/7/".'),
-  qos: z
-    .int()
-    .min(0)
-    .max(1)
-    .prefault(1)
-    .meta({ description: 'Maximum QoS: 0 or 1. With 0, nothing is queued during an outage.' }),
+  qos: z.int().min(0).max(2).optional().meta({
+    description:
+      'Maximum QoS: 0, 1 or 2. With 0, nothing is queued during an outage. Unset: 2 with another hub, and 1 with any other broker.',
+  }),
   store_and_forward: z.boolean().prefault(false).meta({
     description:
       "Queues and sends outbound QoS 0 messages like QoS 1. With MQTT 5, adds each record's time as the user property `polylog.timestamp`.",
@@ -135,7 +133,7 @@ export function resolveBridge(bridge: ValidatedBridge, workingDirectory: string)
     filters: { in: [...new Set(bridge.in)], out: [...new Set(bridge.out)] },
     localPrefix: bridge.local_prefix,
     remotePrefix: bridge.remote_prefix,
-    qos: bridge.qos === 0 ? 0 : 1,
+    qos: bridge.qos as BridgeOptions['qos'],
     storeAndForward: bridge.store_and_forward,
     protocolVersion: bridge.protocol_version === '5' ? 5 : 4,
     bridgeFlag: bridge.bridge_flag,
@@ -175,7 +173,15 @@ export function* bridgeRules(bridges: readonly Indexed<ValidatedBridge>[]): Gene
       );
     if (value.store_and_forward && value.qos === 0)
       violations.push(
-        violation('store_and_forward', 'needs qos = 1', 'remove qos = 0, which queues nothing'),
+        violation('store_and_forward', 'needs qos = 1 or 2', 'remove qos = 0, which queues nothing'),
+      );
+    if (value.clean_session && value.qos === 2)
+      violations.push(
+        violation(
+          'qos',
+          'cannot be 2 with clean_session',
+          'QoS 2 needs a session that outlasts the connection',
+        ),
       );
     for (const found of violations) yield { ...found, path: ['bridge', index, ...found.path] };
   }

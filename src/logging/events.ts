@@ -47,6 +47,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'mqtt-bridge-message-refused': 'A bridge skipped a message that its destination does not accept.',
     'mqtt-bridge-filter-refused':
       'The remote broker refused an inbound filter. The bridge retries it and serves the others.',
+    'mqtt-bridge-qos-lowered':
+      'A bridge sends QoS 2 messages at QoS 1 until it restarts, because the remote broker does not accept QoS 2.',
     'mqtt-bridge-retained-complete':
       "A bridge has checked that it received the remote broker's retained messages.",
     'mqtt-bridge-retained-incomplete':

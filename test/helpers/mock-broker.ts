@@ -17,10 +17,12 @@ export interface MockConnection {
 export interface MockBehaviour {
   readonly tls?: TlsOptions;
   connack?(packet: IConnectPacket): Partial<IConnackPacket>;
-  /** Returns the reason code of PUBACK, or what to do instead. */
+  /** Returns the reason code of PUBACK or PUBREC, or what to do instead. */
   publish?(packet: IPublishPacket, connection: MockConnection): number | 'close' | 'ignore';
+  /** Returns false to withhold PUBCOMP. */
+  release?(packetId: number, connection: MockConnection): boolean;
   /** Returns the reason codes of SUBACK. */
-  subscribe?(filters: string[], connection: MockConnection): number[] | 'close';
+  subscribe?(filters: string[], connection: MockConnection, qos: number): number[] | 'close';
 }
 
 export async function startMockBroker(behaviour: MockBehaviour) {
@@ -43,7 +45,7 @@ export async function startMockBroker(behaviour: MockBehaviour) {
           packet.messageId & 0xff,
           ...(protocolVersion === 5 ? [result] : []),
         ];
-        socket.write(Buffer.of(0x40, body.length, ...body));
+        socket.write(Buffer.of(packet.qos === 2 ? 0x50 : 0x40, body.length, ...body));
       }
     };
     const parser = mqttPacket.parser().on('packet', (packet) => {
@@ -61,10 +63,14 @@ export async function startMockBroker(behaviour: MockBehaviour) {
         });
       } else if (packet.cmd === 'subscribe') {
         const filters = packet.subscriptions.map(({ topic }) => topic);
-        const granted = behaviour.subscribe?.(filters, connection) ?? filters.map(() => 1);
+        const granted =
+          behaviour.subscribe?.(filters, connection, packet.subscriptions[0]!.qos) ?? filters.map(() => 1);
         if (granted === 'close') socket.end();
         else send({ cmd: 'suback', messageId: packet.messageId!, granted });
       } else if (packet.cmd === 'publish') answerPublish(packet);
+      else if (packet.cmd === 'pubrec') send({ cmd: 'pubrel', messageId: packet.messageId! });
+      else if (packet.cmd === 'pubrel' && behaviour.release?.(packet.messageId!, connection) !== false)
+        send({ cmd: 'pubcomp', messageId: packet.messageId!, reasonCode: 0 });
       else if (packet.cmd === 'pingreq') send({ cmd: 'pingresp' });
     });
     socket

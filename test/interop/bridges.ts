@@ -7,6 +7,7 @@ import { pipeline } from 'node:stream';
 import { connect } from 'mqtt';
 import { run } from '../helpers/child.ts';
 import { mqttJsOn, Queue } from '../helpers/mqtt-clients.ts';
+import { startPoorLink } from '../helpers/poor-link.ts';
 import { freePort } from '../helpers/ports.ts';
 import type { InteropCase } from './case.ts';
 import { withDedicatedHub } from './dedicated-hub.ts';
@@ -15,7 +16,7 @@ import { withMosquitto } from './mosquitto-broker.ts';
 const DURABLE = 'persistence true\nmax_queued_messages 1000000';
 
 /** A persistent subscriber that reconnects. It reports each message as `payload` or `payload retained`. */
-async function observe(port: number, filter: string) {
+async function observe(port: number, filter: string, qos: 1 | 2 = 1) {
   const client = connect(`mqtt://127.0.0.1:${port}`, {
     protocolVersion: 5,
     clientId: randomUUID(),
@@ -27,7 +28,7 @@ async function observe(port: number, filter: string) {
   client.on('message', (_topic, payload, { retain }) =>
     messages.push(`${payload}${retain ? ' retained' : ''}`),
   );
-  await client.subscribeAsync(filter, { qos: 1, rap: true });
+  await client.subscribeAsync(filter, { qos, rap: true });
   const distinct = new Set<string>();
   return {
     client,
@@ -181,9 +182,48 @@ out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "200m
     }),
 });
 
+const exactlyOnce = (version: string): InteropCase => ({
+  name: `mosquitto bridge from the hub (MQTT ${version}): QoS 2 crosses once through cuts and SIGKILL of the hub`,
+  needs: ['mosquitto'],
+  run: () =>
+    withMosquitto(`${DURABLE}\nmax_inflight_messages ${version === '5' ? 20 : 1}`, async (mosquitto) => {
+      const link = await startPoorLink(mosquitto.port);
+      const config = `[[bridge]]\nname = "up"\nurl = "mqtt://127.0.0.1:${link.port}"\nprotocol_version = "${version}"
+out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "50ms"\nqos = 2\n`;
+      return withDedicatedHub(config, async (hub) => {
+        await expectOneCopyEachWay(hub.mqttPort, mosquitto.port);
+        const up = await observe(mosquitto.port, 'up/#', 2);
+        const numbers = NUMBERS.slice(0, 600);
+        link.isDown = true;
+        link.cut();
+        for (const [port, topic] of [
+          [hub.mqttPort, 'up/n'],
+          [mosquitto.port, 'down/n'],
+        ] as const) {
+          const device = await mqttJsOn(port, 4);
+          for (const number of numbers) await device.publishAsync(topic, number, { qos: 2 });
+          await device.endAsync();
+        }
+        let segments = 0;
+        link.onReturned = () => void (++segments % 23 === 0 && link.cut());
+        link.isDown = false;
+        for (const number of numbers) {
+          equal(await up.next(), number);
+          if (number === '50' || number === '300') await hub.killAndStart();
+        }
+        await up.client.publishAsync('down/n', 'end', { qos: 2 });
+        const down = await observe(hub.mqttPort, '$replay/earliest/down/#');
+        for (const number of [...numbers, 'end']) equal(await down.next(), number);
+        await Promise.all([up.client.endAsync(), down.client.endAsync()]);
+        return `${numbers.length} messages each way, over ${link.connections} connections`;
+      }).finally(link.close);
+    }),
+});
+
 export const bridges: readonly InteropCase[] = [
   ...['', 'bridge_protocol_version mqttv31', 'bridge_protocol_version mqttv50'].map(fromMosquitto),
   unusualAcknowledgements,
   beyondReceiveMaximum,
   ...['5', '3.1.1'].map(toMosquitto),
+  ...['5', '3.1.1'].map(exactlyOnce),
 ];

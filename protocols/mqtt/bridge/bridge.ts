@@ -9,13 +9,16 @@ import { REASON } from '../reason-codes.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import type { LocalClient } from '../system/local-client.ts';
 import { Crossing } from './crossing.ts';
+import type { Exchanges } from './exchanges.ts';
 import { remoteClientId } from './identity.ts';
 import { Inbound } from './inbound.ts';
-import { type BridgeHost, LocalSession } from './local-session.ts';
+import { type BridgeHost, type LocalLink, LocalSession } from './local-session.ts';
 import { Outbound } from './outbound.ts';
 import { Pacer } from './pacer.ts';
-import { PUBLISHES_IN_FLIGHT_MAX, RemoteConnection } from './remote-connection.ts';
+import { releaseUnknown } from './releases.ts';
+import { RemoteConnection } from './remote-connection.ts';
 import { describeError, RemoteError } from './remote-errors.ts';
+import { type Capabilities, isHub, RemoteQos } from './remote-qos.ts';
 import { RemoteSubscriptions } from './remote-subscriptions.ts';
 import { RetainedCheck } from './retained-check.ts';
 import { SendQueue } from './send-queue.ts';
@@ -39,6 +42,7 @@ export class Bridge {
   readonly #retainedCheck: RetainedCheck;
   #queue = new SendQueue();
   readonly #pacer: Pacer;
+  readonly #qos: RemoteQos;
   #status: Pick<BridgeView, 'state' | 'sinceMs' | 'error'>;
   /** The remote broker has lost its session, and so perhaps the retained messages that were sent to it. */
   #mustRepeatRetained = false;
@@ -62,7 +66,8 @@ export class Bridge {
     this.#incoming = new Crossing(hub, options, 'in');
     this.#outgoing = new Crossing(hub, options, 'out');
     this.#session = new LocalSession(host, options, this.#outgoing);
-    this.#subscriptions = new RemoteSubscriptions(hub, options, this.#incoming.filters);
+    this.#qos = new RemoteQos(hub, options);
+    this.#subscriptions = new RemoteSubscriptions(hub, options, this.#incoming.filters, this.#qos);
     this.#retainedCheck = new RetainedCheck({
       context,
       bridge: options,
@@ -213,49 +218,71 @@ export class Bridge {
     if (this.#isStopped) return;
     const remote = new RemoteConnection(context, this.options, this.#queue.cuts);
     this.#endConnection = remote.fail;
+    const connack = remote.connect(this.#remoteClientId, this.options.cleanSession);
+    // A message can follow CONNACK at once, and at QoS 2 it needs the local session.
+    const linking = connack.then(() =>
+      this.#session.resume(Math.max(this.options.inflightMax, LOCAL_WINDOW_MIN)),
+    );
+    const exchanges = linking.then(async (link) => {
+      const state = await link.exchanges;
+      if (!(await connack).sessionPresent) await state.releaseInherited();
+      return state;
+    });
+    exchanges.catch(remote.fail);
     const inbound = new Inbound({
       context,
       author: this.#session,
       crossing: this.#incoming,
       remote,
+      exchanges,
       onQos0Lost: () => this.#incoming.dropped.offline++,
     });
     remote.onMessage = (message, oversizeBytes) => {
       this.#retainedCheck.note(message);
       return inbound.receive(message, oversizeBytes);
     };
+    remote.onRelease = (packetId) => inbound.release(packetId);
+    let link: LocalLink | undefined;
     try {
-      const connack = await remote.connect(this.#remoteClientId, this.options.cleanSession);
-      this.#noteRemoteSession(connack);
-      this.#retainedCheck.begin(!connack.sessionPresent);
-      await this.#subscriptions.subscribe(remote);
-      await this.#relay(remote, inbound, connack.properties ?? {});
+      link = await linking;
+      const accepted = await connack;
+      const { sessionPresent, properties = {} } = accepted;
+      this.#qos.onConnected(accepted);
+      this.#noteRemoteSession(accepted);
+      this.#retainedCheck.begin(!sessionPresent);
+      const state = await Promise.race([exchanges, remote.ended]);
+      await Promise.all([this.#subscriptions.subscribe(remote), releaseUnknown(remote, state, properties)]);
+      await this.#relay(remote, inbound, link, state, properties);
     } finally {
       void inbound.stop();
       remote.close();
+      if (link !== undefined) await this.#session.disconnect(link.client);
     }
   }
 
   async #relay(
     remote: RemoteConnection,
     inbound: Inbound,
-    capabilities: NonNullable<IConnackPacket['properties']>,
+    link: LocalLink,
+    exchanges: Exchanges,
+    capabilities: Capabilities,
   ): Promise<void> {
     const { hub } = this.#host.context;
-    const { name, url, inflightMax } = this.options;
-    const window = Math.min(inflightMax, capabilities.receiveMaximum || inflightMax, PUBLISHES_IN_FLIGHT_MAX);
+    const { name, url, storeAndForward = false } = this.options;
     const receivedBefore = this.#incoming.forwarded;
-    const local = this.#session.resume(Math.max(window, LOCAL_WINDOW_MIN));
+    const local = link.client;
+    this.#session.startDelivery(link, this.#qos.max, storeAndForward || isHub(capabilities));
     const outbound = new Outbound({
       hub,
       bridge: this.options,
       crossing: this.#outgoing,
       queue: this.#queue,
       pacer: this.#pacer,
-      local,
+      local: link,
+      exchanges,
       remote,
       capabilities,
-      window,
+      qos: this.#qos,
       onQos0Read: () => this.#session.onQos0Read(),
       onFinished: ({ isSkipped, isSuspect }) => {
         // This message caused the reconnections, and repeating the retained messages might include it again.
@@ -279,7 +306,7 @@ export class Bridge {
     outbound.close(cause);
     if (outbound.hasAccepted || (cause instanceof RemoteError && this.#incoming.forwarded > receivedBefore))
       this.#retryTimer.reset();
-    await Promise.all([checks, this.#session.disconnect(local)]);
+    await checks;
     throw cause;
   }
 

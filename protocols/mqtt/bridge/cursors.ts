@@ -1,13 +1,19 @@
 // Reads and moves the position of a bridge's local session while it is connected.
 import type { BridgePosition } from '../../port/index.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
+import { AWAIT } from '../session/in-flight.ts';
 import type { Session } from '../session/session.ts';
 import { topicPartitionKey } from '../state-records/log-positions.ts';
+
+/** The messages in flight, except those at QoS 2 that only await PUBCOMP. */
+function unreceived({ durable, inFlight }: Session) {
+  return [...durable!.sentPositions].filter(([packetId]) => inFlight.get(packetId) !== AWAIT.PUBCOMP);
+}
 
 /** Lowers each cursor to the partition's first message in flight, which the remote broker has yet to acknowledge. */
 export function includeInFlight(session: Session, cursors: readonly BridgePosition[]): BridgePosition[] {
   const firstOffsets = new Map<string, number>();
-  for (const sent of session.durable!.sentPositions.values()) {
+  for (const [, sent] of unreceived(session)) {
     const key = topicPartitionKey(sent);
     firstOffsets.set(key, Math.min(sent.offset, firstOffsets.get(key) ?? sent.offset));
   }
@@ -33,7 +39,7 @@ export function moveCursors(
     for (const { starts } of session.subscriptions.values()) starts.delete(source);
   }
   const moved = new Set(positions.map(({ partition }) => topicPartitionKey(partition)));
-  for (const [packetId, sent] of [...durable.sentPositions])
+  for (const [packetId, sent] of unreceived(session))
     if (moved.has(topicPartitionKey(sent))) session.abandon(packetId);
   durable.recordSubscribed([...session.subscriptions.keys()]);
 }

@@ -5,12 +5,13 @@ import { DELAY_TOPIC } from '../../records/delay-topic.ts';
 import { isRetriableAppend } from '../../writes/error-classes.ts';
 import type { Context } from '../client.ts';
 import { MqttError } from '../errors.ts';
-import type { WillPacket } from '../packets/connect.ts';
 import { MessageProperties } from '../packets/message-properties.ts';
 import { PROPERTY_SCOPE } from '../packets/properties.ts';
-import { type Author, publishDirectly } from '../system/direct-publish.ts';
+import { type Author, type DirectMessage, type Exchange, publishDirectly } from '../system/direct-publish.ts';
 import type { Crossing } from './crossing.ts';
+import type { Exchanges } from './exchanges.ts';
 import { joinProperties, type Message } from './message.ts';
+import { takeRecordTime, withTimestamp } from './record-time.ts';
 import type { RemoteConnection } from './remote-connection.ts';
 
 interface InboundOptions {
@@ -19,14 +20,16 @@ interface InboundOptions {
   readonly author: Author;
   readonly crossing: Crossing;
   readonly remote: RemoteConnection;
+  /** Absent for a connection that subscribes only at QoS 0. */
+  readonly exchanges?: Promise<Exchanges>;
   /** Called for a QoS 0 message that a stop or a temporary fault keeps from being stored. The broker does not resend it. */
   onQos0Lost?(): void;
 }
 
 interface Appended {
   readonly allWritten: Promise<Published | AppendRejected>;
-  /** The write is that of a copy in the rejects topic. */
-  readonly isRefused?: boolean;
+  /** The write is that of a copy in the rejects topic, or of the original of a repeated message. */
+  readonly isUncounted?: boolean;
 }
 
 export class Inbound {
@@ -77,14 +80,34 @@ export class Inbound {
     if (this.#unstoredCount >= receiveMaximum || this.#unstoredBytes >= unstoredBytesMax) await acknowledged;
   }
 
+  /** Answers a PUBREL. */
+  release(packetId: number): void {
+    const { exchanges, remote } = this.#options;
+    if (this.#isStopped) return;
+    // Store first: after PUBCOMP, the broker may reuse the packet identifier.
+    const released = exchanges?.then((state) => {
+      state.release(packetId);
+      return state.stored();
+    });
+    released?.then(() => remote.send({ cmd: 'pubcomp', messageId: packetId }), remote.fail);
+  }
+
   /** Returns undefined if the message is dropped without a copy. Rejects with MqttError if it is invalid. */
   async #append(packet: Message, oversizeBytes: number | undefined): Promise<Appended | undefined> {
     const { context, author, crossing } = this.#options;
     if (oversizeBytes !== undefined)
       return crossing.refuse(packet, `The packet has ${oversizeBytes} bytes, more than mqtt.max_packet_size`);
+    const exchanges = packet.qos === 2 ? await this.#options.exchanges : undefined;
+    if (exchanges?.isRepetition(packet)) {
+      const allWritten = exchanges.confirm(packet);
+      return allWritten && { allWritten, isUncounted: true };
+    }
     const translated = crossing.translate(packet);
     if (translated === undefined) return undefined;
-    const message = toDirectMessage(translated);
+    const message = toDirectMessage(
+      withTimestamp(takeRecordTime(translated)),
+      exchanges?.begin(packet.packetId),
+    );
     const { userPropertyCount, userPropertyBytes } = message.properties;
     if (
       userPropertyCount > context.options.userPropertiesMax ||
@@ -101,16 +124,17 @@ export class Inbound {
     if (outcome.isRetriable || outcome.isTopicRefused)
       throw new Error(`Cannot store a message: ${outcome.message}`);
     crossing.refuse(packet, outcome.message);
-    return outcome.kept && { allWritten: outcome.kept, isRefused: true };
+    return outcome.kept && { allWritten: outcome.kept, isUncounted: true };
   }
 
   async #acknowledge(packet: Message, appended: Appended | undefined): Promise<void> {
     const { context, author, crossing, remote } = this.#options;
     const result = await appended?.allWritten;
     if (result?.refused !== undefined) {
-      if (isRetriableAppend(result.refused)) throw new Error(`Cannot store a message: ${result.message}`);
+      if (result.isUncertain || isRetriableAppend(result.refused))
+        throw new Error(`Cannot store a message: ${result.message}`);
       crossing.refuse(packet, result.message);
-    } else if (result !== undefined && !appended?.isRefused) {
+    } else if (result !== undefined && !appended?.isUncounted) {
       crossing.forwarded++;
       context.counters.publishesReceived++;
       context.counters.publishesStored++;
@@ -118,7 +142,6 @@ export class Inbound {
     }
     if (--this.#unstoredCount === 0) author.lastPublishedTo = undefined;
     this.#unstoredBytes -= packet.payload.length;
-    // QoS 2 comes only from a session inherited from another client.
     if (packet.packetId !== 0)
       remote.send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId: packet.packetId });
   }
@@ -127,16 +150,19 @@ export class Inbound {
 async function isUnstored(appending: Promise<Appended | undefined>): Promise<boolean> {
   try {
     const appended = await appending;
-    return !appended?.isRefused && (await appended?.allWritten)?.refused !== undefined;
+    return !appended?.isUncounted && (await appended?.allWritten)?.refused !== undefined;
   } catch {
     return true;
   }
 }
 
 /** Reads the properties, so that they are validated and stored like those of any PUBLISH. */
-function toDirectMessage({ topic, payload, qos, retain, properties: list }: Message): WillPacket {
+function toDirectMessage(
+  { topic, payload, qos, retain, properties: list }: Message,
+  exchange: Exchange | undefined,
+): DirectMessage {
   const bytes = joinProperties(list);
   const properties = new MessageProperties();
   properties.read(bytes, 0, bytes.length, PROPERTY_SCOPE.PUBLISH);
-  return { topic, payload, qos, retain, bytes, properties };
+  return { topic, payload, qos, retain, bytes, properties, exchange };
 }

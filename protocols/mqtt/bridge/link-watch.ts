@@ -30,12 +30,12 @@ interface Ping {
 
 interface Request {
   readonly endByte: number;
-  readonly response: 'PUBACK' | 'SUBACK';
+  readonly response: 'PUBACK' | 'PUBREC' | 'PUBCOMP' | 'SUBACK';
 }
 
 export class LinkWatch {
   readonly #options: LinkWatchOptions;
-  /** Unanswered requests by packet identifier, oldest first. */
+  /** Unanswered requests by a key of the caller's choice, oldest first. */
   readonly #requests = new Map<number, Request>();
   readonly #pings: Ping[] = [];
   #writtenBytes = 0;
@@ -70,15 +70,15 @@ export class LinkWatch {
   }
 
   /** Call it directly after writing the request. */
-  expect(packetId: number, response: Request['response']): void {
-    this.#requests.set(packetId, { endByte: this.#writtenBytes, response });
+  expect(key: number, response: Request['response']): void {
+    this.#requests.set(key, { endByte: this.#writtenBytes, response });
     if (this.#oldest === undefined) this.#watchOldest();
   }
 
-  onResponse(packetId: number): void {
-    const request = this.#requests.get(packetId);
+  onResponse(key: number): void {
+    const request = this.#requests.get(key);
     if (request === undefined) return;
-    this.#requests.delete(packetId);
+    this.#requests.delete(key);
     this.#confirmedBytes = Math.max(this.#confirmedBytes, request.endByte);
     if (request === this.#oldest) this.#watchOldest();
   }

@@ -12,14 +12,17 @@ import type {
   Principal,
 } from '../../port/index.ts';
 import { lagFrom } from '../../records/lag.ts';
-import type { Context } from '../client.ts';
+import type { ConnectedClient, Context } from '../client.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
+import type { QoS } from '../packets/publish.ts';
 import { isFailure } from '../reason-codes.ts';
+import type { Forwarder } from '../session/forwarder.ts';
 import type { Session } from '../session/session.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
 import { failureReason, LocalClient, MQTT_5 } from '../system/local-client.ts';
 import type { Crossing } from './crossing.ts';
 import { includeInFlight, moveCursors } from './cursors.ts';
+import { Exchanges } from './exchanges.ts';
 import { decodePacket, PacketSplitter, type RawPacket } from './raw-packets.ts';
 
 export interface BridgeHost {
@@ -27,6 +30,15 @@ export interface BridgeHost {
   readonly subscribers: MqttSubscriberAdmin;
   /** Attaches the broker to its end of an in-process connection. */
   serve(principal: Principal, stream: Duplex): void;
+}
+
+/** The connection of the local session that belongs to one remote connection. */
+export interface LocalLink {
+  readonly client: LocalClient;
+  /** The packets after CONNACK, once `exchanges` has resolved. */
+  readonly packets: AsyncGenerator<RawPacket, never>;
+  readonly exchanges: Promise<Exchanges>;
+  readonly receiveMaximum: number;
 }
 
 /** Subscription Identifier of a filter whose retained messages have not been requested. It is stored with the session. */
@@ -43,6 +55,7 @@ export class LocalSession {
   readonly #host: BridgeHost;
   readonly #outboundFilters: readonly string[];
   readonly #qos: 0 | 1;
+  readonly #forwarder: Forwarder;
   readonly #dropped: Crossing['dropped'];
   /** The QoS 0 messages between the session and the relay. Undefined without a relay, since other clients discard them. */
   #unreadQos0Count: number | undefined;
@@ -59,10 +72,11 @@ export class LocalSession {
     this.clientId = BRIDGE_CLIENT_ID_PREFIX + name;
     this.#host = host;
     this.#outboundFilters = filters;
-    this.#qos = qos;
+    this.#qos = qos === 0 ? 0 : 1;
     this.#dropped = dropped;
-    host.context.forwarders.set(this.clientId, {
+    this.#forwarder = {
       storeAndForward,
+      qosMax: 1,
       onDropped(reason, count) {
         if (filters.length > 0) dropped[reason] += count;
       },
@@ -70,7 +84,8 @@ export class LocalSession {
         if (this.#unreadQos0Count === undefined) dropped.offline++;
         else this.#unreadQos0Count++;
       },
-    });
+    };
+    host.context.forwarders.set(this.clientId, this.#forwarder);
   }
 
   /** Whether the remote client ID depends on the prefix. It is decided when {@link prepare} creates the session. */
@@ -130,13 +145,28 @@ export class LocalSession {
     }
   }
 
-  /** Starts delivery, including the retained messages of new filters. */
-  resume(receiveMaximum: number): LocalClient {
+  /** Connects the session. Its QoS 1 and 2 messages wait for {@link startDelivery}. */
+  resume(receiveMaximum: number): LocalLink {
     this.#unreadQos0Count = 0;
     const client = this.#connect(receiveMaximum);
+    const packets = localPackets(client);
+    // The first packet is CONNACK.
+    const exchanges = packets.next().then(() => {
+      if (this.#liveSession() === undefined) throw sessionFailure(undefined);
+      return new Exchanges(this.#host.context.clients.get(this.clientId) as ConnectedClient);
+    });
+    return { client, packets, exchanges, receiveMaximum };
+  }
+
+  /** Includes the retained messages of new filters. */
+  startDelivery({ client, receiveMaximum }: LocalLink, qosMax: QoS, addsRecordTimes: boolean): void {
+    const session = this.#liveSession();
+    if (session === undefined) throw sessionFailure(undefined);
+    this.#forwarder.qosMax = qosMax === 2 ? 2 : 1;
+    if (addsRecordTimes) session.perClient.needsRecordTime = () => true;
+    session.openWindow(Math.min(receiveMaximum, this.#host.context.options.inflightMax));
     if (this.#retainedPendingFilters.length > 0)
       this.#subscribe(client, this.#retainedPendingFilters, RETAIN_HANDLING.SEND);
-    return client;
   }
 
   /** The relay has read a QoS 0 message, and will count its outcome. */
@@ -144,7 +174,7 @@ export class LocalSession {
     if (this.#unreadQos0Count) this.#unreadQos0Count--;
   }
 
-  /** Delivers the retained messages of the filters that {@link resume} left out. */
+  /** Delivers the retained messages of the filters that {@link startDelivery} left out. */
   repeatRetained(client: LocalClient): void {
     const filters = this.#filters.filter((filter) => !this.#retainedPendingFilters.includes(filter));
     if (filters.length > 0) this.#subscribe(client, filters, RETAIN_HANDLING.SEND);
@@ -239,7 +269,7 @@ export class LocalSession {
 }
 
 /** Yields the hub's packets. Throws on a refusal, or when the connection has ended. */
-export async function* localPackets(client: LocalClient): AsyncGenerator<RawPacket, never> {
+async function* localPackets(client: LocalClient): AsyncGenerator<RawPacket, never> {
   const splitter = new PacketSplitter(() => Number.POSITIVE_INFINITY);
   for await (const chunk of client.chunks) {
     for (const packet of splitter.split(chunk)) {
@@ -264,7 +294,7 @@ function rejectRefusal(packet: Packet | undefined): asserts packet is Packet {
     throw sessionFailure(packet);
 }
 
-/** Skipped messages are not acknowledged, so the session delivers those of QoS 1 again. */
+/** The session has no window, so only QoS 0 messages are lost. */
 async function skipUntil(client: LocalClient, command: Packet['cmd']): Promise<void> {
   for (;;) {
     const packet = await client.receive();

@@ -10,6 +10,7 @@ import {
   variableByteIntegerLength,
   writeVariableByteInteger,
 } from '../packets/publish.ts';
+import { DUP } from '../packets/publish-writer.ts';
 import type { RawPacket } from './raw-packets.ts';
 
 export interface Property {
@@ -25,6 +26,10 @@ export interface Message {
   readonly retain: boolean;
   /** 0 at QoS 0. */
   readonly packetId: number;
+  /** The DUP flag. */
+  readonly isDuplicate?: boolean;
+  /** The timestamp of the message's record on the source hub; see record-time.ts. */
+  readonly recordTimeMs?: number;
   readonly properties: readonly Property[];
 }
 
@@ -40,6 +45,7 @@ export function decodeMessage({ firstByte, body }: RawPacket, version: 4 | 5): M
     qos,
     retain,
     packetId,
+    isDuplicate: (firstByte & DUP) !== 0,
     properties: splitProperties(body.subarray(bounds.propertiesStart, bounds.propertiesEnd)),
   };
 }
@@ -54,7 +60,8 @@ export function encodeHeader(message: Message, version: 4 | 5): Buffer {
     fields.push(encodeLength(properties.length), properties);
   }
   const length = fields.reduce((sum, field) => sum + field.length, payload.length);
-  const firstByte = (PACKET_TYPE.PUBLISH << 4) | (qos << 1) | Number(retain);
+  const firstByte =
+    (PACKET_TYPE.PUBLISH << 4) | (message.isDuplicate ? DUP : 0) | (qos << 1) | Number(retain);
   return Buffer.concat([Buffer.of(firstByte), encodeLength(length), ...fields]);
 }
 

@@ -1,30 +1,24 @@
 // Forwards the local session's messages over one remote connection. A message is acknowledged locally only after the
 // remote broker has acknowledged it, so the session resends it after any failure.
 
-import type { IConnackPacket } from 'mqtt-packet';
 import { backOffMs } from '../../../storage/base/retry-timer.ts';
 import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
-import { RECORD_TIME_PROPERTY } from '../output/message-output.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
-import { PROPERTY } from '../packets/properties.ts';
-import { TIMESTAMP_PROPERTY } from '../publish/timestamp.ts';
-import { describeReason, isFailure, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
-import type { LocalClient } from '../system/local-client.ts';
+import type { QoS } from '../packets/publish.ts';
+import { describeReason, isFailure, REASON } from '../reason-codes.ts';
+import { hasWaited } from '../records/arrival-time.ts';
 import type { Crossing } from './crossing.ts';
-import { localPackets } from './local-session.ts';
-import {
-  decodeMessage,
-  encodeHeader,
-  type Message,
-  type Property,
-  textProperty,
-  textsOf,
-} from './message.ts';
+import type { Exchanges } from './exchanges.ts';
+import type { LocalLink } from './local-session.ts';
+import { decodeMessage, encodeHeader, type Message } from './message.ts';
 import type { Pacer } from './pacer.ts';
 import { isPortableTopic, toPortableProperties } from './portable-strings.ts';
+import { takeRecordTime, withTimestamp } from './record-time.ts';
+import { Releases } from './releases.ts';
 import { ALIAS_BYTES, RemoteAliases } from './remote-aliases.ts';
-import type { RemoteConnection } from './remote-connection.ts';
+import { PUBLISHES_IN_FLIGHT_MAX, type RemoteConnection } from './remote-connection.ts';
 import { RemoteError } from './remote-errors.ts';
+import { type Capabilities, isHub, QOS_NOT_SUPPORTED, type RemoteQos } from './remote-qos.ts';
 import type { Entry, FailureKind, SendQueue } from './send-queue.ts';
 
 const MESSAGE_RATE_TOO_HIGH = 0x96;
@@ -58,9 +52,9 @@ const OUTAGE_CODES: readonly unknown[] = [
 const SEGMENT_BYTES = 1400;
 /** A broker that refuses a message by disconnecting does so within a round trip and this time. */
 const REFUSAL_DELAY_MS = 1000;
-const DUP_FLAG = 0x08;
 /** The pause before a refused message is resent doubles from this value up to `reconnect_delay_max`. */
 const PAUSE_MIN_MS = 250;
+const QOS_2_FAILURES_BEFORE_PROBE = 8;
 /** After connecting, the local session gets this long to deliver the candidates for a probe. */
 const PROBE_DELAY_MS = 100;
 /** How long a reduced rate is kept. Exceeding a silent limit costs a timeout or a connection, so it is retried rarely. */
@@ -74,11 +68,11 @@ interface OutboundOptions {
   readonly crossing: Crossing;
   readonly queue: SendQueue;
   readonly pacer: Pacer;
-  readonly local: LocalClient;
+  readonly local: LocalLink;
+  readonly exchanges: Exchanges;
   readonly remote: RemoteConnection;
-  readonly capabilities: NonNullable<IConnackPacket['properties']>;
-  /** Maximum messages in flight to the remote broker. */
-  readonly window: number;
+  readonly capabilities: Capabilities;
+  readonly qos: RemoteQos;
   /** Not called after a stop, because the local session counts the remaining messages as dropped. */
   onQos0Read(): void;
   /** Called whenever a message has left the queue. */
@@ -90,24 +84,13 @@ function failureKind(reasonCode: RemoteError['code']): FailureKind {
   return reasonCode === REASON.QUOTA_EXCEEDED ? 'quota' : 'unknown';
 }
 
-/** Renames the local session's record time. A time that the publisher or an earlier bridge stated takes precedence. */
-function withTimestamp(properties: readonly Property[]): Property[] {
-  const pairs = properties.map((property) =>
-    property.id === PROPERTY.USER_PROPERTY ? textsOf(property) : [],
-  );
-  const hasTimestamp = pairs.some(([name]) => name === TIMESTAMP_PROPERTY);
-  return properties.flatMap((property, index) => {
-    const [name, value] = pairs[index]!;
-    if (name !== RECORD_TIME_PROPERTY) return property;
-    return hasTimestamp ? [] : textProperty(property.id, [TIMESTAMP_PROPERTY, value!]);
-  });
-}
-
 export class Outbound {
   readonly #options: OutboundOptions;
   readonly #connectedAtMs: number;
   readonly #aliases: RemoteAliases;
   readonly #packetBytesMax: number;
+  readonly #releases: Releases;
+  #lastSent: Entry | undefined;
   #lastSentAtMs = 0;
   #hasAccepted = false;
   #isStopped = false;
@@ -125,6 +108,13 @@ export class Outbound {
     const { topicAliasMaximum = 0, maximumPacketSize = Number.POSITIVE_INFINITY } = options.capabilities;
     this.#aliases = new RemoteAliases(topicAliasMaximum);
     this.#packetBytesMax = Math.min(options.bridge.packetBytesMax, maximumPacketSize);
+    this.#releases = new Releases({
+      local: options.local.client,
+      exchanges: options.exchanges,
+      remote: options.remote,
+      qos: options.qos,
+      onCompleted: () => this.#advance(),
+    });
     this.#read().catch(options.remote.fail);
   }
 
@@ -137,12 +127,13 @@ export class Outbound {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#onProgress?.();
-    while (this.#options.queue.oldestInFlight !== undefined) await this.#progress();
+    while (this.#options.queue.oldestInFlight !== undefined || this.#releases.count > 0)
+      await this.#progress();
   }
 
   /** Records why the connection ended against the messages in flight. Call it after closing the connection. */
   close(cause: unknown): void {
-    const { queue, crossing, capabilities } = this.#options;
+    const { queue, crossing, capabilities, qos } = this.#options;
     this.#isStopped = true;
     this.#sendTimer?.cancel();
     if (cause instanceof RemoteError) {
@@ -150,19 +141,37 @@ export class Outbound {
       const isIgnored = reasonCode === 'ignored';
       const isThrottled = THROTTLING_CODES.includes(reasonCode) || (isIgnored && this.#hasAccepted);
       const isSilent = isIgnored || reasonCode === undefined;
-      const isOutage = isSilent && capabilities.userProperties?.[REFUSALS_PROPERTY] === 'explicit';
+      const isOutage = isSilent && isHub(capabilities);
       const unacknowledged = queue.unacknowledged();
+      const hasQos2Failed =
+        this.#releases.count > 0 ||
+        unacknowledged.some(
+          (entry) => entry.message.qos === 2 && (queue.isAlone(entry) || reasonCode === QOS_NOT_SUPPORTED),
+        );
+      if (hasQos2Failed && !isThrottled && failureKind(reasonCode) !== 'outage')
+        qos.onFailed(reason, reasonCode);
       if (isThrottled && !queue.oldest?.failures) this.#slowDown(reason, HOLD_MS.afterDisconnect);
       for (const entry of unacknowledged) {
         if (queue.isAlone(entry) && INVALID_MESSAGE_CODES.includes(reasonCode)) this.#skip(entry, reason);
         else if (queue.isBystander(entry) && !isIgnored) crossing.noteFailure(entry.source, reason);
         else if (this.#isCut(entry, reasonCode))
           this.#fail(entry, `${reason}, during an upload of ${entry.payloadBytes} bytes`, 'cut');
-        else this.#fail(entry, reason, isOutage ? 'outage' : failureKind(reasonCode));
+        else
+          this.#fail(
+            entry,
+            reason,
+            isOutage || this.#mustNotProbe(entry, reasonCode) ? 'outage' : failureKind(reasonCode),
+          );
       }
     }
     crossing.dropped.offline += queue.suspend();
     this.#onProgress?.();
+  }
+
+  /** A QoS 2 message must not be skipped for its QoS. A probe would also overtake it for good, so that comes late. */
+  #mustNotProbe({ message, failures }: Entry, reasonCode: RemoteError['code']): boolean {
+    const mayBeUnsupported = !this.#options.qos.isProven || reasonCode === QOS_NOT_SUPPORTED;
+    return message.qos === 2 && (mayBeUnsupported || failures < QOS_2_FAILURES_BEFORE_PROBE);
   }
 
   /** Whether the link, and not a refusal, may have ended the upload of a message that was sent alone. */
@@ -182,9 +191,11 @@ export class Outbound {
 
   async #read(): Promise<void> {
     const { local, queue, crossing, onQos0Read } = this.#options;
-    for await (const packet of localPackets(local)) {
+    for await (const packet of local.packets) {
+      if (packet.type === PACKET_TYPE.PUBREL && !this.#isStopped)
+        this.#releases.send(packet.body.readUInt16BE(0));
       if (packet.type !== PACKET_TYPE.PUBLISH) continue;
-      const source = decodeMessage(packet, 5);
+      const source = takeRecordTime(decodeMessage(packet, 5));
       const isWaitingForProbe = () => queue.oldest?.step === 'probe';
       while (!this.#isStopped && (queue.isFull || (queue.isFullOfQos0 && !isWaitingForProbe())))
         await this.#progress();
@@ -196,26 +207,25 @@ export class Outbound {
         continue;
       }
       const message = this.#translate(source);
-      if (message === undefined) this.#acknowledge(source);
-      else queue.add(source, message, (packet.firstByte & DUP_FLAG) !== 0);
+      if (message === undefined) this.#acknowledge(source, source.isDuplicate === true);
+      else queue.add(source, message, source.isDuplicate === true);
       this.#advance();
     }
   }
 
   /** Returns undefined if the message is dropped. */
   #translate(source: Message): Message | undefined {
-    const { bridge, crossing, capabilities } = this.#options;
+    const { bridge, crossing, capabilities, qos } = this.#options;
     const translated = crossing.translate(source);
     if (translated === undefined) return undefined;
     if (!isPortableTopic(translated.topic))
       return crossing.refuse(source, 'The topic contains a Unicode noncharacter');
     const message: Message = {
       ...translated,
-      qos: capabilities.maximumQoS === 0 ? 0 : source.qos,
+      qos: Math.min(source.qos, qos.max) as QoS,
+      isDuplicate: false,
       retain: source.retain && bridge.outgoingRetain && capabilities.retainAvailable !== false,
-      properties: toPortableProperties(
-        bridge.storeAndForward ? withTimestamp(translated.properties) : translated.properties,
-      ),
+      properties: toPortableProperties(translated.properties),
     };
     if (this.#spareBytes(message) >= 0) return message;
     return crossing.refuse(source, `The packet exceeds the maximum size of ${this.#packetBytesMax} bytes`);
@@ -226,8 +236,10 @@ export class Outbound {
     return this.#packetBytesMax - header.length - message.payload.length;
   }
 
-  #acknowledge({ qos, packetId }: Message): void {
-    if (qos > 0) this.#options.local.send({ cmd: 'puback', messageId: packetId, reasonCode: REASON.SUCCESS });
+  #acknowledge({ qos, packetId }: Message, mayHaveBeenSent: boolean): void {
+    const { local, qos: remoteQos } = this.#options;
+    if (qos === 2) this.#releases.finish(packetId, mayHaveBeenSent && remoteQos.max === 2);
+    else if (qos === 1) local.client.send({ cmd: 'puback', messageId: packetId, reasonCode: REASON.SUCCESS });
   }
 
   /** Acknowledges the finished messages locally, and sends those that are due. */
@@ -235,7 +247,7 @@ export class Outbound {
     const { queue, crossing, onFinished } = this.#options;
     for (let entry = queue.takeFinished(); entry !== undefined; entry = queue.takeFinished()) {
       if (entry.isAccepted) crossing.forwarded++;
-      this.#acknowledge(entry.source);
+      this.#acknowledge(entry.source, true);
       this.#pausedUntilMs = 0;
       onFinished(entry);
     }
@@ -245,25 +257,55 @@ export class Outbound {
   }
 
   #sendDue(): void {
-    const { hub, queue, pacer, window } = this.#options;
+    const { hub, bridge, capabilities, queue, pacer } = this.#options;
+    const remoteWindow = Math.min(
+      capabilities.receiveMaximum || PUBLISHES_IN_FLIGHT_MAX,
+      PUBLISHES_IN_FLIGHT_MAX,
+    );
+    const window = Math.min(bridge.inflightMax, remoteWindow - this.#releases.count);
     this.#sendTimer?.cancel();
-    for (let next = queue.next(window); next !== undefined; next = queue.next(window)) {
-      const entry = next;
+    while (!this.#awaitsExchange()) {
+      const entry = queue.next(window);
+      if (entry === undefined) return;
       const nowMs = hub.clock.monotonic();
       const waitMs = this.#dueAtMs(entry) - nowMs;
       if (waitMs > 0) {
         this.#sendTimer = hub.clock.setTimer(Math.ceil(waitMs), () => this.#advance());
         return;
       }
+      this.#lastSent = entry;
       this.#lastSentAtMs = nowMs;
       pacer.onSent(nowMs);
+      const isDuplicate =
+        entry.message.qos === 2 && (entry.source.isDuplicate === true || entry.wasInterrupted);
       queue.onSent(entry);
-      this.#publish(entry);
+      this.#publish(entry, this.#dated(isDuplicate ? { ...entry.message, isDuplicate } : entry.message));
     }
   }
 
-  #publish(entry: Entry): void {
-    const { message } = entry;
+  /**
+   * MQTT 3.1.1 has no Receive Maximum. Mosquitto acknowledges and discards every message while `max_inflight_messages`
+   * QoS 2 exchanges are open, and that limit may be 1.
+   */
+  #awaitsExchange(): boolean {
+    const { bridge, queue } = this.#options;
+    if (bridge.protocolVersion === 5) return false;
+    return (
+      this.#releases.count > 0 || (this.#lastSent?.message.qos === 2 && queue.isInFlight(this.#lastSent))
+    );
+  }
+
+  /** A message can also wait in the send queue, so its age counts when it is sent. */
+  #dated(message: Message): Message {
+    const { hub, bridge } = this.#options;
+    const { recordTimeMs } = message;
+    if (recordTimeMs === undefined || !(bridge.storeAndForward || hasWaited(hub.clock, recordTimeMs)))
+      return message;
+    const dated = withTimestamp(message);
+    return this.#spareBytes(dated) >= 0 ? dated : message;
+  }
+
+  #publish(entry: Entry, message: Message): void {
     const packet = this.#spareBytes(message) < ALIAS_GROWTH_BYTES ? message : this.#aliases.apply(message);
     this.#options.remote.publish(packet, (reasonCode) => {
       if (packet !== message && !isFailure(reasonCode)) this.#aliases.confirm(message.topic);
@@ -293,8 +335,13 @@ export class Outbound {
   }
 
   #onResult(entry: Entry, reasonCode: number): void {
-    const { hub, queue, pacer } = this.#options;
+    const { hub, queue, pacer, qos, remote } = this.#options;
     if (!queue.isInFlight(entry)) return;
+    if (entry.message.qos === 2 && reasonCode === QOS_NOT_SUPPORTED) {
+      remote.fail(new RemoteError(describeReason(reasonCode), reasonCode));
+      return;
+    }
+    qos.isProven ||= entry.message.qos === 2;
     const nowMs = hub.clock.monotonic();
     if (!isFailure(reasonCode)) {
       this.#hasAccepted = true;
@@ -325,13 +372,11 @@ export class Outbound {
   }
 
   #fail(entry: Entry, reason: string, kind: FailureKind): void {
-    const { queue, crossing } = this.#options;
+    const { queue, crossing, qos } = this.#options;
     crossing.noteFailure(entry.source, reason);
-    if (queue.onFailed(entry, kind))
-      crossing.refuse(
-        entry.source,
-        `It failed repeatedly while the broker accepted other messages: ${reason}`,
-      );
+    if (!queue.onFailed(entry, kind)) return;
+    crossing.refuse(entry.source, `It failed repeatedly while the broker accepted other messages: ${reason}`);
+    if (entry.source.qos > entry.message.qos) qos.onRefusedAtQos1();
   }
 
   #skip(entry: Entry, reason: string): void {

@@ -9,6 +9,7 @@ import mqttPacket, {
   type Packet,
 } from 'mqtt-packet';
 import { withDeadline } from '../../../storage/base/timeout.ts';
+import { BRIDGE_PROPERTY } from '../../mapping/bridge-names.ts';
 import type { BridgeOptions, Clock } from '../../port/index.ts';
 import type { Context } from '../client.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
@@ -27,11 +28,23 @@ const PACKET_ID_MAX = 65_535;
 /** Leaves a packet identifier for SUBSCRIBE. */
 export const PUBLISHES_IN_FLIGHT_MAX = PACKET_ID_MAX - 1;
 
+const RESPONSE_TYPES: readonly number[] = [
+  PACKET_TYPE.CONNACK,
+  PACKET_TYPE.PUBACK,
+  PACKET_TYPE.PUBREC,
+  PACKET_TYPE.PUBCOMP,
+  PACKET_TYPE.SUBACK,
+];
+
+const responseKey = (type: number, packetId: number): number => (type << 16) | packetId;
+
 export class RemoteConnection {
   /** Rejects with the reason when the connection ends. */
   readonly ended: Promise<never>;
   /** No further packet is read until the result resolves. A message with `oversizeBytes` has no content. */
   onMessage: (message: Message, oversizeBytes: number | undefined) => Promise<void> | void = () => undefined;
+  /** Called for the PUBREL of an inbound message. */
+  onRelease: (packetId: number) => void = () => undefined;
   /** The time from CONNECT to CONNACK. */
   roundTripMs = 0;
   readonly #bridge: BridgeOptions;
@@ -39,10 +52,10 @@ export class RemoteConnection {
   readonly #stream: Duplex;
   readonly #watch: LinkWatch;
   readonly #opened: Promise<unknown>;
-  /** Handlers of the outstanding responses by packet identifier. CONNACK has identifier 0. */
+  /** Handlers of the outstanding responses by {@link responseKey}. CONNACK has identifier 0. */
   readonly #awaited = new Map<number, (response: RawPacket) => void>();
   #rejectEnded: (error: unknown) => void = () => undefined;
-  #lastPacketId = 0;
+  #lastPublishId = 0;
 
   /**
    * @param uploadCuts how often the upload of the first message has been cut
@@ -96,6 +109,7 @@ export class RemoteConnection {
       receiveMaximum: inflightMax,
       // This is the default, but stating it makes a Polylog hub send `REFUSALS_PROPERTY`.
       requestProblemInformation: true,
+      userProperties: { [BRIDGE_PROPERTY]: '1' },
     };
     const packet: Packet = {
       cmd: 'connect',
@@ -111,7 +125,7 @@ export class RemoteConnection {
     const response = this.#opened.then(
       () => {
         sentAtMs = this.#clock.monotonic();
-        return this.#request(packet, 0);
+        return this.#request(packet, responseKey(PACKET_TYPE.CONNACK, 0));
       },
       () => this.ended,
     );
@@ -130,22 +144,33 @@ export class RemoteConnection {
 
   /** Resolves with a reason code for each subscription. */
   async subscribe(subscriptions: ISubscription[]): Promise<number[]> {
-    const messageId = this.#nextPacketId();
-    const response = this.#request({ cmd: 'subscribe', messageId, subscriptions }, messageId);
-    this.#watch.expect(messageId, 'SUBACK');
+    const messageId = this.#unusedPacketId();
+    const key = responseKey(PACKET_TYPE.SUBACK, messageId);
+    const response = this.#request({ cmd: 'subscribe', messageId, subscriptions }, key);
+    this.#watch.expect(key, 'SUBACK');
     const suback = await this.#awaitResponse<ISubackPacket>('suback', response);
     return suback.granted.map(Number);
   }
 
-  /** Calls back with the reason code of PUBACK, or at QoS 0 with success once the message has been written. */
+  /** Calls back with the reason code of PUBACK or PUBREC, or at QoS 0 with success once the message has been written. */
   publish(message: Message, onResult: (reasonCode: number) => void): void {
-    const { qos, payload } = message;
-    const packetId = qos === 0 ? 0 : this.#nextPacketId();
+    const { qos, payload, packetId } = message;
+    const response = qos === 2 ? 'PUBREC' : 'PUBACK';
+    const key = responseKey(PACKET_TYPE[response], packetId);
+    this.#lastPublishId = packetId || this.#lastPublishId;
     // The reason code is not validated, because brokers send some that the specification reserves for DISCONNECT.
-    if (qos > 0) this.#awaited.set(packetId, ({ body }) => onResult(body[2] ?? 0));
-    const header = encodeHeader({ ...message, packetId }, this.#bridge.protocolVersion);
+    if (qos > 0) this.#awaited.set(key, ({ body }) => onResult(body[2] ?? 0));
+    const header = encodeHeader(message, this.#bridge.protocolVersion);
     this.#write(Buffer.concat([header, payload]), qos > 0 ? undefined : (error) => error ?? onResult(0));
-    if (qos > 0) this.#watch.expect(packetId, 'PUBACK');
+    if (qos > 0) this.#watch.expect(key, response);
+  }
+
+  /** Sends PUBREL, and calls back at PUBCOMP. */
+  release(packetId: number, onCompleted: () => void): void {
+    const key = responseKey(PACKET_TYPE.PUBCOMP, packetId);
+    this.#awaited.set(key, onCompleted);
+    this.send({ cmd: 'pubrel', messageId: packetId });
+    this.#watch.expect(key, 'PUBCOMP');
   }
 
   send(packet: Packet): void {
@@ -165,15 +190,17 @@ export class RemoteConnection {
     this.#watch.onWritten(bytes.length);
   }
 
-  #nextPacketId(): number {
-    do this.#lastPacketId = (this.#lastPacketId % PACKET_ID_MAX) + 1;
-    while (this.#awaited.has(this.#lastPacketId));
-    return this.#lastPacketId;
+  /** The local session numbers the publishes consecutively, so the search starts far from the last one. */
+  #unusedPacketId(): number {
+    let packetId = this.#lastPublishId + (PACKET_ID_MAX >> 1);
+    do packetId = (packetId % PACKET_ID_MAX) + 1;
+    while (RESPONSE_TYPES.some((type) => this.#awaited.has(responseKey(type, packetId))));
+    return packetId;
   }
 
-  #request(packet: Packet, packetId: number): Promise<RawPacket> {
+  #request(packet: Packet, key: number): Promise<RawPacket> {
     this.send(packet);
-    return new Promise((resolve) => this.#awaited.set(packetId, resolve));
+    return new Promise((resolve) => this.#awaited.set(key, resolve));
   }
 
   async #awaitResponse<Response extends Packet>(
@@ -210,12 +237,12 @@ export class RemoteConnection {
       throw new RemoteError(`The remote broker disconnected: ${reason}`, code);
     }
     if (type === PACKET_TYPE.PINGRESP) this.#watch.onPingResponse();
-    else if (type === PACKET_TYPE.PUBREL) this.send({ cmd: 'pubcomp', messageId: body.readUInt16BE(0) });
-    else if (type === PACKET_TYPE.CONNACK || type === PACKET_TYPE.PUBACK || type === PACKET_TYPE.SUBACK) {
-      const packetId = type === PACKET_TYPE.CONNACK ? 0 : body.readUInt16BE(0);
-      const handle = this.#awaited.get(packetId);
-      this.#awaited.delete(packetId);
-      this.#watch.onResponse(packetId);
+    else if (type === PACKET_TYPE.PUBREL) this.onRelease(body.readUInt16BE(0));
+    else if (RESPONSE_TYPES.includes(type)) {
+      const key = responseKey(type, type === PACKET_TYPE.CONNACK ? 0 : body.readUInt16BE(0));
+      const handle = this.#awaited.get(key);
+      this.#awaited.delete(key);
+      this.#watch.onResponse(key);
       handle?.(packet);
     }
   }

@@ -4,6 +4,7 @@ import type { BridgeOptions, Hub, RefusedFilter } from '../../port/index.ts';
 import { describeReason, isFailure } from '../reason-codes.ts';
 import type { RemoteConnection } from './remote-connection.ts';
 import { RemoteError } from './remote-errors.ts';
+import type { RemoteQos } from './remote-qos.ts';
 
 /** AWS IoT Core and Azure Event Grid close the connection over a longer SUBSCRIBE. */
 const FILTERS_PER_PACKET = 8;
@@ -20,9 +21,13 @@ export class RemoteSubscriptions {
   readonly #granted = new Set<string>();
   readonly #refusals = new Map<string, string>();
   readonly #disconnects = new Map<string, number>();
+  readonly #qos: RemoteQos;
+  /** The maximum QoS when the granted filters were requested. */
+  #grantedQos = 0;
   #retries = 0;
 
-  constructor(hub: Hub, bridge: BridgeOptions, filters: readonly string[]) {
+  constructor(hub: Hub, bridge: BridgeOptions, filters: readonly string[], qos: RemoteQos) {
+    this.#qos = qos;
     this.#hub = hub;
     this.#bridge = bridge;
     this.#filters = filters;
@@ -49,6 +54,8 @@ export class RemoteSubscriptions {
 
   /** Subscribes only to filters that may be missing, because in 3.1.1 every SUBSCRIBE repeats the retained messages. */
   subscribe(remote: RemoteConnection): Promise<void> {
+    if (this.#grantedQos !== this.#qos.max) this.#granted.clear();
+    this.#grantedQos = this.#qos.max;
     const isSafe = (filter: string) => (this.#disconnects.get(filter) ?? 0) < DISCONNECTS_MAX;
     return this.#subscribeAll(
       remote,
@@ -69,8 +76,11 @@ export class RemoteSubscriptions {
   }
 
   async #subscribeTo(remote: RemoteConnection, filters: readonly string[]): Promise<void> {
+    const { max, isProven } = this.#qos;
+    // The broker may have disconnected over QoS 2, so the last attempt and the retries ask for QoS 1.
+    const isDoubtful = !isProven && (this.#disconnects.get(filters[0]!) ?? 0) >= DISCONNECTS_MAX - 1;
     // Retain Handling 1 keeps a resumed MQTT 5 session from receiving the retained messages again.
-    const options = { qos: this.#bridge.qos, nl: true, rap: true, rh: 1 };
+    const options = { qos: isDoubtful && max === 2 ? 1 : max, nl: true, rap: true, rh: 1 };
     const codes = await remote
       .subscribe(filters.map((topic) => ({ topic, ...options })))
       .catch((error: unknown) => {
@@ -81,6 +91,7 @@ export class RemoteSubscriptions {
     for (const [index, filter] of filters.entries()) {
       const code = codes[index];
       this.#disconnects.delete(filter);
+      if (code === 2) this.#qos.isProven = true;
       if (code === undefined) this.#refuse(filter, 'SUBACK has no result for this filter');
       else if (isFailure(code)) this.#refuse(filter, describeReason(code));
       else {

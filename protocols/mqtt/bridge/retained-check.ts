@@ -176,7 +176,7 @@ export class RetainedCheck {
   #store(inbound: Inbound, message: Message, oversizeBytes: number | undefined): Promise<void> {
     this.view = { state: 'checking', recovered: (this.view?.recovered ?? 0) + 1 };
     // It was dropped from a queue, so it was published with at least QoS 1.
-    return inbound.receive({ ...message, qos: this.#options.bridge.qos }, oversizeBytes);
+    return inbound.receive({ ...message, qos: this.#options.bridge.qos === 0 ? 0 : 1 }, oversizeBytes);
   }
 
   /** Passes the retained messages of a filter to `handle`. Returns false if the end marker did not follow them. */

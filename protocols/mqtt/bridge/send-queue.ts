@@ -40,6 +40,8 @@ interface History {
   /** `recheck`: the broker has accepted another message since it denied this one. */
   denial: 'held' | 'recheck' | undefined;
   denials: number;
+  /** The sequence of the first message that was added after this one was last sent. */
+  sentBefore: number;
   /** It was in flight at a failure, so it is sent alone. */
   isSuspect: boolean;
   /** The broker accepted it. It leaves the queue after all earlier messages. */
@@ -89,6 +91,8 @@ export class SendQueue {
   /** The entries with a denial. */
   readonly #denied = new Set<Entry>();
   #heldRetries = 0;
+  /** An accepted QoS 2 message. It leaves the queue at once, because the broker reserves room for it until PUBREL. */
+  #received: Entry | undefined;
 
   get isFull(): boolean {
     return this.#bytes >= BYTES_MAX && this.#entries.length > 1;
@@ -161,7 +165,9 @@ export class SendQueue {
   /** Removes and returns the first message if it has been accepted or skipped. QoS 0 does not wait for held messages. */
   takeFinished(): Entry | undefined {
     const isBlocked = this.#qos0Count > 0 && this.#entries[0]?.denial !== undefined;
-    const index = isBlocked ? this.#entries.findIndex(({ source }) => source.qos === 0) : 0;
+    let index = isBlocked ? this.#entries.findIndex(({ source }) => source.qos === 0) : 0;
+    if (this.#received !== undefined) index = this.#entries.indexOf(this.#received);
+    this.#received = undefined;
     const entry = this.#entries[index];
     if (entry === undefined || !(entry.isAccepted || entry.isSkipped)) return undefined;
     if (index === 0) this.#entries.shift();
@@ -181,11 +187,22 @@ export class SendQueue {
     const role = this.#inFlight.values().next().value;
     if (role === 'held') return undefined;
     const rechecks = this.#entries.filter(({ denial }) => denial === 'recheck');
-    if (rechecks.length === 0)
-      return this.#nextOpen() ?? (role === undefined ? this.#chooseHeld() : undefined);
+    if (rechecks.length === 0) {
+      const open = this.#nextOpen();
+      const earlier = open && this.#heldAhead(open);
+      if (open !== undefined && earlier === undefined) return open;
+      return role === undefined ? (earlier ?? this.#chooseHeld()) : undefined;
+    }
     return (role ?? 'recheck') === 'recheck'
       ? rechecks.find((entry) => !this.#inFlight.has(entry))
       : undefined;
+  }
+
+  /** A QoS 2 message cannot be sent again to restore the order, so a held message of its topic is retried first. */
+  #heldAhead({ topic, sequence, message }: Entry): Entry | undefined {
+    if (message.qos < 2) return undefined;
+    const first = this.#entries.find((entry) => entry.denial === 'held' && entry.topic === topic);
+    return first !== undefined && first.sentBefore <= sequence ? first : undefined;
   }
 
   #nextOpen(): Entry | undefined {
@@ -206,6 +223,7 @@ export class SendQueue {
     this.#inFlight.set(entry, role);
     if (role === 'pipelined' && entry.wasSent) this.#restoreOrder(entry);
     entry.wasSent = true;
+    entry.sentBefore = this.#nextSequence;
     if (role === 'probe')
       for (const earlier of this.#entries.slice(0, this.#entries.indexOf(entry))) earlier.wasSent = true;
   }
@@ -215,6 +233,7 @@ export class SendQueue {
     if (entry.failures + entry.probeFailures > 0) this.#erraticMessagesLeft = ERRATIC_MESSAGE_COUNT;
     else if (this.#erraticMessagesLeft > 0) this.#erraticMessagesLeft--;
     entry.isAccepted = true;
+    if (entry.message.qos === 2) this.#received = entry;
     this.#indexAccepted(entry);
     if (role === 'probe') this.oldest!.step = 'confirm';
     if (role !== 'pipelined') this.#restoreOrder(entry);
@@ -276,7 +295,7 @@ export class SendQueue {
     return entry.isSkipped;
   }
 
-  /** The QoS 1 messages that are waiting for PUBACK. */
+  /** The messages that are waiting for PUBACK or PUBREC. */
   unacknowledged(): Entry[] {
     return [...this.#inFlight.keys()].filter(({ message }) => message.qos > 0);
   }
@@ -388,6 +407,7 @@ function newHistory({ topic, payload }: Message): Omit<History, 'sequence'> {
     wasInterrupted: false,
     denial: undefined,
     denials: 0,
+    sentBefore: 0,
     isSuspect: false,
     isAccepted: false,
     isSkipped: false,

@@ -5,7 +5,12 @@ import { hasWaiting, nextSlice } from '../../../storage/base/scheduler.ts';
 import { ownerOf } from '../../access/owners.ts';
 import { extendPrincipal } from '../../access/principals.ts';
 import { hasStaleSecurity, STALE_SECURITY_MESSAGE } from '../../access/stale-security.ts';
-import { isBridgeSession, isBridgeStateTopic, isLocalBridge } from '../../mapping/bridge-names.ts';
+import {
+  isBridgeSession,
+  isBridgeStateTopic,
+  isLocalBridge,
+  UNRELEASED_PROPERTY,
+} from '../../mapping/bridge-names.ts';
 import { isReservedTopic } from '../../mapping/default-mapping.ts';
 import { SHORT_MEMORY } from '../../net/connection-slots.ts';
 import type { AcceptedConnection, Client, Context } from '../client.ts';
@@ -28,6 +33,7 @@ import type { Attachment, Grant } from '../persistence/sessions.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
 import { lifetimeFor, setLifetime } from '../reader/command-lifetime.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
+import { hasWaited } from '../records/arrival-time.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { type Identified, identify } from '../security/identify.ts';
 import { withGeneration } from '../security/session-owner.ts';
@@ -39,6 +45,9 @@ import { subscriptionBytesMax } from '../subscriptions/subscription-tree.ts';
 import { toStoredWill } from '../system/will.ts';
 import { checkWill } from '../system/will-check.ts';
 import { connectRejectionError } from '../transports/rejection.ts';
+
+/** This many packet identifiers fit in one MQTT string. */
+const UNRELEASED_LISTED_MAX = 10_000;
 
 /** Milliseconds of idle timeout per second of Keep Alive: the timeout is 1.5 times as long [MQTT-3.1.2-22]. */
 const KEEP_ALIVE_MS_PER_SECOND = 1500;
@@ -345,10 +354,27 @@ function checkNotSuperseded(connect: ConnectAttempt): void {
 }
 
 /** Encodes the CONNACK for an accepted client. Session Present is never set for MQTT 3.1, which lacks the flag. */
-function encodeSuccessConnack(connect: ConnectAttempt, isSessionPresent: boolean): Buffer {
+function encodeSuccessConnack(
+  connect: ConnectAttempt,
+  isSessionPresent: boolean,
+  records?: StoredRecords,
+): Buffer {
   const { version } = connect.packet;
   if (version < 5) return encodeConnack(version, REASON.SUCCESS, isSessionPresent && version > 3);
-  return encodeConnack(version, REASON.SUCCESS, isSessionPresent, capabilities(connect));
+  return encodeConnack(version, REASON.SUCCESS, isSessionPresent, withUnreleased(connect, records));
+}
+
+/** Tells another hub's bridge which QoS 2 packet identifiers the session holds; see bridge/releases.ts. */
+function withUnreleased(connect: ConnectAttempt, records: StoredRecords | undefined): ConnackProperties {
+  const properties = capabilities(connect);
+  const held =
+    connect.packet.isHubBridge && properties.userProperties ? records?.received.publishes : undefined;
+  if (!held?.length) return properties;
+  const list = held.slice(0, UNRELEASED_LISTED_MAX).map(({ packetId }) => packetId);
+  return {
+    ...properties,
+    userProperties: { ...properties.userProperties, [UNRELEASED_PROPERTY]: list.join() },
+  };
 }
 
 /** Rejects the client and returns false if CONNACK would exceed its Maximum Packet Size. */
@@ -366,7 +392,7 @@ function completeConnect(connect: ConnectAttempt, { attachment, records, isResum
   assert(!client.context.clients.has(clientId), 'the previous connection is closed before CONNACK');
   checkResumption(connect, records);
   client.context.counters.sent[PACKET_TYPE.CONNACK]!++;
-  client.output.write(encodeSuccessConnack(connect, isResumed));
+  client.output.write(encodeSuccessConnack(connect, isResumed, records));
   const accepted = newSession(connect, attachment);
   client.accept(accepted);
   client.authentication.onAccepted();
@@ -445,6 +471,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     log: hub.log,
     metering: hub,
     forwarder: isLocalBridge(principal) ? context.forwarders.get(clientId) : undefined,
+    needsRecordTime: packet.isHubBridge ? (timestampMs) => hasWaited(hub.clock, timestampMs) : undefined,
     mappings: principal.inProcess === true ? undefined : context.mappings,
     output: client.output,
     allowance: client.buffers,

@@ -329,21 +329,23 @@ function resolveAlias(client: ConnectedClient, publish: Publish): Route {
  * Detects QoS 2 duplicates by packet ID until PUBREL, regardless of the DUP flag [MQTT-4.3.3-10]. The input budget bounds
  * these IDs. Receive Maximum does not, because a Mosquitto bridge exceeds it, and loses messages if it is disconnected.
  */
-function isDuplicate({ session, publishes, context }: ConnectedClient, publish: Publish): boolean {
-  if (session.received.has(publish.packetId)) {
-    // The original is in the log, but may not have reached the retained table yet.
-    const original = publish.retain ? session.durable?.received.positionOf?.(publish.packetId) : undefined;
-    const partition =
-      original && context.hub.topics.getById(original.topicId)?.partitions[original.partition];
-    publishes.acknowledgeDuplicate(
-      publish.inbound!,
-      partition && partition.topic !== DELAY_TOPIC
-        ? () => context.retained.confirmCopied(partition)
-        : undefined,
-    );
-    return true;
-  }
-  return false;
+function isDuplicate(client: ConnectedClient, { packetId, retain, inbound }: Publish): boolean {
+  if (!client.session.received.has(packetId)) return false;
+  client.publishes.acknowledgeDuplicate(
+    inbound!,
+    retain ? () => confirmRetained(client, packetId) : undefined,
+  );
+  return true;
+}
+
+/** The original of a repeated QoS 2 publish is in the log, but may not have reached the retained table yet. */
+export function confirmRetained(
+  { session, context }: ConnectedClient,
+  packetId: number,
+): Promise<Published | AppendRejected> | undefined {
+  const original = session.durable?.received.positionOf?.(packetId);
+  const partition = original && context.hub.topics.getById(original.topicId)?.partitions[original.partition];
+  return partition && partition.topic !== DELAY_TOPIC ? context.retained.confirmCopied(partition) : undefined;
 }
 
 function reject(
@@ -354,7 +356,7 @@ function reject(
 ): undefined {
   const { reasonCode, kept, isRetriable } = rejection;
   const { inbound } = publish;
-  if (kept !== undefined) client.publishes.addKeptReject(kept, publish.payloadEnd - publish.topicStart);
+  if (kept !== undefined) client.publishes.addUnanswered(kept, publish.payloadEnd - publish.topicStart);
   if (
     client.session.version < 5 &&
     inbound !== undefined &&

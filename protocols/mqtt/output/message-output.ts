@@ -25,13 +25,13 @@ export class PerClientState {
   hasUnknownSkips = false;
   /** Set while a queue's record is sent. */
   deliveryCount = 0;
+  /** Set for a bridge. It selects the messages that get {@link RECORD_TIME_PROPERTY}. */
+  needsRecordTime: ((timestampMs: number) => boolean) | undefined;
   readonly #version: Version;
-  readonly #addsRecordTime: boolean;
   readonly #aliases: TopicAliases | undefined;
 
   /** @param topicAliasMaximum the client's Topic Alias Maximum; 0 in MQTT 3. */
-  constructor(version: Version, topicAliasMaximum: number, addsRecordTime = false) {
-    this.#addsRecordTime = addsRecordTime;
+  constructor(version: Version, topicAliasMaximum: number) {
     this.#version = version;
     this.#aliases = topicAliasMaximum > 0 ? new TopicAliases(topicAliasMaximum) : undefined;
   }
@@ -42,13 +42,14 @@ export class PerClientState {
 
   /** Whether a message from the log may get properties of this client. */
   get addsProperties(): boolean {
-    return this.#aliases !== undefined || this.#addsRecordTime || this.hasUnreportedSkips;
+    return this.#aliases !== undefined || this.needsRecordTime !== undefined || this.hasUnreportedSkips;
   }
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
+    const addsRecordTime = this.needsRecordTime?.(message.timestampMs) === true;
     const hasUserProperties =
-      this.#addsRecordTime || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
+      addsRecordTime || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
     if (this.#aliases === undefined && (!hasUserProperties || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined && mayHaveAlias(message)) {
@@ -59,7 +60,7 @@ export class PerClientState {
     if (this.hasUnknownSkips) SCRATCH.userProperty(SKIPPED_PROPERTY, 'unknown');
     else if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
     if (this.deliveryCount > 0) SCRATCH.userProperty(DELIVERY_COUNT_PROPERTY, String(this.deliveryCount));
-    if (this.#addsRecordTime && message.timestampMs > 0)
+    if (addsRecordTime && message.timestampMs > 0)
       SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(message.timestampMs));
     return SCRATCH;
   }

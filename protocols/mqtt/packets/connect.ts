@@ -2,6 +2,7 @@
 //
 //   protocol name | protocol level | connect flags | keep alive | properties (v5)
 //   client identifier | will properties (v5), will topic, will payload | user name | password
+import { BRIDGE_PROPERTY } from '../../mapping/bridge-names.ts';
 import { MqttError, malformed, protocolError } from '../errors.ts';
 import { REASON } from '../reason-codes.ts';
 import { hasWildcard, MessageProperties } from './message-properties.ts';
@@ -29,6 +30,8 @@ export interface ConnectPacket {
   /** Request Problem Information (section 3.1.2.11.7). If it is absent, the default is true. */
   readonly wantsProblemInformation: boolean | undefined;
   readonly wantsResponseInformation: boolean;
+  /** The client is the bridge of another hub. */
+  readonly isHubBridge: boolean;
   readonly authenticationMethod: string | undefined;
   readonly authenticationData?: Buffer | undefined;
 }
@@ -137,6 +140,7 @@ function readConnectProperties(reader: PacketReader, version: Version) {
     topicAliasMaximum: 0,
     wantsProblemInformation: undefined as boolean | undefined,
     wantsResponseInformation: false,
+    isHubBridge: false,
     authenticationMethod: undefined as string | undefined,
     authenticationData: undefined as Buffer | undefined,
   };
@@ -157,6 +161,9 @@ function readConnectProperties(reader: PacketReader, version: Version) {
       values.authenticationData = Buffer.from(reader.bytes.subarray(cursor.valueStart, cursor.valueEnd));
     } else if (cursor.id === PROPERTY.AUTHENTICATION_METHOD) {
       values.authenticationMethod = reader.bytes.toString('utf8', cursor.valueStart, cursor.valueEnd);
+    } else if (cursor.id === PROPERTY.USER_PROPERTY) {
+      values.isHubBridge ||=
+        reader.bytes.toString('utf8', cursor.nameStart, cursor.nameEnd) === BRIDGE_PROPERTY;
     }
   }
   // Section 3.1.2.11.10.

@@ -231,7 +231,8 @@ export class DurableSession implements SessionPersistence {
   whenStored(): Promise<void> {
     if (this.#closed) return Promise.resolve();
     return new Promise((resolve) => {
-      this.#waiters = [...(this.#waiters ?? []), resolve];
+      this.#waiters ??= [];
+      this.#waiters.push(resolve);
       this.#storage.onHolding?.();
       this.#schedule();
     });

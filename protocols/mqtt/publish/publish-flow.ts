@@ -211,8 +211,8 @@ export class PublishFlow {
     lastBatch.bytes += bytes;
   }
 
-  /** Tracks the copy of a rejected publish, so that the response follows its write and backpressure applies. */
-  addKeptReject(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
+  /** Tracks a write without a response, such as the copy of a rejected publish. Later responses and the session's end wait for it. */
+  addUnanswered(logWrite: Promise<Published | AppendRejected>, bytes: number): void {
     this.#bytes += bytes;
     this.#unstored.add(bytes);
     this.#startBatch(logWrite, undefined, bytes);
@@ -401,7 +401,7 @@ export class PublishFlow {
       qos0Count--;
       // A publish of unknown outcome stays pending in its session until a scan of the log decides.
       if (publish.qos === 2 && !batch.isDuplicate && reasonCode !== OUTCOME_UNKNOWN)
-        this.#noteReceived(publish.packetId, hasFailed);
+        this.noteReceived(publish.packetId, hasFailed);
       if (this.#closed) continue;
       // A disconnect would also make the client repeat the stored publishes behind this one. QoS 2 needs the log's scan.
       const canConfirm = confirm !== undefined && publish.qos === 1;
@@ -418,7 +418,7 @@ export class PublishFlow {
   }
 
   /** A rejection ends the QoS 2 flow (section 4.3.3). An early PUBREL may have ended it already. */
-  #noteReceived(packetId: number, hasFailed: boolean): void {
+  noteReceived(packetId: number, hasFailed: boolean): void {
     const { received, durable } = this.#session;
     if (hasFailed) {
       received.delete(packetId);

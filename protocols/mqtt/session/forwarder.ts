@@ -2,8 +2,10 @@
 import type { DropListener } from '../outcomes/outcome.ts';
 
 export interface Forwarder extends DropListener {
-  /** QoS 0 messages are queued and delivered at QoS 1, and messages carry their record's time. */
+  /** QoS 0 messages are queued and delivered at QoS 1. */
   readonly storeAndForward: boolean;
+  /** The maximum on the remote connection. It replaces the QoS 1 of the stored subscriptions. */
+  qosMax: 1 | 2;
   /** Called for each message that is sent at QoS 0. It is lost if the connection ends before the bridge reads it. */
   onSentAtQos0(): void;
 }

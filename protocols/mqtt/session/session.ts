@@ -89,6 +89,8 @@ export interface SessionOptions {
   readonly topicAliasMaximum: number;
   /** Set for the local session of a bridge. */
   readonly forwarder?: Forwarder | undefined;
+  /** Set for the bridge of another hub. */
+  readonly needsRecordTime?: PerClientState['needsRecordTime'];
   /** Supplies `portableMessages`. Absent for a client in this process, which accepts every property. */
   readonly mappings?: Mappings | undefined;
   /** The `authorizeForward` hook, if any. */
@@ -250,17 +252,14 @@ export class Session implements Recipient {
     this.#mayForward = options.mayForward;
     this.#counters = options.counters;
     this.#outcomes = options.outcomes;
-    this.#inflightMax = options.inflightMax;
+    this.#inflightMax = options.forwarder === undefined ? options.inflightMax : 0;
     this.packetBytesMax = options.packetBytesMax;
     this.#outputBytesMax = options.outputBytesMax;
     this.wantsReasons = options.version === 5 && options.wantsProblemInformation !== false;
     this.forwarder = options.forwarder;
     this.qosMin = this.forwarder?.storeAndForward ? 1 : 0;
-    this.perClient = new PerClientState(
-      options.version,
-      options.topicAliasMaximum,
-      this.forwarder?.storeAndForward,
-    );
+    this.perClient = new PerClientState(options.version, options.topicAliasMaximum);
+    this.perClient.needsRecordTime = options.needsRecordTime;
   }
 
   /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. Created on first use. */
@@ -283,9 +282,16 @@ export class Session implements Recipient {
 
   /** Messages already in flight stay so, even above a lower limit. */
   setInflightMax(inflightMax: number): void {
+    if (this.#inflightMax === 0) return;
     const isRaised = inflightMax > this.#inflightMax;
     this.#inflightMax = inflightMax;
     if (isRaised) this.#onCapacity();
+  }
+
+  /** A bridge's session has no window before this call, because a message keeps the QoS at which it was first sent. */
+  openWindow(inflightMax: number): void {
+    this.#inflightMax = inflightMax;
+    this.onUnblocked();
   }
 
   get closed(): boolean {
@@ -490,7 +496,8 @@ export class Session implements Recipient {
   }
 
   qosOf(message: MessageView, delivery: Delivery<Session>): QoS {
-    return Math.min(Math.max(message.qos, this.qosMin), delivery.qos) as QoS;
+    const qosMax = delivery.qos && (this.forwarder?.qosMax ?? delivery.qos);
+    return Math.min(Math.max(message.qos, this.qosMin), qosMax) as QoS;
   }
 
   /** Sends a queue's record at QoS 1, and returns its packet ID. The session does not resend it after a reconnect. */
@@ -643,7 +650,13 @@ export class Session implements Recipient {
     if (earlyCode !== undefined) this.#recordCode(packetId, earlyCode, message, origin);
     else if (reason !== undefined) this.#outcomes.record(this, reason, message, origin, packetId);
     this.receipts?.admits();
-    this.#freePacketId(packetId);
+    if (this.forwarder === undefined || this.inFlight.get(packetId) !== AWAIT.PUBREC) {
+      this.#freePacketId(packetId);
+      return;
+    }
+    // The remote broker may hold the packet ID, and would discard the next message that has it.
+    this.#awaitPubcomp(packetId);
+    this.#acknowledgeDurably(ACKNOWLEDGEMENT.PUBREL, packetId, REASON.SUCCESS);
   }
 
   /** If set, a readable record that may ask for a receipt must not be passed to {@link dropRange}. */
@@ -713,21 +726,27 @@ export class Session implements Recipient {
   pubrec(packetId: number, reasonCode: number): void {
     const expectedAck = this.inFlight.get(packetId);
     if (expectedAck === AWAIT.PUBACK) throw protocolError(`Unexpected PUBREC for QoS 1 packet ${packetId}`);
-    if (expectedAck === AWAIT.PUBREC && !this.#recordAnswer(packetId, reasonCode)) return;
-    if (isFailure(reasonCode)) {
-      if (expectedAck === AWAIT.PUBREC) this.#freePacketId(packetId);
+    if ((expectedAck === AWAIT.PUBREC && !this.recordPubrec(packetId, reasonCode)) || isFailure(reasonCode))
       return;
-    }
-    if (expectedAck === AWAIT.PUBREC) {
-      this.inFlight.set(packetId, AWAIT.PUBCOMP);
-      this.durable?.pubrecReceived();
-    }
     // Store first: after PUBREL, the client would treat a resent message as a new one.
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBREL,
       packetId,
       expectedAck === undefined ? REASON.PACKET_IDENTIFIER_NOT_FOUND : REASON.SUCCESS,
     );
+  }
+
+  /** Applies the PUBREC that a message awaits, without responding. Returns false if it was ignored. */
+  recordPubrec(packetId: number, reasonCode: number): boolean {
+    if (!this.#recordAnswer(packetId, reasonCode)) return false;
+    if (isFailure(reasonCode)) this.#freePacketId(packetId);
+    else this.#awaitPubcomp(packetId);
+    return true;
+  }
+
+  #awaitPubcomp(packetId: number): void {
+    this.inFlight.set(packetId, AWAIT.PUBCOMP);
+    this.durable?.pubrecReceived();
   }
 
   /** Completes a QoS 2 delivery. */
@@ -740,14 +759,19 @@ export class Session implements Recipient {
 
   /** Completes an inbound QoS 2 publish. */
   pubrel(packetId: number): void {
-    const wasAwaitingPubrel = this.received.delete(packetId);
-    this.durable?.recordPubrel(packetId);
+    const wasAwaitingPubrel = this.recordPubrel(packetId);
     // Store first: after PUBCOMP, the client may reuse the packet ID.
     this.#acknowledgeDurably(
       ACKNOWLEDGEMENT.PUBCOMP,
       packetId,
       wasAwaitingPubrel ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND,
     );
+  }
+
+  /** Applies a PUBREL without responding. Returns whether a publish awaited it. */
+  recordPubrel(packetId: number): boolean {
+    this.durable?.recordPubrel(packetId);
+    return this.received.delete(packetId);
   }
 
   /** Sends a negative acknowledgement, with a reason string if the client wants one and it fits. */

@@ -49,6 +49,19 @@ export interface Author {
   readonly origin?: Buffer | undefined;
 }
 
+/** Ties a record to the QoS 2 exchange of a persistent session; see `ReceivedTracker`. */
+export interface Exchange {
+  readonly packetId: number;
+  readonly sessionNumber: number;
+  /** Call directly before the append. After a promise, call it again. Throws if the session has ended. */
+  prepare(partition: Partition | undefined): undefined | Promise<unknown>;
+  onAppended(partition: Partition, offset: number, logWritten: Promise<Published | AppendRejected>): void;
+}
+
+export interface DirectMessage extends WillPacket {
+  readonly exchange?: Exchange | undefined;
+}
+
 interface DirectlyPublished {
   readonly reasonCode?: undefined;
   readonly partition: Partition;
@@ -73,7 +86,7 @@ const validatedPublishes = new KeyedMutex();
 export function publishDirectly(
   context: DirectPublishContext,
   author: Author,
-  message: WillPacket,
+  message: DirectMessage,
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const route = resolveRoute(context, author, message.topic);
@@ -92,11 +105,14 @@ export function publishDirectly(
 function publishDelayed(
   hub: Hub,
   author: Author,
-  message: WillPacket,
+  message: DirectMessage,
   delay: { readonly seconds: number; readonly target: Route },
   receivedAtMs = hub.clock.now(),
 ): Outcome | Promise<Outcome> {
-  const { qos, retain, bytes: properties, payload: value } = message;
+  const { qos, retain, bytes: properties, payload: value, exchange } = message;
+  const again = () => publishDelayed(hub, author, message, delay, receivedAtMs);
+  const preparing = exchange?.prepare(hub.delays?.queue?.partition);
+  if (preparing !== undefined) return preparing.then(again);
   const { principal, clientId } = author;
   const dueMs = hub.clock.now() + delay.seconds * 1000;
   const topic = delay.target.mqttTopic;
@@ -111,10 +127,17 @@ function publishDelayed(
     properties,
     value,
   } as const;
-  const stored = storeDelayed(hub, delay.target, delayed, null, receivedAtMs);
-  if (stored instanceof Promise)
-    return stored.then((failure) => failure ?? publishDelayed(hub, author, message, delay, receivedAtMs));
-  return stored.reasonCode === undefined ? { ...stored, allWritten: stored.logWritten } : stored;
+  const attributes = exchange ? encodeAttributes(attributeFields(hub, author, message, delay.target)) : null;
+  const stored = storeDelayed(hub, delay.target, delayed, attributes, receivedAtMs);
+  if (stored instanceof Promise) return stored.then((failure) => failure ?? again());
+  return stored.reasonCode === undefined
+    ? onAppended(message, { ...stored, allWritten: stored.logWritten })
+    : stored;
+}
+
+function onAppended({ exchange }: DirectMessage, published: DirectlyPublished): DirectlyPublished {
+  exchange?.onAppended(published.partition, published.offset, published.logWritten);
+  return published;
 }
 
 /** Routes and checks a delayed message that is due, with the current mapping and access rules. */
@@ -144,22 +167,26 @@ export function resolveDelayed(context: DirectPublishContext, delayed: DelayedPu
 function validateAndPublish(
   context: DirectPublishContext,
   author: Author,
-  message: WillPacket,
+  message: DirectMessage,
   route: Route,
 ): Outcome | Promise<Outcome> {
   const { hub } = context;
   const owner = ownerOf(hub.access, author.principal);
   route.partition(owner);
   const topic = route.validatedTopic;
-  if (topic === undefined) return publishTo(context, author, message, route, undefined);
+  if (topic === undefined && message.exchange === undefined)
+    return publishTo(context, author, message, route, undefined);
   const receivedAtMs = hub.clock.now();
   const attempt = (): Outcome | Promise<Outcome> => {
-    route.partition(owner);
+    const partition = route.partition(owner);
+    const preparing = message.exchange?.prepare(partition);
+    if (preparing !== undefined) return preparing.then(attempt);
     const verdict = route.validatedTopic && checkSchema(hub, route, message, receivedAtMs);
     return verdict instanceof Promise
       ? verdict.then(attempt)
       : publishTo(context, author, message, route, verdict);
   };
+  if (topic === undefined) return attempt();
   return validatedPublishes.run(`${topic.topicId}/${author.principal.name}/${author.clientId}`, attempt);
 }
 
@@ -167,7 +194,7 @@ function validateAndPublish(
 function publishTo(
   context: DirectPublishContext,
   author: Author,
-  message: WillPacket,
+  message: DirectMessage,
   route: Route,
   verdict: ValueVerdict | undefined,
   delayId?: string,
@@ -206,7 +233,7 @@ function publishTo(
     const stored = author.asLeader
       ? appendAsLeader(author.asLeader, partition, record)
       : hub.publish(partition, fill);
-    return { partition, offset: record.offset, logWritten: stored, allWritten: stored };
+    return onAppended(message, { partition, offset: record.offset, logWritten: stored, allWritten: stored });
   }
   const publish = {
     topic: message.topic,
@@ -218,7 +245,12 @@ function publishTo(
   };
   const appended = retained.append(publish, partition, fill);
   if (typeof appended === 'string') return retainedRejection(message.topic, appended);
-  return { partition, offset: record.offset, logWritten: appended.stored, allWritten: appended.retained };
+  return onAppended(message, {
+    partition,
+    offset: record.offset,
+    logWritten: appended.stored,
+    allWritten: appended.retained,
+  });
 }
 
 /** Unlike `Hub.publish`, this never forwards the record to another leader. */
@@ -243,10 +275,23 @@ function resolveRoute({ routes }: DirectPublishContext, author: Author, name: st
   return route.forClient(author);
 }
 
+function attributeFields(hub: Hub, author: Author, { qos, retain, exchange }: DirectMessage, route: Route) {
+  return {
+    topic: route.key,
+    clientId: Buffer.from(author.clientId),
+    qos,
+    retain: retain && !route.ignoresRetain,
+    owner: ownerOf(hub.access, author.principal),
+    isCommand: author.asLeader !== undefined,
+    packetId: exchange?.packetId ?? 0,
+    sessionNumber: exchange?.sessionNumber,
+  };
+}
+
 function buildRecord(
   hub: Hub,
   author: Author,
-  message: WillPacket,
+  message: DirectMessage,
   route: Route,
   chosenMs: number | undefined,
   ids: { readonly delayId: string | undefined; readonly schemaId: Buffer | undefined },
@@ -262,14 +307,8 @@ function buildRecord(
   record.propertyBytes = message.bytes;
   record.attributes = encodeAttributes(
     {
-      topic: route.key,
-      clientId: Buffer.from(author.clientId),
-      qos: message.qos,
-      retain: message.retain && !route.ignoresRetain,
-      owner: ownerOf(hub.access, author.principal),
-      isCommand: author.asLeader !== undefined,
+      ...attributeFields(hub, author, message, route),
       origin: author.origin,
-      packetId: 0,
       receivedAtMs: chosenMs === undefined ? undefined : hub.clock.now(),
       ...ids,
     },

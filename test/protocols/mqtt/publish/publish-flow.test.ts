@@ -64,7 +64,7 @@ it('counts a publish as stored only after its own write succeeds', async () => {
   flow.acknowledgeDuplicate(inbound(2, 1));
   flow.acknowledgeDuplicate(inbound(2, 1), () => Promise.resolve({}));
   flow.add(Promise.resolve(TOO_LARGE), inbound(1, 2), 0);
-  flow.addKeptReject(Promise.resolve({}), 10);
+  flow.addUnanswered(Promise.resolve({}), 10);
   flow.reject({ reasonCode: 0x99, message: 'invalid' }, undefined);
   flow.acknowledgeDropped(inbound(1, 3));
   expect(unstored.isFull).toBe(true);

@@ -2,7 +2,9 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import type { Clock } from '../../../../storage/index.ts';
 import { PacedClock } from '../../../helpers/clocks.ts';
 import type { TestNode } from '../../../helpers/cluster.ts';
+import { mqttJsOn } from '../../../helpers/mqtt-clients.ts';
 import { connectPacket, publishPacket, subscribe } from '../../../helpers/mqtt-operations.ts';
+import { startPoorLink } from '../../../helpers/poor-link.ts';
 import { rawMqtt } from '../../../helpers/raw-mqtt.ts';
 import { startSecureHub } from '../../../helpers/secure-hub.ts';
 import { StallFreeClock } from '../../../helpers/stall-free-clock.ts';
@@ -16,7 +18,9 @@ async function startBridgedCluster(clock: Clock = new StallFreeClock()) {
   const listener = '[[listener]]\nname = "mqtt"\nprotocol = "mqtt"\nbind = "127.0.0.1:0"';
   const remote = await startSecureHub(listener, { clock });
   onTestFinished(() => remote.stop());
-  const url = `mqtt://127.0.0.1:${remote.port('mqtt')}`;
+  const link = await startPoorLink(remote.port('mqtt'));
+  onTestFinished(link.close);
+  const url = `mqtt://127.0.0.1:${link.port}`;
   const site = await RoamingCluster.start({
     clock,
     toml: `[[bridge]]\nname = "cloud"\nurl = "${url}"\nout = ["t/up"]\nin = ["t/down"]`,
@@ -29,7 +33,7 @@ async function startBridgedCluster(clock: Clock = new StallFreeClock()) {
   const owner = site.hub(1).cluster.coordinatorOf('session', '$bridge/cloud');
   const survivor = (owner % 3) + 1;
   await expect.poll(running, { timeout: 10_000 }).toMatchObject([{ nodeId: owner, state: 'connected' }]);
-  return { remote, site, running, owner, survivor };
+  return { remote, link, site, running, owner, survivor };
 }
 
 it('runs a bridge on one node, and continues in both directions on another', async () => {
@@ -54,6 +58,41 @@ it('runs a bridge on one node, and continues in both directions on another', asy
     .poll(() => cloud.received, { timeout: 10_000 })
     .toContainEqual(expect.objectContaining({ payload: Buffer.from('during') }));
   expect(await running()).toMatchObject([{ state: 'connected' }]);
+});
+
+it('carries QoS 2 once in both directions through cuts and a failover', async () => {
+  const { remote, link, site, owner, survivor } = await startBridgedCluster();
+  const numbers = Array.from({ length: 300 }, (_, index) => `${index}`);
+  const join = async (port: number, topic: string) => {
+    const client = await mqttJsOn(port, 5);
+    onTestFinished(() => client.endAsync(true));
+    const received: string[] = [];
+    client.on('message', (_topic, payload) => received.push(String(payload)));
+    await client.subscribeAsync(topic, { qos: 2 });
+    return { client, received };
+  };
+  const cloud = await join(remote.port('mqtt'), 't/up');
+  const device = await join(site.cluster.node(survivor).mqttPort, 't/down');
+  link.isDown = true;
+  link.cut();
+  await Promise.all(
+    numbers.flatMap((number) => [
+      cloud.client.publishAsync('t/down', number, { qos: 2 }),
+      device.client.publishAsync('t/up', number, { qos: 2 }),
+    ]),
+  );
+  // Both faults come when a record is stored and its exchange is still open.
+  cloud.client.once('message', () => link.cut());
+  device.client.on('message', () => device.received.length === 150 && site.cluster.kill(owner));
+  link.isDown = false;
+  for (const { received } of [cloud, device])
+    await expect.poll(() => received, { timeout: 40_000 }).toContain(numbers.at(-1));
+  await cloud.client.publishAsync('t/down', 'end', { qos: 2 });
+  await device.client.publishAsync('t/up', 'end', { qos: 2 });
+  for (const { received } of [cloud, device]) {
+    await expect.poll(() => received, { timeout: 20_000 }).toContain('end');
+    expect(received).toEqual([...numbers, 'end']);
+  }
 });
 
 it('resets a bridge through a node that does not run it', async () => {
