@@ -44,6 +44,8 @@ export interface LastRestore {
   readonly timeMs: number;
   /** The restored log ends, by topic ID and partition. Internal topics are omitted. */
   readonly endOffsets: ReadonlyMap<string, readonly number[]>;
+  /** Likewise, the offsets of the first records after the restore. */
+  readonly nextOffsets: ReadonlyMap<string, readonly number[]>;
 }
 
 export type DeviceRole = 'readings' | 'status' | 'commands' | 'broadcasts';

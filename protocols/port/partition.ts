@@ -138,8 +138,10 @@ export interface Partition {
   readonly isEpochCommitted: boolean;
   /** False until this process has led the partition or heard from a leader. Its offsets can be arbitrarily old until then. */
   readonly hasKnownEnd: boolean;
-  /** Disjoint ranges of offsets that recovery has skipped. Only a node with a replica knows them. */
+  /** Disjoint ranges of offsets that recovery has skipped. A node without a replica knows only {@link restoreGap}. */
   readonly lostRanges?: readonly { readonly offset: number; readonly endOffset: number }[] | undefined;
+  /** The offsets that the last restore has left out. It stays known after retention has passed it. */
+  readonly restoreGap?: { readonly offset: number; readonly endOffset: number } | undefined;
   readonly logStartOffset: number;
   readonly logEndOffset: number;
   readonly highWatermark: number;

@@ -12,3 +12,11 @@ export function countOffsets(partition: Partition, start: number, endOffset: num
     lag -= Math.max(0, Math.min(lost.endOffset, endOffset) - Math.max(lost.offset, start));
   return lag;
 }
+
+/** The offset from which {@link lagFrom} counts `count`, or the log start if there are fewer. */
+export function offsetBefore(partition: Partition, endOffset: number, count: number): number {
+  let offset = endOffset - count;
+  for (const lost of partition.lostRanges?.toReversed() ?? [])
+    if (lost.endOffset > offset) offset -= Math.max(0, Math.min(lost.endOffset, endOffset) - lost.offset);
+  return Math.max(offset, partition.logStartOffset);
+}

@@ -9,6 +9,7 @@ import { readArchive } from './archive.ts';
 import { type BackupDescription, featuresOf } from './format.ts';
 import { readOutputNames } from './outputs.ts';
 import { userTopicIds, writeRestoredMetadata } from './restored-metadata.ts';
+import { defaultSkip, WriteRate } from './skipped-offsets.ts';
 
 export interface RestoreOptions {
   /** Called with the first error of each log that was corrupt before the backup. Throw to refuse the backup. */
@@ -18,8 +19,12 @@ export interface RestoreOptions {
   onVerifying?(bytes: number): void;
   /** Marks the directory, so that its hub runs no bridge, sink or backup. */
   readonly isTrial?: boolean | undefined;
-  /** The number of offsets that each partition leaves out before its next record. Internal topics leave out none. */
+  /** Replaces the estimate of the offsets that each partition leaves out before its next record. Internal topics leave out none. */
   readonly skippedOffsets?: number | undefined;
+  /** Called with that number for each partition. */
+  onSkipped?(count: number): void;
+  /** Lets the first start keep less data than the original hub. */
+  readonly acceptsShorterRetention?: boolean | undefined;
   /** Receives the names of the original hub's outputs, if the backup has them. */
   onOutputs?(names: readonly string[] | undefined): void;
   /** Called if the backup has users that were created at run time, such as devices. */
@@ -57,16 +62,21 @@ export async function restoreInto(
   const target = await RestoreTarget.open(path.resolve(dataDirectory), options.volumes);
   try {
     const { description, logDirectories } = await writeLogs(target);
-    await verifyLogs(target, logDirectories, options);
+    const createdAtMs = Date.parse(description.createdAt);
+    const rates = await verifyLogs(target, logDirectories, createdAtMs, options);
     const userTopics = userTopicIds(description);
-    const logEnds = await target.endLogs((topic) =>
-      userTopics.has(topic) ? (options.skippedOffsets ?? 0) : 0,
-    );
-    await writeRestoredMetadata(target.metaDirectory, description, logEnds);
+    const ageMs = Date.now() - createdAtMs;
+    const gaps = await target.endLogs((topic, directory) => {
+      if (!userTopics.has(topic)) return 0;
+      const count = options.skippedOffsets ?? defaultSkip(rates.get(directory) ?? 0, ageMs);
+      options.onSkipped?.(count);
+      return count;
+    });
+    await writeRestoredMetadata(target.metaDirectory, description, gaps, options.acceptsShorterRetention);
     if (options.isTrial) await target.markAsTrial();
     options.onOutputs?.(readOutputNames(description.metadata));
     if (description.metadata.some(({ key }) => key.startsWith(USERS_PREFIX))) options.onLogins?.();
-    await target.writeClock(description.clock, Date.parse(description.createdAt));
+    await target.writeClock(description.clock, createdAtMs);
     const { clusterId, nodeId } = description;
     const features = [...featuresOf(description), ...(options.isTrial ? (['trial'] as const) : [])];
     await target.commit({ clusterId, nodeId, diskId: randomUUID(), previousStopWasClean: false, features });
@@ -79,14 +89,18 @@ export async function restoreInto(
   }
 }
 
+/** Returns each log's records per second before `createdAtMs`, by directory. */
 async function verifyLogs(
   target: RestoreTarget,
   directories: Iterable<string>,
+  createdAtMs: number,
   options: RestoreOptions,
-): Promise<void> {
+): Promise<Map<string, number>> {
+  const rates = new Map<string, number>();
   const totals = emptyInspectionTotals();
   const onRead = (bytes: number) => options.onVerifying?.(bytes);
   for (const directory of directories) {
+    const rate = new WriteRate();
     let firstError: Finding | undefined;
     const findings = new Findings((finding) => {
       if (finding.severity === 'error') firstError ??= finding;
@@ -99,11 +113,17 @@ async function verifyLogs(
         index: undefined,
         compacts: true,
         onRead,
-        onGap: (range) => target.addGap(directory, range),
+        onRecords: (range, timeMs) => rate.addBatch(range, timeMs),
+        onGap: (range) => {
+          target.addGap(directory, range);
+          rate.addGap(range);
+        },
       },
       findings,
       totals,
     );
     if (firstError !== undefined) options.onCorruptLog(firstError);
+    rates.set(directory, rate.perSecond(createdAtMs));
   }
+  return rates;
 }

@@ -1,7 +1,16 @@
 // Clients may hold leader epochs, schema IDs and producer IDs that the hub issued after its backup. A restore skips them,
 // so that none gets a second meaning.
+
+import type { OffsetRange } from '../../storage/base/log-types.ts';
+import { asFields } from '../../storage/files/metadata-file.ts';
 import { openMetaStore } from '../../storage/index.ts';
-import { isRestoreKey, readLastRestore, restoreEntries } from '../hub/restore-records.ts';
+import {
+  isRestoreKey,
+  LAST_CONFIG_KEY,
+  RESTORED_RETENTION_KEY,
+  readLastRestore,
+  restoreEntries,
+} from '../hub/restore-records.ts';
 import {
   LEADERS_PREFIX,
   readLeadersEntry,
@@ -27,11 +36,12 @@ export function userTopicIds({ metadata }: BackupDescription): Map<string, strin
   return new Map(topics.flatMap(({ name, record }) => (record.internal ? [] : [[name, record.topicId]])));
 }
 
-/** @param logEnds by topic name and partition */
+/** @param gaps the offsets from each log's end to its next record, by topic name and partition */
 export async function writeRestoredMetadata(
   directory: string,
   description: BackupDescription,
-  logEnds: ReadonlyMap<string, readonly (number | undefined)[]>,
+  gaps: ReadonlyMap<string, readonly (OffsetRange | undefined)[]>,
+  acceptsShorterRetention = false,
 ): Promise<void> {
   const { metadata } = description;
   const { skipped: previousSkipped = 0, timeMs: previousMs = ORIGIN_MS } = readLastRestore(metadata) ?? {};
@@ -39,14 +49,15 @@ export async function writeRestoredMetadata(
   // All backups since the previous restore count from one instant. A second attempt therefore skips the numbers of the
   // first, whichever of them it restores.
   const margin = MARGIN_MIN + (Math.ceil(Math.abs(timeMs - previousMs) / 1000) % ELAPSED_SECONDS_MAX);
-  const endOffsets = new Map(
-    Array.from(userTopicIds(description), ([name, topicId]) => [
-      topicId,
-      Array.from(logEnds.get(name) ?? [], (end) => end ?? 0),
-    ]),
-  );
+  const offsetsAt = (bound: keyof OffsetRange) =>
+    new Map(
+      Array.from(userTopicIds(description), ([name, topicId]) => [
+        topicId,
+        Array.from(gaps.get(name) ?? [], (gap) => gap?.[bound] ?? 0),
+      ]),
+    );
   const entries = metadata.flatMap((entry) => {
-    if (isRestoreKey(entry.key) || entry.key === OUTPUTS_KEY) return [];
+    if (isRestoreKey(entry.key) || [OUTPUTS_KEY, RESTORED_RETENTION_KEY].includes(entry.key)) return [];
     if (!entry.key.startsWith(LEADERS_PREFIX)) return entry;
     const value = readLeadersEntry({ ...entry, revision: 0 }).map(({ leaderEpoch, ...leader }) => ({
       ...leader,
@@ -60,12 +71,21 @@ export async function writeRestoredMetadata(
       skipped: previousSkipped + margin,
       previousSkipped,
       timeMs,
-      endOffsets,
+      endOffsets: offsetsAt('offset'),
+      nextOffsets: offsetsAt('endOffset'),
     });
+    const retention = acceptsShorterRetention ? undefined : retentionOf(description);
+    if (retention !== undefined) restore.push({ key: RESTORED_RETENTION_KEY, value: retention });
     const result = await metaStore.transact({ put: [...entries, ...restore] });
     if (result.outcome === 'unknown') throw result.cause;
     await metaStore.allocate('producer-id', margin * PRODUCER_IDS_PER_MARGIN);
   } finally {
     await metaStore.close();
   }
+}
+
+/** The backup of a cluster or a trial has the settings that count. A single node's are those of its last run. */
+function retentionOf({ metadata }: BackupDescription): unknown {
+  const stored = (name: string) => metadata.find(({ key }) => key === name)?.value;
+  return stored(RESTORED_RETENTION_KEY) ?? asFields(stored(LAST_CONFIG_KEY))?.['retention'];
 }

@@ -139,6 +139,10 @@ function buildProgram(io: CliIo, finish: (exitCode: number) => void): Command {
   addConfigOptions(program.command('start'))
     .description('run the hub until SIGTERM or SIGINT')
     .option('--demo', 'run a simulated fleet in a temporary directory; ignores --config')
+    .option(
+      '--accept-shorter-retention',
+      'after a restore, start although the file keeps less data than the original hub',
+    )
     .addHelpText('after', START_EXAMPLES)
     .action(async (options: ConfigOptions & { readonly demo?: true }) => {
       if (options.demo) return finish(await (await import('./demo/demo.ts')).startDemo(options, io));

@@ -52,6 +52,7 @@ import { MirroredStateTable } from './mirrored-state.ts';
 import { deleteOutdatedMarks } from './outdated-redirects.ts';
 import { HubPartition } from './partition.ts';
 import { ReadyTailers } from './ready-tailers.ts';
+import { appendRestoreGaps } from './restore-gaps.ts';
 import { RESTORE_KEY, readLastRestore } from './restore-records.ts';
 import { SECURITY_DISABLED } from './security-disabled.ts';
 import { type HubStateTable, openStateTable, STATE_TOPIC_CONFIG } from './state-tables.ts';
@@ -117,7 +118,9 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   checkDefaults(live.defaults);
   const failedAtStart: HubPartition[] = [];
   let onLogFailed = (partition: HubPartition): void => void failedAtStart.push(partition);
+  const restore = readLastRestore(await metaStore.list(RESTORE_KEY));
   const topicStore = new TopicStore({
+    restore,
     metaStore,
     store,
     nodeId,
@@ -137,6 +140,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
   const reopener = new PartitionReopener({ topics, store, clock, log });
   onLogFailed = (partition) => reopener.onLogFailed(partition);
   for (const partition of failedAtStart) onLogFailed(partition);
+  if (restore !== undefined) await appendRestoreGaps(topics.list(), restore);
   for (const topic of options.declaredTopics) await declareTopic(topics, topic, log);
   await createEventTopics(topics, live.defaults, log);
   const cluster = createSingleNodeCluster({
@@ -161,7 +165,7 @@ export async function openHub(options: HubOptions): Promise<LocalHub> {
     random,
     log,
     memory: options.memory,
-    restore: readLastRestore(await metaStore.list(RESTORE_KEY)),
+    restore,
     topicsFromCluster: (await metaStore.get(FROM_CLUSTER_KEY))?.value as string[] | undefined,
   });
   hub.mapping.redirects.load(await metaStore.list(REDIRECTS_PREFIX));

@@ -75,6 +75,7 @@ export class HubPartition implements Partition {
   expeditedEnd = 0;
   readonly #clock: Clock;
   readonly #isInternal: boolean;
+  readonly #restoreGap: Partition['restoreGap'];
   #log: PartitionLog | undefined;
   /** Same as `#log`, but undefined on a follower and for internal topics, which only their state table writes to. */
   #writableLog: PartitionLog | undefined;
@@ -99,6 +100,7 @@ export class HubPartition implements Partition {
     readonly partition: number;
     readonly leaderEpoch: number;
     readonly internal: boolean;
+    readonly restoreGap?: Partition['restoreGap'];
     readonly clock: Clock;
     readonly log: Logger;
   }) {
@@ -108,6 +110,7 @@ export class HubPartition implements Partition {
     this.#leaderEpoch = options.leaderEpoch;
     this.#isInternal = options.internal && options.topic !== DELAY_TOPIC;
     this.#clock = options.clock;
+    this.#restoreGap = options.restoreGap;
     this.#advanceListeners = new AdvanceListeners((error) =>
       options.log.error('listener-failed', { partition: this.name, error }),
     );
@@ -150,7 +153,24 @@ export class HubPartition implements Partition {
   }
 
   get lostRanges(): Partition['lostRanges'] {
-    return this.log?.losses.unreadable;
+    const gap = this.restoreGap;
+    return gap === undefined || this.#isRecorded(gap)
+      ? this.log?.losses.unreadable
+      : [gap, ...(this.log?.losses.unreadable ?? [])];
+  }
+
+  get restoreGap(): Partition['restoreGap'] {
+    const gap = this.#restoreGap;
+    if (gap === undefined || gap.endOffset > this.highWatermark) return undefined;
+    // A log that was truncated since may have records there.
+    return this.#log === undefined || gap.endOffset <= this.logStartOffset || this.#isRecorded(gap)
+      ? gap
+      : undefined;
+  }
+
+  #isRecorded(gap: NonNullable<Partition['restoreGap']>): boolean {
+    const gaps = this.#log?.losses.stored.gaps ?? [];
+    return gaps.some(({ offset, endOffset }) => offset <= gap.offset && endOffset >= gap.endOffset);
   }
 
   get hasKnownEnd(): boolean {

@@ -7,6 +7,7 @@ import type { Logger } from '../../protocols/port/index.ts';
 import type { MetaStore } from '../../storage/index.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { isSecured } from '../config/security-mode.ts';
+import { LAST_CONFIG_KEY } from '../hub/restore-records.ts';
 import { BrokerError } from './broker-error.ts';
 import {
   findShortenedRetention,
@@ -15,14 +16,14 @@ import {
   warnOfShortenedRetention,
 } from './retention-changes.ts';
 
-const KEY = 'last-config';
-
 export interface ConfigOrigin {
   readonly kind: 'file' | 'packaged' | 'embedded';
   /** An absolute path. Absent for an embedded hub. */
   readonly file?: string;
   /** Set if the user named no file. */
   readonly isFallback?: boolean;
+  /** Set by `--accept-shorter-retention`. */
+  readonly acceptsShorterRetention?: boolean | undefined;
 }
 
 interface LastConfig extends Pick<ConfigOrigin, 'kind' | 'file'> {
@@ -37,10 +38,10 @@ export async function checkLastConfig(
   origin: ConfigOrigin,
   log: Logger,
 ): Promise<void> {
-  const last = (await metaStore.get(KEY))?.value as LastConfig | undefined;
+  const last = (await metaStore.get(LAST_CONFIG_KEY))?.value as LastConfig | undefined;
   if (last === undefined) return;
   const next = describe(config, origin);
-  if (origin.isFallback && !mayFallBack(last, next)) {
+  if (origin.isFallback && !mayFallBack(last, next, origin)) {
     const [user, remedy] =
       last.file === undefined
         ? ['by an embedded hub', 'Start that application']
@@ -61,18 +62,19 @@ export async function storeLastConfig(
   origin: ConfigOrigin,
 ): Promise<void> {
   const value = describe(config, origin);
-  if (!isDeepStrictEqual((await metaStore.get(KEY))?.value, value))
-    await metaStore.transact({ put: [{ key: KEY, value }] });
+  if (!isDeepStrictEqual((await metaStore.get(LAST_CONFIG_KEY))?.value, value))
+    await metaStore.transact({ put: [{ key: LAST_CONFIG_KEY, value }] });
 }
 
-function mayFallBack(last: LastConfig, next: LastConfig): boolean {
+function mayFallBack(last: LastConfig, next: LastConfig, { acceptsShorterRetention }: ConfigOrigin): boolean {
   if (last.file === undefined || next.file === undefined) return false;
   if (last.file === next.file) return true;
   // `polylog init` may follow a first start, but the packaged file never replaces a user's.
   if (last.kind !== next.kind) return last.kind === 'packaged';
   // A restore, an upgrade or a deployment changes the path. The file may also be a new one with the defaults.
   const mayBeCopy = path.basename(last.file) === path.basename(next.file) || !existsSync(last.file);
-  const keepsData = findShortenedRetention(last.retention, next.retention).length === 0;
+  const keepsData =
+    acceptsShorterRetention || findShortenedRetention(last.retention, next.retention).length === 0;
   return mayBeCopy && keepsData && (next.isSecured || !last.isSecured);
 }
 

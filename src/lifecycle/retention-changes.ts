@@ -1,5 +1,6 @@
 // Finds the settings with which a new configuration keeps less data than the previous one.
 import type { Logger } from '../../protocols/port/index.ts';
+import { formatDuration } from '../../storage/base/time-spec.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
 import { effectiveLogConfig } from '../hub/topics/configs.ts';
 
@@ -68,6 +69,11 @@ export function findShortenedRetention(before: RetentionSettings, after: Retenti
   for (const [topic, config] of after.declared)
     compareTopic(`topic.${topic}`, declaredBefore.get(topic) ?? {}, config);
   return changes;
+}
+
+export function describeShortening({ key, from, to }: Shortening): string {
+  const format = (value: number): string => (key.endsWith('.ms') ? formatDuration(value) : `${value} bytes`);
+  return `${key} was ${from === 'unlimited' ? from : format(from)}, and would be ${format(to)}`;
 }
 
 function limitsOf(topic: Values, defaults: Values): { ms: number; bytes: number } {

@@ -35,6 +35,7 @@ import { type MappingRules, warnOfOpenedHistory } from '../security/rules/opened
 import { openSecurity } from '../security/security.ts';
 import { type ConfigOrigin, checkLastConfig, storeLastConfig } from './last-config.ts';
 import type { NodeEnvironment, OnClose, OpenNode } from './node.ts';
+import { checkRestoredRetention, forgetRestoredRetention } from './restored-retention.ts';
 
 export async function openSingleNode(
   config: BrokerConfig,
@@ -44,12 +45,16 @@ export async function openSingleNode(
 ): Promise<OpenNode> {
   const { dataDirectory, nodeId, rack, storage } = config;
   let openedMetaStore: MetaStore | undefined;
+  let isTrial = false as boolean; // set by onOwned
   // The log store opens first, because it locks and validates the data directory.
   const store = await openLogStore({
     directory: dataDirectory,
     onOwned: async () => {
       openedMetaStore ??= await openCheckedMetaStore(config, environment.log);
       await requireTopicDirectories(openedMetaStore, dataDirectory);
+      // Retention deletes nothing in a trial, so its check waits until the trial has ended.
+      isTrial = await hasTrialMark(environment.fileSystem ?? nodeFileSystem, dataDirectory);
+      if (!isTrial && !origin?.acceptsShorterRetention) await checkRestoredRetention(openedMetaStore, config);
       if (origin) await checkLastConfig(openedMetaStore, config, origin, environment.log);
     },
     partitionCounts: async () => {
@@ -111,7 +116,6 @@ export async function openSingleNode(
   warnOfOpenedHistory(hub, stored.rules, config.mqtt.mappings);
   const backups = new Backups(hub, store, metaStore);
   onClose('backup', () => backups.close());
-  const isTrial = await hasTrialMark(store.context.fileSystem, dataDirectory);
   if (isTrial) environment.log.warn('trial-hub', { reason: TRIAL_NOTICE });
   return {
     ...(isTrial && { isTrial, config: withoutOutputs(config), restrict: withoutOutputs }),
@@ -121,9 +125,10 @@ export async function openSingleNode(
     store,
     hub,
     security,
-    onListening: () => {
+    onListening: async () => {
       endStartup('started');
-      return resumeMetadataWrites();
+      await resumeMetadataWrites();
+      if (!isTrial) await forgetRestoredRetention(metaStore);
     },
     reconfigure: async (next) => {
       await hub.reconfigure(hubSettingsOf(next));

@@ -1,5 +1,7 @@
 // Indexes new records in the background, in batches, while the tail cache still has them.
+
 import type { Partition, Timer, TopicView } from '../../protocols/port/index.ts';
+import { countOffsets } from '../../protocols/records/lag.ts';
 import { mayRun, nextSlice } from '../../storage/base/scheduler.ts';
 import type { IndexHost } from './context.ts';
 import type { PartitionIndex } from './partition-index.ts';
@@ -45,7 +47,7 @@ export class Follower {
   get lag(): number {
     let lag = 0;
     for (const { partition, position } of this.#followed.values())
-      lag += Math.max(0, partition.lastStableOffset - position);
+      lag += countOffsets(partition, position, partition.lastStableOffset);
     return lag;
   }
 

@@ -116,16 +116,18 @@ export class RestoreTarget {
 
   /**
    * Notes in each log that the records after its end are lost, because an archive can lack that note.
-   * Returns the ends by topic and partition.
-   * @param skippedOffsets returns the number of offsets that the topic's next records leave out
+   * Returns the offsets from each log's end to its next record, by topic and partition.
+   * @param skippedOffsets returns the number of offsets that the log's next record leaves out
    */
-  async endLogs(skippedOffsets: (topic: string) => number): Promise<Map<string, number[]>> {
-    const ends = new Map<string, number[]>();
+  async endLogs(
+    skippedOffsets: (topic: string, logDirectory: string) => number,
+  ): Promise<Map<string, OffsetRange[]>> {
+    const ends = new Map<string, OffsetRange[]>();
     for (const { topic, partition, path } of this.#manifests) {
       const manifest = asFields(await readJsonFile(nodeFileSystem, path)) ?? {};
       const { highWatermark: endOffset, usedEndOffset = endOffset } = manifest;
       if (!isOffset(endOffset) || !isOffset(usedEndOffset)) continue;
-      const skipped = skippedOffsets(topic);
+      const skipped = skippedOffsets(topic, dirname(path));
       const gaps = this.#gaps.get(dirname(path));
       const ended = {
         ...manifest,
@@ -135,7 +137,7 @@ export class RestoreTarget {
       };
       await fs.writeFile(path, encodeJsonFile(ended), { flush: true });
       if (!ends.has(topic)) ends.set(topic, []);
-      ends.get(topic)![partition] = endOffset;
+      ends.get(topic)![partition] = { offset: endOffset, endOffset: usedEndOffset + skipped };
     }
     return ends;
   }

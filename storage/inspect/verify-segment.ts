@@ -1,6 +1,8 @@
 // Checks the checksums, frames, batch headers and offset order of one segment. The caller evaluates offset gaps.
 
+import { STAMPS_PER_MS } from '../clock/arrival-clock.ts';
 import type { FileSystem } from '../files/file-system.ts';
+import { StampScanner } from '../format/arrival-stamp.ts';
 import { type ControlRecord, decodeControlRecord } from '../format/control-record.ts';
 import {
   ATTRIBUTE_ABORTS,
@@ -63,6 +65,8 @@ export interface CheckedBatch {
   readonly control: ControlRecord | undefined;
   /** The maximum over the segment's earlier batches; undefined for the first batch. */
   readonly maxTimestampBeforeMs: number | undefined;
+  /** The first record's time of arrival, or else its timestamp. Undefined without a readable record. */
+  readonly timeMs: number | undefined;
 }
 
 /** An offset gap `[fromOffset, toOffset)` that no batch covers. */
@@ -104,6 +108,7 @@ class SegmentCheck {
   readonly #context: SegmentContext;
   readonly #findings: Findings;
   readonly #totals: InspectionTotals;
+  readonly #stamps = new StampScanner();
   readonly #record = new RecordFrame();
   readonly #gaps: OffsetGap[] = [];
   #endOffset: number;
@@ -196,7 +201,7 @@ class SegmentCheck {
     const isControl = (attributes & ATTRIBUTE_CONTROL) !== 0;
     const control = isControl ? decodeControlRecord(view, at, byteLength) : undefined;
     this.#checkFrame(view, at, control, location);
-    this.#checkRecords(batch, location);
+    const hasRecords = this.#checkRecords(batch, location);
     this.#context.onBatch({
       baseOffset,
       position,
@@ -210,6 +215,7 @@ class SegmentCheck {
       aborts: (attributes & ATTRIBUTE_ABORTS) !== 0,
       control,
       maxTimestampBeforeMs: this.#maxTimestampMs,
+      timeMs: hasRecords ? this.#timeOf(batch) : undefined,
     });
     if (view.getUint32(at + BATCH_RECORD_COUNT_AT) > 0)
       this.#firstTimestampMs ??= readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
@@ -280,7 +286,14 @@ class SegmentCheck {
       report(`the marker has invalid last stable offset ${stableOffset}`);
   }
 
-  #checkRecords(batch: InspectedBatch, location: FindingLocation): void {
+  #timeOf({ view, at }: InspectedBatch): number {
+    this.#stamps.reset(at + BATCH_FRAME_BYTES);
+    const { stamp, isTimed } = this.#stamps.scanTo(view, at + BATCH_FRAME_BYTES);
+    return isTimed ? stamp / STAMPS_PER_MS : readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT);
+  }
+
+  /** Returns whether the batch starts with a well-formed record that has a timestamp. */
+  #checkRecords(batch: InspectedBatch, location: FindingLocation): boolean {
     const { view, at } = batch;
     const count = view.getUint32(at + BATCH_RECORD_COUNT_AT);
     const offsetCount = view.getUint32(at + BATCH_LAST_OFFSET_DELTA_AT) + 1;
@@ -289,7 +302,7 @@ class SegmentCheck {
     const isCompacted = count < offsetCount;
     if (isCompacted) this.#hasCompactedBatches = true;
     const summary = this.#readRecords(batch, isCompacted);
-    if (summary === undefined) return;
+    if (summary === undefined) return false;
     this.#totals.records += summary.count;
     if (summary.count !== count) report(`the batch declares ${count} records but contains ${summary.count}`);
     const maxTimestampMs = batchMaxTimestampAt(view, at);
@@ -300,6 +313,7 @@ class SegmentCheck {
     if (firstTimestampMs !== summary.firstTimestampMs) {
       report(`the first timestamp is ${firstTimestampMs}, expected ${summary.firstTimestampMs}`);
     }
+    return summary.firstTimestampMs >= 0;
   }
 
   /** Returns undefined if a corrupt length hides the remaining frames. */

@@ -48,6 +48,8 @@ interface VerifyLogOptions {
   readonly reachedOffset?: number | undefined;
   /** Reports each batch that covers several offsets and has no record or producer. */
   readonly onGap?: (range: OffsetRange) => void;
+  /** Reports each batch with records, and when it arrived. */
+  readonly onRecords?: (range: OffsetRange, timeMs: number) => void;
   /** Reports the cumulative segment bytes read, including those already in `totals`. */
   readonly onRead?: (bytes: number) => void;
 }
@@ -247,6 +249,7 @@ class LogCheck {
         const { baseOffset: offset, endOffset, position, endPosition, producerId } = batch;
         if (endPosition - position === BATCH_FRAME_BYTES && endOffset > offset + 1 && producerId < 0)
           this.#options.onGap?.({ offset, endOffset });
+        if (batch.timeMs !== undefined) this.#options.onRecords?.({ offset, endOffset }, batch.timeMs);
         onRead?.(totals.bytes + batch.endPosition);
       },
     };

@@ -212,7 +212,9 @@ test.for(SEEDS.flatMap((seed) => CASES.map((row) => [seed, ...row] as const)))(
     for (const { id, createdAt } of await listPoints()) {
       const restored = join(directory, 'restored');
       mkdirSync(restored);
-      const report = await polylog(`restore ${target.url} restored/data --from ${id} --output json`);
+      const report = await polylog(
+        `restore ${target.url} restored/data --from ${id} --skip-offsets 0 --output json`,
+      );
       // A cluster's first points can precede the start of its node 1.
       const hub = await startHub(restored, HUB_TOML, {}, [`server.node_id=${JSON.parse(report).nodeId}`]);
       try {

@@ -305,7 +305,7 @@ it.for(Array.from({ length: RUNS }, (_, index) => FIRST + index))(
     const points = await listPoints(program.keyFlag);
     expect(new Set(points.map(({ id }) => id.split('/')[0])).size, 'generations').toBe(1);
     for (const { id, gaps } of points) {
-      const restored = await restoreHub(`--from ${id} ${program.keyFlag}`);
+      const restored = await restoreHub(`--from ${id} --skip-offsets 0 ${program.keyFlag}`);
       await checkPoint(restored, program.instants.get(id)!, gaps).catch((error) => {
         error.message = `point ${id}: ${error.message}`;
         throw error;

@@ -3,6 +3,7 @@
 
 import { ageMs } from '../../../storage/base/wall-time.ts';
 import type { Hub, Timer } from '../../port/index.ts';
+import { countOffsets } from '../../records/lag.ts';
 import { ZERO_UUID } from '../wire/reader.ts';
 import type { GroupCoordinator } from './coordinator.ts';
 import type { GroupEntry } from './group-store.ts';
@@ -101,7 +102,11 @@ export class OffsetExpiry {
   #isSpared(topic: string, partition: number, { offset, topicId }: CommittedOffset): boolean {
     const log = this.#hub.topics.partition(topic, partition);
     if (!this.#settings.sparesOffsetsInLog || log === undefined) return false;
-    return offset >= log.logStartOffset && (topicId === log.topicId || topicId === ZERO_UUID);
+    // Retention may have deleted only offsets that a restore has skipped.
+    return (
+      countOffsets(log, offset, log.logStartOffset) === 0 &&
+      (topicId === log.topicId || topicId === ZERO_UUID)
+    );
   }
 
   #isEvictable(entry: GroupEntry): boolean {

@@ -106,7 +106,7 @@ function fetchGroup(
         partitions: [...partitions].map(([partition, committed]) =>
           isUnstable(call, groupId, name, partition, requester)
             ? noOffsetResult(partition, ERROR_CODES.UNSTABLE_OFFSET_COMMIT)
-            : offsetResult(partition, committed),
+            : offsetResult(call, name, partition, committed),
         ),
       })),
     };
@@ -142,7 +142,7 @@ function fetchTopic(
       const committed = call.kafka.offsets.committed(groupId, name, partition);
       return committed === undefined
         ? noOffsetResult(partition, ERROR_CODES.NONE)
-        : offsetResult(partition, committed);
+        : offsetResult(call, name, partition, committed);
     }),
   };
 }
@@ -171,12 +171,21 @@ function groupError(
   return { groupId, topics: results, errorCode };
 }
 
-function offsetResult(partitionIndex: number, committed: CommittedOffset): TopicResult['partitions'][number] {
+/** A group at the start of a restore's gap is reported at its end, because autoscalers and monitors subtract it from the log end. */
+function offsetResult(
+  call: Call,
+  topic: string,
+  partitionIndex: number,
+  { offset, leaderEpoch, metadata }: CommittedOffset,
+): TopicResult['partitions'][number] {
+  const gap = call.kafka.hub.topics.partition(topic, partitionIndex)?.restoreGap;
+  const isAtGap = offset === gap?.offset;
   return {
     partitionIndex,
-    committedOffset: committed.offset,
-    committedLeaderEpoch: committed.leaderEpoch,
-    metadata: committed.metadata,
+    committedOffset: isAtGap ? gap.endOffset : offset,
+    // The committed epoch ends before the gap, so a client would take the new offset for a truncation.
+    committedLeaderEpoch: isAtGap ? -1 : leaderEpoch,
+    metadata,
     errorCode: ERROR_CODES.NONE,
   };
 }

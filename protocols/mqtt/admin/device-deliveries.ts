@@ -1,8 +1,10 @@
 // Lists the messages to a device: those whose outcome a node remembers, and the newest that match its subscriptions.
+
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { isShared } from '../../mapping/topic-filter.ts';
 import type { DeviceDeliveries, DeviceDelivery, Partition, Principal } from '../../port/index.ts';
 import type { TopicQuery } from '../../port/topic-index.ts';
+import { offsetBefore } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
 import { type Forecast, forecastCommands } from '../commands/forecast.ts';
 import type { NodeDeliveries, SessionPositions } from '../devices/directory.ts';
@@ -219,7 +221,10 @@ class DeliverySearch {
 
 /** An offset from which the partition has its newest {@link MATCHES_MAX} matches. */
 async function startOfNewest(query: TopicQuery, log: Partition, cursor: number): Promise<number> {
-  const first = Math.max(log.logStartOffset, Math.min(cursor, log.highWatermark - LOOKBACK_OFFSETS));
+  const first = Math.max(
+    log.logStartOffset,
+    Math.min(cursor, offsetBefore(log, log.highWatermark, LOOKBACK_OFFSETS)),
+  );
   let count = 0;
   for (let to = log.highWatermark; to > first; ) {
     const window = await query.findLast(log, first, to);

@@ -1,8 +1,10 @@
 // Finds the commands that were sent to added devices which were offline without a session. Such a command has no
 // outcome, so nothing else reports it. The search works only when asked.
+
 import { withDeadline } from '../../../storage/base/timeout.ts';
 import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { matchesFilter } from '../../mapping/topic-filter.ts';
+import { offsetBefore } from '../../records/lag.ts';
 import type { Context } from '../client.ts';
 import { preparedSubscription } from '../commands/command-filters.ts';
 import type { QueuedMessage } from '../reader/queues.ts';
@@ -47,7 +49,10 @@ export class MissedCommands {
     const { cursors, subscriber } = queues.ofStored('', { subscriptions, cursors: [] });
     for (const cursor of cursors) {
       const { partition } = cursor.source;
-      cursor.offset = Math.max(this.#ends.get(partition) ?? 0, cursor.end - RECORDS_MAX);
+      cursor.offset = Math.max(
+        this.#ends.get(partition) ?? 0,
+        offsetBefore(partition, cursor.end, RECORDS_MAX),
+      );
       this.#ends.set(partition, cursor.end);
     }
     // Every device would be tested for each broadcast, so only the newest counts.

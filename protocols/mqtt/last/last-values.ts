@@ -1,4 +1,5 @@
 // The last values of a node: runs the index while `mqtt.last_values` is set, and answers queries from it.
+
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { withDeadline } from '../../../storage/base/timeout.ts';
@@ -16,6 +17,7 @@ import type {
   Partition,
   RecordCursor,
 } from '../../port/index.ts';
+import { countOffsets } from '../../records/lag.ts';
 import type { MqttOptions } from '../options.ts';
 import type { Session } from '../session/session.ts';
 import type { Match } from '../subscriptions/deliveries.ts';
@@ -105,7 +107,7 @@ export class LastValues implements MqttLastValues {
     const { table, bytes = 0, bytesMax = this.#options.options.lastValueBytesMax } = indexer?.index ?? {};
     let unindexedRecords = 0;
     for (const { partition, nextOffset } of indexer?.index.sources.values() ?? [])
-      unindexedRecords += Math.max(0, partition.lastStableOffset - nextOffset);
+      unindexedRecords += countOffsets(partition, nextOffset, partition.lastStableOffset);
     const gap = indexer?.isBackfilling ? 'indexing' : this.#omissions();
     return { topics: table?.size ?? 0, bytes, bytesMax, unindexedRecords, gap };
   }

@@ -1,4 +1,5 @@
 // Decides what a subscriber has lost in a range of deleted records.
+import { countOffsets } from '../../records/lag.ts';
 import type { QueueCursor } from './queue-cursor.ts';
 import type { QueueSearch, SearchWindow } from './queue-search.ts';
 
@@ -19,7 +20,7 @@ export function lossIn(
   const { source, offlineEnd, liveStart, liveCount } = cursor;
   if (!window.isExact && !search.scope.has(source.partition)) return { count: 0, queuedCount: 0 };
   const wasOffline = from < offlineEnd;
-  const countMax = from >= liveStart ? liveCount : to - from;
+  const countMax = from >= liveStart ? liveCount : countOffsets(source.partition, from, to);
   const queuedCount = Math.min(countMax, window.count(from, to, 'queued'));
   const count = wasOffline ? queuedCount : Math.min(countMax, window.count(from, to, 'all'));
   if (count === 0) return { count, queuedCount };

@@ -4,6 +4,7 @@ import { Semaphore } from '../../../storage/base/semaphore.ts';
 import { BRIDGE_CLIENT_ID_PREFIX, isLocalBridge } from '../../mapping/bridge-names.ts';
 import { mappingOf } from '../../mapping/hub-mapping.ts';
 import type { CandidateSelection, Partition, Principal } from '../../port/index.ts';
+import { lagFrom } from '../../records/lag.ts';
 import type { MqttOptions } from '../options.ts';
 import type { QoS } from '../packets/publish.ts';
 import type { MessageView } from '../records/message-view.ts';
@@ -380,10 +381,12 @@ export class Queues {
         liveCount,
       } = cursor;
       const offline = offlineCountOf(cursor);
+      // An estimate counts offsets, which a restore may have skipped.
+      const offlineCount = Math.min(offline.count, lagFrom(partition, offset, liveStart));
       const live = Math.min(liveCount, Math.max(0, end - Math.max(liveStart, firstStored(cursor))));
-      if (offline.count + live === 0) continue;
-      byPartition.set(partition, offline.count + live);
-      count += offline.count + live;
+      if (offlineCount + live === 0) continue;
+      byPartition.set(partition, offlineCount + live);
+      count += offlineCount + live;
       const isCompacted = this.#options.hub.topics
         .get(partition.topic)
         ?.config.cleanupPolicy.includes('compact');

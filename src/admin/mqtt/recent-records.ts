@@ -1,5 +1,7 @@
 // Visits the newest committed records of many partitions within a fixed budget.
+
 import type { Hub, Partition, RecordCursor } from '../../../protocols/port/index.ts';
+import { lagFrom, offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { RecordFilter } from '../records/filter.ts';
 import type { RecordReader } from '../records/reader.ts';
@@ -37,13 +39,13 @@ export async function visitRecentRecords(
     const count = Math.ceil(
       Math.min(
         RECORDS_MAX / partitions.length,
-        (bytesMax * (lastStableOffset - start)) / Math.max(1, byteSize),
+        (bytesMax * lagFrom(partition, start, lastStableOffset)) / Math.max(1, byteSize),
       ),
     );
     const budget = { bytesLeft: bytesMax * OVERRUN_FACTOR, heldBytes: 0, isCancelled: false };
     const source = new RecordSource(
       partition,
-      { from: Math.max(start, to - count), to },
+      { from: offsetBefore(partition, to, count), to },
       { ...options, budget },
     );
     while (!source.hasEnded) {

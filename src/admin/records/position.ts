@@ -1,5 +1,7 @@
 // Parses and resolves the bounds of a read. The CLI's ranges use the same syntax.
+
 import type { Partition, Visibility } from '../../../protocols/port/index.ts';
+import { offsetBefore } from '../../../protocols/records/lag.ts';
 import type { InvalidTime } from '../../../storage/base/time-spec.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
@@ -47,7 +49,7 @@ export async function resolveReadPosition(
     case 'offset':
       return clamp(position.count);
     case 'before-end':
-      return clamp(end - position.count);
+      return clamp(offsetBefore(partition, end, position.count));
     case 'time': {
       const record = await partition.offsetForTime(position.timestampMs, upTo, 'replay');
       return record === undefined ? end : clamp(record.offset);

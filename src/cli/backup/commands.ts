@@ -1,6 +1,8 @@
 // Defines `polylog backup`, `polylog backups` and `polylog restore`.
+
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { parseTimeSpec } from '../../../storage/base/time-spec.ts';
+import { SKIPPED_OFFSETS_MAX } from '../../backup/skipped-offsets.ts';
 import type { AdminOptions } from '../admin-client.ts';
 import { outputOption } from '../arguments.ts';
 import { addAdminCommand, addCommandGroup, adminAction, type CommandLine } from '../subcommands.ts';
@@ -26,7 +28,6 @@ Examples:
 
 S3 keys are read from POLYLOG_BACKUP_ACCESS_KEY_ID, POLYLOG_BACKUP_SECRET_ACCESS_KEY and POLYLOG_BACKUP_SESSION_TOKEN.
 `;
-const SKIPPED_OFFSETS_MAX = 1_000_000_000;
 const URL_HELP = 'file:///DIRECTORY or s3://BUCKET/PREFIX';
 
 function parseInstant(text: string): number {
@@ -167,9 +168,18 @@ export function addBackupCommands(cli: CommandLine): void {
       ),
     )
     .addOption(
-      new Option('--skip-offsets <count>', "leave out this many offsets before each partition's next record")
+      new Option(
+        '--skip-offsets <count>',
+        "leave out this many offsets before each partition's next record, or 0 for none (default: at least a million, by its rate and the backup's age)",
+      )
         .argParser(parseSkippedOffsets)
         .conflicts('verifyOnly'),
+    )
+    .addOption(
+      new Option(
+        '--accept-shorter-retention',
+        'let the restored hub start with a shorter retention than the original',
+      ).conflicts('verifyOnly'),
     )
     .addOption(
       new Option(

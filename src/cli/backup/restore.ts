@@ -24,9 +24,16 @@ export interface RestoreFlags extends TargetFlags {
   readonly at?: number;
   readonly trial?: boolean;
   readonly skipOffsets?: number;
+  readonly acceptShorterRetention?: boolean;
   readonly verifyOnly?: boolean;
   readonly allowCorruptLogs?: boolean;
   readonly volume?: readonly { readonly name: string; readonly path: string }[] | undefined;
+}
+
+/** The fewest and the most of any partition. */
+interface SkippedOffsets {
+  readonly min: number;
+  readonly max: number;
 }
 
 /** Only verifies the backup if `directory` is undefined. */
@@ -50,9 +57,15 @@ export async function restore(
   }
   let outputs: readonly string[] | undefined;
   let hasLogins = false;
+  let skippedOffsets: SkippedOffsets | undefined;
   const options: RestoreOptions = {
     isTrial: flags.trial,
     skippedOffsets: flags.skipOffsets,
+    onSkipped: (count) => {
+      const { min = count, max = count } = skippedOffsets ?? {};
+      skippedOffsets = { min: Math.min(min, count), max: Math.max(max, count) };
+    },
+    acceptsShorterRetention: flags.acceptShorterRetention,
     onOutputs: (names) => {
       outputs = names;
     },
@@ -79,10 +92,10 @@ export async function restore(
     point?: string;
   }): number => {
     const name = `${describeBackup(backup)}${backup.point ? ` (point ${backup.point})` : ''}`;
-    print(io, flags, { ...backup, directory, isTrial: flags.trial, outputs }, () =>
+    print(io, flags, { ...backup, directory, isTrial: flags.trial, outputs, skippedOffsets }, () =>
       directory === undefined
         ? `The backup of ${name} matches its checksums.\n`
-        : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n${describeTakeover(flags, outputs)}`,
+        : `Restored ${name} to ${directory}${backup.nodeCount === undefined ? '' : `, as node ${backup.nodeId}`}.\n${describeSkip(skippedOffsets)}${describeTakeover(flags, outputs)}`,
     );
     if (hasLogins) io.err(OLD_LOGINS_WARNING);
     return EXIT.done;
@@ -121,6 +134,11 @@ export async function restore(
   } finally {
     await handle?.close();
   }
+}
+
+function describeSkip({ min, max }: SkippedOffsets = { min: 0, max: 0 }): string {
+  if (max === 0) return '';
+  return `Each partition skips ${min === max ? max : `${min} to ${max}`} offsets, so that new records do not reuse those of lost ones.\n`;
 }
 
 function describeTakeover(

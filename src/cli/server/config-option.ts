@@ -17,6 +17,10 @@ export interface ConfigOptions {
   readonly set?: readonly string[];
 }
 
+export interface StartOptions extends ConfigOptions {
+  readonly acceptShorterRetention?: boolean;
+}
+
 export function toLoadOptions({ config, set }: ConfigOptions, io: CliIo): LoadOptions {
   const { environment, workingDirectory } = io;
   return {
@@ -29,7 +33,7 @@ export function toLoadOptions({ config, set }: ConfigOptions, io: CliIo): LoadOp
 
 /** @param file the file that {@link toLoadOptions} selected */
 export function originOf(
-  { config }: ConfigOptions,
+  { config, acceptShorterRetention }: StartOptions,
   file: string,
   { environment, workingDirectory }: CliIo,
 ): ConfigOrigin {
@@ -39,7 +43,12 @@ export function originOf(
   const isNpmDefault =
     isPackaged && environment['npm_lifecycle_event'] === 'start' && config === 'config/polylog.toml';
   const isFallback = isNpmDefault || (config === undefined && !environment['POLYLOG_CONFIG']);
-  return { kind: isPackaged ? 'packaged' : 'file', file: absolute, isFallback };
+  return {
+    kind: isPackaged ? 'packaged' : 'file',
+    file: absolute,
+    isFallback,
+    acceptsShorterRetention: acceptShorterRetention,
+  };
 }
 
 /** A pipe, as in `--config <(...)`, has no real path. */

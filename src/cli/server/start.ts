@@ -20,7 +20,7 @@ import { banner } from './banner.ts';
 import { limitBufferGarbage } from './buffer-garbage.ts';
 import { enableBufferTransfer } from './buffer-transfer.ts';
 import { tuneCompilers } from './compilers.ts';
-import { type ConfigOptions, configFromOptions, originOf, toLoadOptions } from './config-option.ts';
+import { configFromOptions, originOf, type StartOptions, toLoadOptions } from './config-option.ts';
 import { retainEventLoopClasses } from './hidden-classes.ts';
 import { limitOldGenerationGrowth } from './old-generation.ts';
 import { exposeCollector, PROCESS_MEMORY } from './process-memory.ts';
@@ -42,7 +42,7 @@ export interface Demo {
   simulate(broker: Broker, log: HubLogger): Promise<() => void>;
 }
 
-export async function start(flags: ConfigOptions, cli: CliIo, demo?: Demo): Promise<number> {
+export async function start(flags: StartOptions, cli: CliIo, demo?: Demo): Promise<number> {
   const options = toLoadOptions(flags, cli);
   const config = await configFromOptions(options, cli);
   if (!config) return EXIT.failed;

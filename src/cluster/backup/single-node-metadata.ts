@@ -4,6 +4,7 @@ import { RULES_KEY } from '../../../protocols/mapping/history.ts';
 import { REDIRECTS_PREFIX } from '../../../protocols/mapping/redirects.ts';
 import { counterKeyOf, type MetaEntry } from '../../../storage/index.ts';
 import { COMMANDS_PREFIX } from '../../hub/command-cutoff.ts';
+import { RESTORED_RETENTION_KEY } from '../../hub/restore-records.ts';
 import {
   FROM_CLUSTER_KEY,
   type Leadership,
@@ -33,10 +34,16 @@ export function singleNodeMetadata(entries: readonly MetaEntry[], nodeId: number
   const converted = entries.flatMap((entry): Entry[] => {
     const { key, value } = entry;
     if (key === SETTINGS_KEY) {
-      const { mappings = [] } = value as Partial<ClusterSettings>;
-      return mappings.length === 0 ? [] : [{ key: RULES_KEY, value: mappings }];
+      const { mappings = [], topics } = value as Partial<ClusterSettings>;
+      return [
+        ...(mappings.length === 0 ? [] : [{ key: RULES_KEY, value: mappings }]),
+        ...(topics === undefined
+          ? []
+          : [{ key: RESTORED_RETENTION_KEY, value: { defaults: topics.config } }]),
+      ];
     }
-    if (CLUSTER_ONLY.test(key) || key === FROM_CLUSTER_KEY || key === RULES_KEY) return [];
+    if (CLUSTER_ONLY.test(key) || [FROM_CLUSTER_KEY, RULES_KEY, RESTORED_RETENTION_KEY].includes(key))
+      return [];
     // The list of another node would keep its users from ever counting as deleted.
     if (key.startsWith(DECLARED_PREFIX) && !key.startsWith(`${DECLARED_PREFIX}${nodeId}-`)) return [];
     if (!key.startsWith(TOPIC_PREFIX)) return [{ key, value }];

@@ -1,11 +1,14 @@
 // Keeps this node's topic registry equal to the cached metadata, passes the partitions to replication, and deletes the
 // files of deleted topics.
+
+import type { LastRestore } from '../../../protocols/port/index.ts';
 import { levelOf } from '../../../storage/base/assert.ts';
 import { mapConcurrently } from '../../../storage/base/concurrently.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { type LogStore, type MetaChange, StorageError } from '../../../storage/index.ts';
 import type { LiveSettings } from '../../hub/hub.ts';
 import { PARTITION_OPEN_CONCURRENCY } from '../../hub/limits.ts';
+import { RESTORE_KEY, readLastRestore } from '../../hub/restore-records.ts';
 import { TOPIC_PREFIX } from '../../hub/topics/meta-records.ts';
 import { TopicRegistry } from '../../hub/topics/registry.ts';
 import { buildHubTopic, type HubTopic } from '../../hub/topics/topic.ts';
@@ -20,6 +23,7 @@ export class TopicMirror {
   readonly #store: LogStore;
   readonly #replicas: Replicas;
   readonly #settings: LiveSettings;
+  readonly #restore: LastRestore | undefined;
   /** Orders the file operations on a name, which a new topic can reuse while the old one is being deleted. */
   readonly #files = new KeyedMutex();
   readonly #pendingOpens = new Set<Promise<void>>();
@@ -33,6 +37,7 @@ export class TopicMirror {
     this.#store = store;
     this.#replicas = replicas;
     this.#settings = settings;
+    this.#restore = readLastRestore(context.metadata.cachedList(RESTORE_KEY));
     this.registry = new TopicRegistry(
       [...context.view.topics.keys()].map((name) => this.#build(name)),
       context.log,
@@ -92,7 +97,7 @@ export class TopicMirror {
     const { value, revision } = view.topics.get(name)!;
     const epochs = value.logIds.map((_, partition) => view.partition(name, partition)?.leaderEpoch ?? 0);
     const { config: defaultConfig, schemaBindings } = this.#settings.defaults;
-    const context = { clock, log, defaultConfig, schemaBindings };
+    const context = { clock, log, defaultConfig, schemaBindings, restore: this.#restore };
     return buildHubTopic(name, revision, value, epochs, context, before?.partitions);
   }
 

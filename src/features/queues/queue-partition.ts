@@ -131,8 +131,10 @@ export class QueuePartition {
     const { log } = this;
     const lanes = this.#activeLanes();
     const unscanned =
-      log === undefined ? 0 : this.#endOffset(log) - Math.min(...lanes.map((lane) => lane.scannedOffset));
-    return lanes.reduce((sum, lane) => sum + lane.upcomingCount, Math.max(0, unscanned));
+      log === undefined
+        ? 0
+        : countOffsets(log, Math.min(...lanes.map((lane) => lane.scannedOffset)), this.#endOffset(log));
+    return lanes.reduce((sum, lane) => sum + lane.upcomingCount, unscanned);
   }
 
   /** Offers the partition when its log advances or a retry is due. Each write pays for that, so it is only for waiting workers. */

@@ -1,5 +1,7 @@
 // A sink's state and counters, and the log events for their changes. The counters outlive reloads and resets.
+
 import type { Hub, Partition, SinkView } from '../../../protocols/port/index.ts';
+import { countOffsets } from '../../../protocols/records/lag.ts';
 
 export class SinkStatus {
   readonly counters = { written: 0, deadLettered: 0, skipped: 0, lost: 0, looped: 0, failures: 0 };
@@ -81,9 +83,12 @@ export class SinkStatus {
     });
   }
 
-  lose({ topic, partition }: Partition, fromOffset: number, toOffset: number): void {
+  lose(source: Partition, fromOffset: number, toOffset: number): void {
+    const { topic, partition } = source;
+    const count = countOffsets(source, fromOffset, toOffset);
+    if (count === 0) return;
     this.lastDropAtMs = this.#hub.clock.now();
-    this.counters.lost += toOffset - fromOffset;
+    this.counters.lost += count;
     this.#hub.log.warn('sink-records-lost', { sink: this.#sink, topic, partition, fromOffset, toOffset });
   }
 }

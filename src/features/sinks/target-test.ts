@@ -7,6 +7,7 @@ import type {
   SinkTestRecord,
   SinkTestResult,
 } from '../../../protocols/port/index.ts';
+import { offsetBefore } from '../../../protocols/records/lag.ts';
 import { nextSlice } from '../../../storage/base/scheduler.ts';
 import { errorText, safeText } from './error-text.ts';
 import { RecordReader, type RecordServices } from './record-reader.ts';
@@ -97,7 +98,7 @@ async function lastRecords(
 ): Promise<SinkRecord[]> {
   const endOffset = source.lastStableOffset;
   let last: SinkRecord[] = [];
-  for (let offset = Math.max(source.logStartOffset, endOffset - window); offset < endOffset && hasTime(); ) {
+  for (let offset = offsetBefore(source, endOffset, window); offset < endOffset && hasTime(); ) {
     const batch = await (await reader.read(source, offset))?.peek(window, 16 << 20);
     if (batch === undefined) break;
     last = [...last, ...batch.records].slice(-RECORDS);

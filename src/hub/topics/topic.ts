@@ -1,8 +1,9 @@
 // The hub's view of a topic: its metadata and a handle for each partition.
-import type { Clock, Logger, TopicView } from '../../../protocols/port/index.ts';
+import type { Clock, LastRestore, Logger, TopicView } from '../../../protocols/port/index.ts';
 import type { LogConfig } from '../../../storage/index.ts';
 import type { SchemaBindingsConfig } from '../../config/schema-bindings.ts';
 import { HubPartition } from '../partition.ts';
+import { restoreGapOf } from '../restore-records.ts';
 import { effectiveLogConfig, effectiveTopicConfig } from './configs.ts';
 import type { TopicRecord } from './meta-records.ts';
 import { bindingsOf } from './schema-bindings.ts';
@@ -21,6 +22,7 @@ export interface HubTopicContext {
   /** Defaults for the configs that a topic does not override. */
   readonly defaultConfig: Readonly<Record<string, string>>;
   readonly schemaBindings?: SchemaBindingsConfig | undefined;
+  readonly restore?: LastRestore | undefined;
 }
 
 /** Internal topics ignore the configured defaults, and use smaller segments for faster replay. */
@@ -35,12 +37,21 @@ export function buildHubTopic(
   context: HubTopicContext,
   existing: readonly HubPartition[] = [],
 ): HubTopic {
-  const { clock, log } = context;
+  const { clock, log, restore } = context;
   const { topicId, internal } = record;
   const partitions = leaderEpochs.map(
     (leaderEpoch, partition) =>
       existing[partition] ??
-      new HubPartition({ topic: name, topicId, partition, leaderEpoch, internal, clock, log }),
+      new HubPartition({
+        topic: name,
+        topicId,
+        partition,
+        leaderEpoch,
+        internal,
+        clock,
+        log,
+        restoreGap: restoreGapOf(restore, topicId, partition),
+      }),
   );
   return { name, topicId, internal, partitions, record, revision, ...resolveConfigs(name, record, context) };
 }

@@ -36,7 +36,10 @@ async function threePacks(settings = '') {
 
 async function salvage(flags = '') {
   const directory = newDirectory();
-  const { exitCode, err } = await run(`restore ${URL} data --allow-corrupt-logs${flags}`, directory);
+  const { exitCode, err } = await run(
+    `restore ${URL} data --skip-offsets 0 --allow-corrupt-logs${flags}`,
+    directory,
+  );
   expect(exitCode, err).toBe(0);
   const hub = await new BackedUpHub('', directory).start();
   return { err, hub, values: { a: await hub.values('a'), b: await hub.values('b') } };

@@ -78,7 +78,7 @@ it('writes incomplete points while a partition has failed, and complete ones aft
   expect(await succeed(`backups list ${URL}`)).toContain(note);
   expect((await run(`restore ${URL} --verify-only`)).err).toContain(note);
   expect(await succeed(`backups verify ${URL}`)).toContain(note);
-  const restored = await restoreHub();
+  const restored = await restoreHub('--skip-offsets 0');
   expect(await restored.append('a', ['new'])).toEqual([1_000_000_001]);
   expect([await restored.values('a'), await restored.values('b')]).toEqual([
     ['before', 'new'],
@@ -89,7 +89,7 @@ it('writes incomplete points while a partition has failed, and complete ones aft
   fs.writeFileSync(manifest, intact);
   await node.start();
   expect([node.status.state, await node.problems()]).toEqual(['ok', []]);
-  expect(await (await restoreHub()).append('a', ['new'])).toEqual([1]);
+  expect(await (await restoreHub('--skip-offsets 0')).append('a', ['new'])).toEqual([1]);
 });
 
 it('keeps the last complete point beyond `keep`, also in an earlier generation', async () => {

@@ -105,7 +105,7 @@ describe('old points', () => {
       await node.point();
     }
     await succeed(`backups verify ${URL}`);
-    const restored = await restoreHub();
+    const restored = await restoreHub('--skip-offsets 0');
     expect(restored.log('a', 9).segments.filter(({ byteSize }) => byteSize > 0).length).toBeLessThan(4);
     const ordered = async (hub) =>
       (await hub.records('a')).sort((a, b) => a.partition - b.partition || a.offset - b.offset);

@@ -112,7 +112,7 @@ it('reuses no schema ID or leader epoch, even in a second restore', async () => 
   original.clock.skip(60_000);
   const newer = await original.point();
 
-  const restored = await restoreHub(`--from ${point}`, backupToml());
+  const restored = await restoreHub(`--from ${point} --skip-offsets 0`, backupToml());
   const unregistered = await restored.point();
   expect((await restored.append('a', noise(80, 10)))[0]).toBe(1);
   expect(restored.log('a').endOfEpoch(original.log('a').leaderEpoch)).toEqual({
@@ -151,9 +151,14 @@ it('leaves out offsets on request, also in an empty partition and across a resta
   expect((await run(`restore ${URL} data --skip-offsets 1e3`, newDirectory())).exitCode).toBe(2);
 });
 
-it.for(['a restart', 'another restore'])(
-  "delivers every new record once if a sink's target is down until after %s",
-  async (event) => {
+it.for([
+  ['a restart', '--skip-offsets 0'],
+  ['another restore', '--skip-offsets 0'],
+  ['a restart', ''],
+  ['another restore', ''],
+])(
+  "delivers every new record once if a sink's target is down until after %s (%s)",
+  async ([event, flags]) => {
     new MemoryTarget();
     const database = { rows: [], offset: undefined, isDown: false };
     const store = async (offset: number) => void Object.assign(database, { offset });
@@ -180,14 +185,14 @@ it.for(['a restart', 'another restore'])(
     await original.stop();
 
     database.isDown = true;
-    let restored = await restoreHub(`--from ${point}`, toml);
-    await restored.append('a', added);
+    let restored = await restoreHub(`--from ${point} ${flags}`, toml);
+    const lastOffset = (await restored.append('a', added)).at(-1)!;
     await restored.stop();
     database.isDown = false;
-    restored = await (event === 'a restart' ? restored.start() : restoreHub('', toml));
-    await expect.poll(() => database.offset).toBe(100);
-    await (await restored.restart()).append('a', ['last']);
-    await expect.poll(() => database.offset).toBe(101);
+    restored = await (event === 'a restart' ? restored.start() : restoreHub(flags, toml));
+    await expect.poll(() => database.offset).toBeGreaterThan(lastOffset);
+    const [offset] = await (await restored.restart()).append('a', ['last']);
+    await expect.poll(() => database.offset).toBe(offset + 1);
     expect(database.rows).toEqual([...kept, ...lost, ...added, 'last']);
   },
 );

@@ -50,7 +50,7 @@ it.each(Object.keys(SOURCES))(
     await node.stop();
 
     const directory = newDirectory();
-    await succeed(`restore ${source} data`, directory);
+    await succeed(`restore ${source} data --skip-offsets 0`, directory);
     const restored = await new BackedUpHub(LAST_VALUES, directory).start();
     expect(await device(restored, 'dropped')).toEqual(dropped);
     expect((await restored.api('GET /mqtt/devices')).items).toMatchObject([

@@ -156,7 +156,7 @@ it('resumes at the cursors of a backup, with new idempotency keys for reused off
   await original.stop();
 
   rmSync(join(copy.path, 'data'), { recursive: true });
-  await succeed('restore hub.tar data');
+  await succeed('restore hub.tar data --skip-offsets 0');
   running = await startHub(copy.path, STATE_TOML + toml);
   await publish(running.broker.hub, 'saved', ['new']);
   await untilValues('sent', 'unsent', 'not in the backup', 'unsent', 'new');
