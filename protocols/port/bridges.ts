@@ -80,6 +80,8 @@ export interface BridgeView extends QueueSize {
   readonly held?: (MessageProblem & { readonly count: number }) | undefined;
   readonly takeovers?: number;
   readonly droppedOffline?: number;
+  /** The maximum QoS, if it is below the configured or default one. The API has it only as a note. */
+  readonly qosLimit?: number | undefined;
   readonly throttledRate?: number | undefined;
   readonly refusedFilters?: RefusedFilter[];
   readonly sessionsLost?: number;

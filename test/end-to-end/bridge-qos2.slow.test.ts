@@ -205,7 +205,12 @@ it.each([
   const { remote, edge } = await mocked(behaviour, QOS_2);
   await publish(edge, 'up/n', ['0', '1']);
   await publish(edge, 'up/n', ['2', '3'], 1);
-  await reaches(edge, { lag: 0, dropped: 0, refusedFilters: [] });
+  await reaches(edge, {
+    lag: 0,
+    dropped: 0,
+    refusedFilters: [],
+    notes: [expect.stringContaining('Limited to QoS 1')],
+  });
   expect(remote.payloads().slice(-4)).toEqual(numbers(4));
   expect(edge.events).toContain('mqtt-bridge-qos-lowered');
 });

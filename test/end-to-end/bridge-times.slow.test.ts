@@ -78,3 +78,22 @@ it('adds no time for another broker', async () => {
   await reaches(edge, { sent: 1 });
   expect(Object.keys(remote.accepted[0]!.properties!.userProperties!)).toEqual(['polylog.via']);
 });
+
+it("does not take another broker's property for the time of a record", async () => {
+  const remote = await startMockBroker({});
+  onTestFinished(remote.close);
+  const edge = await startReloadable(LISTENER + bridgeTo(remote.port, 'in = ["plant/#"]'));
+  await reaches(edge, { state: 'connected' });
+  const startMs = Date.now();
+  const properties = { userProperties: { 'mqtt.timestamp': '1767268800' } };
+  remote.connections[0]!.send({
+    cmd: 'publish',
+    topic: 'plant/meter',
+    payload: '1',
+    qos: 1,
+    messageId: 1,
+    properties,
+  });
+  await reaches(edge, { received: 1 });
+  expect((await readingsOf(edge, 'plant'))[0]!.timestampMs).toBeGreaterThanOrEqual(startMs);
+});

@@ -134,6 +134,7 @@ export class Bridge {
       held: heldCount > 0 ? { count: heldCount, ...this.#outgoing.lastFailure! } : undefined,
       takeovers: this.#recentTakeovers().length,
       droppedOffline: this.#outgoing.dropped.offline,
+      qosLimit: this.#qos.limit,
       throttledRate: this.#pacer.throttledRate,
       refusedFilters: this.#subscriptions.refused,
       sessionsLost: this.#sessionsLost,
@@ -235,6 +236,10 @@ export class Bridge {
       crossing: this.#incoming,
       remote,
       exchanges,
+      isHub: connack.then(
+        ({ properties = {} }) => isHub(properties),
+        () => false,
+      ),
       onQos0Lost: () => this.#incoming.dropped.offline++,
     });
     remote.onMessage = (message, oversizeBytes) => {

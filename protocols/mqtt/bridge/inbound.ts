@@ -22,6 +22,8 @@ interface InboundOptions {
   readonly remote: RemoteConnection;
   /** Absent for a connection that subscribes only at QoS 0. */
   readonly exchanges?: Promise<Exchanges>;
+  /** Only a hub reserves the name under which it sends a record's time. */
+  readonly isHub?: Promise<boolean>;
   /** Called for a QoS 0 message that a stop or a temporary fault keeps from being stored. The broker does not resend it. */
   onQos0Lost?(): void;
 }
@@ -104,10 +106,10 @@ export class Inbound {
     }
     const translated = crossing.translate(packet);
     if (translated === undefined) return undefined;
-    const message = toDirectMessage(
-      withTimestamp(takeRecordTime(translated)),
-      exchanges?.begin(packet.packetId),
-    );
+    const timed = takeRecordTime(translated);
+    const keepsTime = timed.recordTimeMs !== undefined && (await this.#options.isHub);
+    const dated = keepsTime ? withTimestamp(timed, timed.recordTimeMs) : translated;
+    const message = toDirectMessage(dated, exchanges?.begin(packet.packetId));
     const { userPropertyCount, userPropertyBytes } = message.properties;
     if (
       userPropertyCount > context.options.userPropertiesMax ||

@@ -163,7 +163,7 @@ export class LocalSession {
     const session = this.#liveSession();
     if (session === undefined) throw sessionFailure(undefined);
     this.#forwarder.qosMax = qosMax === 2 ? 2 : 1;
-    if (addsRecordTimes) session.perClient.needsRecordTime = () => true;
+    if (addsRecordTimes) session.perClient.recordTimeOf = (timestampMs) => timestampMs;
     session.openWindow(Math.min(receiveMaximum, this.#host.context.options.inflightMax));
     if (this.#retainedPendingFilters.length > 0)
       this.#subscribe(client, this.#retainedPendingFilters, RETAIN_HANDLING.SEND);

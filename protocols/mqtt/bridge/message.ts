@@ -29,7 +29,7 @@ export interface Message {
   /** The DUP flag. */
   readonly isDuplicate?: boolean;
   /** The timestamp of the message's record on the source hub; see record-time.ts. */
-  readonly recordTimeMs?: number;
+  readonly recordTimeMs?: number | undefined;
   readonly properties: readonly Property[];
 }
 
@@ -46,6 +46,7 @@ export function decodeMessage({ firstByte, body }: RawPacket, version: 4 | 5): M
     retain,
     packetId,
     isDuplicate: (firstByte & DUP) !== 0,
+    recordTimeMs: undefined,
     properties: splitProperties(body.subarray(bounds.propertiesStart, bounds.propertiesEnd)),
   };
 }

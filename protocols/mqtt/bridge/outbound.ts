@@ -6,7 +6,7 @@ import type { BridgeOptions, Hub, Timer } from '../../port/index.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import type { QoS } from '../packets/publish.ts';
 import { describeReason, isFailure, REASON } from '../reason-codes.ts';
-import { hasWaited } from '../records/arrival-time.ts';
+import { keptTimeMs } from '../records/arrival-time.ts';
 import type { Crossing } from './crossing.ts';
 import type { Exchanges } from './exchanges.ts';
 import type { LocalLink } from './local-session.ts';
@@ -299,9 +299,10 @@ export class Outbound {
   #dated(message: Message): Message {
     const { hub, bridge } = this.#options;
     const { recordTimeMs } = message;
-    if (recordTimeMs === undefined || !(bridge.storeAndForward || hasWaited(hub.clock, recordTimeMs)))
-      return message;
-    const dated = withTimestamp(message);
+    if (recordTimeMs === undefined) return message;
+    const timeMs = bridge.storeAndForward ? recordTimeMs : keptTimeMs(hub.clock, recordTimeMs);
+    if (timeMs === undefined) return message;
+    const dated = withTimestamp(message, timeMs);
     return this.#spareBytes(dated) >= 0 ? dated : message;
   }
 

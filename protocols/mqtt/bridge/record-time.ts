@@ -3,7 +3,7 @@
 import { RECORD_TIME_PROPERTY } from '../output/message-output.ts';
 import { PROPERTY } from '../packets/properties.ts';
 import { TIMESTAMP_PROPERTY } from '../publish/timestamp.ts';
-import { type Message, type Property, textProperty, textsOf } from './message.ts';
+import { type Message, type Property, textProperty } from './message.ts';
 
 const encodedName = (name: string) => textProperty(PROPERTY.USER_PROPERTY, [name]).value;
 const RECORD_TIME_NAME = encodedName(RECORD_TIME_PROPERTY);
@@ -18,14 +18,17 @@ export function takeRecordTime(message: Message): Message {
   const time = message.properties.find((property) => isNamed(property, RECORD_TIME_NAME));
   if (time === undefined) return message;
   const properties = message.properties.filter((property) => property !== time);
-  return { ...message, properties, recordTimeMs: Number(textsOf(time)[1]) };
+  return {
+    ...message,
+    properties,
+    recordTimeMs: Number(time.value.toString('latin1', RECORD_TIME_NAME.length + 2)),
+  };
 }
 
 /** A time that the publisher or an earlier bridge stated takes precedence. */
-export function withTimestamp(message: Message): Message {
-  const { properties, recordTimeMs } = message;
-  if (recordTimeMs === undefined || properties.some((property) => isNamed(property, TIMESTAMP_NAME)))
-    return message;
-  const timestamp = textProperty(PROPERTY.USER_PROPERTY, [TIMESTAMP_PROPERTY, String(recordTimeMs)]);
+export function withTimestamp(message: Message, timeMs: number): Message {
+  const { properties } = message;
+  if (properties.some((property) => isNamed(property, TIMESTAMP_NAME))) return message;
+  const timestamp = textProperty(PROPERTY.USER_PROPERTY, [TIMESTAMP_PROPERTY, String(timeMs)]);
   return { ...message, properties: [...properties, timestamp] };
 }

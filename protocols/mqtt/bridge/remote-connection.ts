@@ -12,6 +12,7 @@ import { withDeadline } from '../../../storage/base/timeout.ts';
 import { BRIDGE_PROPERTY } from '../../mapping/bridge-names.ts';
 import type { BridgeOptions, Clock } from '../../port/index.ts';
 import type { Context } from '../client.ts';
+import { ACKNOWLEDGEMENT } from '../packets/acknowledgement.ts';
 import { PACKET_TYPE } from '../packets/framing.ts';
 import { describeReason } from '../reason-codes.ts';
 import { NEVER_EXPIRES } from '../state-records/session-records.ts';
@@ -169,7 +170,7 @@ export class RemoteConnection {
   release(packetId: number, onCompleted: () => void): void {
     const key = responseKey(PACKET_TYPE.PUBCOMP, packetId);
     this.#awaited.set(key, onCompleted);
-    this.send({ cmd: 'pubrel', messageId: packetId });
+    this.#write(Buffer.of(ACKNOWLEDGEMENT.PUBREL, 2, packetId >> 8, packetId & 0xff));
     this.#watch.expect(key, 'PUBCOMP');
   }
 

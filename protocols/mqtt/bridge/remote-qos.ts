@@ -18,6 +18,8 @@ export const isHub = ({ userProperties }: Capabilities): boolean =>
 export class RemoteQos {
   /** The maximum on the current connection. */
   max: QoS = 0;
+  /** Set if the last connection's maximum was below the configured or default one. */
+  limit: QoS | undefined;
   /** Whether the broker may hold packet identifiers of earlier connections, and accepts their PUBREL. */
   acceptsReleases = false;
   /** The broker is known to support QoS 2, so a failure has another cause. */
@@ -32,12 +34,13 @@ export class RemoteQos {
   }
 
   onConnected({ sessionPresent, properties = {} }: IConnackPacket): void {
-    const { qos = isHub(properties) ? 2 : 1, cleanSession } = this.#bridge;
+    const { cleanSession, qos = isHub(properties) && !cleanSession ? 2 : 1 } = this.#bridge;
     const supported = this.#failures < FAILURES_MAX ? (properties.maximumQoS ?? 2) : 1;
     // A broker may deliver a message only at PUBREL, so a session that ends with its connection could lose it.
-    const isLasting = !cleanSession && properties.sessionExpiryInterval !== 0;
+    const isLasting = properties.sessionExpiryInterval !== 0;
     const allowed = isLasting && allowsFeature(this.#hub.cluster, 'bridge-qos-2') ? 2 : 1;
     this.max = Math.min(qos, supported, allowed, properties.maximumQoS ?? 2) as QoS;
+    this.limit = this.max < qos ? this.max : undefined;
     this.acceptsReleases = this.max === 2 || (sessionPresent && supported === 2);
     this.isProven ||= isHub(properties);
   }

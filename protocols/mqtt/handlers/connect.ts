@@ -33,7 +33,7 @@ import type { Attachment, Grant } from '../persistence/sessions.ts';
 import { PublishFlow } from '../publish/publish-flow.ts';
 import { lifetimeFor, setLifetime } from '../reader/command-lifetime.ts';
 import { CONNACK_3, REASON, REFUSALS_PROPERTY } from '../reason-codes.ts';
-import { hasWaited } from '../records/arrival-time.ts';
+import { keptTimeMs } from '../records/arrival-time.ts';
 import { resumeRetained } from '../retained/retained-delivery.ts';
 import { type Identified, identify } from '../security/identify.ts';
 import { withGeneration } from '../security/session-owner.ts';
@@ -471,7 +471,7 @@ function newSession(connect: ConnectAttempt, attachment: Attachment): AcceptedCo
     log: hub.log,
     metering: hub,
     forwarder: isLocalBridge(principal) ? context.forwarders.get(clientId) : undefined,
-    needsRecordTime: packet.isHubBridge ? (timestampMs) => hasWaited(hub.clock, timestampMs) : undefined,
+    recordTimeOf: packet.isHubBridge ? (timestampMs) => keptTimeMs(hub.clock, timestampMs) : undefined,
     mappings: principal.inProcess === true ? undefined : context.mappings,
     output: client.output,
     allowance: client.buffers,

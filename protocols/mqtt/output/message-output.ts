@@ -25,8 +25,8 @@ export class PerClientState {
   hasUnknownSkips = false;
   /** Set while a queue's record is sent. */
   deliveryCount = 0;
-  /** Set for a bridge. It selects the messages that get {@link RECORD_TIME_PROPERTY}. */
-  needsRecordTime: ((timestampMs: number) => boolean) | undefined;
+  /** Set for a bridge. It returns the value of a message's {@link RECORD_TIME_PROPERTY}, if it gets one. */
+  recordTimeOf: ((timestampMs: number) => number | undefined) | undefined;
   readonly #version: Version;
   readonly #aliases: TopicAliases | undefined;
 
@@ -42,14 +42,15 @@ export class PerClientState {
 
   /** Whether a message from the log may get properties of this client. */
   get addsProperties(): boolean {
-    return this.#aliases !== undefined || this.needsRecordTime !== undefined || this.hasUnreportedSkips;
+    return this.#aliases !== undefined || this.recordTimeOf !== undefined || this.hasUnreportedSkips;
   }
 
   /** The result is valid until the next call. Call {@link noteSent} if the packet is sent. */
   buildProperties(message: MessageView): PerClientProperties {
-    const addsRecordTime = this.needsRecordTime?.(message.timestampMs) === true;
+    const recordTimeMs =
+      this.recordTimeOf && message.timestampMs > 0 ? this.recordTimeOf(message.timestampMs) : undefined;
     const hasUserProperties =
-      addsRecordTime || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
+      recordTimeMs !== undefined || this.hasUnknownSkips || this.skippedOffsets + this.deliveryCount > 0;
     if (this.#aliases === undefined && (!hasUserProperties || this.#version < 5)) return NO_CLIENT_PROPERTIES;
     SCRATCH.clear();
     if (this.#aliases !== undefined && mayHaveAlias(message)) {
@@ -60,8 +61,7 @@ export class PerClientState {
     if (this.hasUnknownSkips) SCRATCH.userProperty(SKIPPED_PROPERTY, 'unknown');
     else if (this.skippedOffsets > 0) SCRATCH.userProperty(SKIPPED_PROPERTY, String(this.skippedOffsets));
     if (this.deliveryCount > 0) SCRATCH.userProperty(DELIVERY_COUNT_PROPERTY, String(this.deliveryCount));
-    if (addsRecordTime && message.timestampMs > 0)
-      SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(message.timestampMs));
+    if (recordTimeMs !== undefined) SCRATCH.userProperty(RECORD_TIME_PROPERTY, String(recordTimeMs));
     return SCRATCH;
   }
 

@@ -90,7 +90,7 @@ export interface SessionOptions {
   /** Set for the local session of a bridge. */
   readonly forwarder?: Forwarder | undefined;
   /** Set for the bridge of another hub. */
-  readonly needsRecordTime?: PerClientState['needsRecordTime'];
+  readonly recordTimeOf?: PerClientState['recordTimeOf'];
   /** Supplies `portableMessages`. Absent for a client in this process, which accepts every property. */
   readonly mappings?: Mappings | undefined;
   /** The `authorizeForward` hook, if any. */
@@ -259,7 +259,7 @@ export class Session implements Recipient {
     this.forwarder = options.forwarder;
     this.qosMin = this.forwarder?.storeAndForward ? 1 : 0;
     this.perClient = new PerClientState(options.version, options.topicAliasMaximum);
-    this.perClient.needsRecordTime = options.needsRecordTime;
+    this.perClient.recordTimeOf = options.recordTimeOf;
   }
 
   /** Inbound QoS 2 publishes awaiting PUBREL, by packet ID. Created on first use. */

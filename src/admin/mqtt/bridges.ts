@@ -132,7 +132,11 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
       const { hub, messaging } = target;
       requireAccess(hub.access, request.principal, 'describe', 'cluster', hub.cluster.clusterId);
       const views = (await messaging?.bridges.list()) ?? [];
-      const items = views.map((view) => ({ ...view, error: view.error ?? null, notes: [...notesOf(view)] }));
+      const items = views.map(({ qosLimit, ...view }) => ({
+        ...view,
+        error: view.error ?? null,
+        notes: [...notesOf(view, qosLimit)],
+      }));
       return paginate(items, ({ name }) => name, request.query);
     },
   });
@@ -170,7 +174,7 @@ export function mqttBridgeRoutes(server: HttpServer, target: AdminTarget): void 
   });
 }
 
-function* notesOf(view: BridgeView): Generator<string> {
+function* notesOf(view: BridgeView, qosLimit: number | undefined): Generator<string> {
   const { refusedFilters = [], retrying, throttledRate, lastRefusal, retainedCheck: check } = view;
   for (const { filter, reason } of refusedFilters) yield `Filter "${filter}" is refused: ${reason}`;
   if (view.held)
@@ -179,6 +183,8 @@ function* notesOf(view: BridgeView): Generator<string> {
     yield `Takeovers by a client with the same ID in the last ten minutes: ${view.takeovers}`;
   if (view.droppedOffline)
     yield `QoS 0 messages dropped during outages: ${view.droppedOffline}. store_and_forward = true queues them`;
+  if (qosLimit !== undefined)
+    yield `Limited to QoS ${qosLimit} by the remote broker, or by a pending cluster upgrade`;
   if (retrying) yield `Resending singly after "${retrying.topic}" failed: ${retrying.reason}`;
   if (throttledRate !== undefined) yield `Throttled to ${throttledRate} messages per second`;
   if (lastRefusal)
