@@ -14,6 +14,7 @@ import type { BrokerConfig } from './config/broker-config.ts';
 import { automaticFetchThreads } from './config/kafka-schema.ts';
 import { availableMemory } from './config/memory.ts';
 import { LazyDelays } from './features/delayed/lazy-delays.ts';
+import { Backlogs } from './hub/backlogs/backlogs.ts';
 import { MemoryMonitor, type ProcessMemory } from './hub/memory-monitor.ts';
 import { createBackupService } from './lifecycle/backup-service.ts';
 import { type Broker, type BrokerOptions, runBroker } from './lifecycle/running-broker.ts';
@@ -106,6 +107,15 @@ const services = ({
         admins: { sinks: service.sinks },
         reconfigure: ({ sinks = [] }) => service.reconfigure(sinks),
       };
+    },
+  },
+  {
+    // Until it is created, the built-in retention deletes nothing.
+    name: 'backlogs',
+    isNeeded: always,
+    create: ({ hub, node, config, messaging, admins }) => {
+      const service = new Backlogs(hub, node.store, config, { messaging, sinks: () => admins().sinks });
+      return { service, admins: { backlogs: service }, reconfigure: (next) => service.reconfigure(next) };
     },
   },
   {

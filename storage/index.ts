@@ -1,5 +1,12 @@
 // The storage API. Other layers import only from this file and from base/.
 
+export {
+  type BacklogGuard,
+  type Shortage,
+  type SparedSegment,
+  type StoredLog,
+  UNKNOWN_BACKLOGS,
+} from './backlog-guard.ts';
 export type { Clock, Logger, Random, Timer } from './base/environment.ts';
 export { Histogram } from './base/histogram.ts';
 export type {

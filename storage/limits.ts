@@ -259,6 +259,8 @@ export const EXPECTED_SIZE_SHARE = 0.75;
 export const COMPRESSION_GRACE_MS = 60_000;
 /** With less free space than this above the reserve, all maintenance starts at once. */
 export const SCARCE_SPACE_BYTES = COMPRESSED_SEGMENT_BYTES_MAX;
+/** Spared segments leave `SCARCE_SPACE_BYTES` above the reserve, or this part of a disk that is too small for that. */
+export const SPARING_FREE_RATIO_MAX = 0.1;
 /** While space is scarce, a log is compacted at this dirty ratio and size. Less would rewrite it for every few records. */
 export const SCARCE_DIRTY_RATIO = 0.1;
 export const SCARCE_DIRTY_BYTES_MIN = 1024 * 1024;

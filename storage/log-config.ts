@@ -17,6 +17,8 @@ export interface LogConfig {
   readonly deletes: boolean;
   readonly retentionMs: number;
   readonly retentionBytes: number;
+  /** Whether `retentionMs` spares the records that the store's `BacklogGuard` needs. */
+  readonly sparesBacklogs?: boolean;
   /** Whether closed segments are compressed, if the store compresses. */
   readonly compresses: boolean;
   /** Whether only the latest record of each key is kept. */

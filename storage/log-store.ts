@@ -242,6 +242,11 @@ export class LogStore {
     return this.mover.deleting(name.topicId, name.partition, () => this.placement.deletePartition(name));
   }
 
+  /** Starts a maintenance cycle soon. Requests within a short time share one. */
+  requestMaintenance(): void {
+    this.#maintenance.request();
+  }
+
   /** Runs a maintenance cycle, or joins the current one. Never rejects: failures are logged and retried next cycle. */
   maintain(): Promise<void> {
     return this.#maintenance.run();

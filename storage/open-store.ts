@@ -206,6 +206,7 @@ export async function openLogStore(options: LogStoreOptions): Promise<LogStore> 
       cache,
       pool,
       removalGuards: new RemovalGuards(),
+      backlogs: { guard: options.backlogGuard },
       gatheredWrites: new GatheredWrites(pool),
       reads: new Semaphore(FILE_READS_MAX, FILE_READS_BYTES_MAX),
       readAhead: new ReadAheadBudget({

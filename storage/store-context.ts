@@ -1,5 +1,6 @@
 // Resources and settings shared by all partitions of a store.
 
+import type { BacklogGuard } from './backlog-guard.ts';
 import type { BufferPool } from './base/buffer-pool.ts';
 import type { Clock, Logger } from './base/environment.ts';
 import type { KeyedMutex } from './base/keyed-mutex.ts';
@@ -69,6 +70,8 @@ export interface StoreContext {
   readonly readAhead: ReadAheadBudget;
   readonly producers: ProducerBudget;
   readonly removalGuards: RemovalGuards;
+  /** Without a guard, retention spares nothing. */
+  readonly backlogs: { guard: BacklogGuard | undefined };
   /** Limits concurrent recovery and index scans, each of which holds a large buffer. */
   readonly scans: Semaphore;
   /** Limits concurrent background metadata writes. */

@@ -1,8 +1,16 @@
 // Assembles a store's background work: retention, compaction, merging, compression and scrubbing.
+import type { Shortage } from './backlog-guard.ts';
+import { CoalescedWork } from './base/coalesced-work.ts';
 import type { Timer } from './base/environment.ts';
 import { Compaction, type CompactionFailure, type CompactionOptions } from './compaction/compaction.ts';
 import { Compression } from './compression/compression.ts';
-import { COMPACTION_LAG_CHECKS, MAINTENANCE_PAUSE_MS } from './limits.ts';
+import {
+  COMPACTION_LAG_CHECKS,
+  MAINTENANCE_PAUSE_MS,
+  SCARCE_SPACE_BYTES,
+  SPARING_FREE_RATIO_MAX,
+} from './limits.ts';
+import type { LogDir } from './log-dirs/log-dir.ts';
 import { Maintenance } from './maintenance.ts';
 import { type MergeFailure, Merging } from './merging/merging.ts';
 import type { PartitionLog } from './partition/partition-log.ts';
@@ -29,6 +37,7 @@ export class StoreMaintenance {
   readonly #checkIntervalMs: number;
   /** The logs whose `maxCompactionLagMs` needs more frequent checks than the interval. */
   readonly #lagTimers = new Map<PartitionLog, Timer>();
+  readonly #freeingSpared = new CoalescedWork(() => this.#freeSpared());
   #isStopped = false;
 
   constructor(
@@ -44,6 +53,7 @@ export class StoreMaintenance {
     this.compression = compression;
     store.logDirs.onSpaceScarce = () => {
       this.#maintenance.request();
+      void this.#freeingSpared.run();
       void compression.freeSpace(logs);
     };
     store.logDirs.onLimitChanged = () => this.#maintenance.request();
@@ -92,6 +102,10 @@ export class StoreMaintenance {
     return this.#maintenance.run();
   }
 
+  request(): void {
+    this.#maintenance.request();
+  }
+
   /** Call for each log that has opened. */
   watch(log: PartitionLog): void {
     log.onConfigChanged = this.#onConfigChanged;
@@ -123,12 +137,46 @@ export class StoreMaintenance {
     this.#lagTimers.set(log, this.#store.clock.setTimer(delayMs, check));
   }
 
+  #logsIn(dir: LogDir, logs: readonly PartitionLog[]): PartitionLog[] {
+    return logs.filter(({ directory }) => this.#store.logDirs.containing(directory) === dir);
+  }
+
+  /** Deletes spared segments before the free space falls to the reserve. Never rejects. */
+  async #freeSpared(): Promise<void> {
+    const { logDirs, backlogs } = this.#store;
+    for (const dir of backlogs.guard?.isInUse ? logDirs.list() : []) {
+      const missingBytes = () => this.#missingBytes(dir);
+      if ((await missingBytes()) > 0)
+        await this.#giveUpSpared({ logs: this.#logsIn(dir, this.#logs()), limit: 'disk', missingBytes });
+    }
+  }
+
+  async #missingBytes({ config, disk }: LogDir): Promise<number> {
+    const space = await this.#store.logDirs.space(config.name);
+    if (space === undefined || this.#isStopped) return 0;
+    const marginBytes = Math.min(SCARCE_SPACE_BYTES, space.totalBytes * SPARING_FREE_RATIO_MAX);
+    // Appends that have stopped resume only at a sixteenth above the reserve.
+    const resumeBytes = disk.isLow ? disk.reserveBytes / 16 : 0;
+    return disk.reserveBytes + Math.max(marginBytes, resumeBytes) - space.usableBytes;
+  }
+
+  async #giveUpSpared(shortage: Shortage): Promise<boolean> {
+    const { guard } = this.#store.backlogs;
+    if (!guard?.isInUse || !(await guard.giveUp(shortage))) return false;
+    // The next cycle checks the result, when the followers have deleted their copies too.
+    this.#maintenance.request();
+    return true;
+  }
+
   async #limitSizes(logs: readonly PartitionLog[], stopped: () => boolean): Promise<void> {
+    await this.#freeingSpared.run();
     for (const dir of this.#store.logDirs.list()) {
       const { retentionBytes } = dir.config;
       if (retentionBytes === undefined) continue;
-      const held = logs.filter(({ directory }) => this.#store.logDirs.containing(directory) === dir);
-      const excessBytes = await limitTotalSize(held, retentionBytes, this.#store.log, stopped);
+      const held = this.#logsIn(dir, logs);
+      const excessBytes = await limitTotalSize(held, retentionBytes, this.#store.log, stopped, (bytes) =>
+        this.#giveUpSpared({ logs: held, limit: 'logs', missingBytes: async () => bytes }),
+      );
       if (stopped()) return;
       if (excessBytes > 0 && dir.excessBytes === 0)
         this.#store.log.warn('retention-size-exceeded', {

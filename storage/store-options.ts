@@ -1,5 +1,6 @@
 // Store options and their defaults.
 
+import type { BacklogGuard } from './backlog-guard.ts';
 import type { Clock, Logger, Random } from './base/environment.ts';
 import { FULL_COMPACTION_MAP_BYTES, FULL_TAIL_CACHE_BYTES } from './base/memory-scale.ts';
 import type { FileSystem } from './files/file-system.ts';
@@ -60,6 +61,8 @@ export interface LogStoreOptions {
   readonly producerExpirationMs?: number;
   /** Limit on the total size of the logs outside the pool, enforced by each maintenance cycle. Default: none. */
   readonly retentionBytes?: number;
+  /** The first value of `StoreContext.backlogs.guard`. */
+  readonly backlogGuard?: BacklogGuard;
   /** Interval between maintenance cycles. 0 disables the timer. */
   readonly checkIntervalMs?: number;
   /** Size of the key map allocated during compaction, at 32 bytes per key. */

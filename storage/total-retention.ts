@@ -20,12 +20,14 @@ const leftToLeader = new WeakSet<Segment>();
 /**
  * Deletes segments until the logs will fit in `bytesMax` once they are compressed, or none can shrink. Returns the excess
  * that neither this node nor the leaders delete. Never rejects.
+ * @param giveUpSpared deletes records that are past their retention. If it finds any, the others wait for the next call.
  */
 export async function limitTotalSize(
   logs: readonly PartitionLog[],
   bytesMax: number,
   logger: Logger,
   stopped: () => boolean,
+  giveUpSpared?: (bytes: number) => Promise<boolean>,
 ): Promise<number> {
   if (sum(logs, ({ diskBytes }) => diskBytes) <= bytesMax) return 0;
   const sizes = new Map<PartitionLog, RetainedSize>();
@@ -39,6 +41,8 @@ export async function limitTotalSize(
     segments: log.segments.toReversed(),
     bytes: log.isOpen ? sum(log.segments, sizeOf) : 0,
   }));
+  const surplusBytes = sum(candidates, ({ bytes }) => bytes) - bytesMax;
+  if (surplusBytes > 0 && (await giveUpSpared?.(surplusBytes))) return 0;
   const excessBytes = await shrinkLargest([...candidates], bytesMax, logger, stopped);
   await closeLargestSegments(candidates, bytesMax, stopped);
   return excessBytes;

@@ -100,6 +100,11 @@ export interface MqttBridgeAdmin {
   list(): Promise<readonly BridgeView[]>;
   /** Covers the partitions of the outbound filters. Rejects if the bridge or its session is unavailable on this node. */
   positions(name: string): Promise<readonly BridgePosition[]>;
+  /**
+   * The first offset that the bridge may still send in each partition, without interrupting it. A partition can repeat.
+   * Undefined if the bridge or its session is unavailable on this node.
+   */
+  backlog(name: string): Promise<readonly BridgePosition[] | undefined>;
   /** Stores the positions, and reconnects. Rejects like {@link positions}. */
   reset(name: string, positions: readonly BridgePosition[]): Promise<void>;
 }

@@ -1,7 +1,7 @@
 // Opens the stores and the hub of a cluster member. Loaded only with `[cluster]`.
 import { readFile } from 'node:fs/promises';
 import type { Clock, Logger } from '../../protocols/port/index.ts';
-import { nodeFileSystem, openLogStore } from '../../storage/index.ts';
+import { nodeFileSystem, openLogStore, UNKNOWN_BACKLOGS } from '../../storage/index.ts';
 import { readNodeIdentity } from '../../storage/replica/index.ts';
 import { SharedVolume } from '../../storage/volume/index.ts';
 import { Backups } from '../backup/backups.ts';
@@ -67,6 +67,7 @@ export async function openClusterMember(
     ...environment,
     ...storage,
     logDirs: config.logDirs,
+    backlogGuard: UNKNOWN_BACKLOGS,
   });
   onClose('log store', () => store.close(), 'store');
   const tcp = tcpTransport(config.cluster);

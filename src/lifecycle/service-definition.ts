@@ -6,11 +6,13 @@ import type { FrontEnd, MessagingDirectory, Service, ServiceAdmins } from '../..
 import type { Backups } from '../backup/backups.ts';
 import type { ContinuousBackup } from '../backup/continuous.ts';
 import type { BrokerConfig } from '../config/broker-config.ts';
+import type { Backlogs } from '../hub/backlogs/backlogs.ts';
 import type { LocalHub } from '../hub/hub.ts';
 import type { OpenNode } from './node.ts';
 
 /** Adds the admin interfaces whose types the port cannot name. */
 export interface Admins extends ServiceAdmins {
+  readonly backlogs?: Pick<Backlogs, 'list'> | undefined;
   readonly backups?: Backups | undefined;
   readonly continuousBackup?: ContinuousBackup | undefined;
 }
@@ -23,6 +25,8 @@ export interface ServiceContext {
   readonly source: SocketSource | undefined;
   /** Undefined while the MQTT front end is not open. */
   messaging(): MessagingDirectory | undefined;
+  /** Those of the services that have been created so far. */
+  admins(): Admins;
 }
 
 export interface CreatedService {

@@ -184,6 +184,7 @@ export class Services {
       config,
       source: this.#source,
       messaging,
+      admins: () => Object.assign({}, ...Array.from(this.#created.values(), ({ admins }) => admins)),
     });
     await this.closeIfStopping(created.service);
     if (this.#config !== running) created.reconfigure?.(this.#config);

@@ -21,6 +21,7 @@ import {
   openLogStore,
   openMetaStore,
   StorageError,
+  UNKNOWN_BACKLOGS,
 } from '../../storage/index.ts';
 import { Backups } from '../backup/backups.ts';
 import { TRIAL_NOTICE, withoutOutputs } from '../backup/outputs.ts';
@@ -69,6 +70,7 @@ export async function openSingleNode(
     ...environment,
     ...storage,
     logDirs: config.logDirs,
+    backlogGuard: UNKNOWN_BACKLOGS,
   }).catch(async (error: unknown) => {
     await openedMetaStore?.close();
     throw error;

@@ -220,6 +220,8 @@ export const EVENTS: Readonly<Record<LoggerName, Readonly<Record<string, string>
     'sink-failed': 'A sink could not start, read, write or store its cursors. It retries with backoff.',
     'sink-record-rejected':
       "A sink's target rejected a record permanently. It was written to the dead-letter topic, or skipped.",
+    'backlog-given-up':
+      'Space was short, so records past their retention were deleted before a bridge or sink had forwarded them.',
     'sink-records-lost': 'Records were deleted from the log before a sink had read them.',
     'sink-recovered': 'A sink that was retrying works again.',
     'sink-started': 'A sink started on this node.',

@@ -189,6 +189,13 @@ export const METRICS = {
   sink_held_records: gauge('Rejected records that wait for the target to accept another', 'sink'),
   sink_failures_total: counter('Failed attempts of the sink, which are retried', 'sink'),
 
+  backlog_spared_bytes: gauge('Size of the segments that outlast their retention for a bridge or sink'),
+  backlog_given_up_records_total: counter(
+    'Spared records that were deleted for space before they were forwarded',
+    'kind',
+    'name',
+  ),
+
   series_queries_total: counter(
     'Series queries that were complete, partial or abandoned by their client',
     'result',

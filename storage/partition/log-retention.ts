@@ -3,6 +3,7 @@
 // delete the remaining files, and to find the end offset of a log without segments.
 
 import { join } from 'node:path';
+import type { SparedSegment } from '../backlog-guard.ts';
 import { assert } from '../base/assert.ts';
 import { errorCodeOf, StorageError, toStorageError } from '../errors.ts';
 import { startMarkerName } from '../files/file-names.ts';
@@ -14,6 +15,7 @@ import {
   isAppendedInFuture,
   isExpired,
   readClocks,
+  segmentAgeMs,
 } from '../segments/retention.ts';
 import { modifiedAtMs, type Segment } from '../segments/segment.ts';
 import type { SegmentTimes } from '../segments/segment-index.ts';
@@ -32,6 +34,8 @@ export class LogRetention {
   readonly #appender: LogAppender;
   readonly #metadata: LogMetadataFiles;
   #startOffset: number;
+  /** The end of the segments that the last check found past `retentionMs`, if it spared any. */
+  #sparedEnd = 0;
   /** Tail of the queue of exclusive operations. Never rejects. */
   #exclusiveQueue: Promise<unknown> = Promise.resolve();
 
@@ -51,6 +55,26 @@ export class LogRetention {
 
   get startOffset(): number {
     return this.#startOffset;
+  }
+
+  /** The segments that only a backlog keeps, oldest first. A follower has none, because its leader decides. */
+  get spared(): SparedSegment[] {
+    if (
+      this.#sparedEnd <= this.#startOffset ||
+      !this.#appliesRetention ||
+      !this.#appender.config.sparesBacklogs
+    )
+      return [];
+    const now = readClocks(this.#store.clock);
+    return this.#closedBelow(this.#sparedEnd)
+      .filter(({ endOffset }) => endOffset > this.#startOffset)
+      .map((segment) => {
+        const times = segment.index?.times ?? segment.times;
+        const ageMs = times
+          ? segmentAgeMs(toAgedSegment(segment, times), now)
+          : this.#appender.config.retentionMs;
+        return { endOffset: segment.endOffset, diskBytes: segment.diskBytes, ageMs };
+      });
   }
 
   /**
@@ -290,12 +314,17 @@ export class LogRetention {
       if (last !== undefined) start = Math.max(start, last.endOffset);
     }
     if (!Number.isFinite(config.retentionMs)) return start;
+    const expiredEnds: number[] = [];
     for (const segment of closedSegments) {
       if (segment.endOffset <= start) continue;
       if (segment.isRemoved || !(await this.#isExpired(segment, now, config))) break;
-      start = segment.endOffset;
+      expiredEnds.push(segment.endOffset);
     }
-    return start;
+    const expiredEnd = expiredEnds.at(-1) ?? start;
+    const guard = config.sparesBacklogs && expiredEnd > start ? this.#store.backlogs.guard : undefined;
+    const neededOffset = guard === undefined ? expiredEnd : await guard.neededFrom(this.#log.partition);
+    this.#sparedEnd = neededOffset < expiredEnd ? expiredEnd : 0;
+    return expiredEnds.findLast((endOffset) => endOffset <= neededOffset) ?? start;
   }
 
   async #isExpired(segment: Segment, now: ClockReading, config: LogConfig): Promise<boolean> {

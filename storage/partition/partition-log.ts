@@ -3,6 +3,7 @@
 
 import { basename, dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import type { SparedSegment } from '../backlog-guard.ts';
 import { assert } from '../base/assert.ts';
 import type { BatchOptions, EpochEnd, RecordRange, TimestampedOffset } from '../base/log-types.ts';
 import { type DirtyRange, PartitionTail } from '../cache/tail-cache.ts';
@@ -482,6 +483,11 @@ export class PartitionLog implements FlusherHost {
   async deleteRecords(beforeOffset: number): Promise<number> {
     this.#state.ensureCanAdvanceStart();
     return this.#retention.deleteRecords(beforeOffset);
+  }
+
+  /** See {@link LogRetention.spared}. */
+  get spared(): readonly SparedSegment[] {
+    return this.#retention.spared;
   }
 
   /** See {@link LogRetention.deleteOldestSegment}. @throws as `deleteRecords` */

@@ -4,6 +4,10 @@ import { readdirSync, readFileSync } from 'node:fs';
 const FOLDER = 'src/admin/monitoring';
 
 const CONDITIONS: Record<string, string> = {
+  'backlog-given-up':
+    'In the last seven days, a node deleted [spared records](disk-space.md#backlogs-of-bridges-and-sinks) because space was short',
+  'backlog-spared':
+    'Records outlast the built-in retention, because a bridge or sink [has not forwarded them](disk-space.md#backlogs-of-bridges-and-sinks)',
   'backup-at-risk':
     'Restore points lack records, share a disk with the hub, were damaged, cannot be pruned, or had to start a new [generation](../operations/backup.md#generations)',
   'backup-failing': 'The last attempt to write a [restore point](../operations/backup.md#monitoring) failed',

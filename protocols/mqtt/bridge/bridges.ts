@@ -10,6 +10,7 @@ import type {
   MqttBridgeAdmin,
   Timer,
 } from '../../port/index.ts';
+import { readBacklog } from './backlog.ts';
 import { Bridge } from './bridge.ts';
 import type { BridgeHost } from './local-session.ts';
 
@@ -58,6 +59,12 @@ export class Bridges implements MqttBridgeAdmin {
 
   positions(name: string): Promise<readonly BridgePosition[]> {
     return this.#exclusively(name, (bridge) => bridge.positions());
+  }
+
+  async backlog(name: string): Promise<readonly BridgePosition[] | undefined> {
+    if (!this.#running.has(name)) return undefined;
+    // An unreadable session also fails the bridge's next attempt, which reports it.
+    return readBacklog(this.#host, BRIDGE_CLIENT_ID_PREFIX + name).catch(() => undefined);
   }
 
   reset(name: string, positions: readonly BridgePosition[]): Promise<void> {

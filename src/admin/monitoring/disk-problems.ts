@@ -82,6 +82,6 @@ export function withWriters(message: string, writers: readonly LocatedWriter[]):
   return writers.length === 0 ? message : `${message}. The heaviest writers: ${described.join(', ')}`;
 }
 
-function formatMib(bytes: number): string {
+export function formatMib(bytes: number): string {
   return `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 }

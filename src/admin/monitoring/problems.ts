@@ -20,7 +20,13 @@ import { sharedAddressProblems } from '../node/shared-addresses.ts';
 import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
-import { lowSpaceProblem, sizeFitProblem, sizeLimitProblem, withWriters } from './disk-problems.ts';
+import {
+  formatMib,
+  lowSpaceProblem,
+  sizeFitProblem,
+  sizeLimitProblem,
+  withWriters,
+} from './disk-problems.ts';
 import { expiringEtcdCertificate, failingEtcdMembers } from './etcd-problems.ts';
 import { fleetMemoryProblem } from './fleet-memory-problem.ts';
 import type { Sample } from './history.ts';
@@ -97,6 +103,7 @@ const NODE_CHECKS: readonly Check[] = [
   backup,
   bridges,
   sinks,
+  backlogs,
   delayedMessages,
   queues,
   schemaRegistry,
@@ -498,6 +505,24 @@ async function* sinks({ target }: CheckContext): AsyncGenerator<Problem> {
     if (dropAtMs === undefined || dropAtMs < target.hub.clock.now() - RECENT_DROP_MS) continue;
     const counts = `${deadLettered} dead-lettered, ${skipped} skipped, ${lost} lost to retention`;
     yield warning('sink-dropping', `sink "${name}" has not delivered some records: ${counts}`, link);
+  }
+}
+
+async function* backlogs({ target }: CheckContext): AsyncGenerator<Problem> {
+  for (const { kind, name, spared, sparedBytes, givenUp } of (await target.backlogs?.list()) ?? []) {
+    const link = kind === 'sink' ? pageLink('sinks') : pageLink('mqtt', { tab: 'bridges' });
+    if (spared > 0)
+      yield warning(
+        'backlog-spared',
+        `records past their retention are held for ${kind} "${name}": ${spared}, in ${formatMib(sparedBytes)}. The oldest are deleted when space is short`,
+        link,
+      );
+    if (givenUp > 0)
+      yield warning(
+        'backlog-given-up',
+        `records were deleted for space before ${kind} "${name}" had forwarded them: ${givenUp}`,
+        link,
+      );
   }
 }
 

@@ -11,7 +11,7 @@ export function sourcePartitions(hub: Hub, sink: SinkOptions): Partition[] {
   return hub.topics.list().flatMap((topic) => (isSource(sink, topic) ? topic.partitions : []));
 }
 
-function matchesAny(patterns: readonly string[], name: string): boolean {
+export function matchesAny(patterns: readonly string[], name: string): boolean {
   return patterns.some((pattern) =>
     pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern,
   );

@@ -183,6 +183,8 @@ export function effectiveLogConfig(topic: ConfigValues, defaults: ConfigValues):
     deletes: policy === 'delete' || policy === 'compact,delete',
     retentionMs: parseLimit(effectiveValue('retention.ms')),
     retentionBytes: parseLimit(effectiveValue('retention.bytes')),
+    // An owner's retention may be a promise to erase, so only the built-in one waits.
+    ...((topic['retention.ms'] ?? defaults['retention.ms']) === undefined && { sparesBacklogs: true }),
     compresses: effectiveValue('compression.type') !== 'uncompressed',
     compacts: policy === 'compact' || policy === 'compact,delete',
     minCleanableDirtyRatio: Number(effectiveValue('min.cleanable.dirty.ratio')),

@@ -1,0 +1,272 @@
+// Makes the built-in retention spare the records that bridges and sinks have yet to forward.
+//
+// Only a partition's leader deletes. It asks the other nodes for the offsets of their forwarders, and a node that is short
+// of space asks the leaders of its replicas to give up spared segments.
+
+import type { Hub, MetricSink, Partition, Service } from '../../../protocols/port/index.ts';
+import { lagFrom } from '../../../protocols/records/lag.ts';
+import type { LogIdentity } from '../../../storage/base/log-types.ts';
+import { sum } from '../../../storage/base/sum.ts';
+import type { BacklogGuard, LogStore, Shortage, SparedSegment, StoredLog } from '../../../storage/index.ts';
+import type { BrokerConfig } from '../../config/broker-config.ts';
+import type { HubPartition } from '../partition.ts';
+import {
+  configuredForwarders,
+  type Forwarder,
+  type ForwarderAdmins,
+  type ForwarderName,
+  forwarderKey,
+  logKey,
+  neededOffset,
+  withOffsets,
+} from './forwarders.ts';
+
+const FORWARDERS_METHOD = 'backlogs/forwarders';
+const SPARED_METHOD = 'backlogs/spared';
+const GIVE_UP_METHOD = 'backlogs/give-up';
+const PEER_TIMEOUT_MS = 5000;
+/** The logs of one retention check share the forwarders' offsets. */
+const OFFSETS_AGE_MAX_MS = 1000;
+/** Keeps two nodes that are short of space from starting each other's checks continuously. */
+const CHECK_PAUSE_MS = 10_000;
+const GIVEN_UP_REPORT_MS = 7 * 86_400_000;
+
+type Segment = LogIdentity & SparedSegment;
+
+/** A forwarder's records in the partitions that this node leads. */
+export interface BacklogView extends ForwarderName {
+  /** Unforwarded offsets that are past their retention, and the size of their segments. */
+  readonly spared: number;
+  readonly sparedBytes: number;
+  /** Spared offsets that were deleted for space. 0 a week after the last. */
+  readonly givenUp: number;
+}
+
+export class Backlogs implements BacklogGuard, Service {
+  readonly #hub: Hub;
+  readonly #store: LogStore;
+  readonly #admins: ForwarderAdmins;
+  #configured: readonly Forwarder[];
+  /** Each forwarder's reports. `atMs` is absent until they have arrived. */
+  #latest: { readonly reports: Promise<Forwarder[][]>; atMs?: number } | undefined;
+  readonly #givenUp = new Map<string, ForwarderName & { readonly count: number; readonly atMs: number }>();
+  /** The log start offsets that leaders have confirmed. A follower frees the space a moment later. */
+  readonly #confirmedStarts = new WeakMap<StoredLog, number>();
+  /** A segment that is being deleted is neither spared nor freed, so a list of the spared ones waits for this. */
+  #deletions: Promise<unknown> = Promise.resolve();
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(hub: Hub, store: LogStore, config: BrokerConfig, admins: ForwarderAdmins) {
+    this.#hub = hub;
+    this.#store = store;
+    this.#admins = admins;
+    this.#configured = configuredForwarders(config);
+    store.context.backlogs.guard = this;
+    const peers = hub.cluster.multiNode?.peers;
+    peers?.handle(FORWARDERS_METHOD, () => this.#localForwarders());
+    peers?.handle(GIVE_UP_METHOD, (segments: Segment[]) => this.#delete(segments));
+    peers?.handle(SPARED_METHOD, () => {
+      // A new leader finds its spared segments only in a retention check.
+      if (hub.clock.monotonic() - this.#checkedAtMs >= CHECK_PAUSE_MS) {
+        this.#checkedAtMs = hub.clock.monotonic();
+        store.requestMaintenance();
+      }
+      return this.#deletions.then(() => this.#localSpared());
+    });
+  }
+
+  get isInUse(): boolean {
+    return this.#configured.length > 0;
+  }
+
+  reconfigure(config: BrokerConfig): void {
+    this.#configured = configuredForwarders(config);
+    this.#latest = undefined;
+  }
+
+  close(): void {}
+
+  async neededFrom(log: LogIdentity): Promise<number> {
+    return Math.min(...(await this.#forwarders()).map((reports) => neededOffset(this.#hub, reports, log)));
+  }
+
+  async giveUp({ logs, limit, missingBytes: measure }: Shortage): Promise<boolean> {
+    const replicas = new Map(logs.map((log) => [logKey(log), log]));
+    // On a shared volume, the logs that other nodes have open take the same space.
+    const isShared = limit === 'disk' && this.#store.context.volume !== undefined;
+    const replies = await this.#askAll(SPARED_METHOD, () => this.#deletions.then(() => this.#localSpared()));
+    const spared = replies
+      .flatMap(({ nodeId, reply }) => reply.map((segment) => ({ nodeId, segment })))
+      .filter(({ segment }) => isShared || replicas.has(logKey(segment)))
+      .sort((left, right) => right.segment.ageMs - left.segment.ageMs);
+    const awaitingBytes = sum(logs, (log) => this.#bytesAwaitingDeletion(log));
+    let missingBytes = (await measure()) - awaitingBytes;
+    const chosen = new Map<number, Map<string, Segment>>();
+    for (const { nodeId, segment } of spared) {
+      if (missingBytes <= 0) break;
+      missingBytes -= segment.diskBytes;
+      chosen.set(nodeId, (chosen.get(nodeId) ?? new Map()).set(logKey(segment), segment));
+    }
+    const deleted = await Promise.all(
+      Array.from(chosen, ([nodeId, segments]) => this.#askToDelete(nodeId, [...segments.values()])),
+    );
+    for (const segment of deleted.flat()) {
+      const log = replicas.get(logKey(segment));
+      if (log !== undefined) this.#confirmedStarts.set(log, segment.endOffset);
+    }
+    return deleted.flat().length > 0;
+  }
+
+  /** The forwarders with spared or given-up records. */
+  async list(): Promise<BacklogView[]> {
+    const views = new Map<string, BacklogView>();
+    for (const [key, { kind, name, count, atMs }] of this.#givenUp)
+      if (this.#hub.clock.monotonic() - atMs < GIVEN_UP_REPORT_MS)
+        views.set(key, { kind, name, spared: 0, sparedBytes: 0, givenUp: count });
+    const logs = this.#sparingLogs();
+    for (const reports of logs.length === 0 ? [] : await this.#forwarders()) {
+      const { kind, name } = reports[0]!;
+      let [spared, sparedBytes] = [0, 0];
+      for (const { partition, segments } of logs) {
+        const offset = neededOffset(this.#hub, reports, partition);
+        spared += lagFrom(partition, offset, segments.at(-1)!.endOffset);
+        sparedBytes += sum(segments, ({ endOffset, diskBytes }) => (endOffset > offset ? diskBytes : 0));
+      }
+      const key = forwarderKey({ kind, name });
+      if (spared > 0)
+        views.set(key, { kind, name, spared, sparedBytes, givenUp: views.get(key)?.givenUp ?? 0 });
+    }
+    return [...views.values()];
+  }
+
+  collect(metrics: MetricSink): void {
+    if (!this.isInUse) return;
+    metrics.add(
+      'backlog_spared_bytes',
+      sum(this.#localSpared(), ({ diskBytes }) => diskBytes),
+    );
+    for (const forwarder of this.#configured) {
+      const { kind, name } = forwarder;
+      const count = this.#givenUp.get(forwarderKey(forwarder))?.count ?? 0;
+      metrics.add('backlog_given_up_records_total', count, { kind, name });
+    }
+  }
+
+  #forwarders(): Promise<Forwarder[][]> {
+    const { clock } = this.#hub;
+    const nowMs = clock.monotonic();
+    if (this.#latest !== undefined && nowMs - (this.#latest.atMs ?? nowMs) < OFFSETS_AGE_MAX_MS)
+      return this.#latest.reports;
+    const reports = this.#askAll(FORWARDERS_METHOD, () => this.#localForwarders()).then((replies) => {
+      const byName = new Map<string, Forwarder[]>();
+      for (const forwarder of replies.flatMap(({ reply }) => reply))
+        byName.set(forwarderKey(forwarder), [...(byName.get(forwarderKey(forwarder)) ?? []), forwarder]);
+      if (this.#latest?.reports === reports) this.#latest.atMs = clock.monotonic();
+      return [...byName.values()];
+    });
+    this.#latest = { reports };
+    return reports;
+  }
+
+  #localForwarders(): Promise<Forwarder[]> {
+    return Promise.all(this.#configured.map((forwarder) => withOffsets(forwarder, this.#admins)));
+  }
+
+  #sparingLogs(): { readonly partition: Partition; readonly segments: readonly SparedSegment[] }[] {
+    return this.#hub.topics
+      .list()
+      .flatMap(({ partitions }) => partitions)
+      .map((partition) => ({ partition, segments: (partition as HubPartition).log?.spared ?? [] }))
+      .filter(({ segments }) => segments.length > 0);
+  }
+
+  /** Ages never rise within a log, because a segment is deleted only with those before it. */
+  #localSpared(): Segment[] {
+    return this.#sparingLogs().flatMap(({ partition: { topicId, partition }, segments }) => {
+      let ageMs = Number.POSITIVE_INFINITY;
+      return segments.map((segment) => {
+        ageMs = Math.min(ageMs, segment.ageMs);
+        return { ...segment, topicId, partition, ageMs };
+      });
+    });
+  }
+
+  #bytesAwaitingDeletion(log: StoredLog): number {
+    const startOffset = this.#confirmedStarts.get(log);
+    if (startOffset === undefined) return 0;
+    return sum(log.segments, ({ endOffset, diskBytes }) => (endOffset <= startOffset ? diskBytes : 0));
+  }
+
+  /** Omits the nodes that do not answer, such as those of an earlier release. */
+  async #askAll<Reply>(
+    method: string,
+    local: () => Reply | Promise<Reply>,
+  ): Promise<{ readonly nodeId: number; readonly reply: Reply }[]> {
+    const { cluster } = this.#hub;
+    const others = cluster.nodes().filter(({ nodeId }) => nodeId !== cluster.nodeId);
+    const replies = others.map(async ({ nodeId }) => {
+      const result = await cluster.multiNode!.peers.request<null, Reply>(
+        nodeId,
+        method,
+        null,
+        PEER_TIMEOUT_MS,
+      );
+      return result.failed === undefined ? [{ nodeId, reply: result.reply }] : [];
+    });
+    return [{ nodeId: cluster.nodeId, reply: await local() }, ...(await Promise.all(replies)).flat()];
+  }
+
+  async #askToDelete(nodeId: number, segments: Segment[]): Promise<Segment[]> {
+    const { cluster } = this.#hub;
+    if (nodeId === cluster.nodeId) return this.#delete(segments);
+    const { peers } = cluster.multiNode!;
+    const result = await peers.request<Segment[], Segment[]>(
+      nodeId,
+      GIVE_UP_METHOD,
+      segments,
+      PEER_TIMEOUT_MS,
+    );
+    return result.failed === undefined ? result.reply : [];
+  }
+
+  #delete(segments: readonly Segment[]): Promise<Segment[]> {
+    const deleting = this.#deletions.then(() => this.#deleteThrough(segments));
+    this.#deletions = deleting;
+    return deleting;
+  }
+
+  /** Deletes each segment that is still spared, with the ones before it. Returns those segments. Never rejects. */
+  async #deleteThrough(segments: readonly Segment[]): Promise<Segment[]> {
+    const { topics, clock, log: logger } = this.#hub;
+    const forwarders = await this.#forwarders();
+    const deleted: Segment[] = [];
+    for (const segment of segments) {
+      const { endOffset } = segment;
+      const partition = topics.getById(segment.topicId)?.partitions[segment.partition];
+      const log = (partition as HubPartition | undefined)?.log;
+      if (partition === undefined || !log?.spared.some((each) => each.endOffset === endOffset)) continue;
+      const losses = forwarders.map((reports) => ({
+        forwarder: reports[0]!,
+        count: lagFrom(partition, neededOffset(this.#hub, reports, partition), endOffset),
+      }));
+      await log
+        .deleteRecords(endOffset)
+        .catch((error: unknown) => logger.warn('log.not-maintained', { log: log.name, error }));
+      if (log.logStartOffset < endOffset) continue;
+      deleted.push(segment);
+      for (const { forwarder, count } of losses.filter(({ count }) => count > 0)) {
+        const { kind, name } = forwarder;
+        const total = (this.#givenUp.get(forwarderKey(forwarder))?.count ?? 0) + count;
+        this.#givenUp.set(forwarderKey(forwarder), { kind, name, count: total, atMs: clock.monotonic() });
+        logger.warn('backlog-given-up', {
+          kind,
+          name,
+          topic: partition.topic,
+          partition: partition.partition,
+          count,
+        });
+      }
+    }
+    return deleted;
+  }
+}

@@ -1,0 +1,268 @@
+// The built-in retention spares what a bridge or sink has yet to forward, while there is room.
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import type { Hub } from '../../protocols/port/index.ts';
+import { nodeFileSystem } from '../../storage/index.ts';
+import { SkippingClock } from '../helpers/clocks.ts';
+import { SHARED_VOLUME_SETTINGS, startCluster } from '../helpers/cluster.ts';
+import { startHub, type TestHub } from '../helpers/hub.ts';
+import { temporaryDirectory } from '../helpers/hub-process.ts';
+import { mqttJsOn } from '../helpers/mqtt-clients.ts';
+import { SinkEndpoint } from '../helpers/sink-endpoint.ts';
+import { eventually } from '../helpers/wait.ts';
+import { publish, reloadSinks, sinkToml, untilView } from '../src/features/sinks/sink-hub.ts';
+import { bridgeTo, LISTENER, reaches } from './bridge-fixture.ts';
+
+vi.setConfig({ testTimeout: 60_000 });
+
+const DAY_MS = 86_400_000;
+const MIB = 2 ** 20;
+const SETTINGS = ['storage.check_interval=100ms', 'storage.compression=none'];
+const VALUES = Array.from({ length: 100 }, (_, at) => String(at));
+
+const problemsOf = async ({ adminUrl }: TestHub) => (await fetch(`${adminUrl}/api/v1/problems`)).text();
+const untilListed = (hub: TestHub, text: RegExp) =>
+  eventually(async () => expect(await problemsOf(hub)).toMatch(text));
+const logOf = ({ broker }: TestHub, topic = 'plant') => broker.hub.topics.partition(topic, 0)!;
+const untilStart = (hub: TestHub, offset: number, topic = 'plant') =>
+  eventually(() => expect(logOf(hub, topic).logStartOffset).toBe(offset));
+
+async function startNode(toml = '', options = {}) {
+  const { path, remove } = temporaryDirectory();
+  const clock = new SkippingClock();
+  const start = (text: string) =>
+    startHub(path, text, { clock, ...options }, [...SETTINGS, 'topics.state_partitions=1']);
+  const node = {
+    path,
+    clock,
+    hub: await start(toml),
+    async restart(text = toml) {
+      await node.hub.stop();
+      node.hub = await start(text);
+    },
+  };
+  onTestFinished(() => node.hub.stop().finally(remove));
+  return node;
+}
+
+async function startTarget() {
+  const endpoint = await SinkEndpoint.start();
+  onTestFinished(() => endpoint.close());
+  endpoint.answer = () => 503;
+  return endpoint;
+}
+
+async function publishReadings({ mqttPort }: TestHub, topic: string, values = VALUES) {
+  const client = await mqttJsOn(mqttPort, 5);
+  await Promise.all(values.map((value) => client.publishAsync(topic, value, { qos: 1 })));
+  await client.endAsync();
+}
+
+/** Appends a record that is this many days old, in a segment of its own. */
+async function publishOld(hub: Hub, topic: string, days: number, bytes = 1000) {
+  const value = Buffer.alloc(bytes, 'x');
+  const outcome = await hub.publish(hub.topics.partition(topic, 0)!, (writer) => {
+    writer.startRecord(hub.clock.now() - days * DAY_MS, value, -1, -1, 0);
+    writer.endRecord(value, 0, value.length, null);
+  });
+  expect(outcome.refused).toBeUndefined();
+}
+
+const topicToml = (name: string, config = '') =>
+  `[[topic]]\nname = "${name}"\nconfig = { "segment.bytes" = 1024, "segment.ms" = 100${config} }\n`;
+
+describe('a sink', () => {
+  test('gets all records after eight days and a restart, while the others expire', async () => {
+    const endpoint = await startTarget();
+    const node = await startNode(sinkToml('out', endpoint.url, '["plant"]'));
+    await publish(node.hub.broker.hub, 'plant', VALUES);
+    await publish(node.hub.broker.hub, 'other', VALUES);
+    node.clock.skip(8 * DAY_MS);
+    await untilStart(node.hub, 100, 'other');
+    await node.restart();
+    await untilListed(node.hub, /held for sink ..out..: 100,/);
+    endpoint.answer = () => 200;
+    await eventually(() => expect(endpoint.values).toEqual(VALUES));
+    await untilStart(node.hub, 100);
+    expect(await problemsOf(node.hub)).not.toContain('backlog-');
+  });
+
+  test.each([
+    ["a topic's retention", '[[topic]]\nname = "plant"\nconfig = { "retention.ms" = "7d" }\n'],
+    ["the hub's retention", '[topics.config]\n"retention.ms" = "7d"\n'],
+    ['a size limit', '[topics.config]\n"retention.bytes" = 0\n'],
+  ])('does not delay %s that the owner has set', async (_, toml) => {
+    const endpoint = await startTarget();
+    const { hub, clock } = await startNode(toml + sinkToml('out', endpoint.url, '["plant"]'));
+    await publish(hub.broker.hub, 'plant', VALUES);
+    clock.skip(8 * DAY_MS);
+    await untilStart(hub, 100);
+  });
+
+  test('that has not started holds its topics, and no others', async () => {
+    const endpoint = await startTarget();
+    const { hub, clock } = await startNode(sinkToml('out', endpoint.url, '["plant"]'));
+    vi.spyOn(hub.broker.sinks!, 'positions').mockReturnValue(undefined);
+    await publish(hub.broker.hub, 'plant', VALUES);
+    await publish(hub.broker.hub, 'other', VALUES);
+    clock.skip(8 * DAY_MS);
+    await untilStart(hub, 100, 'other');
+    await untilListed(hub, /held for sink ..out..: 100,/);
+  });
+
+  test('holds nothing once it is removed', async () => {
+    const endpoint = await startTarget();
+    const { hub, clock } = await startNode(sinkToml('out', endpoint.url, '["plant"]'));
+    await publish(hub.broker.hub, 'plant', VALUES);
+    clock.skip(8 * DAY_MS);
+    await untilListed(hub, /backlog-spared/);
+    await reloadSinks(hub.broker, '');
+    await untilStart(hub, 100);
+  });
+});
+
+describe('a bridge', () => {
+  test('delivers all messages after eight days and a restart, and then they expire', async () => {
+    const node = await startNode(bridgeTo(1, 'out = ["plant/#", "yard/gate"]'));
+    await publishReadings(node.hub, 'plant/a');
+    await publishReadings(node.hub, 'yard/unbridged');
+    node.clock.skip(8 * DAY_MS);
+    await untilStart(node.hub, 100, 'yard');
+    await node.restart();
+    await untilListed(node.hub, /held for bridge ..up..: 100,/);
+    const centre = await startNode();
+    await node.restart(bridgeTo(centre.hub.mqttPort, 'out = ["plant/#", "yard/gate"]'));
+    await reaches(node.hub, { sent: 100, dropped: 0 });
+    expect(logOf(centre.hub).highWatermark).toBe(100);
+    await untilStart(node.hub, 100);
+  });
+});
+
+describe('when space is short', () => {
+  const RECORD_BYTES = 300_000;
+  const TOPICS = topicToml('a') + topicToml('b') + topicToml('fresh');
+
+  async function holdFour({ broker: { hub } }: TestHub) {
+    for (const [topic, days] of [
+      ['a', 20],
+      ['b', 16],
+      ['a', 12],
+      ['b', 8],
+    ] as const)
+      await publishOld(hub, topic, days, RECORD_BYTES);
+  }
+
+  async function segmentBytes(directory: string): Promise<number> {
+    const names = (await readdir(directory, { recursive: true })).filter((name) => name.endsWith('.log'));
+    // A segment can be deleted meanwhile.
+    const sizes = await Promise.all(
+      names.map((name) =>
+        stat(join(directory, name)).then(
+          ({ size }) => size,
+          () => 0,
+        ),
+      ),
+    );
+    return sizes.filter((size) => size >= RECORD_BYTES).length * RECORD_BYTES;
+  }
+
+  /** Gives the directory's disk room for this many records, above the reserve and its margin. */
+  function limitDisk(directory: string, records: number) {
+    const { freeBytes } = nodeFileSystem;
+    const spies = [
+      vi.spyOn(nodeFileSystem, 'totalBytes').mockResolvedValue(1024 * MIB),
+      vi
+        .spyOn(nodeFileSystem, 'freeBytes')
+        .mockImplementation(async (path) =>
+          path.startsWith(directory)
+            ? 320 * MIB + records * RECORD_BYTES - (await segmentBytes(directory))
+            : freeBytes(path),
+        ),
+    ];
+    onTestFinished(() => {
+      for (const spy of spies) spy.mockRestore();
+    });
+  }
+
+  test.each(['the disk', 'retention_size'])('%s gives up the oldest spared records first', async (limit) => {
+    const endpoint = await startTarget();
+    const size = limit === 'the disk' ? '' : `[storage]\nretention_size = "${5.5 * RECORD_BYTES}B"\n`;
+    const { hub, path } = await startNode(size + TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'));
+    await holdFour(hub);
+    await untilListed(hub, /held for sink ..out..: 4,/);
+    if (limit === 'the disk') limitDisk(path, 5.5);
+    for (let count = 0; count < 3; count++) await publishOld(hub.broker.hub, 'fresh', 0, RECORD_BYTES);
+    await untilListed(hub, /had forwarded them: 2"/);
+    await untilListed(hub, /held for sink ..out..: 2,/);
+    expect(['a', 'b', 'fresh'].map((topic) => logOf(hub, topic).logStartOffset)).toEqual([1, 1, 0]);
+    endpoint.answer = () => 200;
+    await untilView(hub.broker, 'out', { written: 2, lost: 2 });
+  });
+
+  test.each([
+    ['replicated', []],
+    ['shared-volume', SHARED_VOLUME_SETTINGS],
+  ])(
+    'a %s cluster spares on every node, and frees space for a node that leads nothing',
+    async (mode, settings) => {
+      const endpoint = await startTarget();
+      const cluster = await startCluster({
+        toml: LISTENER + TOPICS + sinkToml('out', endpoint.url, '["a", "b"]'),
+        settings: [...SETTINGS, ...settings],
+      });
+      onTestFinished(() => cluster.stop());
+      const owner = cluster.node(cluster.node(1).broker.sinks!.ownerOf('out'));
+      await eventually(() => expect(owner.broker.sinks!.positions('out')).toHaveLength(2));
+      await holdFour(owner);
+      await publishOld(owner.broker.hub, 'fresh', 8);
+      await untilStart(cluster.leaderOf('fresh'), 1, 'fresh');
+      const leaders = () => ['a', 'b'].map((topic) => cluster.leaderOf(topic));
+      const spared = async () => {
+        const views = await Promise.all(cluster.nodes.map(({ broker }) => broker.backlogs!.list()));
+        return views.flat().reduce((sum, view) => sum + view.spared, 0);
+      };
+      await eventually(async () => expect(await spared()).toBe(4));
+
+      const short = cluster.nodes.find((node) => !leaders().includes(node))!;
+      limitDisk(join(cluster.directory, mode === 'replicated' ? `node-${short.nodeId}` : 'volume'), 3.5);
+      await untilListed(short, /had forwarded them: 1"/);
+      await eventually(async () => expect(await spared()).toBe(3));
+
+      await owner.stop();
+      await cluster.settled();
+      endpoint.answer = () => 200;
+      await eventually(() =>
+        expect(endpoint.records.map(({ topic, offset }) => `${topic}${offset}`).sort()).toEqual([
+          'a1',
+          'b0',
+          'b1',
+        ]),
+      );
+      for (const topic of ['a', 'b']) await untilStart(cluster.leaderOf(topic), 2, topic);
+    },
+  );
+});
+
+test('a cluster spares the messages of a bridge that another node runs', async () => {
+  const topics = ['a', 'b', 'c'];
+  const cluster = await startCluster({
+    toml:
+      LISTENER +
+      topics.map((name) => topicToml(name)).join('') +
+      topicToml('other') +
+      bridgeTo(1, 'out = ["a/#", "b/#", "c/#"]'),
+    settings: SETTINGS,
+  });
+  onTestFinished(() => cluster.stop());
+  const { hub } = cluster.node(1).broker;
+  const owner = cluster.node(hub.cluster.coordinatorOf('session', '$bridge/up'));
+  await eventually(async () => expect(await owner.broker.messaging!.bridges.backlog('up')).toBeDefined());
+  for (const topic of [...topics, 'other']) await publishOld(hub, topic, 8);
+  await untilStart(cluster.leaderOf('other'), 1, 'other');
+  expect(topics.some((topic) => cluster.leaderOf(topic) !== owner)).toBe(true);
+  await eventually(async () => {
+    const views = await Promise.all(cluster.nodes.map(({ broker }) => broker.backlogs!.list()));
+    expect(views.flat().reduce((sum, view) => sum + view.spared, 0)).toBe(3);
+  });
+});
