@@ -19,8 +19,10 @@ const INTEGER = /^\s*[+-]?\d+\s*$/;
 /** With decoding, a path that starts with this unquoted name refers to the key. */
 const KEY_PATH = /^\$key(\.|$)/;
 
-/** @param text the whole JSON text, which has the digits that parsing rounds away; empty for a decoded value */
-type FieldTest = (field: unknown, text: string) => boolean;
+/** A string or number in valid JSON. The group is an integer that may exceed the precision of a double. */
+const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|(-?\d{16,})(?![\d.eE])|[-+.\deE]+/g;
+
+type FieldTest = (field: unknown) => boolean;
 
 interface Comparison {
   readonly path: readonly string[];
@@ -31,6 +33,8 @@ interface Comparison {
 interface Document {
   readonly root: unknown;
   readonly text: string;
+  /** Like `root`, with long integers as strings. Parsed on first use. */
+  exactRoot?: unknown;
 }
 
 /** @throws AdminError `invalid_request` */
@@ -57,7 +61,7 @@ export function decodedFieldCondition(expression: string, decoder: Decoder): Dec
   ): boolean => {
     if (selected.length === 0) return true;
     if (fields !== undefined)
-      return selected.every(({ test }, at) => fields[at] !== undefined && test(fields[at], ''));
+      return selected.every(({ test }, at) => fields[at] !== undefined && test(fields[at]));
     const document = storedDocument(text);
     return selected.every((comparison) => holds(comparison, document));
   };
@@ -83,9 +87,15 @@ function storedDocument(text: string): Document {
   return { root: parseContainer(text), text };
 }
 
-function holds({ path, test }: Comparison, { root, text }: Document): boolean {
-  const field = path.reduce(memberOf, root);
-  return field !== undefined && test(field, text);
+function holds({ path, test }: Comparison, document: Document): boolean {
+  const field = path.reduce(memberOf, document.root);
+  if (!Number.isInteger(field) || Number.isSafeInteger(field)) return field !== undefined && test(field);
+  // Parsing has rounded this integer, which is usual for IDs and times in nanoseconds.
+  document.exactRoot ??= JSON.parse(
+    document.text.replace(JSON_TOKEN, (token, digits) => (digits === undefined ? token : `"${digits}"`)),
+  );
+  const exact = path.reduce(memberOf, document.exactRoot);
+  return test(typeof exact === 'string' ? BigInt(exact) : field);
 }
 
 function parse(expression: string): Comparison[] {
@@ -115,11 +125,9 @@ function fieldTest(operator: string, literal: string): FieldTest {
   const isRounded = INTEGER.test(literal) && !Number.isSafeInteger(number);
   /** Comparisons between a bigint and a number are exact. */
   const exact = isRounded ? BigInt(literal) : number;
-  const equals: FieldTest = (field, text) => {
+  const equals: FieldTest = (field) => {
     if (typeof field === 'string') return field === string || order(field) === 0;
-    if (typeof field === 'bigint') return order(field) === 0;
-    if (typeof field === 'number')
-      return field === number && (!isRounded || text === '' || text.includes(literal));
+    if (typeof field === 'bigint' || typeof field === 'number') return order(field) === 0;
     return (field === null || typeof field === 'boolean') && String(field) === literal;
   };
   /** NaN if the field and the literal have different types. */
@@ -132,7 +140,7 @@ function fieldTest(operator: string, literal: string): FieldTest {
   };
   switch (operator) {
     case '!=':
-      return (field, text) => !equals(field, text);
+      return (field) => !equals(field);
     case '<':
       return (field) => order(field) < 0;
     case '<=':

@@ -63,6 +63,24 @@ it.each([
 });
 
 it.each([
+  ['ns > 1767268800000000000', true],
+  ['ns <= 1767268800000000000', false],
+  ['ns = 1767268800000000000', false],
+  ['ns != 1767268800000000000', true],
+  ['ns ~ 001', true],
+  ['ns = "1767268800000000001"', false],
+  ['ns > 1.7e18 and ns < 1.8e18', true],
+  ['list.0 < -9007199254740992', true],
+  ['earlier = 1767268800000000000 and ns = 1767268800000000001', true],
+  ['list.1 = 100000000000000000000 and list.1 = 1e20', true],
+  ['ns and list.2 > 1e16 and list.3 < 1 and note ~ 12345678901234567890', true],
+])('compares every digit of a long integer: %s is %s', (expression, expected) => {
+  const value = String.raw`{"note":"\\\" 12345678901234567890","earlier":1767268800000000000,"ns":1767268800000000001,
+    "list":[-9007199254740993,1e20,12345678901234567890.5,0.12345678901234567890]}`;
+  expect(matches(expression, value)).toBe(expected);
+});
+
+it.each([
   ['a tombstone', null],
   ['invalid JSON', '{"a":1'],
   ['a value above 1 MiB', `{"a":"${'x'.repeat(2 ** 20)}"}`],
