@@ -454,7 +454,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
         tree,
         connected: () => clients.size,
         clients: () => clients.values(),
-        sessions: () => sessions.count,
+        offlineSessions: () => sessions.offlineCount,
         retained: () => retained.count,
         bytesSent: () => this.#connections.flushQueue.bytesSent,
         get intervalMs() {

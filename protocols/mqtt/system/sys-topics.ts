@@ -19,8 +19,7 @@ interface SysSources {
   readonly tree: SubscriptionTree<SessionSubscription>;
   readonly connected: () => number;
   readonly clients: () => Iterable<{ readonly session?: Session | undefined }>;
-  /** The number of persistent sessions, connected or offline. */
-  readonly sessions: () => number;
+  readonly offlineSessions: () => number;
   readonly retained: () => number;
   readonly bytesSent: () => number;
   /** 0 disables the topics. Read on every use, because it can be reconfigured. */
@@ -119,18 +118,17 @@ export class SysTopics {
   }
 
   #createValues(): ReadonlyMap<string, () => number | string> {
-    const { clock, counters, tree, sessions, retained, bytesSent } = this.#sources;
+    const { clock, counters, tree, offlineSessions, retained, bytesSent } = this.#sources;
     const connected = () => this.#noteConnected();
-    const total = () => Math.max(connected(), sessions());
     const uptimeSeconds = () => Math.floor((clock.monotonic() - this.#startedMs) / 1000);
     const values: Readonly<Record<string, () => number | string>> = {
       version: () => 'polylog',
       uptime: () => `${uptimeSeconds()} seconds`,
       'clients/connected': connected,
       'clients/active': connected,
-      'clients/disconnected': () => total() - connected(),
-      'clients/inactive': () => total() - connected(),
-      'clients/total': total,
+      'clients/disconnected': offlineSessions,
+      'clients/inactive': offlineSessions,
+      'clients/total': () => connected() + offlineSessions(),
       'clients/maximum': () => {
         connected();
         return this.#connectedMax;

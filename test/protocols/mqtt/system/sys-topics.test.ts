@@ -149,6 +149,23 @@ it('includes every drop reason in the dropped total', () => {
   expect(messagesDropped(counters)).toBe(2 ** names.length - 1);
 });
 
+it('counts offline sessions beside connected clients of every kind', async () => {
+  const { client } = await serve({ sysIntervalMs: 1000 });
+  const persistent = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+  await client(5, { ...persistent, clientId: 'present' });
+  await client(5, { will: { topic: 'status/a', payload: Buffer.from('offline'), qos: 1, retain: false } });
+  const away = await client(5, { ...persistent, clientId: 'away' });
+  away.send({ cmd: 'disconnect' });
+  await away.end();
+  const watcher = await client(5);
+  const read = async (name: string) => {
+    await subscribe(watcher, { topic: `$SYS/broker/clients/${name}`, qos: 0 });
+    return Number((await watcher.expect('publish')).payload);
+  };
+  await expect.poll(() => read('disconnected')).toBe(1);
+  expect([await read('inactive'), await read('connected'), await read('total')]).toEqual([1, 3, 4]);
+});
+
 it('counts a session that expires', async () => {
   const { client, hub } = await serve({ sysIntervalMs: 1000 });
   const device = await client(5, { clean: false, properties: { sessionExpiryInterval: 10 } });
