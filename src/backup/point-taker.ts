@@ -16,7 +16,7 @@ import {
   type GenerationContext,
   GenerationEnded,
   lastPointTimeMs,
-  type Point,
+  type NewPoint,
 } from './points/generation.ts';
 import { pointId } from './points/object-names.ts';
 import type { Repository } from './points/repository.ts';
@@ -354,12 +354,12 @@ export class PointTaker {
     if (point !== undefined) this.#onPublished(point);
   }
 
-  #onPublished({ name, manifest }: Point): void {
+  #onPublished({ name, gaps: missing }: NewPoint): void {
     this.#counters.points++;
     this.#environment.log.debug('backup-point-written', { point: pointId(name) });
-    for (const { reason, offset, endOffset } of manifest.gaps)
+    for (const { reason, offset, endOffset } of missing)
       if (reason === 'deleted') this.#counters.missedOffsets += endOffset - offset;
-    const gaps = manifest.gaps.filter(({ isOpenEnded }) => !isOpenEnded);
+    const gaps = missing.filter(({ isOpenEnded }) => !isOpenEnded);
     const [gap] = gaps;
     if (gap === undefined) return;
     const cause = gap.reason === 'deleted' ? 'deleted before their upload' : 'unreadable on the hub';

@@ -70,6 +70,11 @@ export interface Point {
   readonly manifest: Manifest;
 }
 
+export interface NewPoint extends Point {
+  /** All missing ranges. The manifest lists only the first ones. */
+  readonly gaps: readonly Gap[];
+}
+
 /** The generation cannot be continued, because another hub has written to it or the target has lost objects. */
 export class GenerationEnded extends Error {}
 
@@ -92,7 +97,7 @@ export class Generation {
   readonly #uploader: LogUploader;
   readonly #startedAtMonotonicMs: number;
   /** A point whose manifest may not be in the target yet. */
-  #pending: Point | undefined;
+  #pending: NewPoint | undefined;
   /** The damaged objects that the pending point no longer needs. */
   #replaced: DamagedObject[] = [];
   readonly #check: TargetCheck;
@@ -237,11 +242,7 @@ export class Generation {
         throw new BackupError('busy', (error as Error).message);
       });
     if (isRewritten) this.#uploader.reloadRuns();
-    const gaps = [
-      ...this.#staleRanges(),
-      ...this.#uploader.deletedRanges(logs),
-      ...this.#damagedRanges(),
-    ].slice(0, GAPS_MAX);
+    const gaps = [...this.#staleRanges(), ...this.#uploader.deletedRanges(logs), ...this.#damagedRanges()];
     const catalog = await this.#storeCatalog();
     const { createdAt, clusterId, nodeId, nodeCount, clock } = hub;
     const { logBytes } = this.#uploader;
@@ -253,6 +254,7 @@ export class Generation {
       : undefined;
     this.#replaced = [...this.#check.damaged.values()];
     this.#pending = {
+      gaps,
       name: pointName({ generation: this.id, sequence, timeMs, uptimeMs: this.uptimeMs }, this.#writer),
       manifest: {
         createdAt,
@@ -263,7 +265,7 @@ export class Generation {
         keepMs,
         nextId,
         logBytes,
-        gaps,
+        gaps: gaps.slice(0, GAPS_MAX),
         lastComplete,
         catalog,
       },
@@ -271,7 +273,7 @@ export class Generation {
   }
 
   /** Completes the uploads that have begun, and writes a sealed point's manifest last. Returns that point. */
-  async publish(): Promise<Point | undefined> {
+  async publish(): Promise<NewPoint | undefined> {
     const { repository } = this.#context;
     await this.#packs.flush();
     const point = this.#pending;
@@ -283,7 +285,7 @@ export class Generation {
     await this.#saveCursor();
     await this.#packs.put(name.key, await repository.encodeManifest(name, manifest));
     this.#previousKey = this.head?.name.key ?? '';
-    this.head = point;
+    this.head = { name, manifest };
     this.#pending = undefined;
     for (const damage of this.#replaced) {
       this.#check.damaged.delete(damage.key);

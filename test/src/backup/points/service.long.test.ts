@@ -242,6 +242,22 @@ describe('uploads', () => {
     expect(await restoredValues('a')).toEqual(['v3']);
   });
 
+  it('counts more deleted ranges than a manifest lists', async () => {
+    new MemoryTarget();
+    const node = await new BackedUpHub().start();
+    await node.append('a', ['v0']);
+    await node.point();
+    for (let index = 0; index < 102; index++) {
+      await node.append(`t${index}`, ['v0', 'v1', 'v2']);
+      await node.log(`t${index}`).deleteRecords(2);
+    }
+    await node.point();
+    expect(node.status).toMatchObject({
+      missedOffsets: 204,
+      warning: expect.stringContaining('and 101 more ranges'),
+    });
+  });
+
   it('reports the deleted offsets of a topic that no point has seen', async () => {
     new MemoryTarget();
     const node = await new BackedUpHub().start();
