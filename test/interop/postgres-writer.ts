@@ -294,6 +294,37 @@ const zoneSpellings = postgresCase(
   },
 );
 
+const numberSpellings = postgresCase('reads whole numbers and compact times', async (server, keys) => {
+  await server.query(
+    'CREATE TABLE readings (n smallint, big bigint, ns integer[], at timestamptz, note text)',
+  );
+  const store = async (column: string, value: string, from = 'value.t') => {
+    await server.query('TRUNCATE readings');
+    const record = sinkRecord(0, from === 'value' ? value : `{"t":${value}}`);
+    await writeOnce({ ...keys, columns: columnsOf({ [column]: from }) }, [record]);
+    return (await server.query(`SELECT ${column}::text FROM readings`))[0]![0];
+  };
+  for (const value of ['21', '21.0', '"21.00"', '2.10e1']) equal(await store('n', value), '21');
+  equal(await store('n', '-21.0', 'value'), '-21');
+  equal(await store('n', 'null'), null);
+  equal(await store('big', '9007199254740993.0'), '9007199254740993');
+  equal(await store('ns', '[1.0,null,2]'), '{1,NULL,2}');
+  equal(await store('note', '21.0'), '21.0');
+  for (const value of ['21.5', '21.01', '40000.0', '"21.0 C"'])
+    await rejects(store('n', value), { code: 'rejected' });
+  await rejects(store('ns', '[1.5]'), { code: 'rejected' });
+
+  for (const value of [
+    '20260701120000',
+    '"20260701120000"',
+    '1782907200',
+    '1782907200000',
+    '1782907200000000',
+  ])
+    equal(await store('at', value), '2026-07-01 12:00:00+00');
+  equal(await store('at', '"20260701120000.25"'), '2026-07-01 12:00:00.25+00');
+});
+
 const ambiguousDates = postgresCase('rejects an ambiguous day and month', async (server, keys) => {
   await server.query('CREATE TABLE readings (at timestamptz, day date, days date[])');
   const store = async (column: string, value: unknown, url = server.url) => {
@@ -648,6 +679,7 @@ export const postgresWriterCases: readonly InteropCase[] = [
   typedColumns,
   deviceValues,
   zoneSpellings,
+  numberSpellings,
   ambiguousDates,
   undecoded,
   upserts,

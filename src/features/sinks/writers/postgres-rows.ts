@@ -18,6 +18,13 @@ import {
 
 /** The smallest Unix times that count as milliseconds, microseconds and nanoseconds. Each is in March 1973. */
 const EPOCH_MIN = { ms: '1e11', us: '1e14', ns: '1e17' };
+/** YYYYMMDDhhmmss, as meters and modems send it. As Unix milliseconds, it would be after the year 2600. */
+const COMPACT_TIME =
+  '^20[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])([01][0-9]|2[0-3])([0-5][0-9]){2}([.][0-9]+)?$';
+
+const INTEGER_TYPE = /^(?:smallint|integer|bigint)$/;
+/** Many encoders write 21 as 21.0, which an integer type refuses as text. A cast from `numeric` would round 21.5. */
+const WHOLE_NUMBER = '^ *[+-]?[0-9]+[.]0+ *$';
 
 type Layout = Pick<PostgresTarget, 'columns' | 'upsert' | 'rowsFrom'>;
 type ReadBytes = (record: SinkRecord) => Buffer | null;
@@ -292,9 +299,11 @@ function fromJson(json: string, path: readonly string[], type: ColumnType): stri
   if (isJsonType(type)) return `${field}::${type.name}`;
   if (!type.isArray) return fromText(text, type);
   // A cast to `timestamp[]` would ignore the zones of the items.
-  const item = type.name.startsWith('timestamp ')
-    ? fromText('item', { ...type, name: type.name.replace('[]', '') })
-    : checkedDate('item', type.name);
+  const name = type.name.replace('[]', '');
+  const item =
+    name.startsWith('timestamp ') || INTEGER_TYPE.test(name)
+      ? fromText('item', { ...type, name })
+      : checkedDate('item', type.name);
   const items = `SELECT ${item} FROM jsonb_array_elements_text(${field}) AS items (item)`;
   return `CASE WHEN ${text} IS NOT NULL THEN ARRAY(${items})::${type.name} END`;
 }
@@ -302,11 +311,14 @@ function fromJson(json: string, path: readonly string[], type: ColumnType): stri
 function fromText(text: string, type: ColumnType): string {
   if (type.name === 'bytea') return `convert_to(${text}, 'UTF8')`;
   if (isJsonType(type)) return `to_jsonb(${text})::${type.name}`;
+  if (INTEGER_TYPE.test(type.name))
+    return `(CASE WHEN ${text} ~ '${WHOLE_NUMBER}' THEN ${text}::numeric::${type.name} ELSE ${text}::${type.name} END)`;
   const checked = checkedDate(text, type.name);
   if (!/^timestamp with(?:out)? time zone$/.test(type.name)) return `${checked}::${type.name}`;
   const number = `${text}::numeric`;
   const unit = `CASE WHEN ${number} < ${EPOCH_MIN.ms} THEN 1 WHEN ${number} < ${EPOCH_MIN.us} THEN 1e-3
     WHEN ${number} < ${EPOCH_MIN.ns} THEN 1e-6 ELSE 1e-9 END`;
-  return `(CASE WHEN ${text} ~ '^[0-9]+([.][0-9]+)?([eE][+]?[0-9]+)?$' THEN to_timestamp(${number} * ${unit})
+  return `(CASE WHEN ${text} ~ '${COMPACT_TIME}' THEN overlay(${text} PLACING 'T' FROM 9 FOR 0)::timestamptz
+    WHEN ${text} ~ '^[0-9]+([.][0-9]+)?([eE][+]?[0-9]+)?$' THEN to_timestamp(${number} * ${unit})
     ELSE ${checked}::timestamptz END)::${type.name}`;
 }
