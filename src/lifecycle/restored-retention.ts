@@ -29,7 +29,7 @@ export async function checkRestoredRetention(metaStore: MetaStore, config: Broke
   if (changes.length === 0) return;
   throw new BrokerError(
     'data-directory',
-    `${config.dataDirectory} was restored from a hub that kept more data: ${changes.map(describeShortening).join('; ')}. ` +
+    `it was restored from a hub that kept more data: ${changes.map(describeShortening).join('; ')}. ` +
       'Set the old value, or delete the difference with `polylog start --accept-shorter-retention`',
   );
 }
