@@ -1,7 +1,7 @@
 // Replay start positions, given by the SUBSCRIBE user property `polylog.from` or a `$replay/<from>/<filter>` filter.
 // The start is `earliest`, `latest`, an offset, a timestamp (epoch seconds or milliseconds, or ISO 8601) or a duration before now.
 import { mapConcurrently } from '../../storage/base/concurrently.ts';
-import { parseTimeSpec } from '../../storage/base/time-spec.ts';
+import { isRecentTime, parseTimeSpec } from '../../storage/base/time-spec.ts';
 import type { Scope } from '../mapping/scopes.ts';
 import type { Hub, Partition } from '../port/index.ts';
 
@@ -10,8 +10,6 @@ const FILTER_PREFIX = '$replay/';
 
 /** Numbers from this value (2001-09-09 in epoch milliseconds) are timestamps; smaller ones are offsets. */
 const TIMESTAMP_MIN_MS = 1_000_000_000_000;
-/** A smaller number that is beyond every log is Unix seconds, if that time is at most this old. */
-const SECONDS_AGE_MAX_MS = 3653 * 86_400_000;
 const CONCURRENT_LOOKUPS_MAX = 16;
 
 export type ReplayStart =
@@ -63,8 +61,7 @@ export async function replayOffsets(
 function asUnixSeconds({ offset }: ReplayStart, scope: Scope, nowMs: number): ReplayStart | undefined {
   if (typeof offset !== 'number') return undefined;
   const timeMs = offset * 1000;
-  const isRecent = timeMs <= nowMs && timeMs >= nowMs - SECONDS_AGE_MAX_MS;
-  return isRecent && scope.partitions.every(({ highWatermark }) => offset > highWatermark)
+  return isRecentTime(timeMs, nowMs) && scope.partitions.every(({ highWatermark }) => offset > highWatermark)
     ? { timeMs }
     : undefined;
 }

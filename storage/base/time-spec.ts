@@ -62,6 +62,11 @@ export function parseTimeSpec(text: string, nowMs: number): TimeSpec | InvalidTi
   return time.startsWith('-') ? parseRelativeTime(time, nowMs) : parseDateTime(time);
 }
 
+/** Whether the time is in the last ten years, which tells a Unix time from an offset that no log has reached. */
+export function isRecentTime(timeMs: number, nowMs: number): boolean {
+  return timeMs <= nowMs && timeMs >= nowMs - 3653 * 86_400_000;
+}
+
 function sumDurationPartsMs(text: string): number | undefined {
   if (!/^\d+(?:\.\d+)?\s*[a-z]+(?:\s*\d+(?:\.\d+)?\s*[a-z]+)*$/i.test(text)) return undefined;
   let totalMs = 0;

@@ -28,7 +28,7 @@ import { type PositionSearch, resolveFilteredPosition } from './last-matches.ts'
 import { RecordMerge } from './merge.ts';
 import { requirePlainFilter } from './mqtt-topic.ts';
 import { recordLineSchema, recordLines } from './ndjson.ts';
-import { POSITION_FORMS, parseReadPosition, type ReadPosition } from './position.ts';
+import { POSITION_FORMS, parseReadPosition, type ReadPosition, withUnixTime } from './position.ts';
 import { RecordReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
 
@@ -156,7 +156,7 @@ export function recordRoutes(
       const topic = await requireCurrentTopic(hub, request.params.topic, request.query.partition);
       const decoder = await openDecoder(target, request, topic.name, query);
       const filter = createRecordFilter(query, topic.name, target, decoder);
-      const bounds = parseBounds(query, hub.clock.now());
+      const bounds = parseBounds(query, topic, hub.clock.now());
       const reader = new RecordReader(hub, limits, request, reply.raw);
       const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
       const spans = await resolveSpans(topic, query, bounds, search);
@@ -243,14 +243,22 @@ export function isolationToVisibility({
 }
 
 /** @throws AdminError */
-export function parsePositionParam(text: string, field: string, nowMs: number): ReadPosition {
+export function parsePositionParam(
+  text: string,
+  field: string,
+  topic: TopicView,
+  nowMs: number,
+): ReadPosition {
   const position = parseReadPosition(text, nowMs);
-  if (!('message' in position)) return position;
+  if (!('message' in position)) return withUnixTime(position, topic.partitions, nowMs);
   throw new AdminError('invalid_request', `${field}: ${position.message}`, { field, hint: position.hint });
 }
 
-function parseBounds({ from = 'start', to = 'end' }: RecordsQuery, nowMs: number) {
-  return { from: parsePositionParam(from, 'from', nowMs), to: parsePositionParam(to, 'to', nowMs) };
+function parseBounds({ from = 'start', to = 'end' }: RecordsQuery, topic: TopicView, nowMs: number) {
+  return {
+    from: parsePositionParam(from, 'from', topic, nowMs),
+    to: parsePositionParam(to, 'to', topic, nowMs),
+  };
 }
 
 /** Captures all end offsets before any asynchronous lookup. */

@@ -2,7 +2,7 @@
 
 import type { Partition, Visibility } from '../../../protocols/port/index.ts';
 import { offsetBefore } from '../../../protocols/records/lag.ts';
-import type { InvalidTime } from '../../../storage/base/time-spec.ts';
+import { type InvalidTime, isRecentTime } from '../../../storage/base/time-spec.ts';
 import { parseTimeQuery } from '../http/time-query.ts';
 
 export type ReadPosition =
@@ -30,6 +30,23 @@ function parseOffset(text: string): ReadPosition | Required<InvalidTime> {
   if (!Number.isSafeInteger(count))
     return { message: `Offset ${text} is too large`, hint: `at most ${Number.MAX_SAFE_INTEGER}` };
   return text.startsWith('-') ? { kind: 'before-end', count } : { kind: 'offset', count };
+}
+
+/**
+ * Reads an offset as Unix seconds or milliseconds if it is a recent time, and over twice the end of every log.
+ * A reader that pages through a very long log asks for offsets just beyond its end.
+ */
+export function withUnixTime(
+  position: ReadPosition,
+  partitions: readonly Pick<Partition, 'highWatermark'>[],
+  nowMs: number,
+): ReadPosition {
+  if (position.kind !== 'offset') return position;
+  const { count } = position;
+  const timestampMs = [count, count * 1000].find((timeMs) => isRecentTime(timeMs, nowMs));
+  return timestampMs !== undefined && partitions.every(({ highWatermark }) => count > 2 * highWatermark)
+    ? { kind: 'time', timestampMs }
+    : position;
 }
 
 /** Resolves a position to an offset between the log start and `end`, which is the end offset for `upTo`. */

@@ -175,7 +175,7 @@ export function tailRoute(
       for (const { partition } of partitions) if (!position.has(partition)) position.set(partition, 0);
       return position;
     }
-    const from = parsePositionParam(query.from ?? 'end', 'from', hub.clock.now());
+    const from = parsePositionParam(query.from ?? 'end', 'from', topic, hub.clock.now());
     const { upTo } = search;
     const endOffsets = partitions.map((partition) => ({ partition, end: visibleEndOffset(partition, upTo) }));
     const offsets = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {

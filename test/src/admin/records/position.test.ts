@@ -1,6 +1,10 @@
 // The `from` and `to` parameters of a read.
 import { describe, expect, it } from 'vitest';
-import { parseReadPosition, resolveReadPosition } from '../../../../src/admin/records/position.ts';
+import {
+  parseReadPosition,
+  resolveReadPosition,
+  withUnixTime,
+} from '../../../../src/admin/records/position.ts';
 import { fakePartition, NOW_MS } from '../fake-target.ts';
 
 describe('parsing a position', () => {
@@ -51,4 +55,14 @@ describe('resolving a position', () => {
     if ('message' in position) throw new Error(position.message);
     expect(await resolveReadPosition(partition, position, 103, 'highWatermark')).toBe(offset);
   });
+});
+
+it.each([
+  ['of a very long log', NOW_MS / 1000, NOW_MS / 1000 - 1000],
+  ['that stands for no limit', 2 ** 31 - 1, 10],
+  ['that stands for no limit', 1e9, 10],
+  ['that stands for no limit', 9_999_999_999_999, 10],
+])('keeps an offset %s: %d', (_title, count, highWatermark) => {
+  const position = { kind: 'offset', count } as const;
+  expect(withUnixTime(position, [{ highWatermark: 0 }, { highWatermark }], NOW_MS)).toEqual(position);
 });

@@ -309,3 +309,17 @@ describe('arbitrary bytes', () => {
     },
   );
 });
+
+it.each([1, 1000])('reads a range of bare Unix times in units of %d ms', async (unitMs) => {
+  const name = `unix-${unitMs}`;
+  await topic(name);
+  const startMs = Math.floor(admin.hub.clock.now() / 1000) * 1000 - 10_000;
+  await admin.append(
+    name,
+    0,
+    [0, 1, 2].map((second) => ({ value: `v${second}`, timestampMs: startMs + second * 1000 })),
+  );
+  const [from, to] = [1000, 2000].map((ms) => (startMs + ms) / unitMs);
+  const { records } = await read(`${name}/records?from=${from}&to=${to}`);
+  expect(records.map(({ value }) => value)).toEqual(['v1']);
+});
