@@ -36,6 +36,7 @@ import { ALLOW_ALL } from './hooks.ts';
 import { InputLosses } from './input/input-losses.ts';
 import { SlowPackets } from './input/slow-packets.ts';
 import { LastValues } from './last/last-values.ts';
+import { RetainedValues } from './last/retained-values.ts';
 import { AdmissionProbe } from './limits/admission-probe.ts';
 import { Arrivals } from './limits/arrivals.ts';
 import { InputBudget } from './limits/input-budget.ts';
@@ -426,6 +427,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       options,
       mappings,
       topics,
+      retained: new RetainedValues(retained, hub.topics),
       userOf: (id) =>
         clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.connections[0]?.user,
       refreshOffsets: (scope) => hub.cluster.multiNode?.dataPlane.refreshScope(scope),

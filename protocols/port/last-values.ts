@@ -9,8 +9,15 @@ export interface LastValue {
   readonly partition: Partition;
   readonly offset: number;
   readonly timestampMs: number;
-  /** The size of the payload. */
+  /** The size of the payload, or a little more if the record has left the log. */
   readonly valueBytes: number;
+}
+
+/** The retained message that stands in for a value's record, which has left the log. */
+export interface RetainedLastValue {
+  readonly payload: Buffer;
+  readonly qos: number;
+  readonly expired: boolean;
 }
 
 /**
@@ -66,11 +73,13 @@ export interface MqttLastValues {
   /**
    * Visits the records that still exist, in log order. The cursor is valid only during the call.
    * @param read replaces `Partition.read`
+   * @param visitRetained visits the other values, if their messages are retained
    * @returns false if a partition could not be read
    */
   read(
     values: readonly LastValue[],
     visit: (value: LastValue, record: RecordCursor) => void,
     read?: (partition: Partition, options: ReadOptions) => Promise<ReadResult>,
+    visitRetained?: (value: LastValue, message: RetainedLastValue) => void,
   ): Promise<boolean>;
 }

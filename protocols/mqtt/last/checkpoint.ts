@@ -28,6 +28,7 @@ export async function encodeCheckpoint(index: LastValueIndex, routing: string): 
   writer.string(routing + WITH_STAMPS);
   writer.integer(index.bytesMax);
   const sources = [...index.sources.values()].filter(({ position }) => position > 0);
+  for (const source of sources) source.savedPosition = source.position;
   writer.integer(sources.length);
   for (const { id, partition, position, batchEpoch, omittedEnd } of sources) {
     writer.integer(id);
@@ -88,7 +89,7 @@ export async function restoreCheckpoint(
     };
     if (source === undefined || (hasMoreMemory && stored.omittedEnd > source.partition.logStartOffset))
       continue;
-    sourceById.set(id, Object.assign(source, stored));
+    sourceById.set(id, Object.assign(source, stored, { savedPosition: stored.position }));
   }
   for (let count = 1; parser.remaining > 0; count++) {
     if (count % ROWS_PER_CHECK === 0) await yieldIfDue('indexes');
@@ -101,7 +102,6 @@ export async function restoreCheckpoint(
       stamp: hasStamps ? parser.integer() : 0,
     };
     const user = parser.byte() === 1 ? parser.string() : undefined;
-    if (source !== undefined && state.offset >= source.partition.logStartOffset)
-      index.restore(source, name, state, user);
+    if (source !== undefined) index.restore(source, name, state, user);
   }
 }

@@ -1,5 +1,5 @@
-// Feeds the last-value index from the logs, and stores its checkpoints. It has no timer: a partition is read when enough
-// has been appended to it, or when a reader needs its newest records.
+// Feeds the last-value index from the logs, and stores its checkpoints. A partition is read when enough has been
+// appended to it, when a reader needs its newest records, or before records leave its log.
 
 import { mayRun, nextSlice } from '../../../storage/base/scheduler.ts';
 import { Semaphore } from '../../../storage/base/semaphore.ts';
@@ -7,6 +7,7 @@ import type { Hub, Partition, RecordCursor, RecordRange, TopicView } from '../..
 import { markCommittedOnly } from '../../records/committed.ts';
 import { encodeCheckpoint, restoreCheckpoint } from './checkpoint.ts';
 import type { LastValueIndex } from './last-value-index.ts';
+import type { RetainedValues } from './retained-values.ts';
 import type { Source } from './source.ts';
 
 /** A partition is indexed once it has this many new records or bytes. */
@@ -35,6 +36,7 @@ export class Indexer {
   readonly index: LastValueIndex;
   readonly #hub: Hub;
   readonly #routing: string;
+  readonly #retained: RetainedValues;
   readonly #cursor: RecordCursor;
   readonly #followers = new Map<Partition, Follower>();
   readonly #reads = new Semaphore(READS_MAX);
@@ -43,6 +45,9 @@ export class Indexer {
   #pause: Promise<unknown> | undefined;
   #sweeping: Promise<void> | undefined;
   #isSweepDue = false;
+  /** Whether retained messages may lack rows, because their records left the log before they were indexed. */
+  #lacksRetained = true;
+  #addingRetained: Promise<void> | undefined;
   #saving: Promise<void> | undefined;
   #backfills = 0;
   #unsavedBytes = 0;
@@ -51,8 +56,9 @@ export class Indexer {
   #isClosed = false;
 
   /** @param routing describes every setting that determines a record's MQTT topic */
-  constructor(hub: Hub, index: LastValueIndex, routing: string) {
+  constructor(hub: Hub, index: LastValueIndex, routing: string, retained: RetainedValues) {
     this.index = index;
+    this.#retained = retained;
     this.#hub = hub;
     this.#routing = routing;
     this.#cursor = hub.cursor();
@@ -82,7 +88,28 @@ export class Indexer {
     await this.#pause;
     const behind = [...ends].filter(([partition, end]) => this.#isBehind(partition, end));
     const results = await Promise.all(behind.map(([partition, end]) => this.#reach(partition, end)));
+    while (this.#addingRetained !== undefined) await this.#addingRetained;
+    if (this.#lacksRetained) {
+      this.#addingRetained = this.#addRetained().finally(() => {
+        this.#addingRetained = undefined;
+      });
+      await this.#addingRetained;
+    }
     return !results.includes(false);
+  }
+
+  async #addRetained(): Promise<void> {
+    if (!(await this.#retained.confirmLoaded())) return;
+    const { index } = this;
+    this.#lacksRetained = index.omitsRetained = false;
+    // A sweep comes first, because it makes room.
+    this.#sweep();
+    await this.#sweeping;
+    for await (const value of this.#retained.withoutRecords()) {
+      while (this.#pause !== undefined) await this.#pause;
+      if (this.#isClosed) return;
+      index.addRetained(value);
+    }
   }
 
   async close(): Promise<void> {
@@ -119,6 +146,9 @@ export class Indexer {
   #onAdvance(partition: Partition, follower: Follower): void {
     const { logStartOffset, lastStableOffset, byteSize } = partition;
     if (logStartOffset !== follower.logStartOffset) {
+      const { position, omittedEnd } = this.index.sources.get(partition)!;
+      this.#lacksRetained ||=
+        position < logStartOffset || omittedEnd > follower.logStartOffset || this.index.omitsRetained;
       follower.logStartOffset = logStartOffset;
       follower.dueBytes = Math.min(follower.dueBytes, byteSize + BATCH_BYTES);
       this.#sweep();
@@ -232,6 +262,7 @@ export class Indexer {
 
   #restart(partition: Partition): void {
     this.index.addSource(partition);
+    this.#lacksRetained = true;
     this.#sweep();
     void this.#backfill(this.#sweeping, partition);
   }
@@ -271,6 +302,7 @@ export class Indexer {
         await nextSlice('indexes');
     }
     this.#sweeping = undefined;
+    if (!this.#isClosed) this.#saveIfDue();
   }
 
   async #restore(): Promise<void> {
@@ -288,15 +320,18 @@ export class Indexer {
 
   #saveIfDue(): void {
     const dueBytes = Math.max(CHECKPOINT_INTERVAL_BYTES, this.#checkpointBytes * CHECKPOINT_INTERVAL_FACTOR);
-    if (this.#unsavedBytes < dueBytes || this.#saving !== undefined) return;
+    const isDue = this.#unsavedBytes >= dueBytes || this.index.needsCheckpoint;
+    if (!isDue || this.#saving !== undefined || this.#pause !== undefined) return;
     this.#saving = this.#save().then(() => {
       this.#saving = undefined;
+      if (this.index.needsCheckpoint && !this.#isClosed) this.#saveIfDue();
     });
   }
 
   /** If the write fails, the previous checkpoint remains valid. */
   async #save(): Promise<void> {
     this.#unsavedBytes = 0;
+    this.index.needsCheckpoint = false;
     this.#savedAtMs = this.#hub.clock.monotonic();
     try {
       const checkpoint = await this.#paused(encodeCheckpoint(this.index, this.#routing));

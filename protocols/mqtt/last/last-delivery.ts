@@ -5,6 +5,7 @@ import type { Hub, LastValue, RecordCursor, RecordRange } from '../../port/index
 import type { MqttCounters } from '../counters.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { MessageView } from '../records/message-view.ts';
+import { encodeTopic } from '../retained/retained-record.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LastValues, OpenCut } from './last-values.ts';
@@ -119,11 +120,40 @@ export class LastDelivery {
         continue;
       }
       const range = await readFirst(unsent, readDirectly);
-      if (range === 'gone') unsent.shift();
-      else if (range !== 'unavailable') await this.#sendRange(unsent, range, delivery, isEnded);
+      if (typeof range === 'object') await this.#sendRange(unsent, range, delivery, isEnded);
+      else if (range === 'gone') await this.#sendRetained(unsent, delivery, isEnded);
       else if (!(await this.#waitForPartition(session)))
         unsent = unsent.filter(({ partition }) => partition !== unsent[0]!.partition);
     }
+  }
+
+  /** Sends the retained message in place of the first value's record, and removes the value unless it must be retried. */
+  async #sendRetained(
+    unsent: LastValue[],
+    delivery: Delivery<Session>,
+    isEnded: () => boolean,
+  ): Promise<void> {
+    const { hub, lastValues } = this.#context;
+    const { subscriber: session } = delivery;
+    const value = unsent[0]!;
+    // With `#hasRetained`, the retained messages have been sent already.
+    const stored = this.#hasRetained === undefined ? await lastValues.retained.read(value) : undefined;
+    if (stored === 'unavailable' && (await this.#waitForPartition(session))) return;
+    await lastValues.inSlice(session.owner, () => {
+      if (isEnded()) return;
+      if (typeof stored === 'object' && session.mayRead(value.topic, value.partition.topic)) {
+        const message = new MessageView();
+        message.readStored(encodeTopic(stored.topic), stored.message, hub.clock);
+        if (this.#isWanted(message, session) && !session.deliver(message, delivery, stored.entry)) return;
+      }
+      this.#sent.add(unsent.shift()!.topic);
+    });
+  }
+
+  #isWanted(message: MessageView, { clientIdBytes }: Session): boolean {
+    if (message.remainingMs > 0) return !(this.#request.noLocal && message.isFrom(clientIdBytes));
+    this.#context.counters.droppedExpired++;
+    return false;
   }
 
   async #sendRange(
@@ -156,7 +186,7 @@ export class LastDelivery {
     message: MessageView,
     delivery: Delivery<Session>,
   ): boolean {
-    const { hub, lastValues, dispatchers, counters } = this.#context;
+    const { hub, lastValues, dispatchers } = this.#context;
     const { subscriber: session } = delivery;
     const { partition, offset } = value;
     const match = lastValues.confirm(value, record);
@@ -165,11 +195,7 @@ export class LastDelivery {
     // A subscription that existed before may have the record in its backlog.
     if (dispatchers.isAhead(session, this.#request.filter, partition, record)) return true;
     message.read(record, match.encodedTopic, hub.clock, match.defaultQos);
-    if (message.remainingMs <= 0) {
-      counters.droppedExpired++;
-      return true;
-    }
-    if (this.#request.noLocal && message.isFrom(session.clientIdBytes)) return true;
+    if (!this.#isWanted(message, session)) return true;
     if (this.#hasRetained === undefined) message.retain = true;
     else if (message.retain) return true;
     if (session.version === 5) message.buildProperties(record);

@@ -2,6 +2,9 @@
 //
 // Each partition has its own row for a topic, and a search picks the newest one that the reader may see. So a deleted
 // or truncated partition uncovers the values of the others, and partitions can be indexed in any order.
+//
+// A row outlasts its record if the topic has a retained message. That message is the topic's value if it is the copy of
+// the newest row's record. Otherwise the row shows that the message is outdated.
 
 import { ATTRIBUTE, nameIs } from '../../mapping/attribute-names.ts';
 import type { Mappings } from '../../mapping/mappings.ts';
@@ -11,7 +14,9 @@ import { type Cut, Cuts, type RowState } from './cuts.ts';
 import { compareNames, matchesName, rangeOfFilter } from './name-order.ts';
 import { PositionTable, rowBytes } from './position-table.ts';
 import { Reserve } from './reserve.ts';
+import type { RetainedValues } from './retained-values.ts';
 import { Source } from './source.ts';
+import { hasLeftLog } from './value-reader.ts';
 
 const DOLLAR = 0x24;
 const CLIENT_ID_NAME = Buffer.from(ATTRIBUTE.CLIENT_ID);
@@ -25,6 +30,7 @@ export interface IndexOptions {
   readonly mappings: Mappings;
   readonly bytesMax: number;
   readonly seed: number;
+  readonly retained: Pick<RetainedValues, 'mayHave' | 'isCopyOf'>;
   now(): number;
   /** The user of a client, if this node knows it. */
   userOf(clientId: string): string | undefined;
@@ -49,6 +55,10 @@ export class LastValueIndex {
   readonly bytesMax: number;
   /** Indexed since the caller last reset it. */
   newTombstones = 0;
+  /** Set by {@link sweep} if only memory shows that a retained message is outdated. The caller resets it. */
+  needsCheckpoint = false;
+  /** Whether {@link addRetained} has lacked room since the caller last reset it. */
+  omitsRetained = false;
   readonly #options: IndexOptions;
   readonly #record: RecordTopic;
   /** Rows of other sources are ignored until {@link sweep} removes them. */
@@ -81,12 +91,9 @@ export class LastValueIndex {
     this.sources.delete(partition);
   }
 
-  /** Returns undefined if the row's record has left the log, as far as its offsets tell. */
+  /** Returns undefined if the row's source has been removed. */
   sourceOf(row: number): Source | undefined {
-    const source = this.#sourceById.get(this.table.sourceOf(row));
-    return source !== undefined && this.table.offsetOf(row) >= source.partition.logStartOffset
-      ? source
-      : undefined;
+    return this.#sourceById.get(this.table.sourceOf(row));
   }
 
   /** Indexes the next records of the cursor's batch from `fromOffset` on. Returns false if it stopped at `countMax`. */
@@ -127,6 +134,21 @@ export class LastValueIndex {
     if (reserveUser !== undefined) this.reserve.take(row, name, reserveUser);
   }
 
+  /** Gives a row to a retained message whose record left the log before it was indexed. */
+  addRetained({ topic, partition, ...state }: LastValue & RowState): void {
+    const source = this.sources.get(partition);
+    if (source === undefined) return;
+    const name = Buffer.from(topic);
+    const row = this.table.find(source.id, name, 0, name.length);
+    if (row === 0) {
+      // The reserve is for topics that are in use.
+      if (this.bytes + rowBytes(name.length) > this.bytesMax - this.reserve.bytesMax)
+        this.omitsRetained = true;
+      else this.restore(source, name, state, undefined);
+    } else if (this.table.offsetOf(row) < state.offset)
+      this.table.set(row, state.offset, state.timestampMs, state.valueBytes, state.stamp);
+  }
+
   /** Removes a value whose record turned out to be gone. */
   discard({ topic, partition, offset }: LastValue): void {
     const name = Buffer.from(topic);
@@ -141,14 +163,27 @@ export class LastValueIndex {
     for (let steps = 0; row < table.rowEnd && steps < STEPS_PER_SLICE; row++, steps++) {
       if (table.sourceOf(row) === 0) continue;
       const source = this.sourceOf(row);
-      if (source !== undefined && (table.valueBytesOf(row) >= 0 || table.offsetOf(row) >= source.settledEnd))
-        continue;
+      const offset = table.offsetOf(row);
+      const isInLog = source !== undefined && offset >= source.partition.logStartOffset;
+      if (isInLog && (table.valueBytesOf(row) >= 0 || offset >= source.settledEnd)) continue;
       steps += STEPS_PER_HIT;
+      if (source !== undefined && this.#keepsForRetained(row, source)) continue;
       // A tombstone stays while it may hide the value of another partition.
-      if (source === undefined || table.groups(table.nameOf(row)).next().value.length === 1)
-        this.#remove(row);
+      if (!isInLog || table.groups(table.nameOf(row)).next().value.length === 1) this.#remove(row);
     }
     return row < table.rowEnd ? row : 0;
+  }
+
+  #keepsForRetained(row: number, { partition, savedPosition }: Source): boolean {
+    const { retained } = this.#options;
+    const topic = this.table.nameOf(row).toString();
+    if (!retained.mayHave(topic)) return false;
+    const offset = this.table.offsetOf(row);
+    this.needsCheckpoint ||=
+      offset < partition.logStartOffset &&
+      offset >= savedPosition &&
+      !retained.isCopyOf({ topic, partition, offset });
+    return true;
   }
 
   /** Appends matching values for one slice of work. Returns whether the search is complete. */
@@ -170,7 +205,7 @@ export class LastValueIndex {
       const isSkipped = skipsDollar && table.names[nameStart] === DOLLAR;
       if (!isSkipped && matchesName(filter, table.names, nameStart, nameEnd)) {
         steps += STEPS_PER_HIT * rows.length;
-        const value = this.#newest(table.names.toString('utf8', nameStart, nameEnd), rows, search);
+        const value = this.#valueOf(table.names.toString('utf8', nameStart, nameEnd), rows, search);
         if (value !== undefined) values.push(value);
       }
       if (values.length < search.limit && steps < STEPS_PER_SLICE) continue;
@@ -180,8 +215,20 @@ export class LastValueIndex {
     return true;
   }
 
+  #valueOf(topic: string, rows: readonly number[], search: Search): LastValue | undefined {
+    let value = this.#newest(topic, rows, search, 'all');
+    if (value !== undefined && hasLeftLog(value) && !this.#options.retained.isCopyOf(value))
+      value = this.#newest(topic, rows, search, 'in-log');
+    return value !== undefined && value.valueBytes >= 0 ? value : undefined;
+  }
+
   /** Offsets order the records of one partition, and arrival stamps those of different ones. */
-  #newest(topic: string, rows: readonly number[], { cut, allows }: Search): LastValue | undefined {
+  #newest(
+    topic: string,
+    rows: readonly number[],
+    { cut, allows }: Search,
+    among: 'all' | 'in-log',
+  ): LastValue | undefined {
     let newest: LastValue | undefined;
     let newestState: RowState | undefined;
     for (const row of rows) {
@@ -190,11 +237,12 @@ export class LastValueIndex {
       const state = this.cuts.stateOf(this.table, row, source, cut);
       if (state === 'unknown') return undefined;
       if (state === undefined || (newestState !== undefined && this.#isOlder(state, newestState))) continue;
+      if (among === 'in-log' && state.offset < source.partition.logStartOffset) continue;
       newestState = state;
       const { offset, timestampMs, valueBytes } = state;
       newest = { topic, partition: source.partition, offset, timestampMs, valueBytes };
     }
-    return newest !== undefined && newest.valueBytes >= 0 ? newest : undefined;
+    return newest;
   }
 
   /** Timestamps order a record without a stamp. One in the future loses, or it would hide the other values until then. */

@@ -16,18 +16,24 @@ import type {
   MqttLastValues,
   Partition,
   RecordCursor,
+  RetainedLastValue,
+  Timer,
 } from '../../port/index.ts';
 import { countOffsets } from '../../records/lag.ts';
 import type { MqttOptions } from '../options.ts';
+import { hasExpired } from '../retained/topic-index.ts';
 import type { Session } from '../session/session.ts';
 import type { Match } from '../subscriptions/deliveries.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
 import type { Cut } from './cuts.ts';
 import { Indexer } from './indexer.ts';
 import { type IndexOptions, LastValueIndex, type Search } from './last-value-index.ts';
+import type { RetainedValues } from './retained-values.ts';
 import { inLogOrder, readDirectly, readFirst, visitRange } from './value-reader.ts';
 
 const REFRESH_WAIT_MS = 3000;
+/** A node of a cluster is not told before other nodes remove records, so it also indexes at this interval. */
+const CLUSTER_INTERVAL_MS = 60_000;
 /** Estimated memory of an open cut, and of each of its end offsets. */
 const CUT_BYTES = 512;
 const CUT_PARTITION_BYTES = 48;
@@ -38,6 +44,7 @@ export interface LastValuesOptions extends Pick<IndexOptions, 'mappings' | 'user
   readonly hub: Hub;
   readonly options: MqttOptions;
   readonly topics: RecordTopics<Session>;
+  readonly retained: RetainedValues;
   /** Waits until this node knows of every acknowledged write. Resolves with the partitions for which that failed. */
   refreshOffsets(scope: Scope): Promise<readonly Partition[]> | undefined;
 }
@@ -59,10 +66,35 @@ export class LastValues implements MqttLastValues {
   /** Undefined while the index is off. */
   #routing: string | undefined;
   #closing: Promise<unknown> | undefined;
+  #timer: Timer | undefined;
 
   constructor(options: LastValuesOptions) {
     this.#options = options;
     this.reconfigure();
+    const { hub } = options;
+    hub.guardRemovals(async ({ topicId, partition }, endOffset) => {
+      const log = hub.topics.getById(topicId)?.partitions[partition];
+      if (log !== undefined && Number.isFinite(endOffset))
+        await this.#indexBeforeRemoval(new Map([[log, Math.min(endOffset, log.lastStableOffset)]]));
+      return endOffset;
+    });
+  }
+
+  get retained(): RetainedValues {
+    return this.#options.retained;
+  }
+
+  /** The index must see a record that outdates a retained message, or that message would become the last value. */
+  async #indexBeforeRemoval(ends: ReadonlyMap<Partition, number>): Promise<void> {
+    if (this.#indexer === undefined || this.retained.isEmpty) return;
+    await withDeadline(this.#options.hub.clock, REFRESH_WAIT_MS, this.#indexer.reach(ends));
+  }
+
+  #indexPeriodically(indexer: Indexer): void {
+    this.#timer = this.#options.hub.clock.setTimer(CLUSTER_INTERVAL_MS, () => {
+      this.#indexPeriodically(indexer);
+      void this.#indexBeforeRemoval(indexer.ends());
+    });
   }
 
   get isEnabled(): boolean {
@@ -93,10 +125,12 @@ export class LastValues implements MqttLastValues {
     const seed = hub.random.below(2 ** 31);
     const index = new LastValueIndex({ ...this.#options, bytesMax, seed, now: () => hub.clock.now() });
     this.#cutBytes.limit = bytesMax * CUTS_FRACTION;
-    this.#indexer = new Indexer(hub, index, routing);
+    this.#indexer = new Indexer(hub, index, routing, this.retained);
+    if (hub.cluster.multiNode !== undefined) this.#indexPeriodically(this.#indexer);
   }
 
   async close(): Promise<void> {
+    this.#timer?.cancel();
     this.#closing = Promise.all([this.#closing, this.#indexer?.close()]).then(Boolean);
     this.#indexer = undefined;
     await this.#closing;
@@ -164,13 +198,18 @@ export class LastValues implements MqttLastValues {
     values: readonly LastValue[],
     visit: (value: LastValue, record: RecordCursor) => void,
     read = readDirectly,
+    visitRetained?: (value: LastValue, message: RetainedLastValue) => void,
   ): Promise<boolean> {
     const cursor = this.#options.hub.cursor();
     let isComplete = true;
     for (let unread = inLogOrder(values); unread.length > 0; ) {
       const range = await readFirst(unread, read);
-      if (range === 'gone') unread.shift();
-      else if (range === 'unavailable') {
+      if (range === 'gone') {
+        const value = unread.shift()!;
+        const message = visitRetained && (await this.#readRetained(value));
+        if (message === 'unavailable') isComplete = false;
+        else if (message !== undefined) visitRetained!(value, message);
+      } else if (range === 'unavailable') {
         isComplete = false;
         const { partition } = unread[0]!;
         unread = unread.filter((value) => value.partition !== partition);
@@ -186,6 +225,17 @@ export class LastValues implements MqttLastValues {
       }
     }
     return isComplete;
+  }
+
+  async #readRetained(value: LastValue): Promise<RetainedLastValue | 'unavailable' | undefined> {
+    const stored = await this.retained.read(value);
+    if (typeof stored !== 'object') return stored;
+    const { bytes, payloadStart, qos } = stored.message;
+    return {
+      payload: bytes.subarray(payloadStart),
+      qos,
+      expired: hasExpired(stored.entry, this.#options.hub.clock),
+    };
   }
 
   /** Returns the match of a value's record. If the record is missing or has another topic, it discards the value. */
@@ -236,6 +286,7 @@ export class LastValues implements MqttLastValues {
   }
 
   #omissions(scope?: Scope): 'memory-limit' | undefined {
+    if (this.#indexer?.index.omitsRetained) return 'memory-limit';
     for (const source of this.#indexer?.index.sources.values() ?? [])
       if (source.hasOmissions && scope?.has(source.partition) !== false) return 'memory-limit';
     return undefined;

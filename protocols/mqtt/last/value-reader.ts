@@ -17,6 +17,10 @@ export type ReadPartition = (partition: Partition, options: ReadOptions) => Prom
 
 export const readDirectly: ReadPartition = (partition, options) => partition.read(options);
 
+export function hasLeftLog({ partition, offset }: LastValue): boolean {
+  return partition.deleted || offset < partition.logStartOffset;
+}
+
 export function inLogOrder(values: readonly LastValue[]): LastValue[] {
   const byPartition = new Map<Partition, LastValue[]>();
   for (const value of values) {
@@ -32,7 +36,9 @@ export async function readFirst(
   values: readonly LastValue[],
   read: ReadPartition,
 ): Promise<RecordRange | 'gone' | 'unavailable'> {
-  const [{ partition, offset }, next] = values as [LastValue, LastValue?];
+  const [first, next] = values as [LastValue, LastValue?];
+  if (hasLeftLog(first)) return 'gone';
+  const { partition, offset } = first;
   const isNear = next?.partition === partition && next.offset - offset <= NEARBY_OFFSETS;
   const range = await read(partition, {
     offset,
@@ -43,7 +49,7 @@ export async function readFirst(
     if (range.nextOffset > offset) return range;
     range.release?.();
   }
-  return partition.deleted || offset < partition.logStartOffset ? 'gone' : 'unavailable';
+  return hasLeftLog(first) ? 'gone' : 'unavailable';
 }
 
 /**

@@ -35,6 +35,8 @@ export interface RetainedIndexing {
   waitForOffset(partition: Partition, offset: number): Promise<Published | AppendRejected>;
   /** See {@link RetainedMessages.confirmCopied}. */
   confirmCopied?(partition: Partition): Promise<Published | AppendRejected>;
+  /** In a cluster, waits until this node has applied the table. Resolves with false if a partition is unavailable. */
+  confirmTable?(): Promise<boolean>;
   /** Writes tombstones that recovery will not undo. */
   delete(changes: readonly RetainedChange[]): Promise<undefined | AppendRejected>;
   close(): Promise<void>;

@@ -10,8 +10,8 @@ import { MessageView } from '../records/message-view.ts';
 import type { Session } from '../session/session.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import { type Origin, positionOfOrigin } from '../subscriptions/log-source.ts';
-import { encodeTopic } from './retained-delivery.ts';
 import type { RetainedMessages } from './retained-messages.ts';
+import { encodeTopic } from './retained-record.ts';
 import type { RetainedTopic } from './topic-index.ts';
 
 const NODES_PER_CHECK = 1000;

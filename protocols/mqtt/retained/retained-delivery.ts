@@ -20,6 +20,7 @@ import { EarlyValues } from './early-values.ts';
 import type { RetainedFilterProgress, UnsentTopic } from './pending-retained.ts';
 import { PointWait } from './point-wait.ts';
 import type { RetainedMessages } from './retained-messages.ts';
+import { encodeTopic } from './retained-record.ts';
 import type { MatchedMessage, StoredMessage } from './retained-table.ts';
 import { isScanCheaper, mayHaveMatch } from './scan-choice.ts';
 import { SecondRound } from './second-round.ts';
@@ -569,11 +570,4 @@ function toDelivery(session: Session, { qos, identifier }: RetainedRequest): Del
     identifiers: identifier > 0 ? [identifier] : [],
     noLocalOverride: undefined,
   };
-}
-
-export function encodeTopic(topic: Buffer): Buffer {
-  const encoded = Buffer.allocUnsafe(2 + topic.length);
-  encoded.writeUInt16BE(topic.length, 0);
-  encoded.set(topic, 2);
-  return encoded;
 }

@@ -279,6 +279,11 @@ export class RetainedMessages {
     return this.#indexing.settled(scope);
   }
 
+  /** Resolves with whether the index has every partition of the table. */
+  async confirmLoaded(): Promise<boolean> {
+    return (await this.#indexing.confirmTable?.()) ?? true;
+  }
+
   isSettled(scope: Scope): boolean {
     return this.#indexing.isSettled(scope);
   }
@@ -298,8 +303,8 @@ export class RetainedMessages {
   }
 
   /** Topics that match a filter, exact or with wildcards. */
-  walk(filter: string): TopicWalk {
-    return this.#table.index.walk(filter);
+  walk(filter: string, includesDollarTopics = false): TopicWalk {
+    return this.#table.index.walk(filter, includesDollarTopics);
   }
 
   /** Starts a scan of all messages in log order. Returns undefined if some cannot be written to that log. */

@@ -187,3 +187,11 @@ export function encodePosition(offset: number): Buffer {
 export function decodePosition(value: Buffer): number | undefined {
   return value.length === 7 && value[0] === VERSION ? value.readUIntBE(1, 6) : undefined;
 }
+
+/** A message's key as an MQTT string. */
+export function encodeTopic(topic: Buffer): Buffer {
+  const encoded = Buffer.allocUnsafe(2 + topic.length);
+  encoded.writeUInt16BE(topic.length, 0);
+  encoded.set(topic, 2);
+  return encoded;
+}

@@ -179,8 +179,8 @@ export class TopicIndex {
     return (topic as Node).name;
   }
 
-  walk(filter: string): TopicWalk {
-    return new TopicWalk(this.#root, filter.split('/'));
+  walk(filter: string, includesDollarTopics = false): TopicWalk {
+    return new TopicWalk(this.#root, filter.split('/'), includesDollarTopics);
   }
 
   #count({ name }: Node, { owner, byteLength }: RetainedEntry, sign: 1 | -1): void {
@@ -218,11 +218,13 @@ const UNDER_HASH = -1;
  */
 export class TopicWalk {
   readonly #levels: readonly string[];
+  readonly #includesDollarTopics: boolean;
   readonly #stack: Frame[];
   #steps = 0;
 
-  constructor(root: unknown, levels: readonly string[]) {
+  constructor(root: unknown, levels: readonly string[], includesDollarTopics: boolean) {
     this.#levels = levels;
+    this.#includesDollarTopics = includesDollarTopics;
     this.#stack = [{ node: root as Node, depth: 0, unvisitedChildren: undefined }];
   }
 
@@ -268,7 +270,7 @@ export class TopicWalk {
     const next = frame.unvisitedChildren.next();
     if (next.done === true) this.#stack.pop();
     // A leading wildcard does not match topics that start with `$` [MQTT-4.7.2-1].
-    else if (node.parent !== undefined || !next.value.name.startsWith('$'))
+    else if (node.parent !== undefined || this.#includesDollarTopics || !next.value.name.startsWith('$'))
       this.#enter(node, next.value, depth);
     // `a/#` matches `a` itself (section 4.7.1.2) and all of its descendants.
     return isFirst && level !== '+' ? node : undefined;

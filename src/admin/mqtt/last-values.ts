@@ -7,9 +7,15 @@ import type {
   LastValue,
   MessagingDirectory,
   RecordCursor,
+  RetainedLastValue,
   ValueDecoder,
 } from '../../../protocols/port/index.ts';
-import { copyEncodedRecord, mayBeEncoded } from '../../features/schemas/decoding/encoded-record.ts';
+import {
+  copyEncodedRecord,
+  encodedValue,
+  looksEncoded,
+  mayBeEncoded,
+} from '../../features/schemas/decoding/encoded-record.ts';
 import { decodedSchema } from '../decoding/decoding.ts';
 import { bytesToText, type TextEncoding, textEncoding } from '../http/byte-text.ts';
 import { AdminError } from '../http/errors.ts';
@@ -59,6 +65,7 @@ const pageSchema = z
   .meta({ id: 'MqttLastValuePage', description: 'A page of last values, by topic.' });
 
 type Item = z.output<typeof itemSchema>;
+type Message = RetainedLastValue & Pick<Item, 'retain'>;
 
 export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits: RequestLimits): void {
   const requests = new ConcurrencyLimit(target.hub, 'last value requests', REQUESTS_MAX);
@@ -104,15 +111,37 @@ export function lastValuesRoute(server: HttpServer, target: AdminTarget, limits:
         const items = new Map<LastValue, Item>();
         const records = new Map<LastValue, EncodedRecord>();
         let bytes = 0;
-        const visit = (value: LastValue, record: RecordCursor) => {
-          items.set(value, toItem(messaging, value, record, valueEncoding));
-          if (decode && mayBeEncoded(record, value.topic))
-            records.set(value, copyEncodedRecord(record, value.topic));
+        const add = (value: LastValue, message: Message) => {
+          items.set(value, toItem(value, message, valueEncoding));
           bytes += sizeOf(value);
           memoryOf(request).hold('response', bytes);
         };
-        const isRead = await lastValues.read(page, visit, (partition, options) =>
-          reader.readToBuffer(partition, options),
+        const visit = (value: LastValue, record: RecordCursor) => {
+          const { topic, partition } = value.partition;
+          const { qos, retain, expired } = messaging.records.messageOf(record, topic, partition);
+          add(value, {
+            qos,
+            retain,
+            expired,
+            payload: record.bytes.subarray(record.valueStart, record.valueEnd),
+          });
+          if (decode && mayBeEncoded(record, value.topic))
+            records.set(value, copyEncodedRecord(record, value.topic));
+        };
+        const visitRetained = (value: LastValue, message: RetainedLastValue) => {
+          const { payload } = message;
+          add(value, { ...message, retain: true });
+          if (
+            decode &&
+            looksEncoded({ bytes: payload, valueStart: 0, valueEnd: payload.length }, value.topic)
+          )
+            records.set(value, encodedValue({ ...value, value: payload, header: undefined }));
+        };
+        const isRead = await lastValues.read(
+          page,
+          visit,
+          (partition, options) => reader.readToBuffer(partition, options),
+          visitRetained,
         );
         const decodeValue = valueDecoder(target, request);
         for (const [index, value] of page.entries()) {
@@ -189,22 +218,17 @@ function withinPageSize(values: readonly LastValue[]): readonly LastValue[] {
 }
 
 function toItem(
-  { records }: MessagingDirectory,
-  { topic, partition, offset, timestampMs, valueBytes }: LastValue,
-  record: RecordCursor,
+  { topic, partition, offset, timestampMs }: LastValue,
+  { payload, qos, retain, expired }: Message,
   preferredEncoding: TextEncoding | undefined,
 ): Item {
-  const { qos, retain, expired } = records.messageOf(record, partition.topic, partition.partition);
-  const { text, encoding } = bytesToText(
-    record.bytes.subarray(record.valueStart, record.valueEnd),
-    preferredEncoding,
-  );
+  const { text, encoding } = bytesToText(payload, preferredEncoding);
   return {
     topic,
     timestampMs,
     value: text,
     valueEncoding: encoding,
-    bytes: valueBytes,
+    bytes: payload.length,
     qos,
     retain,
     expired,

@@ -93,6 +93,11 @@ export class ClusterIndexing implements RetainedIndexing {
     return endOffset === undefined ? NOT_RETAINED : this.waitForOffset(partition, endOffset - 1);
   }
 
+  async confirmTable(): Promise<boolean> {
+    await this.#tableRefreshes.run();
+    return this.#unconfirmed.length === 0;
+  }
+
   async settled(scope: Scope): Promise<void> {
     const unavailable = await this.#multiNode.dataPlane.refreshScope(scope);
     const others = [...this.#unavailable].filter((partition) => !partition.deleted && !scope.has(partition));

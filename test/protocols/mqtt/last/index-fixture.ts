@@ -12,6 +12,7 @@ export function indexedPartition(
     topics: undefined,
     bytesMax,
     seed: 1,
+    retained: { mayHave: () => false, isCopyOf: () => false },
     now: () => 1,
     userOf,
   });
