@@ -90,6 +90,8 @@ export interface SegmentView {
   /** Undefined until the segment is indexed. */
   readonly firstTimestampMs: number | undefined;
   readonly maxTimestampMs: number | undefined;
+  /** Can also be unknown for an indexed segment. */
+  readonly minTimestampMs?: number | undefined;
   /** Whether the segment receives appends. */
   readonly active: boolean;
 }

@@ -1,5 +1,7 @@
 // Encodes the fixed fields of a record frame (docs/internals/storage-format.md). BatchWriter encodes the variable ones.
 import {
+  BATCH_FRAME_BYTES,
+  batchByteLengthAt,
   FRAME_FIXED_BYTES,
   FRAME_METADATA_AT,
   FRAME_METADATA_LEN_AT,
@@ -10,6 +12,7 @@ import {
   RECORD_KEY_AT,
   RECORD_METADATA_ARRAY,
   RECORD_TIMESTAMP_AT,
+  readInt64,
   writeInt64,
 } from './frame.ts';
 import { PREFIX_BYTES_MAX } from './message-pack.ts';
@@ -74,6 +77,21 @@ export function renumberRecords(
     writeInt64(view, at, offset++);
     if (timestampMs >= 0) writeInt64(view, at + RECORD_TIMESTAMP_AT, timestampMs);
   }
+}
+
+/** The smallest timestamp of the batch at `batchAt`, which its frame lacks. Infinity if it has no records. */
+export function batchMinTimestampAt(view: DataView, batchAt: number): number {
+  const end = batchAt + batchByteLengthAt(view, batchAt);
+  let minMs = Number.POSITIVE_INFINITY;
+  for (
+    let at = batchAt + BATCH_FRAME_BYTES;
+    at + RECORD_KEY_AT <= end;
+    at += FRAME_FIXED_BYTES + view.getUint32(at + FRAME_TOTAL_LEN_AT)
+  ) {
+    const timestampMs = readInt64(view, at + RECORD_TIMESTAMP_AT);
+    if (timestampMs < minMs) minMs = timestampMs;
+  }
+  return minMs;
 }
 
 /** Only this flag distinguishes a null value from an empty one. */

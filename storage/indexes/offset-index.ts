@@ -37,6 +37,8 @@ const SUMMARY_BYTES = 8 + 8 + 8 + 8 + 8;
 /** Segments with control batches have a transaction summary at this position. */
 const TRANSACTIONS_AT = SUMMARY_BYTES;
 const SUMMARY_BYTES_WITH_TRANSACTIONS = TRANSACTIONS_AT + 4 + 8 + 8;
+/** The smallest timestamp ends a summary, if it is known. */
+const MIN_TIMESTAMP_BYTES = 8;
 /** Run number of the row that counts the aborted transactions of a partly indexed segment. */
 const ABORTED_COUNT_RUN_INDEX = 0xffffffff;
 /** Run number of the row with the last marker of a partly indexed segment. */
@@ -176,10 +178,12 @@ export class OffsetIndex {
 
   /** Writes the summary row, which marks a closed segment as fully indexed. */
   async storeTimes(segment: Segment, times: SegmentTimes): Promise<void> {
-    const { transactions } = times;
+    const { transactions, minTimestampMs } = times;
     if (transactions?.isProvisional) return;
-    const value = Buffer.alloc(transactions === undefined ? SUMMARY_BYTES : SUMMARY_BYTES_WITH_TRANSACTIONS);
+    const minAt = transactions === undefined ? SUMMARY_BYTES : SUMMARY_BYTES_WITH_TRANSACTIONS;
+    const value = Buffer.alloc(minAt + (minTimestampMs === undefined ? 0 : MIN_TIMESTAMP_BYTES));
     const view = viewOf(value);
+    if (minTimestampMs !== undefined) writeInt64(view, minAt, minTimestampMs);
     writeInt64(view, 0, segment.byteSize);
     writeInt64(view, 8, segment.endOffset - 1);
     writeInt64(view, 16, times.firstTimestampMs);
@@ -305,14 +309,17 @@ export function indexKey(
 
 function decodeTimes(summary: Buffer | undefined, segment: Segment): SegmentTimes | undefined {
   if (summary === undefined) return undefined;
-  const hasTransactions = summary.length === SUMMARY_BYTES_WITH_TRANSACTIONS;
-  if (!hasTransactions && summary.length !== SUMMARY_BYTES) return undefined;
+  const hasTransactions = summary.length >= SUMMARY_BYTES_WITH_TRANSACTIONS;
+  const minAt = hasTransactions ? SUMMARY_BYTES_WITH_TRANSACTIONS : SUMMARY_BYTES;
+  const hasMin = summary.length === minAt + MIN_TIMESTAMP_BYTES;
+  if (!hasMin && summary.length !== minAt) return undefined;
   const view = viewOf(summary);
   // Ignore a summary that does not match the file.
   if (readInt64(view, 0) !== segment.byteSize || readInt64(view, 8) !== segment.endOffset - 1)
     return undefined;
   return {
     firstTimestampMs: readInt64(view, 16),
+    minTimestampMs: hasMin ? readInt64(view, minAt) : undefined,
     maxTimestampMs: readInt64(view, 24),
     appendedAtMs: readInt64(view, 32),
     transactions: hasTransactions ? decodeTransactions(view) : undefined,

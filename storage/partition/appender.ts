@@ -376,7 +376,13 @@ export class LogAppender {
     const segment = this.#segmentFor(group, baseOffset, this.#log.state.leaderEpoch, byteLength);
     // A chunk mirrors a single segment file, so the first batch after a roll needs a new chunk.
     if (writer.chunk.filledBytes > 0 && writer.chunk.segment !== segment) writer.moveToNextChunk();
-    segment.index!.addBatch(baseOffset, segment.byteSize, writer.firstTimestampMs, writer.maxTimestampMs);
+    segment.index!.addBatch(
+      baseOffset,
+      segment.byteSize,
+      writer.firstTimestampMs,
+      writer.maxTimestampMs,
+      writer.findMinTimestampMs(),
+    );
     this.#extend(group, writer.chunk, byteLength, recordCount, baseOffset + recordCount);
     if (writer.isMarked) this.#markedEndOffset = segment.endOffset;
     if (writer.needsFlush) {

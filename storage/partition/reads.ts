@@ -89,6 +89,7 @@ function describeSegment(segment: Segment, active: boolean): SegmentView {
     flushedBytes,
     active,
     firstTimestampMs: times?.firstTimestampMs,
+    minTimestampMs: times?.minTimestampMs,
     maxTimestampMs: times?.maxTimestampMs,
   };
 }

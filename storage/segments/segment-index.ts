@@ -17,6 +17,7 @@ import {
   viewOf,
   writeInt64,
 } from '../format/frame.ts';
+import { batchMinTimestampAt } from '../format/record-frame.ts';
 import { SegmentTransactions, type TransactionSummary } from './segment-transactions.ts';
 
 /** The base offset and file position of a batch. */
@@ -31,6 +32,8 @@ export interface IndexEntry {
 
 export interface SegmentTimes {
   readonly firstTimestampMs: number;
+  /** Undefined if compaction wrote the segment, or its index was resumed or stored without it. */
+  readonly minTimestampMs?: number | undefined;
   readonly maxTimestampMs: number;
   /** Wall-clock time of the last append. */
   readonly appendedAtMs: number;
@@ -111,6 +114,8 @@ export class SegmentIndex {
   #hasEarlierEntries: boolean;
   #lastPosition: number;
   #firstTimestampMs: number | undefined;
+  /** Negative infinity if unknown. */
+  #minTimestampMs: number;
   #maxTimestampMs: number | undefined;
   #entryCount = 0;
   /** Wall-clock time of the last append. Set by the caller of `addBatch`. */
@@ -124,6 +129,7 @@ export class SegmentIndex {
     this.appendedAtMs = appendedAtMs;
     this.#hasEarlierEntries = resumeEntry !== undefined;
     this.#lastPosition = resumeEntry?.position ?? 0;
+    this.#minTimestampMs = resumeEntry === undefined ? Number.POSITIVE_INFINITY : Number.NEGATIVE_INFINITY;
     this.#maxTimestampMs = resumeEntry?.maxTimestampBeforeMs;
   }
 
@@ -132,6 +138,7 @@ export class SegmentIndex {
     if (this.#maxTimestampMs === undefined) return undefined;
     return {
       firstTimestampMs: this.#firstTimestampMs ?? NO_TIMESTAMP,
+      minTimestampMs: Number.isFinite(this.#minTimestampMs) ? this.#minTimestampMs : undefined,
       maxTimestampMs: this.#maxTimestampMs,
       appendedAtMs: this.appendedAtMs,
       transactions: this.transactions?.summary,
@@ -159,6 +166,7 @@ export class SegmentIndex {
       position,
       readInt64(view, at + BATCH_FIRST_TIMESTAMP_AT),
       batchMaxTimestampAt(view, at),
+      batchMinTimestampAt(view, at),
     );
     const attributes = view.getUint16(at + BATCH_ATTRIBUTES_AT);
     if ((attributes & ATTRIBUTE_CONTROL) === 0) return;
@@ -174,7 +182,14 @@ export class SegmentIndex {
   }
 
   /** Batches must be added in file order. */
-  addBatch(offset: number, position: number, firstTimestampMs: number, maxTimestampMs: number): void {
+  addBatch(
+    offset: number,
+    position: number,
+    firstTimestampMs: number,
+    maxTimestampMs: number,
+    minTimestampMs = Number.NEGATIVE_INFINITY,
+  ): void {
+    if (minTimestampMs < this.#minTimestampMs) this.#minTimestampMs = minTimestampMs;
     this.#add(offset, position, firstTimestampMs, maxTimestampMs);
   }
 

@@ -25,6 +25,7 @@ import {
   writeStrPrefix,
 } from '../format/message-pack.ts';
 import {
+  batchMinTimestampAt,
   markNullValue,
   patchRecordHead,
   RECORD_FIXED_BYTES_MAX,
@@ -357,6 +358,11 @@ export class BatchWriter {
 
   get firstTimestampMs(): number {
     return this.#firstTimestampMs;
+  }
+
+  /** Call after {@link finish}. */
+  findMinTimestampMs(): number {
+    return this.#recordCount === 1 ? this.#maxTimestampMs : batchMinTimestampAt(this.#view, this.#batchAt);
   }
 
   get maxTimestampMs(): number {

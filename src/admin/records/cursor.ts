@@ -1,7 +1,8 @@
-// The opaque cursor that continues a range read. It encodes the topic ID and each partition's remaining offsets.
+// The opaque cursor that continues a range read. It encodes the topic ID, each partition's remaining offsets and any times.
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import * as z from 'zod';
 import { invalidCursorError } from '../http/paging.ts';
+import type { TimeRange } from './time-range.ts';
 
 /** The unread offsets of a partition. `to` is exclusive. */
 export interface PartitionSpan {
@@ -10,22 +11,35 @@ export interface PartitionSpan {
   readonly to: number;
 }
 
+/** The records that a read has yet to return. */
+export interface RecordSelection {
+  readonly spans: readonly PartitionSpan[];
+  readonly times: TimeRange | undefined;
+}
+
 /** Limits decompression, because the cursor is untrusted input. */
 const CURSOR_BYTES_MAX = 4 * 1024 * 1024;
 
 const offset = z.int().min(0);
-const cursorSchema = z.tuple([z.string(), z.array(z.tuple([offset, offset, offset]))]);
+const time = z.number().nullable();
+const cursorSchema = z.tuple([
+  z.string(),
+  z.array(z.tuple([offset, offset, offset])),
+  z.tuple([time, time]).optional(),
+]);
 
-export function writeRecordCursor(topicId: string, spans: readonly PartitionSpan[]): string {
-  const text = JSON.stringify([topicId, spans.map(({ partition, from, to }) => [partition, from, to])]);
+export function writeRecordCursor(topicId: string, { spans, times }: RecordSelection): string {
+  const offsets = spans.map(({ partition, from, to }) => [partition, from, to]);
+  const text = JSON.stringify(times === undefined ? [topicId, offsets] : [topicId, offsets, times]);
   return deflateRawSync(text).toString('base64url');
 }
 
 /** @throws AdminError if the cursor is malformed or belongs to another topic */
-export function readRecordCursor(cursor: string, topicId: string): readonly PartitionSpan[] {
+export function readRecordCursor(cursor: string, topicId: string): RecordSelection {
   const parsed = cursorSchema.safeParse(decompress(cursor));
   if (!parsed.success || parsed.data[0] !== topicId) throw invalidCursorError();
-  return parsed.data[1].map(([partition, from, to]) => ({ partition, from, to }));
+  const [, offsets, times] = parsed.data;
+  return { spans: offsets.map(([partition, from, to]) => ({ partition, from, to })), times };
 }
 
 function decompress(cursor: string): unknown {

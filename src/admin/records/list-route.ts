@@ -20,7 +20,7 @@ import { memoryOf } from '../http/request-memory.ts';
 import { errorResponses, integerQuery, partitionsQuery, topicParam } from '../http/schemas.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireCurrentTopic, requirePartition, selectPartitions } from '../topics/errors.ts';
-import { type PartitionSpan, readRecordCursor } from './cursor.ts';
+import { type RecordSelection, readRecordCursor } from './cursor.ts';
 import { decodedFieldCondition, fieldCondition } from './field-condition.ts';
 import { headerCondition, RecordFilter, type TopicCondition } from './filter.ts';
 import { encodingQueries } from './json.ts';
@@ -31,6 +31,7 @@ import { recordLineSchema, recordLines } from './ndjson.ts';
 import { POSITION_FORMS, parseReadPosition, type ReadPosition, withUnixTime } from './position.ts';
 import { RecordReader } from './reader.ts';
 import { type ReadBudget, RecordSource } from './source.ts';
+import { precedesLog, segmentsOutside, timeRangeOf } from './time-range.ts';
 
 /** Limits on the log bytes that one response scans and buffers. */
 const SCANNED_BYTES_MAX = 256 * 1024 * 1024;
@@ -75,7 +76,9 @@ const recordsQuery = z.strictObject({
     .string()
     .max(64)
     .optional()
-    .meta({ description: `Start position: ${POSITION_FORMS}. Default: start.` }),
+    .meta({
+      description: `Start position: ${POSITION_FORMS}. Default: start. A time in either bound selects records by their own timestamps.`,
+    }),
   to: z
     .string()
     .max(64)
@@ -159,16 +162,19 @@ export function recordRoutes(
       const bounds = parseBounds(query, topic, hub.clock.now());
       const reader = new RecordReader(hub, limits, request, reply.raw);
       const search = { hub, filter, reader, upTo: isolationToVisibility(query) };
-      const spans = await resolveSpans(topic, query, bounds, search);
+      const selection = await resolveSelection(topic, query, bounds, search);
+      const { spans, times, warning } = selection;
       const bytesMax = scanBudget(query, topic, spans.length);
       budget.bytesLeft = bytesMax;
-      const sources = createSources(hub, topic, spans, { ...search, budget });
+      const sources = await createSources(hub, topic, selection, { ...search, budget });
       const merge = new RecordMerge(sources, budget, BUFFERED_BYTES_MAX);
       await merge.open();
       const lines = recordLines({
         mapping: hub.mapping,
         topic: topic.name,
         topicId: topic.topicId,
+        times,
+        warning,
         merge,
         budget,
         bytesMax,
@@ -262,28 +268,41 @@ function parseBounds({ from = 'start', to = 'end' }: RecordsQuery, topic: TopicV
 }
 
 /** Captures all end offsets before any asynchronous lookup. */
-async function resolveSpans(
+async function resolveSelection(
   topic: TopicView,
   query: RecordsQuery,
   { from, to }: { readonly from: ReadPosition; readonly to: ReadPosition },
   search: PositionSearch,
-): Promise<readonly PartitionSpan[]> {
+): Promise<RecordSelection & { readonly warning?: string | undefined }> {
   if (query.cursor !== undefined) return readRecordCursor(query.cursor, topic.topicId);
   const endOffsets = selectPartitions(topic, query.partition).map((partition) => ({
     partition,
     end: visibleEndOffset(partition, search.upTo),
   }));
-  return mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
+  const trimmed: number[] = [];
+  const spans = await mapConcurrently(endOffsets, LOOKUP_CONCURRENCY, async ({ partition, end }) => {
     try {
-      return {
+      const span = {
         partition: partition.partition,
-        from: await resolveFilteredPosition(partition, from, end, search),
-        to: await resolveFilteredPosition(partition, to, end, search),
+        from:
+          from.kind === 'time'
+            ? ((await partition.offsetForTime(from.timestampMs, search.upTo))?.offset ?? end)
+            : await resolveFilteredPosition(partition, from, end, search),
+        to: to.kind === 'time' ? end : await resolveFilteredPosition(partition, to, end, search),
       };
+      if (await precedesLog(search.hub, partition, from)) trimmed.push(partition.partition);
+      return span;
     } catch (error) {
       throw partitionReadError(partition, error);
     }
   });
+  return { spans, times: timeRangeOf(from, to), warning: trimmedWarning(topic, trimmed) };
+}
+
+function trimmedWarning({ name }: TopicView, partitions: readonly number[]): string | undefined {
+  if (partitions.length === 0) return undefined;
+  const others = partitions.length > 1 ? ` and ${partitions.length - 1} more` : '';
+  return `the range begins before the log of partition ${name}-${Math.min(...partitions)}${others}, so deleted records may be missing`;
 }
 
 export function visibleEndOffset(partition: Partition, upTo: Visibility): number {
@@ -301,18 +320,24 @@ export function partitionReadError(partition: Partition, cause: unknown): AdminE
 function createSources(
   hub: Hub,
   topic: TopicView,
-  spans: readonly PartitionSpan[],
+  { spans, times }: RecordSelection,
   options: {
     readonly upTo: Visibility;
     readonly filter: RecordFilter;
     readonly budget: ReadBudget;
     readonly reader: RecordReader;
   },
-): RecordSource[] {
+): Promise<RecordSource[]> {
   const bytesPerPartition = Math.floor(BUFFERED_BYTES_MAX / Math.max(1, spans.length));
   const readBytes = Math.max(READ_BYTES_MIN, Math.min(READ_BYTES_MAX, bytesPerPartition));
-  return spans.map((span) => {
+  return mapConcurrently(spans, LOOKUP_CONCURRENCY, async (span) => {
     const partition = requirePartition(topic, span.partition);
-    return new RecordSource(partition, span, { ...options, readBytes, cursor: hub.cursor() });
+    const skipped =
+      times === undefined || span.from >= span.to
+        ? undefined
+        : await segmentsOutside(partition, times).catch((error: unknown) => {
+            throw partitionReadError(partition, error);
+          });
+    return new RecordSource(partition, span, { ...options, times, skipped, readBytes, cursor: hub.cursor() });
   });
 }

@@ -12,6 +12,7 @@ import { type RecordEncodings, recordJson, recordSchema } from './json.ts';
 import type { RecordMerge } from './merge.ts';
 import { mqttTopicMember } from './mqtt-topic.ts';
 import type { ReadBudget } from './source.ts';
+import type { TimeRange } from './time-range.ts';
 
 const CHUNK_CHARACTERS = 64 * 1024;
 
@@ -27,6 +28,10 @@ const endSchema = z
         .optional()
         .meta({ description: 'With `scanBytes`: the offsets left in the range.' }),
       next: z.string().nullable().meta({ description: 'The next `cursor`; null at the end of the range.' }),
+      warning: z
+        .string()
+        .optional()
+        .meta({ description: 'In the first response, if the range begins before the log.' }),
       error: z
         .strictObject({ code: z.string(), message: z.string() })
         .optional()
@@ -48,6 +53,8 @@ export interface RecordLinesOptions {
   readonly mapping: Mapping;
   readonly topic: string;
   readonly topicId: string;
+  readonly times: TimeRange | undefined;
+  readonly warning: string | undefined;
   readonly merge: RecordMerge;
   readonly budget: ReadBudget;
   /** The initial scan budget. */
@@ -113,7 +120,11 @@ export async function* recordLines(options: RecordLinesOptions): AsyncGenerator<
     records,
     scannedBytes: options.bytesMax - budget.bytesLeft,
     ...(options.requestedSpans && scanProgress(options.requestedSpans, remainingSpans)),
-    next: remainingSpans.length === 0 ? null : writeRecordCursor(options.topicId, remainingSpans),
+    next:
+      remainingSpans.length === 0
+        ? null
+        : writeRecordCursor(options.topicId, { spans: remainingSpans, times: options.times }),
+    warning: options.warning,
     ...(error === undefined ? {} : { error: { code: error.code, message: error.message } }),
   };
   options.onChunk(chunk.length);

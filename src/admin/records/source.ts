@@ -8,6 +8,7 @@ import { rejectionError } from '../topics/errors.ts';
 import type { RecordFilter } from './filter.ts';
 import { IndexedSeek } from './indexed-seek.ts';
 import { NO_RECORDS, type RecordReader } from './reader.ts';
+import { type OffsetRange, overlaps, type TimeRange } from './time-range.ts';
 
 /** Byte accounting shared by the RecordSources of one read. */
 export interface ReadBudget {
@@ -37,6 +38,10 @@ export class RecordSource {
   state: 'searching' | 'record' | 'ended' = 'searching';
   readonly #upTo: Visibility;
   readonly #filter: RecordFilter;
+  readonly #times: TimeRange | undefined;
+  readonly #skipped: readonly OffsetRange[];
+  /** The first of `#skipped` that the source has not passed. */
+  #nextSkipped = 0;
   readonly #readBytes: number;
   readonly #budget: ReadBudget;
   readonly #reader: Pick<RecordReader, 'readToBuffer'>;
@@ -53,6 +58,9 @@ export class RecordSource {
       readonly cursor: RecordCursor;
       readonly upTo: Visibility;
       readonly filter: RecordFilter;
+      readonly times?: TimeRange | undefined;
+      /** Offsets without a record in `times`, in order. */
+      readonly skipped?: readonly OffsetRange[] | undefined;
       readonly readBytes: number;
       readonly budget: ReadBudget;
       readonly reader: Pick<RecordReader, 'readToBuffer'>;
@@ -64,6 +72,8 @@ export class RecordSource {
     this.cursor = options.cursor;
     this.#upTo = options.upTo;
     this.#filter = options.filter;
+    this.#times = options.times;
+    this.#skipped = options.skipped ?? [];
     this.#readBytes = options.readBytes;
     this.#budget = options.budget;
     this.#reader = options.reader;
@@ -107,7 +117,7 @@ export class RecordSource {
     const isReload = this.state === 'record';
     this.state = 'searching';
     if (this.#pendingMatch !== undefined && (await this.#awaitMatches())) return;
-    for (let emptyWindows = 0; this.offset < this.end; ) {
+    for (let emptyWindows = 0; this.#skipSegments() < this.end; ) {
       // Cached reads resolve without I/O and would starve the event loop.
       if (!mayRun('queries')) await nextSlice('queries');
       // Re-reading an evicted record does not count against the budget.
@@ -151,6 +161,17 @@ export class RecordSource {
     range.release?.();
   }
 
+  /** Moves past the skipped offsets at the current one, and returns the new offset. */
+  #skipSegments(): number {
+    for (
+      ;
+      (this.#skipped[this.#nextSkipped]?.baseOffset ?? Number.POSITIVE_INFINITY) <= this.offset;
+      this.#nextSkipped++
+    )
+      this.offset = Math.max(this.offset, this.#skipped[this.#nextSkipped]!.endOffset);
+    return this.offset;
+  }
+
   /** Continues the search in the buffer. Returns false if it needs another read. */
   async #awaitMatches(): Promise<boolean> {
     while (this.#pendingMatch !== undefined) {
@@ -180,6 +201,7 @@ export class RecordSource {
           this.#end();
           return false;
         }
+        if (this.#times !== undefined && !overlaps(this.#times, cursor.timestampMs)) continue;
         const match = this.#filter.matches(cursor, this.partition.partition);
         if (match === false) continue;
         this.offset = offset;

@@ -15,7 +15,7 @@ Examples:
   polylog consume orders                        all existing records
   polylog consume orders -10                    the last ten of each partition
   polylog consume orders:3 100:200              offsets 100 to 199 of partition 3
-  polylog consume orders @-1h:end               the last hour
+  polylog consume orders @-1h:end               the records dated in the last hour
   polylog consume orders @2026-01-01:+50        fifty records from that date
   polylog consume orders end --follow           new records, until Ctrl-C
   polylog consume 'plant/+/temp' -n 5           the first five records that match an MQTT filter

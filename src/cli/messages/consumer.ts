@@ -42,6 +42,7 @@ const ENCODINGS: Readonly<Record<Format, string | undefined>> = {
 interface Trailer {
   readonly records: number;
   readonly next: string | null;
+  readonly warning?: string;
   readonly error?: { readonly message: string };
 }
 
@@ -118,10 +119,11 @@ export class Consumer {
     for (const partition of await this.#partitions(topic)) {
       if (this.#remainingRecords <= 0 || this.#isInterrupted) return;
       const offset = committed.get(partition);
-      const startPosition = offset === undefined ? from : String(offset);
+      const startPosition =
+        offset === undefined ? await this.#withoutTime(topic, partition, from) : String(offset);
       const next = await this.#read(topic, String(partition), {
         from: startPosition,
-        ...(to === undefined ? {} : { to }),
+        ...(to === undefined ? {} : { to: await this.#withoutTime(topic, partition, to) }),
       });
       // After a failed write to stdout, some buffered records may not have been printed. A commit would skip them.
       if (!this.#isOutputOpen || (await this.#io.flush?.()) === false) {
@@ -132,6 +134,16 @@ export class Consumer {
       if (next === undefined || next === offset) continue;
       await this.#commit(topic, group, partition, next);
     }
+  }
+
+  /** Turns a time into an offset. A group would lose the records that a selection by time omits below its commit. */
+  async #withoutTime(topic: string, partition: number, position: string): Promise<string> {
+    if (/^(?:start|end|-?\d+)$/.test(position)) return position;
+    const { partitions } = await this.#admin.request<{ partitions: { at: { offset: number }[] }[] }>(
+      'GET',
+      `${topicPath(topic)}/offsets${queryString({ partition, at: position })}`,
+    );
+    return String(partitions[0]!.at[0]!.offset);
   }
 
   async #partitions(topic: string): Promise<readonly number[]> {
@@ -194,6 +206,7 @@ export class Consumer {
         if (this.#isInterrupted) return nextOffset;
         throw new CommandError('the response was truncated');
       }
+      if (end.warning !== undefined) this.#io.err(`warning: ${end.warning}.\n`);
       if (end.error !== undefined) throw new CommandError(end.error.message);
       cursor = end.next ?? undefined;
     } while (cursor !== undefined && this.#remainingRecords > 0);
