@@ -302,8 +302,13 @@ describe('the documented format', () => {
           expect(row.key.length, key).toBe(bytesOf(key));
           const entry = value.startsWith('a run') ? bytesOf(value) : row.value.length;
           expect(row.value.length % entry, value).toBe(0);
-          if (!value.startsWith('a run')) expect(row.value.length, value).toBe(bytesOf(value));
         }
+        if (value.startsWith('a run')) continue;
+        // Compaction leaves the min timestamp unknown.
+        const lengths = new Set(matching.map((row) => row.value.length));
+        expect(lengths, value).toEqual(
+          new Set([bytesOf(value), bytesOf(value.replace(', min timestamp i64', ''))]),
+        );
       }
     }));
 
