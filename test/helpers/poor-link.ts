@@ -10,11 +10,14 @@ export interface LinkQuality {
   readonly roundTripMs?: number;
   /** Cuts each connection when it has carried this much to the target. */
   readonly cutAfterBytes?: number;
+  /** The target does not notice when a client's connection is cut or closed. */
+  readonly hidesCuts?: boolean;
 }
 
 export async function startPoorLink(targetPort: number, quality: LinkQuality = {}) {
   const { bytesPerSecond = Infinity, roundTripMs = 0, cutAfterBytes = Infinity } = quality;
   const sockets = new Set<Socket>();
+  const hidden = new WeakSet<Socket>();
   const silenced = new WeakSet<Socket>();
 
   function carry(source: Socket, sink: Socket, onCarried: (bytes: number) => void): void {
@@ -40,7 +43,7 @@ export async function startPoorLink(targetPort: number, quality: LinkQuality = {
     });
     source.once('close', () => {
       sockets.delete(source);
-      enqueue(0, () => sink.destroySoon());
+      if (!hidden.has(sink)) enqueue(0, () => sink.destroySoon());
     });
   }
 
@@ -48,6 +51,7 @@ export async function startPoorLink(targetPort: number, quality: LinkQuality = {
     if (link.isDown) return void client.destroy();
     link.connections++;
     const target = connect(link.targetPort, '127.0.0.1');
+    if (quality.hidesCuts) hidden.add(target);
     let carriedBytes = 0;
     carry(target, client, () => link.onReturned());
     carry(client, target, (bytes) => {
@@ -72,11 +76,11 @@ export async function startPoorLink(targetPort: number, quality: LinkQuality = {
       for (const socket of sockets) silenced.add(socket);
     },
     cut(): void {
-      for (const socket of sockets) socket.destroy();
+      for (const socket of sockets) if (!hidden.has(socket)) socket.destroy();
     },
     close(): void {
       server.close();
-      link.cut();
+      for (const socket of sockets) socket.destroy();
     },
   };
   return link;

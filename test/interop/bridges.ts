@@ -187,7 +187,8 @@ const exactlyOnce = (version: string): InteropCase => ({
   needs: ['mosquitto'],
   run: () =>
     withMosquitto(`${DURABLE}\nmax_inflight_messages ${version === '5' ? 20 : 1}`, async (mosquitto) => {
-      const link = await startPoorLink(mosquitto.port);
+      // If Mosquitto fails to write a repeated PUBREL, it sends that PUBLISH again, against [MQTT-4.3.3-6].
+      const link = await startPoorLink(mosquitto.port, { hidesCuts: true });
       const config = `[[bridge]]\nname = "up"\nurl = "mqtt://127.0.0.1:${link.port}"\nprotocol_version = "${version}"
 out = ["edge/#", "up/#"]\nin = ["edge/#", "down/#"]\nreconnect_delay_max = "50ms"\nqos = 2\n`;
       return withDedicatedHub(config, async (hub) => {
