@@ -113,7 +113,7 @@ export class RoamingClient {
         assert(connack.cmd === 'connack');
         timer.cancel();
         resolve();
-        // Release 0.2.0 reports a temporary refusal with this code.
+        // This code is a temporary refusal.
         if (connack.reasonCode !== REASON.SERVER_UNAVAILABLE) this.#onAccepted(connection, connack);
       };
       connection.closed
