@@ -48,7 +48,9 @@ const SHARED_WITH_DASHBOARD = [
   'src/admin/csv.ts',
   'src/admin/record-csv.ts',
   'src/admin/series/csv.ts',
+  'src/config/units.ts',
   'protocols/records/reading-number.ts',
+  'storage/base/time-spec.ts',
 ];
 
 const SCHEMA_FORMATS = 'src/features/schemas/formats/';

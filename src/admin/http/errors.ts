@@ -1,6 +1,7 @@
 // The admin API's error codes and their HTTP statuses. Codes are stable; messages may change.
 import type { FastifyError } from 'fastify';
 import { hasZodFastifySchemaValidationErrors } from 'fastify-type-provider-zod';
+import { describeIssue } from './validation-messages.ts';
 
 export const ERROR_STATUS = {
   invalid_request: 400,
@@ -103,7 +104,7 @@ function fromValidation(error: FastifyError): AdminError {
     });
   }
   const field = firstIssue?.instancePath.replace(/^\//, '').replaceAll('/', '.') || defaultField;
-  const message = firstIssue?.message ?? 'the request is not valid';
+  const message = firstIssue ? describeIssue(firstIssue) : 'the request is not valid';
   return new AdminError('invalid_request', field ? `${field}: ${message}` : message, field ? { field } : {});
 }
 

@@ -12,9 +12,12 @@ export const revision = new Store(0);
 export class ApiError extends Error {
   /** 0 if the hub could not be reached. */
   readonly status: number;
+  /** The parameter that the hub refused. */
+  readonly field: string | undefined;
 
-  constructor(status: number, message: string) {
+  constructor(status: number, message: string, field?: string) {
     super(message);
+    this.field = field;
     this.status = status;
   }
 }
@@ -53,7 +56,8 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
   if (error?.message === undefined)
     throw status >= 502 ? unreachable() : new ApiError(status, `HTTP ${status}`);
   if (status === 401 && !url.startsWith('auth/')) void loadSession().catch(() => undefined);
-  throw new ApiError(status, error.hint === undefined ? error.message : `${error.message} (${error.hint})`);
+  const message = error.hint === undefined ? error.message : `${error.message} (${error.hint})`;
+  throw new ApiError(status, message, error.field);
 }
 
 function unreachable(): ApiError {

@@ -29,8 +29,21 @@ export function formatBytes(bytes: number): string {
   return `${Number((bytes / 1024 ** unit).toFixed(1))} ${BYTE_UNITS[unit]}`;
 }
 
-/** Formats local time as `2026-09-01 14:30:00.123`. Producers can set timestamps beyond the range of Date. */
+/** Formats a time as `2026-09-01 14:30:00 +02:00`, which every time field accepts. */
 export function formatTime(timeMs: number | null, precision: 's' | 'ms' = 's'): string {
+  return `${formatLocalTime(timeMs, precision)} ${formatZone(timeMs)}`.trimEnd();
+}
+
+/** The browser's offset at that time, as `+02:00` or `UTC`. Empty if the time is not a date. */
+export function formatZone(timeMs: number | null): string {
+  const minutes = timeMs === null || timeMs < 0 ? Number.NaN : -new Date(timeMs).getTimezoneOffset();
+  if (Number.isNaN(minutes)) return '';
+  if (minutes === 0) return 'UTC';
+  return (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+}
+
+/** Formats local time without its zone. Producers can set timestamps beyond the range of Date. */
+export function formatLocalTime(timeMs: number | null, precision: 's' | 'ms' = 's'): string {
   if (timeMs === null || timeMs < 0) return '–';
   const local = new Date(timeMs - new Date(timeMs).getTimezoneOffset() * 60_000);
   if (Number.isNaN(local.getTime())) return String(timeMs);

@@ -1,7 +1,7 @@
 // Draws each series as steps of averages within a band from minimum to maximum. Dragging selects a range.
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
-import { formatReading, formatTime, shorten } from '../format/numbers.ts';
+import { formatLocalTime, formatReading, formatTime, shorten } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
 import { lastValueOf, type Plot, type Point, type Series } from './load.ts';
@@ -165,7 +165,7 @@ function pointLabel(point: Point | undefined): string {
 
 /** The first tick, and the first of each day, also show the date. */
 function tickLabels(ticks: readonly number[], stepMs: number): string[] {
-  const times = ticks.map((tick) => formatTime(Math.round(tick), 'ms'));
+  const times = ticks.map((tick) => formatLocalTime(Math.round(tick), 'ms'));
   return times.map((time, index) => {
     const date = time.slice(0, 10);
     if (stepMs >= 86_400_000) return date;

@@ -1,7 +1,7 @@
 // A time series chart that follows the container's width and the theme.
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import uPlot from 'uplot';
-import { formatBytes, formatCompact, formatTime } from '../format/numbers.ts';
+import { formatBytes, formatCompact, formatLocalTime } from '../format/numbers.ts';
 import { useStore } from '../state/store.ts';
 import { theme } from '../state/theme.ts';
 import { Empty } from './states.tsx';
@@ -119,7 +119,7 @@ function plotOptions(
 }
 
 function timeLabel(seconds: number, stepSeconds: number): string {
-  const time = formatTime(Math.round(seconds * 1000), 'ms');
+  const time = formatLocalTime(Math.round(seconds * 1000), 'ms');
   if (stepSeconds >= 86_400) return time.slice(0, 10);
   if (stepSeconds >= 3600) return time.slice(5, 16);
   if (stepSeconds >= 60) return time.slice(11, 16);

@@ -1,6 +1,7 @@
 // Labelled form controls.
 import type { ComponentChildren } from 'preact';
-import { useId, useState } from 'preact/hooks';
+import { useContext, useId, useState } from 'preact/hooks';
+import { ProblemContext, toSentence } from './errors.ts';
 
 export type ButtonKind = 'primary' | 'danger' | 'quiet' | undefined;
 
@@ -18,6 +19,8 @@ export function Button({
 
 interface Control<T> {
   label: string;
+  /** The API's name for the value. The form shows an error about that field beside this control. */
+  name?: string | undefined;
   value: T;
   onChange(value: T): void;
 }
@@ -26,46 +29,87 @@ interface Control<T> {
 export function useFields<T extends object>(initial: T) {
   const [values, setValues] = useState(initial);
   const bind = <Name extends keyof T>(name: Name) => ({
+    name: String(name),
     value: values[name],
     onChange: (value: T[Name]) => setValues((last) => ({ ...last, [name]: value })),
   });
   return [values, bind, setValues] as const;
 }
 
-function Field({ label, children }: { label: string; children(id: string): ComponentChildren }) {
+interface FieldProps {
+  label: string;
+  name: string | undefined;
+  note?: string | undefined;
+  children(attributes: { id: string }): ComponentChildren;
+}
+
+function Field({ label, name, note, children }: FieldProps) {
   const id = useId();
+  const problem = useContext(ProblemContext);
+  const message = problem?.control.id === id && toSentence(problem.message);
+  const attributes = {
+    id,
+    name,
+    ...(message && { 'aria-invalid': true, 'aria-describedby': `${id}-error` }),
+  };
   return (
     <div class="field">
-      <label for={id}>{label}</label>
-      {children(id)}
+      <span>
+        <label for={id}>{label}</label> {note && <small>{note}</small>}
+      </span>
+      {children(attributes)}
+      {message && (
+        <p id={`${id}-error`} class="field-error" role="alert">
+          {message}
+        </p>
+      )}
     </div>
   );
 }
 
-interface InputProps extends Control<string> {
+export interface InputProps extends Control<string> {
   type?: 'text' | 'number' | 'password';
   placeholder?: string | undefined;
+  /** Follows the label. */
+  note?: string;
   required?: boolean;
   autocomplete?: string;
   list?: string;
+  /** Throws if a non-empty value is invalid. The form then shows the message instead of submitting. */
+  check?(value: string): unknown;
 }
 
-export function Input({ label, onChange, ...rest }: InputProps) {
+export function Input({ label, name, note, check, onChange, ...rest }: InputProps) {
   // Preact types the attributes separately for each input type.
   const attributes: object = { autocomplete: 'off', autocapitalize: 'off', spellcheck: false, ...rest };
+  function validate(input: HTMLInputElement | null) {
+    try {
+      if (rest.value !== '') check?.(rest.value);
+      input?.setCustomValidity('');
+    } catch (error) {
+      input?.setCustomValidity((error as Error).message);
+    }
+  }
   return (
-    <Field label={label}>
-      {(id) => <input id={id} {...attributes} onInput={(event) => onChange(event.currentTarget.value)} />}
+    <Field label={label} name={name} note={note}>
+      {(field) => (
+        <input
+          {...field}
+          {...attributes}
+          ref={validate}
+          onInput={(event) => onChange(event.currentTarget.value)}
+        />
+      )}
     </Field>
   );
 }
 
-export function TextArea({ label, value, onChange }: Control<string>) {
+export function TextArea({ label, name, value, onChange }: Control<string>) {
   return (
-    <Field label={label}>
-      {(id) => (
+    <Field label={label} name={name}>
+      {(field) => (
         <textarea
-          id={id}
+          {...field}
           rows={6}
           spellcheck={false}
           value={value}
@@ -79,14 +123,15 @@ export function TextArea({ label, value, onChange }: Control<string>) {
 /** @param options labels by value */
 export function Select({
   label,
+  name,
   value,
   onChange,
   options,
 }: Control<string> & { options: Readonly<Record<string, string>> }) {
   return (
-    <Field label={label}>
-      {(id) => (
-        <select id={id} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
+    <Field label={label} name={name}>
+      {(field) => (
+        <select {...field} value={value} onChange={(event) => onChange(event.currentTarget.value)}>
           {Object.entries(options).map(([option, text]) => (
             <option key={option} value={option}>
               {text}

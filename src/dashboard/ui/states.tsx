@@ -3,6 +3,7 @@ import type { ComponentChildren } from 'preact';
 import { reloadAll } from '../api/client.ts';
 import type { Resource } from '../api/hooks.ts';
 import { Button } from './controls.tsx';
+import { toSentence } from './errors.ts';
 
 export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
   return (
@@ -20,7 +21,7 @@ export function Loading() {
 export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void }) {
   return (
     <div class="notice bad" role="alert">
-      <p class="sentence">{error.message}</p>
+      <p>{toSentence(error.message)}</p>
       {onRetry && <Button onClick={onRetry}>Retry</Button>}
     </div>
   );
