@@ -32,6 +32,7 @@ export { isMemberDirectory, type NodeIdentity } from './files/data-directory.ts'
 export { refuseForeignDirectory } from './files/directory-owner.ts';
 export { type FileSystem, nodeFileSystem, type OpenFile } from './files/file-system.ts';
 export { readLogEnds } from './files/log-ends.ts';
+export { asFields } from './files/metadata-file.ts';
 export { listTopicDirectories } from './files/topic-directories.ts';
 export { hasTrialMark, removeTrialMark } from './files/trial-mark.ts';
 export { AbortedBatches } from './format/aborted-batches.ts';

@@ -36,7 +36,6 @@ import { ALLOW_ALL } from './hooks.ts';
 import { InputLosses } from './input/input-losses.ts';
 import { SlowPackets } from './input/slow-packets.ts';
 import { LastValues } from './last/last-values.ts';
-import { RetainedValues } from './last/retained-values.ts';
 import { AdmissionProbe } from './limits/admission-probe.ts';
 import { Arrivals } from './limits/arrivals.ts';
 import { InputBudget } from './limits/input-budget.ts';
@@ -61,6 +60,7 @@ import { RecordReader } from './reader/record-reader.ts';
 import type { IndexingOptions, RetainedIndexing } from './retained/indexing.ts';
 import { RetainedCopies } from './retained/retained-copies.ts';
 import { RetainedMessages } from './retained/retained-messages.ts';
+import { RetainedStandIns } from './retained/retained-stand-ins.ts';
 import type { Session, SessionSubscription } from './session/session.ts';
 import type { Shares, SharesOptions } from './share/shares.ts';
 import { LocalDirectory } from './standalone/local-directory.ts';
@@ -427,7 +427,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       options,
       mappings,
       topics,
-      retained: new RetainedValues(retained, hub.topics),
+      retained: new RetainedStandIns(retained, hub),
       userOf: (id) =>
         clients.get(id)?.session?.owner ?? devices.history.records.get(id)?.connections[0]?.user,
       refreshOffsets: (scope) => hub.cluster.multiNode?.dataPlane.refreshScope(scope),

@@ -2,8 +2,7 @@
 // so that none gets a second meaning.
 
 import type { OffsetRange } from '../../storage/base/log-types.ts';
-import { asFields } from '../../storage/files/metadata-file.ts';
-import { openMetaStore } from '../../storage/index.ts';
+import { asFields, openMetaStore } from '../../storage/index.ts';
 import {
   isRestoreKey,
   LAST_CONFIG_KEY,

@@ -196,6 +196,9 @@ describe('when space is short', () => {
     await untilListed(hub, /had forwarded them: 2"/);
     await untilListed(hub, /held for sink ..out..: 2,/);
     expect(['a', 'b', 'fresh'].map((topic) => logOf(hub, topic).logStartOffset)).toEqual([1, 1, 0]);
+    const metrics = await (await fetch(`${hub.adminUrl}/metrics`)).text();
+    expect(metrics).toContain('backlog_given_up_records_total{kind="sink",name="out"} 2\n');
+    expect(metrics).toMatch(/backlog_spared_bytes [1-9]/);
     endpoint.answer = () => 200;
     await untilView(hub.broker, 'out', { written: 2, lost: 2 });
   });

@@ -115,7 +115,7 @@ describe('Dockerfile', () => {
     expect(argumentsOf('RUN').join()).toContain(
       '/config/deploy/health-check.cjs /usr/local/bin/polylog-live',
     );
-    expect(JSON.parse(argumentsOf('ENTRYPOINT')[0]!)).toEqual(['polylog']);
+    expect(JSON.parse(argumentsOf('ENTRYPOINT')[0]!)).toEqual(['tini', '-s', '--', 'polylog']);
     expect(await isCommand(JSON.parse(argumentsOf('CMD')[0]!) as string[])).toBe(true);
     expect([argumentsOf('USER'), argumentsOf('VOLUME'), argumentsOf('STOPSIGNAL')]).toEqual([
       ['node'],

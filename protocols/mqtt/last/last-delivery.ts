@@ -5,7 +5,6 @@ import type { Hub, LastValue, RecordCursor, RecordRange } from '../../port/index
 import type { MqttCounters } from '../counters.ts';
 import type { Dispatchers } from '../delivery/dispatchers.ts';
 import { MessageView } from '../records/message-view.ts';
-import { encodeTopic } from '../retained/retained-record.ts';
 import type { RetainedRequest, Session } from '../session/session.ts';
 import type { Delivery } from '../subscriptions/deliveries.ts';
 import type { LastValues, OpenCut } from './last-values.ts';
@@ -143,8 +142,8 @@ export class LastDelivery {
       if (isEnded()) return;
       if (typeof stored === 'object' && session.mayRead(value.topic, value.partition.topic)) {
         const message = new MessageView();
-        message.readStored(encodeTopic(stored.topic), stored.message, hub.clock);
-        if (this.#isWanted(message, session) && !session.deliver(message, delivery, stored.entry)) return;
+        message.readStored(stored.topic, stored.message, hub.clock);
+        if (this.#isWanted(message, session) && !session.deliver(message, delivery, stored.origin)) return;
       }
       this.#sent.add(unsent.shift()!.topic);
     });

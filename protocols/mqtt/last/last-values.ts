@@ -21,7 +21,6 @@ import type {
 } from '../../port/index.ts';
 import { countOffsets } from '../../records/lag.ts';
 import type { MqttOptions } from '../options.ts';
-import { hasExpired } from '../retained/topic-index.ts';
 import type { Session } from '../session/session.ts';
 import type { Match } from '../subscriptions/deliveries.ts';
 import type { RecordTopics } from '../subscriptions/record-topic.ts';
@@ -231,11 +230,7 @@ export class LastValues implements MqttLastValues {
     const stored = await this.retained.read(value);
     if (typeof stored !== 'object') return stored;
     const { bytes, payloadStart, qos } = stored.message;
-    return {
-      payload: bytes.subarray(payloadStart),
-      qos,
-      expired: hasExpired(stored.entry, this.#options.hub.clock),
-    };
+    return { payload: bytes.subarray(payloadStart), qos, expired: stored.expired };
   }
 
   /** Returns the match of a value's record. If the record is missing or has another topic, it discards the value. */

@@ -1,6 +1,6 @@
 // Selects records by their own timestamps. These need not rise with the offsets: a device can upload late.
 import type { Hub, Partition } from '../../../protocols/port/index.ts';
-import { historyStartMs } from '../series/history-start.ts';
+import { historyStartMs } from './history-start.ts';
 import type { ReadPosition } from './position.ts';
 
 /** `toMs` is exclusive, and null is open. */

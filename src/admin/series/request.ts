@@ -21,9 +21,9 @@ import type { RequestLimits } from '../http/request-limits.ts';
 import { memoryOf } from '../http/request-memory.ts';
 import type { ResultHolder } from '../http/result-queue.ts';
 import type { AdminTarget } from '../http/target.ts';
+import { historyStartMs } from '../records/history-start.ts';
 import { requirePlainFilter } from '../records/mqtt-topic.ts';
 import { RecordReader } from '../records/reader.ts';
-import { historyStartMs } from './history-start.ts';
 
 /** Grafana gives up after 30 s. */
 export const TIMEOUT_MS = 25_000;
