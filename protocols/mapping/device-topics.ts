@@ -6,6 +6,8 @@ import { isTopicName, matchesFilter, matchesLevels } from './topic-filter.ts';
 
 export const NAME_LEVEL = '{user}';
 
+export const ALL = '@all';
+
 export const DEFAULT_TEMPLATES: DeviceTemplates = {
   readings: ['readings/{user}/#'],
   status: ['status/{user}/#'],
@@ -25,12 +27,15 @@ export class DeviceTopics {
   /** The filters for the commands of every device and group, and for the broadcasts. */
   readonly allCommandFilters: readonly string[];
   readonly #commandPatterns: readonly Pattern[];
+  /** The position of the name in each command template. */
+  readonly #nameLevels: readonly number[];
 
   /** @param templates must have passed `templateProblems` */
   constructor(templates: DeviceTemplates) {
     this.templates = templates;
     this.allCommandFilters = this.commandFilters('+');
     this.#commandPatterns = this.allCommandFilters.map(filterPattern);
+    this.#nameLevels = templates.commands.map((template) => template.split('/').indexOf(NAME_LEVEL));
   }
 
   /** @param name a device's name, "@" and a group's name, or "+" for every name */
@@ -47,6 +52,16 @@ export class DeviceTopics {
   isCommand(topic: string): boolean {
     const levels = topic.split('/');
     return this.allCommandFilters.some((filter) => matchesLevels(filter, levels));
+  }
+
+  /** The name of a command's device, `@GROUP` or `@all`. Undefined if the topic is not that of a command. */
+  targetOf(topic: string): string | undefined {
+    const levels = topic.split('/');
+    if (this.templates.broadcasts.some((filter) => matchesLevels(filter, levels))) return ALL;
+    const index = this.templates.commands.findIndex((_, at) =>
+      matchesLevels(this.allCommandFilters[at]!, levels),
+    );
+    return index < 0 ? undefined : levels[this.#nameLevels[index]!];
   }
 
   /** Whether a subscription with this filter can receive a topic for which {@link isCommand} holds. */

@@ -1,5 +1,5 @@
-// The values that delivery accepts in a record's `mqtt.` headers. It ignores a header with any other value.
-import { EXPIRY_SECONDS_MAX, parseExpirySeconds } from '../records/expiry-header.ts';
+// The values that delivery accepts in a record's `mqtt.` headers. It ignores any other value, except that of `mqtt.expiry`.
+import { parseExpirySeconds } from '../records/expiry-header.ts';
 import { ATTRIBUTE } from './attribute-names.ts';
 import { HASH, PLUS } from './topic-filter.ts';
 import { isMqttUtf8 } from './utf8.ts';
@@ -11,11 +11,12 @@ const isText = (value: Buffer): boolean => isShort(value) && isMqttUtf8(value, 0
 const isTopic = (value: Buffer): boolean =>
   value.length > 0 && isText(value) && !value.includes(PLUS) && !value.includes(HASH);
 const isFlag = (value: Buffer): boolean => value.length === 1 && (value[0] === 0x30 || value[0] === 0x31);
-const isExpiry = (value: Buffer): boolean => parseExpirySeconds(value, 0, value.length) !== undefined;
+const isExpiry = (value: Buffer): boolean =>
+  value.length === 0 || parseExpirySeconds(value, 0, value.length) !== undefined;
 
 export const HEADER_FORMS = (
   [
-    [ATTRIBUTE.EXPIRY, isExpiry, `seconds as text, up to ${EXPIRY_SECONDS_MAX}, or a duration such as 30s`],
+    [ATTRIBUTE.EXPIRY, isExpiry, 'seconds as text, or a duration such as 30s'],
     [ATTRIBUTE.RETAIN, isFlag, '0 or 1 as text'],
     [ATTRIBUTE.PAYLOAD_FORMAT, isFlag, '0 or 1 as text'],
     [ATTRIBUTE.TOPIC, isTopic, 'an MQTT topic without + or #'],

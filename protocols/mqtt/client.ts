@@ -21,6 +21,7 @@ import type { RefusalPacer } from './limits/refusal-pacer.ts';
 import type { WillLimits } from './limits/will-limits.ts';
 import type { MqttOptions } from './options.ts';
 import type { PublishOrder } from './order/publish-order.ts';
+import type { AddressWatch } from './outcomes/address-watch.ts';
 import type { Outcomes } from './outcomes/outcomes.ts';
 import type { Output } from './output/output.ts';
 import type { EndedSessions } from './persistence/ended-sessions.ts';
@@ -57,6 +58,8 @@ export interface Context {
   readonly slowPackets: SlowPackets;
   readonly oversized: OversizedDevices;
   readonly outcomes: Outcomes;
+  /** @internal */
+  readonly addresses: AddressWatch;
   readonly ended: EndedSessions;
   readonly directory: DeviceDirectory;
   readonly retained: RetainedMessages;

@@ -47,6 +47,7 @@ import { collectCounters, collectGauges } from './metrics.ts';
 import type { MqttOptions } from './options.ts';
 import { DEFAULT_OPTIONS } from './options.ts';
 import { PublishOrder } from './order/publish-order.ts';
+import { AddressWatch } from './outcomes/address-watch.ts';
 import { Outcomes } from './outcomes/outcomes.ts';
 import { EndedSessions } from './persistence/ended-sessions.ts';
 import type { SessionsOptions } from './persistence/sessions.ts';
@@ -213,6 +214,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     if (changesRouting && this.#context !== undefined) this.#reroute(this.#context.routes);
     this.#context?.lastValues.reconfigure();
     this.#context?.devices.reconfigure();
+    this.#context?.addresses.update();
     if (changesSysInterval) this.#context?.sys.intervalChanged();
     if (changesConnections) for (const connection of this.#connections) connection.optionsChanged();
     void this.#bridges?.run(this.#options.bridges);
@@ -302,6 +304,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
     this.#backfill?.close();
     this.#added?.close();
     await this.#bridges?.close();
+    context?.addresses.close();
     context?.sys.close();
     context?.directory.close();
     await context?.shared.close();
@@ -438,6 +441,7 @@ class ListeningFrontEnd implements MqttFrontEnd {
       lastValues,
       deviceClocks,
       oversized,
+      addresses: new AddressWatch(hub, outcomes),
       inputLosses: new InputLosses(hub.clock),
       slowPackets: new SlowPackets(hub.clock, options.inputBytesTotalMax),
       shared,

@@ -143,6 +143,21 @@ export type Cancellation =
   | { readonly refused: 'no-session' }
   | { readonly refused: 'unavailable'; readonly message: string };
 
+/** A stored command that cannot reach the device that it names. @internal */
+export interface WrongAddress {
+  /** A gateway may still receive a command to an `unknown` name. */
+  readonly reason: 'wrong-key' | 'removed' | 'unknown';
+  readonly device: string;
+  /** The Kafka topic. */
+  readonly topic: string;
+  /** The topic that the sender meant, or a filter for it. */
+  readonly mqttTopic: string;
+  readonly key?: string | undefined;
+  /** Undefined if only the header `mqtt.topic` can select the device. */
+  readonly rightKey?: string | undefined;
+  readonly atMs: number;
+}
+
 export type DeviceOrder = 'name' | 'queued' | 'reconnects' | 'dropped';
 
 export interface DeviceQuery {
@@ -175,6 +190,8 @@ export interface MqttDeviceAdmin {
   read(clientId: string): Promise<DeviceDetail | undefined>;
   /** The recent denials of a client ID on the nodes that answer. */
   denials(clientId: string): Promise<Denial[]>;
+  /** The wrong addresses of the last hour in the partitions that this node leads, newest first. @internal */
+  wrongAddresses(): readonly WrongAddress[];
   /** The client IDs of this node's offline sessions that retention has overtaken. */
   overtaken(): Promise<string[]>;
   /** This node's added devices that have missed a command in the last hour, because they have no session. */

@@ -6,11 +6,11 @@ export const EXPIRY_SECONDS_MAX = 0xffff_ffff;
 const TEXT_BYTES_MAX = 64;
 const DECIMAL = /^(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
 
-/** Parses `30`, `1.5`, `-3`, `1h30m` or `PT5S` to seconds. Returns undefined for an invalid or too large value. */
+/** Parses `30`, `1.5`, `-3`, `1h30m` or `PT5S` to seconds. Returns undefined for an invalid value. */
 export function parseExpirySeconds(bytes: Buffer, start: number, end: number): number | undefined {
   if (end === start || end - start > TEXT_BYTES_MAX) return undefined;
   const seconds = parseDigits(bytes, start, end) ?? parseText(bytes.toString('latin1', start, end).trim());
-  return seconds <= EXPIRY_SECONDS_MAX ? seconds : undefined;
+  return Number.isNaN(seconds) ? undefined : seconds;
 }
 
 /** Every MQTT publish has this form, which needs no string. */

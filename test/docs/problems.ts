@@ -59,6 +59,8 @@ const CONDITIONS: Record<string, string> = {
     'The [system clock](../operations/clocks.md) is behind the stored time, has jumped ahead or disagrees with other nodes',
   'compaction-failing':
     'A partition cannot be compacted, for example for lack of [space](../operations/disk-space.md#full-disk)',
+  'commands-misaddressed':
+    'In the last hour, a command had a [wrong key](../reference/command-reference.md#wrong-addresses), or asked for a receipt from a removed or unknown device',
   'commands-missed':
     'An added device without a session was offline when it was sent a command, in the last hour; see `mqtt.keep_commands`',
   'commands-too-large':

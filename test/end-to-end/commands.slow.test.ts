@@ -120,7 +120,6 @@ describe.each([1, 3])('with %i node(s)', (nodeCount) => {
       await site.send('valve', [expiry], { 'mqtt.expiry': expiry });
     expect(await problems('header-invalid')).toBe('');
     const invalid = {
-      'mqtt.expiry': 'soon',
       'mqtt.retain': 'true',
       'mqtt.response-topic': 'a/#',
       'polylog.receipt': '',

@@ -159,6 +159,7 @@ export function createDeviceAdmin(
     denials: async (clientId) => (hub.access.enforced ? directory.denials(clientId) : []),
     settle: (names, onLimit) => added.settle(names, onLimit),
     changeProblem: () => added.problem,
+    wrongAddresses: () => context.addresses.list(),
     overtaken: () => overtaken.clientIds(),
     oversizedCommands: () => context.oversized.list(),
     missedCommands: async () => ({ names: await missed.names(), keepsCommands: options.keepCommands }),

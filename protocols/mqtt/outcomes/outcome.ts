@@ -47,6 +47,9 @@ export const LOSSES: Readonly<Record<LossReason, Loss>> = LOSS_TABLE;
 export type DropReason = Exclude<LossReason, 'refused'> | 'not-authorized';
 export type Outcome = 'sent' | 'acknowledged' | 'refused' | DropReason;
 
+/** The reasons that only receipts have, because no session had the command. */
+export type AddressDrop = 'wrong-key' | 'removed';
+
 export const OUTCOMES: readonly Outcome[] = [
   'sent',
   'acknowledged',
@@ -54,6 +57,6 @@ export const OUTCOMES: readonly Outcome[] = [
   ...(Object.keys(LOSSES) as LossReason[]),
 ];
 
-export function isDrop(outcome: Outcome): outcome is DropReason {
+export function isDrop(outcome: Outcome | AddressDrop): outcome is DropReason | AddressDrop {
   return outcome !== 'sent' && outcome !== 'acknowledged' && outcome !== 'refused';
 }

@@ -2,6 +2,9 @@
 
 import { FairShare } from '../../../storage/base/fair-share.ts';
 import { LazySet } from '../../../storage/base/lazy-map.ts';
+import { ownerOf } from '../../access/owners.ts';
+import { hasDevices, isKnownDevice, isUnaddressedCommand } from '../../mapping/command-storage.ts';
+import { deviceTopicsOf } from '../../mapping/device-topics.ts';
 import { getsReceipts, RECEIPT_ID_FORM } from '../../mapping/receipts.ts';
 import type { Hub, MetricSink } from '../../port/index.ts';
 import type { MqttCounters } from '../counters.ts';
@@ -11,8 +14,13 @@ import type { MessageView } from '../records/message-view.ts';
 import { INVALID_RECEIPT_ID } from '../records/receipt-request.ts';
 import { type LogPosition, topicPartitionKey } from '../state-records/log-positions.ts';
 import type { Origin } from '../subscriptions/log-source.ts';
-import { type DropListener, LOSSES, type LossReason, type Outcome } from './outcome.ts';
-import { type ReceiptClient, type ReceiptHost, ReceiptWriter } from './receipt-writer.ts';
+import { type AddressDrop, type DropListener, LOSSES, type LossReason, type Outcome } from './outcome.ts';
+import {
+  type ReceiptClient,
+  type ReceiptHost,
+  type ReceiptRequest,
+  ReceiptWriter,
+} from './receipt-writer.ts';
 import { type BlockHolder, RecentOutcomes } from './recent-outcomes.ts';
 
 /** A connected session, or a stored one that is ending. */
@@ -127,6 +135,16 @@ export class Outcomes {
     return !this.#receiptId(client, message, origin) || this.#writerOf(client).admits();
   }
 
+  /** Writes the receipt of a command that never entered the device's queue. Never rejects. */
+  async dropMisaddressed(name: string, request: ReceiptRequest, reason: AddressDrop): Promise<void> {
+    const principal = { name, listener: '', remoteAddress: '' };
+    if (!this.writesReceipts({ principal })) return;
+    const owner = ownerOf(this.#hub.access, principal);
+    const writer = new ReceiptWriter(this.#receipts, { clientId: name, principal, owner, onUnblocked() {} });
+    writer.add(request, reason, undefined);
+    await writer.written();
+  }
+
   /** Why some receipts cannot be written now. */
   get receiptProblem(): string | undefined {
     for (const { problem } of this.#receipts.active) if (problem !== undefined) return problem;
@@ -158,7 +176,8 @@ export class Outcomes {
     const replayEnd = origin.logSource && client.replayEnds?.get(topicPartitionKey(origin.source));
     if (replayEnd && origin.sourceOffset < replayEnd.offset) return undefined;
     const id = message.receiptId;
-    return id !== undefined && getsReceipts(this.#hub.settings, message.topicName) ? id : undefined;
+    if (id === undefined || !getsReceipts(this.#hub.settings, message.topicName)) return undefined;
+    return isBystander(this.#hub, client, message.topicName) ? undefined : id;
   }
 
   #writerOf(client: Recipient): ReceiptWriter {
@@ -225,6 +244,14 @@ export class Outcomes {
   #positionOf({ source: { topicId, partition }, sourceOffset: offset }: Origin) {
     return { topic: this.#hub.topics.getById(topicId)?.name, partition, offset };
   }
+}
+
+/** A logger's acknowledgement says nothing about an added device's command. A gateway counts if it is an added device. */
+function isBystander(hub: Hub, { clientId, principal }: Recipient, mqttTopic: string): boolean {
+  if (!hasDevices(hub) || isKnownDevice(hub, principal.name)) return false;
+  const target = deviceTopicsOf(hub.settings).targetOf(mqttTopic);
+  if (target === undefined) return isUnaddressedCommand(hub, mqttTopic);
+  return target !== clientId && isKnownDevice(hub, target);
 }
 
 /** Numbers the intervals of 1,024 ms, as a small integer. */

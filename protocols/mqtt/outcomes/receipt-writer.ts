@@ -5,11 +5,12 @@ import type { FairShare } from '../../../storage/base/fair-share.ts';
 import { LazyMap, type LazySet } from '../../../storage/base/lazy-map.ts';
 import { delay, withDeadline } from '../../../storage/base/timeout.ts';
 import type { Owner } from '../../access/owners.ts';
+import { isKnownDevice } from '../../mapping/command-storage.ts';
 import { RECEIPT_BYTES } from '../../mapping/receipts.ts';
 import type { Hub, Principal } from '../../port/index.ts';
 import type { EventTopic } from '../events/event-topic.ts';
 import { isAssignedClientId } from '../packets/assigned-client-id.ts';
-import { isDrop, type Outcome } from './outcome.ts';
+import { type AddressDrop, isDrop, type Outcome } from './outcome.ts';
 
 /** With this many unwritten receipts, the next message that asks for one waits in the log. */
 export const UNWRITTEN_MAX = 256;
@@ -31,7 +32,7 @@ export interface ReceiptRequest {
 
 interface Receipt {
   readonly request: ReceiptRequest;
-  readonly outcome: Outcome;
+  readonly outcome: Outcome | AddressDrop;
   readonly detail: string | undefined;
   readonly atMs: number;
 }
@@ -109,7 +110,7 @@ export class ReceiptWriter {
     this.#enqueue(request, outcome, detail);
   }
 
-  add(request: ReceiptRequest, outcome: Outcome, detail: string | undefined): void {
+  add(request: ReceiptRequest, outcome: Receipt['outcome'], detail: string | undefined): void {
     this.#charge(request);
     this.#enqueue(request, outcome, detail);
   }
@@ -143,7 +144,7 @@ export class ReceiptWriter {
     this.#host.memory.release(this.#client.owner, this.#bytesOf(request));
   }
 
-  #enqueue(request: ReceiptRequest, outcome: Outcome, detail: string | undefined): void {
+  #enqueue(request: ReceiptRequest, outcome: Receipt['outcome'], detail: string | undefined): void {
     const { hub, topic, active } = this.#host;
     if (this.#nextBatch === undefined) {
       const batch: Receipt[] = [];
@@ -206,13 +207,8 @@ export class ReceiptWriter {
 }
 
 /** An added device that sends an empty client ID gets a new one for each connection, which no sender can know. */
-function recipientName(
-  { users: { devices } }: Hub,
-  { clientId, principal: { name } }: ReceiptClient,
-): string {
-  return isAssignedClientId(clientId) && (devices.added.has(name) || devices.removed.has(name))
-    ? name
-    : clientId;
+function recipientName(hub: Hub, { clientId, principal: { name } }: ReceiptClient): string {
+  return isAssignedClientId(clientId) && isKnownDevice(hub, name) ? name : clientId;
 }
 
 function toJson(clientId: string, { request, outcome, detail, atMs }: Receipt): string {

@@ -351,10 +351,13 @@ export class MessageView implements PublishParts {
   /** Reads a message property from an attribute or a header. */
   #readProperty(cursor: RecordCursor): void {
     const { bytes, nameStart, nameEnd, itemStart, itemEnd } = cursor;
-    if (itemEnd < 0 || itemEnd - itemStart > STRING_BYTES_MAX) return;
+    if (itemEnd < 0) return;
     if (nameIs(ATTRIBUTE_NAME.EXPIRY, bytes, nameStart, nameEnd)) {
-      const seconds = parseExpirySeconds(bytes, itemStart, itemEnd);
-      this.#expirySeconds = seconds === undefined ? -1 : Math.max(0, seconds);
+      // The sender of an invalid value wanted some limit, so the message must not wait without one.
+      const seconds = parseExpirySeconds(bytes, itemStart, itemEnd) ?? 0;
+      this.#expirySeconds = itemEnd === itemStart || seconds > EXPIRY_SECONDS_MAX ? -1 : Math.max(0, seconds);
+    } else if (itemEnd - itemStart > STRING_BYTES_MAX) {
+      return;
     } else if (nameIs(ATTRIBUTE_NAME.PAYLOAD_FORMAT, bytes, nameStart, nameEnd)) {
       this.#payloadFormat = parseDigit(bytes, itemStart, itemEnd, 1, -1);
     } else if (nameIs(ATTRIBUTE_NAME.CORRELATION_DATA, bytes, nameStart, nameEnd)) {

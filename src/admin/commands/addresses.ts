@@ -1,17 +1,9 @@
 // Converts between a command's target and its MQTT topic. A target is a device's name, `@all` or `@GROUP`.
-import {
-  type CommandTarget,
-  deviceTopicsOf,
-  fillName,
-  NAME_LEVEL,
-} from '../../../protocols/mapping/device-topics.ts';
-import { matchesFilter } from '../../../protocols/mapping/topic-filter.ts';
+import { ALL, type CommandTarget, deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import type { Hub, Principal } from '../../../protocols/port/index.ts';
 import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { requireMessaging } from '../mqtt/mqtt-admin.ts';
-
-export const ALL = '@all';
 
 export const isGroup = (to: string): boolean => to.startsWith('@');
 
@@ -51,14 +43,6 @@ export function requireCommandTopic(hub: Hub, to: string, subtopic: string | und
 export function filtersOf({ settings }: Hub, to: string | undefined): readonly string[] {
   const topics = deviceTopicsOf(settings);
   return to === undefined ? topics.allCommandFilters : topics.targetFilters(parseTarget(to));
-}
-
-/** Undefined if the topic is not that of a command. */
-export function targetOf({ settings }: Hub, mqttTopic: string): string | undefined {
-  const { broadcasts, commands } = deviceTopicsOf(settings).templates;
-  if (broadcasts.some((filter) => matchesFilter(filter, mqttTopic))) return ALL;
-  const template = commands.find((each) => matchesFilter(fillName(each, '+'), mqttTopic));
-  return template && mqttTopic.split('/')[template.split('/').indexOf(NAME_LEVEL)];
 }
 
 /** The partition is -1 if the Kafka topic does not exist. @throws AdminError if no client may publish to the topic */

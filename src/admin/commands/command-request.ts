@@ -1,6 +1,7 @@
 // One caller's request: it sends or finds a command, and then collects its outcomes.
 
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
+import { deviceTopicsOf } from '../../../protocols/mapping/device-topics.ts';
 import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
 import type { Partition, Principal } from '../../../protocols/port/index.ts';
 import { auditDenial } from '../http/access.ts';
@@ -12,7 +13,7 @@ import type { AdminTarget } from '../http/target.ts';
 import { chargeWrite } from '../http/write-quota.ts';
 import { requireMessaging } from '../mqtt/mqtt-admin.ts';
 import { requirePlainFilter } from '../records/mqtt-topic.ts';
-import { filtersOf, isGroup, requireCommandTopic, storageOf, targetOf } from './addresses.ts';
+import { filtersOf, isGroup, requireCommandTopic, storageOf } from './addresses.ts';
 import { newCommandId } from './command-id.ts';
 import type { CommandWriter } from './command-writer.ts';
 import { countExpired } from './expired.ts';
@@ -108,7 +109,7 @@ export class CommandRequest {
       records,
       query: hub.topicIndex.query(filters, { onlyRequests: true, owner: scanner.owner }),
       accepts(candidate) {
-        const name = targetOf(hub, candidate.mqttTopic);
+        const name = deviceTopicsOf(hub.settings).targetOf(candidate.mqttTopic);
         if (name === undefined || name !== (to ?? name)) return false;
         return (
           candidate.mqttTopic === (mqttTopic ?? candidate.mqttTopic) && mayFollow(hub, principal, candidate)
@@ -134,7 +135,7 @@ export class CommandRequest {
           ? 'retention may have deleted it'
           : undefined,
       });
-    const found = { command, to: targetOf(hub, command.mqttTopic)! };
+    const found = { command, to: deviceTopicsOf(hub.settings).targetOf(command.mqttTopic)! };
     this.#admitGroup(found.to);
     return found;
   }

@@ -1,7 +1,7 @@
 // Stores a command unless the log already has it. The leader of the command's partition searches its committed log and
 // appends in one leader epoch, so no other node can store the command in between.
 import { ownerOf, resourceOwner } from '../../../protocols/access/owners.ts';
-import type { Partition, Principal, TopicView } from '../../../protocols/port/index.ts';
+import type { Partition, Principal, RecordCursor, TopicView } from '../../../protocols/port/index.ts';
 import { KeyedMutex } from '../../../storage/base/keyed-mutex.ts';
 import { requireAccess } from '../http/access.ts';
 import { AdminError, type ErrorBody, errorBody } from '../http/errors.ts';
@@ -133,7 +133,9 @@ export class CommandWriter {
       if (earlier !== undefined) throw reusedId(command);
       await partition.reservation;
       if (hub.clock.monotonic() > deadlineMs) throw notReady('the command has waited too long for its turn');
-      return { command: await this.#append(command, partition, leaderEpoch), isDuplicate: false };
+      const stored = await this.#append(command, partition, leaderEpoch);
+      const arrivalStamp = await stampOf(scanner, partition, stored);
+      return { command: { ...stored, arrivalStamp }, isDuplicate: false };
     });
   }
 
@@ -178,6 +180,24 @@ export class CommandWriter {
       arrivalStamp: 0,
     };
   }
+}
+
+/** The lifetime counts from this stamp. Returns 0 if the record cannot be read, which must not fail a stored command. */
+async function stampOf(
+  scanner: LogScanner,
+  partition: Partition,
+  { id, offset }: StoredCommand,
+): Promise<number> {
+  let stamp = 0;
+  const visit = (cursor: RecordCursor): boolean => {
+    if (cursor.offset === offset) stamp = cursor.arrivalStamp;
+    return cursor.offset >= offset;
+  };
+  scanner.allow(Number.POSITIVE_INFINITY);
+  await scanner
+    .scan(partition, offset, offset + 1, { needle: Buffer.from(id), query: undefined, visit })
+    .catch(() => undefined);
+  return stamp;
 }
 
 function notReady(message: string): AdminError {

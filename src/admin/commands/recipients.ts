@@ -1,5 +1,6 @@
 // The devices that a command is for, and who may send it or see its receipts.
 import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
+import { ALL } from '../../../protocols/mapping/device-topics.ts';
 import type { Access, Hub, Principal } from '../../../protocols/port/index.ts';
 import { yieldIfDue } from '../../../storage/base/scheduler.ts';
 import { nearest } from '../../config/nearest.ts';
@@ -7,7 +8,7 @@ import { AdminError } from '../http/errors.ts';
 import type { AdminTarget } from '../http/target.ts';
 import { readDevice } from '../mqtt/devices.ts';
 import { requireMessaging } from '../mqtt/mqtt-admin.ts';
-import { ALL, commandTopic, isGroup, storageOf } from './addresses.ts';
+import { commandTopic, isGroup, storageOf } from './addresses.ts';
 import type { StoredCommand } from './stored-command.ts';
 
 /** Work on this many names takes less than a millisecond. */

@@ -4,7 +4,7 @@ import { isReceiptId, RECEIPT_ID_FORM } from '../../../protocols/mapping/receipt
 import { EXPIRY_SECONDS_MAX } from '../../../protocols/records/expiry-header.ts';
 import { textEncoding } from '../http/byte-text.ts';
 import { count, integerQuery, milliseconds } from '../http/schemas.ts';
-import { OUTCOMES } from './tally.ts';
+import { OUTCOMES, STATES } from './tally.ts';
 
 const WAIT_MS_MAX = 300_000;
 const MISSING_MAX = 100_000;
@@ -95,8 +95,9 @@ export const statusSchema = z
       .boolean()
       .optional()
       .meta({ description: 'On sending: whether an earlier request stored the command.' }),
-    state: z.enum(['delivered', 'dropped', 'waiting']).meta({
-      description: '`waiting` while any device has no outcome, and then `dropped` if any lacks the command.',
+    state: z.enum(STATES).meta({
+      description:
+        '`waiting` while any device has no outcome, then `dropped` if any lacks the command, and `sent` if any was sent it at QoS 0, which it does not confirm.',
     }),
     counts: z.strictObject({
       acknowledged: count,

@@ -2,6 +2,7 @@
 import type { StoredCommand } from './stored-command.ts';
 
 export const OUTCOMES = ['acknowledged', 'sent', 'refused', 'dropped', 'waiting'] as const;
+export const STATES = ['delivered', 'sent', 'dropped', 'waiting'] as const;
 export type Outcome = (typeof OUTCOMES)[number];
 
 export interface DeviceOutcome {
@@ -33,9 +34,10 @@ export class Tally {
     this.counts = { acknowledged: 0, sent: 0, refused: 0, dropped: 0, waiting: this.#missing.size };
   }
 
-  get state(): 'delivered' | 'dropped' | 'waiting' {
+  get state(): (typeof STATES)[number] {
     if (this.counts.waiting > 0) return 'waiting';
-    return this.#missing.size > 0 ? 'dropped' : 'delivered';
+    if (this.#missing.size > 0) return 'dropped';
+    return this.counts.sent > 0 ? 'sent' : 'delivered';
   }
 
   /** The last receipt that counted. */

@@ -1,6 +1,8 @@
 // Finds the problems that the dashboard's Overview and `polylog status` list. Each check reads this node's state.
 
 import * as z from 'zod';
+import { ATTRIBUTE } from '../../../protocols/mapping/attribute-names.ts';
+import { isUnaddressedCommand } from '../../../protocols/mapping/command-storage.ts';
 import { reservedNames } from '../../../protocols/mapping/device-templates.ts';
 import { mappingOf } from '../../../protocols/mapping/hub-mapping.ts';
 import { getsReceipts } from '../../../protocols/mapping/receipts.ts';
@@ -19,6 +21,7 @@ import { partitionHealth } from '../node/cluster.ts';
 import { sharedAddressProblems } from '../node/shared-addresses.ts';
 import { denialProblem } from '../security/denials.ts';
 import { validatedTopics } from '../topics/validation-routes.ts';
+import { wrongAddressMessages } from './address-problems.ts';
 import { deviceClockProblem } from './device-clock-problem.ts';
 import {
   formatMib,
@@ -109,6 +112,7 @@ const NODE_CHECKS: readonly Check[] = [
   schemaRegistry,
   invalidValues,
   unmatchedKeys,
+  wrongAddresses,
   invalidHeaders,
   ignoredReceiptRequests,
   idleGroups,
@@ -587,6 +591,11 @@ function* unmatchedKeys({ target: { hub }, principal }: CheckContext): Generator
   }
 }
 
+async function* wrongAddresses({ target, principal }: CheckContext): AsyncGenerator<Problem> {
+  for await (const { topic, message } of wrongAddressMessages(target, principal))
+    yield warning('commands-misaddressed', message, pageLink('topics', { topic }));
+}
+
 function* invalidHeaders({ target: { hub }, principal }: CheckContext): Generator<Problem> {
   const { access, clock, topics } = hub;
   for (const { name: topic } of topics.list()) {
@@ -594,7 +603,8 @@ function* invalidHeaders({ target: { hub }, principal }: CheckContext): Generato
       if (atMs < clock.now() - IGNORED_HEADER_MS || !access.allows(principal, 'describe', 'topic', topic))
         continue;
       const shown = access.allows(principal, 'read', 'topic', topic) ? `=${JSON.stringify(value)}` : '';
-      const message = `the header ${name}${shown} of a record in topic "${topic}" is ignored; it must be ${form}`;
+      const effect = name === ATTRIBUTE.EXPIRY ? 'made it expire at once' : 'is ignored';
+      const message = `the header ${name}${shown} of a record in topic "${topic}" ${effect}; it must be ${form}`;
       yield warning('header-invalid', message, pageLink('topics', { topic }));
     }
   }
@@ -606,7 +616,8 @@ function* ignoredReceiptRequests({ target: { hub }, principal }: CheckContext): 
   for (const { name: topic } of topics.list()) {
     const request = ignoredHeadersOf(hub, topic)?.request;
     if (request === undefined || request.atMs < clock.now() - IGNORED_HEADER_MS) continue;
-    if (!isOff && getsReceipts(settings, request.mqttTopic)) continue;
+    if (!isOff && (getsReceipts(settings, request.mqttTopic) || isUnaddressedCommand(hub, request.mqttTopic)))
+      continue;
     if (!access.allows(principal, 'describe', 'topic', topic)) continue;
     const shown = access.allowsMqtt(principal, 'read', request.mqttTopic, topic)
       ? JSON.stringify(request.mqttTopic.slice(0, 128))

@@ -41,7 +41,7 @@ export function formatStatus(
   }
   if (state === 'waiting' && expiresAtMs !== null)
     parts.push(line(`The command is not sent after ${formatTimestamp(expiresAtMs)}.`));
-  if (isGroup && !listsMissing && state !== 'delivered')
+  if (isGroup && !listsMissing && (state === 'waiting' || state === 'dropped'))
     parts.push(line(`To list the devices that lack it: ${again} --missing`));
   else if (state === 'waiting') parts.push(line(`To ask again: ${again}`));
   return parts.join('');

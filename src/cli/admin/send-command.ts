@@ -33,7 +33,7 @@ export interface SendOptions extends FollowOptions {
 }
 
 const PATH = '/api/v1/commands';
-const EXIT_BY_STATE = { delivered: EXIT.done, dropped: 4, waiting: 5 } as const;
+const EXIT_BY_STATE = { delivered: EXIT.done, sent: EXIT.done, dropped: 4, waiting: 5 } as const;
 /** The most that fits the request's body in base64. */
 const PAYLOAD_BYTES_MAX = 6 * 1000 * 1000;
 const MISSING_MAX = 100_000;

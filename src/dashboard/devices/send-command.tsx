@@ -12,7 +12,7 @@ import { type Column, Table } from '../ui/table.tsx';
 
 const WAIT_MS = 2000;
 const MISSING_MAX = 10;
-const TONES = { delivered: 'good', dropped: 'bad', waiting: 'warning' } as const;
+const TONES = { delivered: 'good', sent: 'good', dropped: 'bad', waiting: 'warning' } as const;
 
 interface Outcome {
   clientId: string;

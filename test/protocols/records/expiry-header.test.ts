@@ -7,6 +7,8 @@ it.each(
   Object.entries({
     0: 0,
     4294967295: 0xffff_ffff,
+    4294967296: 2 ** 32,
+    '1e99': 1e99,
     '1.0': 1,
     '.5': 0.5,
     '1e-06': 1e-6,
@@ -25,20 +27,9 @@ it.each(
   expect(parse(text)).toBe(seconds);
 });
 
-it.each([
-  '',
-  ' ',
-  '-',
-  '--3',
-  'soon',
-  '1,5',
-  '0x10',
-  'NaN',
-  'Infinity',
-  '1e99',
-  '6M',
-  '4294967296',
-  '\0\0\0\x1e',
-])('does not read %j', (text) => {
-  expect(parse(text)).toBeUndefined();
-});
+it.each(['', ' ', '-', '--3', 'soon', '1,5', '0x10', 'NaN', 'Infinity', '6M', '\0\0\0\x1e'])(
+  'does not read %j',
+  (text) => {
+    expect(parse(text)).toBeUndefined();
+  },
+);

@@ -110,7 +110,6 @@ describe('a Kafka record', () => {
     ['mqtt.response-topic', 'a/#'],
     ['mqtt.payload-format', '7'],
     ['mqtt.payload-format', ''],
-    ['mqtt.expiry', 'soon'],
     ['mqtt.expiry', '99999999999'],
     ['mqtt.expiry', ''],
     ['mqtt.correlation-data', Buffer.alloc(65_536)],
